@@ -37,9 +37,11 @@ pub(crate) fn between(all: &[Connector], source: &Endpoint, target: &dyn Target)
     let [.., database] = source.place();
     let pipeline = |sink: &Connector| {
         let evidence = Some(target.sink_match(&sink.config)).filter(|it| *it != SinkMatch::No)?;
-        let feeder = all.iter().find(|own| {
-            own.config["topic.prefix"].as_str().is_some_and(|trail| reads_only(&sink.config, trail))
-                && own.captures(database)
+        let feeder = all.iter().find(|candidate| {
+            candidate.config["topic.prefix"]
+                .as_str()
+                .is_some_and(|trail| reads_only(&sink.config, trail))
+                && candidate.captures(database)
         })?;
         let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());
         pipeline.has_same_hosts = evidence == SinkMatch::Exact && reads(feeder, source);
@@ -55,22 +57,22 @@ pub(crate) fn feeding(
     connection: &Settings,
     target: &dyn Target,
 ) -> Vec<Pipeline> {
-    let agrees = |source: &Connector, key: &str| {
+    let has_same_setting = |source: &Connector, key: &str| {
         source.setting(key).eq_ignore_ascii_case(connection.get(key).map_or("", String::as_str))
     };
     let pipeline = |sink: &Connector| {
         let evidence = Some(target.sink_match(&sink.config)).filter(|it| *it != SinkMatch::No)?;
-        let feeder = all.iter().find(|own| {
-            let trail = own.config[form.key("topic.prefix")].as_str();
+        let feeder = all.iter().find(|candidate| {
+            let trail = candidate.config[form.key("topic.prefix")].as_str();
             let mut keys = form.identity_keys().iter().copied().chain([form.database_key()]);
             trail.is_some_and(|trail| reads_only(&sink.config, trail))
-                && keys.all(|key| agrees(own, key))
+                && keys.all(|key| has_same_setting(candidate, key))
         })?;
         let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());
         pipeline.has_same_hosts = evidence == SinkMatch::Exact
             && ["database.hostname", "database.port"]
                 .iter()
-                .all(|key| agrees(feeder, form.key(key)));
+                .all(|key| has_same_setting(feeder, form.key(key)));
         Some(pipeline)
     };
     all.iter().filter_map(pipeline).collect()

@@ -24,6 +24,7 @@ impl Address {
     pub(crate) fn parse(url: &str) -> Result<Self, CommandError> {
         let parsed = url.trim().parse::<Uri>().ok().and_then(|uri| {
             let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
+            // A login before the host is not part of the origin.
             let host = uri.authority()?.as_str().rsplit('@').next()?;
             // An entry of the list can have neither a comma nor an asterisk.
             let segments = uri.path().split_inclusive('/');
@@ -38,5 +39,5 @@ impl Address {
 }
 
 pub(crate) fn has_mode(config: &Value, mode: &str) -> bool {
-    config[WEBHOOK_MODE].as_str().is_some_and(|own| own.trim().eq_ignore_ascii_case(mode))
+    config[WEBHOOK_MODE].as_str().is_some_and(|value| value.trim().eq_ignore_ascii_case(mode))
 }

@@ -5,20 +5,21 @@ use highwater_control::selection::qualified;
 use highwater_verify::{DifferenceKind, TableReport};
 
 use super::Ledger;
-use super::ledger::{Outcome, RowKind, Table};
+use super::ledger::{PassOutcome, RowKind, TableLedger};
 use crate::verify::Findings;
 
 /// Returns the audit's findings. A table of which it knows nothing has none.
 pub fn audited_extra_rows(ledger: &Ledger) -> Vec<ExtraRowsFinding> {
-    let finding = |(name, table): (&String, &Table)| {
+    let finding = |(name, table): (&String, &TableLedger)| {
         let (has_extra_rows, at_ms) = match (&table.difference, &table.outcome) {
             (Some(difference), _) => {
                 // A difference that is too large to list may include such rows.
                 let extra = difference.rows.iter();
                 let extra = extra.filter(|row| row.kind == RowKind::Extra || difference.has_more);
+                // Without such a row, the table has no finding.
                 (true, extra.map(|row| row.confirmed_at).min()?)
             }
-            (None, Outcome::MatchedSince(time)) => (false, *time),
+            (None, PassOutcome::MatchedSince(time)) => (false, *time),
             (None, _) => return None,
         };
         Some(ExtraRowsFinding { table: name.clone(), has_extra_rows, at_ms })

@@ -1,7 +1,8 @@
 //! The stored state of one sink's audit: each table's cursor and result. No I/O.
 //!
 //! `reports` reads the tables' results from the stored form.
-//! Times are Unix milliseconds. A table has matched only if one pass saw each of its rows equal.
+//! Times are Unix milliseconds. A pass compares one table from its first key to its last, one range
+//! of keys at a time. A table has matched only if one pass saw each of its rows equal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,7 +34,7 @@ pub struct Ledger {
     /// A digest of the settings with which the results were found.
     settings: String,
     listed_at: Option<i64>,
-    pub(super) tables: BTreeMap<String, Table>,
+    pub(super) tables: BTreeMap<String, TableLedger>,
     /// The tables whose changes may be missing from the source's log, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) doubts: BTreeMap<String, String>,
@@ -64,14 +65,14 @@ pub(super) enum Gap {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Table {
-    pub(super) outcome: Outcome,
+pub(super) struct TableLedger {
+    pub(super) outcome: PassOutcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) gap: Option<Gap>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) difference: Option<Difference>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pass: Option<Pass>,
+    pass: Option<TablePass>,
     /// The rows that the last pass has counted, or the statistics' estimate if that is higher.
     #[serde(default)]
     pub(super) rows: u64,
@@ -84,7 +85,7 @@ pub(super) struct Table {
 /// The result of a table's last pass, apart from its differences.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Outcome {
+pub(super) enum PassOutcome {
     #[default]
     Unknown,
     /// Each row was equal at some moment after this time.
@@ -93,7 +94,7 @@ pub(super) enum Outcome {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Pass {
+struct TablePass {
     began_at: i64,
     /// The columns and the key, without which the cursor has no meaning.
     definition: String,
@@ -101,6 +102,7 @@ struct Pass {
     /// The rows before the cursor. A pass of release 0.4.0 has not counted them.
     #[serde(default)]
     compared: u64,
+    /// The number of rows that kept changing, and were never seen equal.
     unsettled: usize,
     /// Whether the range at the cursor has more differing rows than can be stored. It is compared
     /// again when the stored ones are equal, or after the interval.
@@ -113,7 +115,7 @@ pub(super) struct Difference {
     /// The columns that the target lacks. An empty list means the whole table.
     pub(super) lacking: Option<Vec<String>>,
     pub(super) key_columns: Vec<String>,
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<DifferingRow>,
     /// Whether rows differ that are not listed. Only a scan can disprove that.
     pub(super) has_more: bool,
     pub(super) remedy: String,
@@ -129,7 +131,7 @@ pub(super) enum RowKind {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Row {
+pub(super) struct DifferingRow {
     pub(super) key: Vec<String>,
     pub(super) kind: RowKind,
     pub(super) columns: Vec<String>,
@@ -139,8 +141,9 @@ pub(super) struct Row {
     pub(super) is_requested: bool,
 }
 
-impl Row {
-    fn is_due(&self) -> bool {
+impl DifferingRow {
+    /// Returns true if an automatic repair should request this row. It never removes extra rows.
+    fn is_due_for_repair(&self) -> bool {
         self.kind != RowKind::Extra && !self.is_requested
     }
 }
@@ -153,7 +156,7 @@ pub(super) struct RangeResult {
     pub(super) rows: u64,
     pub(super) is_last: bool,
     pub(super) key_columns: Vec<String>,
-    pub(super) confirmed: Vec<Row>,
+    pub(super) confirmed: Vec<DifferingRow>,
     /// The number of rows that kept changing, and were never seen equal.
     pub(super) unsettled: usize,
     /// The first part of the table that the pass could not compare.
@@ -162,14 +165,15 @@ pub(super) struct RangeResult {
 
 /// The next work on a table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Work {
+pub(super) enum TableWork {
     /// Read the rows that are known to differ.
     Recheck,
     /// Begin or continue a pass.
     Scan,
 }
 
-/// Also returns true after the clock was set back, which would otherwise delay the audit.
+/// Returns true if `time` has passed since `since`, or if `since` is `None`. A clock that was set
+/// back by that much also counts, because it would otherwise delay the audit.
 fn has_elapsed(since: Option<i64>, time: Duration, now: i64) -> bool {
     since.is_none_or(|since| u128::from(now.abs_diff(since)) >= time.as_millis())
 }
@@ -184,19 +188,20 @@ impl Ledger {
     /// or the compared columns may be different ones. A difference remains until it is disproved.
     /// Returns true if they have changed.
     pub fn adopt(&mut self, settings: [&Settings; 2]) -> bool {
-        let matters = |(key, _): &(&String, &String)| {
+        let is_relevant = |(key, _): &(&String, &String)| {
             !key.starts_with("audit.") && !key.ends_with(".password")
         };
-        let relevant = settings.map(|all| all.iter().filter(matters).collect::<Vec<_>>());
+        let relevant = settings.map(|all| all.iter().filter(is_relevant).collect::<Vec<_>>());
         let settings = hex(digest(&SHA256, json!(relevant).to_string().as_bytes()).as_ref());
         if self.settings == settings {
             return false;
         }
+
         self.settings = settings;
         self.progress = AuditProgress::default();
         self.listed_at = None;
         for table in self.tables.values_mut() {
-            *table = Table { difference: table.difference.take(), ..Table::default() };
+            *table = TableLedger { difference: table.difference.take(), ..TableLedger::default() };
         }
         true
     }
@@ -213,7 +218,8 @@ impl Ledger {
         }
         for (name, table) in &mut self.tables {
             if doubts.get(name) != self.doubts.get(name) {
-                *table = Table { difference: table.difference.take(), ..Table::default() };
+                *table =
+                    TableLedger { difference: table.difference.take(), ..TableLedger::default() };
             }
         }
         (self.doubts, self.listed_at) = (doubts, None);
@@ -253,14 +259,14 @@ impl Ledger {
 
     /// Returns the table that has waited longest, so that a large one does not delay the others.
     /// Rechecks come first.
-    pub(super) fn next(&self, pace: Pace, now: i64) -> Option<(String, Work)> {
+    pub(super) fn next(&self, pace: Pace, now: i64) -> Option<(String, TableWork)> {
         let due = self.tables.iter().filter_map(|(name, it)| Some((name, it, it.work(pace, now)?)));
         let (name, _, work) =
-            due.min_by_key(|(_, table, work)| (*work == Work::Scan, table.visited_at))?;
+            due.min_by_key(|(_, table, work)| (*work == TableWork::Scan, table.visited_at))?;
         Some((name.clone(), work))
     }
 
-    pub(super) fn table(&mut self, name: &str) -> &mut Table {
+    pub(super) fn table(&mut self, name: &str) -> &mut TableLedger {
         self.tables.entry(name.to_owned()).or_default()
     }
 
@@ -274,7 +280,7 @@ impl Ledger {
     }
 }
 
-impl Table {
+impl TableLedger {
     /// Returns true if the table gets no pass until a listing says otherwise.
     pub(super) const fn is_left_out(&self) -> bool {
         matches!(self.gap, Some(Gap::Uncopied | Gap::Exempt))
@@ -298,7 +304,7 @@ impl Table {
         !self.is_left_out() && (is_running || has_elapsed(self.ended_at, interval, now))
     }
 
-    fn work(&self, pace: Pace, now: i64) -> Option<Work> {
+    fn work(&self, pace: Pace, now: i64) -> Option<TableWork> {
         let is_scan_due = self.is_scan_due(pace, now);
         let is_recheck_due = self.difference.as_ref().is_some_and(|it| {
             // Two rechecks in a row would keep a slow audit from ever continuing its pass.
@@ -307,12 +313,13 @@ impl Table {
                 && !is_scans_turn
                 && has_elapsed(Some(it.rechecked_at), pace.recheck(), now)
         });
-        is_recheck_due.then_some(Work::Recheck).or(is_scan_due.then_some(Work::Scan))
+        is_recheck_due.then_some(TableWork::Recheck).or(is_scan_due.then_some(TableWork::Scan))
     }
 
-    pub(super) const fn visit(&mut self, work: Work, now: i64) {
+    /// Records that a step has begun this work on the table.
+    pub(super) const fn visit(&mut self, work: TableWork, now: i64) {
         self.visited_at = now;
-        if let (Work::Recheck, Some(difference)) = (work, &mut self.difference) {
+        if let (TableWork::Recheck, Some(difference)) = (work, &mut self.difference) {
             difference.rechecked_at = now;
         }
     }
@@ -323,7 +330,7 @@ impl Table {
         // Only a table with all its columns has a definition.
         self.difference.take_if(|difference| difference.lacking.is_some());
         self.gap.take_if(|gap| *gap == Gap::Incomparable);
-        let begin = || Pass {
+        let begin = || TablePass {
             began_at: now,
             definition: definition.to_owned(),
             cursor: Cursor::default(),
@@ -357,14 +364,15 @@ impl Table {
     /// once for each pass that confirms it, so a repair without effect is not repeated sooner.
     pub(super) fn rows_to_repair(&self) -> Option<(Vec<String>, Vec<Vec<String>>)> {
         let difference = self.difference.as_ref()?;
-        let due = difference.rows.iter().filter(|row| row.is_due());
+        let due = difference.rows.iter().filter(|row| row.is_due_for_repair());
         let keys: Vec<_> = due.map(|row| row.key.clone()).collect();
         (!keys.is_empty()).then(|| (difference.key_columns.clone(), keys))
     }
 
     /// Returns true if a whole pass has found no other wrong row than those that are due.
     pub(super) fn has_only_rows_to_repair(&self) -> bool {
-        let is_due = |it: &Difference| !it.has_more && it.rows.iter().all(Row::is_due);
+        let is_due =
+            |it: &Difference| !it.has_more && it.rows.iter().all(DifferingRow::is_due_for_repair);
         self.pass.is_none() && self.difference.as_ref().is_some_and(is_due)
     }
 
@@ -384,7 +392,8 @@ impl Table {
     }
 
     fn note_range(&mut self, range: RangeResult, room: usize, now: i64) -> bool {
-        let is_slow = range.cursor.is_smallest() && !range.is_last;
+        let is_too_slow = range.cursor.is_smallest() && !range.is_last;
+        // If the differing rows do not all fit, the pass is held: the cursor stays before this range.
         let is_stored = range.confirmed.is_empty()
             || self.confirm(range.key_columns, range.confirmed, room, now);
         let Some(pass) = &mut self.pass else { return true };
@@ -397,15 +406,16 @@ impl Table {
         pass.cursor = range.cursor;
         pass.compared += range.rows;
         pass.unsettled += range.unsettled;
-        let Pass { began_at, unsettled, .. } = *pass;
+        let TablePass { began_at, unsettled, .. } = *pass;
         if let Some(difference) = &mut self.difference {
+            // No unlisted rows remain once a held range has fitted, or the pass has reached its end.
             difference.has_more &= !was_held && !range.is_last;
             // A complete pass has read every row, so what it has not confirmed no longer differs.
             difference.rows.retain(|row| !range.is_last || row.confirmed_at >= began_at);
         }
 
         self.difference.take_if(|it| it.rows.is_empty() && !it.has_more);
-        if is_slow {
+        if is_too_slow {
             return self.fail("even small ranges take too long; the key may lack an index", now);
         }
 
@@ -415,13 +425,13 @@ impl Table {
         }
 
         let outcome = match unsettled {
-            _ if self.difference.is_some() => Outcome::Unknown,
+            _ if self.difference.is_some() => PassOutcome::Unknown,
             0 => match range.unchecked {
-                Some(part) => Outcome::Unchecked(format!("it matched, except for {part}")),
-                None => Outcome::MatchedSince(began_at),
+                Some(part) => PassOutcome::Unchecked(format!("it matched, except for {part}")),
+                None => PassOutcome::MatchedSince(began_at),
             },
-            1 => Outcome::Unchecked("1 row kept changing".to_owned()),
-            rows => Outcome::Unchecked(format!("{rows} rows kept changing")),
+            1 => PassOutcome::Unchecked("1 row kept changing".to_owned()),
+            rows => PassOutcome::Unchecked(format!("{rows} rows kept changing")),
         };
         self.rows = self.compared();
         self.end_pass(outcome, now);
@@ -429,9 +439,16 @@ impl Table {
     }
 
     /// Adds rows to the difference. Returns false if there was no room for all of them.
-    fn confirm(&mut self, key_columns: Vec<String>, rows: Vec<Row>, room: usize, now: i64) -> bool {
+    fn confirm(
+        &mut self,
+        key_columns: Vec<String>,
+        rows: Vec<DifferingRow>,
+        room: usize,
+        now: i64,
+    ) -> bool {
+        // Called for its effect: it discards the rows that were stored under another key.
         self.known_keys(&key_columns);
-        self.outcome = Outcome::Unknown;
+        self.outcome = PassOutcome::Unknown;
         // A clock that was set back must not make the rows seem older than their pass.
         let confirmed_at = self.pass.as_ref().map_or(now, |pass| pass.began_at.max(now));
         let new = || Difference { key_columns, rechecked_at: now, ..Difference::default() };
@@ -441,7 +458,7 @@ impl Table {
             difference.rows.retain(|known| known.key != row.key);
             let bytes: usize = row.key.iter().chain(&row.columns).map(String::len).sum();
             if difference.rows.len() < room && bytes <= MAX_KEY_BYTES {
-                difference.rows.push(Row { confirmed_at, ..row });
+                difference.rows.push(DifferingRow { confirmed_at, ..row });
             } else {
                 has_room = false;
             }
@@ -453,29 +470,30 @@ impl Table {
     /// Records that the target lacks these columns, or the table, and with them some values.
     pub(super) fn note_lacking(&mut self, columns: Vec<String>, now: i64) {
         self.difference = Some(Difference { lacking: Some(columns), ..Difference::default() });
-        self.end_pass(Outcome::Unknown, now);
+        self.end_pass(PassOutcome::Unknown, now);
     }
 
     /// Records that the table cannot be compared, so that no difference could ever be cleared.
     pub(super) fn exempt(&mut self, gap: Gap, reason: &str, now: i64) {
         self.difference = None;
-        self.end_pass(Outcome::Unchecked(reason.to_owned()), now);
+        self.end_pass(PassOutcome::Unchecked(reason.to_owned()), now);
         self.gap = Some(gap);
     }
 
     /// Records a failed attempt. Returns true if the pass has been given up.
     pub(super) fn fail(&mut self, reason: &str, now: i64) -> bool {
         self.failures += 1;
+        // The range may have been too large for the statement timeout, so the next one is smaller.
         self.shrink_to(self.pass.as_ref().map_or(0, |pass| pass.cursor.rows() / 8));
         let is_final = self.failures >= MAX_FAILURES;
         if is_final {
-            self.end_pass(Outcome::Unchecked(reason.to_owned()), now);
+            self.end_pass(PassOutcome::Unchecked(reason.to_owned()), now);
             self.gap = Some(Gap::Failed);
         }
         is_final
     }
 
-    fn end_pass(&mut self, outcome: Outcome, now: i64) {
+    fn end_pass(&mut self, outcome: PassOutcome, now: i64) {
         self.outcome = outcome;
         self.gap = None;
         self.pass = None;

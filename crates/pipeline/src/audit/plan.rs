@@ -33,12 +33,13 @@ impl AuditPlan {
     pub(super) async fn read(
         api: &dyn Server,
         verifier: &dyn Verifier,
-        seen: &Observation,
+        observation: &Observation,
         doubted: &[String],
         sessions: &mut Sessions,
         meter: &mut BusyMeter,
     ) -> Result<Self, Hindrance> {
-        let pipeline = seen.connectors();
+        let pipeline = observation.connectors();
+        // In the pairs of sessions and of settings, the source comes first.
         let all = match sessions {
             Sessions::Databases(both) if both[0].engine == Engine::Postgres => {
                 selectable_tables(&mut both[0], &pipeline.source.config).await?
@@ -47,16 +48,18 @@ impl AuditPlan {
         };
         let partly_published = match sessions {
             Sessions::Databases(both) if both[0].engine == Engine::Postgres => {
-                both[0].partly_published(setting(&seen.settings[0], "publication.name")).await?
+                both[0]
+                    .partly_published(setting(&observation.settings[0], "publication.name"))
+                    .await?
             }
             _ => Vec::new(),
         };
 
         let mut options = CopyOptions::default();
-        let selecting = seen.pipeline.select(api, verifier, &pipeline, &all, &mut options);
+        let selecting = observation.pipeline.select(api, verifier, &pipeline, &all, &mut options);
         let selected = meter.wait(selecting).await?;
 
-        let mut captured = seen.captured.tables.clone().unwrap_or_default();
+        let mut captured = observation.captured.tables.clone().unwrap_or_default();
         for (name, state) in &mut captured {
             if *state == ReadState::Stale && doubted.contains(name) {
                 *state = ReadState::Idle;
@@ -75,6 +78,7 @@ impl AuditPlan {
         let mut exemptions = scope::exemptions(&selected, &captured, &partly_published);
         let copies = sessions.copies(&selected, &options).await?;
 
+        // Two source tables that share one copy cannot be compared with it.
         let mut writers = BTreeMap::new();
         for table in &copies {
             if let Some(other) = writers.insert(table.target(), table.source()) {
@@ -102,14 +106,15 @@ impl AuditPlan {
             options,
             tables,
             gaps,
-            captured: seen.captured.tables.clone(),
-            table_versions: seen.pipeline.table_versions,
+            captured: observation.captured.tables.clone(),
+            table_versions: observation.pipeline.table_versions,
         })
     }
 
     /// Returns false if the source has reported a change of its tables since the plan was read.
-    pub(super) fn is_current(&self, seen: &Observation) -> bool {
-        self.captured == seen.captured.tables && self.table_versions == seen.pipeline.table_versions
+    pub(super) fn is_current(&self, observation: &Observation) -> bool {
+        self.captured == observation.captured.tables
+            && self.table_versions == observation.pipeline.table_versions
     }
 
     pub(super) fn uncopied(&self) -> impl Iterator<Item = &String> {
@@ -126,6 +131,7 @@ impl AuditPlan {
         };
 
         let mut sizes = BTreeMap::from_iter(estimates.unwrap_or_default());
+        // A partitioned table gets the sum of its partitions.
         for leaf in self.all.iter().filter(|table| !table.is_partitioned) {
             let rows = sizes.get(&leaf.name).copied().unwrap_or(0);
             for parent in &leaf.ancestors {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use highwater_control::kind::Settings;
 use serde::{Deserialize, Serialize};
 
-use super::ledger::{Gap, Outcome, Table};
+use super::ledger::{Gap, PassOutcome, TableLedger};
 use super::schedule::Pace;
 use super::{Hindrance, Ledger, Schedule};
 
@@ -17,7 +17,7 @@ use super::{Hindrance, Ledger, Schedule};
 const RANGE_ROWS: u64 = 10_000;
 
 /// The weight that earlier measurements keep when a new one arrives.
-const MEMORY: f64 = 0.9;
+const DECAY: f64 = 0.9;
 
 /// The stored progress. Times are Unix milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -37,8 +37,8 @@ struct UnitCost {
 
 impl UnitCost {
     fn add(&mut self, time: Duration, units: f64) {
-        self.seconds = self.seconds.mul_add(MEMORY, time.as_secs_f64());
-        self.units = self.units.mul_add(MEMORY, units);
+        self.seconds = self.seconds.mul_add(DECAY, time.as_secs_f64());
+        self.units = self.units.mul_add(DECAY, units);
     }
 
     fn of(&self, units: f64) -> Option<f64> {
@@ -55,12 +55,13 @@ pub(super) struct AuditSpeed {
     row: UnitCost,
     /// The elapsed time for each busy second that has served the round.
     useful_second: UnitCost,
+    /// The busy time that has served the round since the last cycle was recorded.
     useful: Duration,
 }
 
 impl AuditSpeed {
     /// Records work on a table that the round needs.
-    pub(super) fn note_visit(&mut self, table: &Table, rows: u64, busy: Duration) {
+    pub(super) fn note_visit(&mut self, table: &TableLedger, rows: u64, busy: Duration) {
         if table.is_small() {
             self.small_table.add(busy, 1.0);
         } else {
@@ -74,8 +75,8 @@ impl AuditSpeed {
         self.useful_second.add(elapsed, std::mem::take(&mut self.useful).as_secs_f64());
     }
 
-    fn time_for<'a>(&self, tables: impl Iterator<Item = &'a Table>) -> Option<Duration> {
-        let busy = |table: &Table| {
+    fn time_for<'a>(&self, tables: impl Iterator<Item = &'a TableLedger>) -> Option<Duration> {
+        let busy = |table: &TableLedger| {
             let by_rows = self.row.of(table.remaining() as f64);
             if table.is_small() { self.small_table.of(1.0).or(by_rows) } else { by_rows }
         };
@@ -84,7 +85,7 @@ impl AuditSpeed {
     }
 }
 
-impl Table {
+impl TableLedger {
     /// Returns the estimated rows. A pass that outgrows the statistics always has some left.
     fn size(&self) -> u64 {
         self.rows.max(self.compared() + self.compared() / 20 + 1)
@@ -105,12 +106,12 @@ fn after(now: i64, time: Duration) -> i64 {
 
 impl Ledger {
     /// Returns true if the round still needs this table.
-    pub(super) fn is_pending(&self, table: &Table) -> bool {
+    pub(super) fn is_pending(&self, table: &TableLedger) -> bool {
         !table.is_left_out()
             && (table.ended_at.is_none() || table.ended_at < self.progress.round_began_at)
     }
 
-    fn pending(&self) -> impl Iterator<Item = &Table> {
+    fn pending(&self) -> impl Iterator<Item = &TableLedger> {
         self.tables.values().filter(|table| self.is_pending(table))
     }
 
@@ -127,10 +128,12 @@ impl Ledger {
     /// Returns the round's table that would have the least coverage after one more range. Large
     /// tables thus get time in proportion to their rows, and come before the small ones.
     pub(super) fn next_by_size(&self, pace: Pace, now: i64) -> Option<String> {
-        let reach = |table: &Table| (table.compared() + RANGE_ROWS) as f64 / table.size() as f64;
+        let next_coverage =
+            |table: &TableLedger| (table.compared() + RANGE_ROWS) as f64 / table.size() as f64;
         let due =
             self.tables.iter().filter(|(_, it)| self.is_pending(it) && it.is_scan_due(pace, now));
-        let (name, _) = due.min_by(|left, right| reach(left.1).total_cmp(&reach(right.1)))?;
+        let (name, _) =
+            due.min_by(|left, right| next_coverage(left.1).total_cmp(&next_coverage(right.1)))?;
         Some(name.clone())
     }
 
@@ -171,6 +174,7 @@ impl Ledger {
             self.progress.expected_end = time.map(|time| after(now, time.max(rest)));
         }
 
+        // The stall deadline moves only if the step has compared something, or had nothing left to do.
         let has_advanced =
             self.progress.advanced_at.is_some_and(|at| (began_at..=now).contains(&at));
         let has_finished = is_idle && schedule.hindrance().is_none() && !self.has_only_failures();
@@ -181,8 +185,9 @@ impl Ledger {
     }
 
     fn has_only_failures(&self) -> bool {
-        let has_result =
-            |it: &Table| it.difference.is_some() || matches!(it.outcome, Outcome::MatchedSince(_));
+        let has_result = |it: &TableLedger| {
+            it.difference.is_some() || matches!(it.outcome, PassOutcome::MatchedSince(_))
+        };
         self.tables.values().any(|table| table.gap == Some(Gap::Failed))
             && !self.tables.values().any(has_result)
     }
@@ -213,6 +218,7 @@ pub fn expect_progress(
         || is_first_copy
         || schedule.awaits_read
         || matches!(schedule.hindrance(), Some(Hindrance::Obstacle(_)));
+    // Nothing changes if an excused audit has no deadline, or if any other audit has one.
     if is_excused == ledger.progress.stalls_at.is_none() {
         return false;
     }

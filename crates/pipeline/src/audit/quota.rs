@@ -48,6 +48,7 @@ impl<T> SessionQuota<T> {
         self.claims.values().map(|claim| self.count(&claim.servers, server)).sum()
     }
 
+    /// Counts the entries of `servers` that are the same server as `server`, under any of its addresses.
     fn count(&self, servers: &[String], server: &String) -> usize {
         let wanted = self.identities.get(server).unwrap_or(server);
         servers.iter().filter(|own| self.identities.get(*own).unwrap_or(own) == wanted).count()
@@ -57,6 +58,7 @@ impl<T> SessionQuota<T> {
         self.identities.insert(server, identity);
     }
 
+    /// Keeps an audit's sessions between its steps. Another audit's `reserve` may close them.
     pub(super) fn park(&mut self, audit: u64, sessions: T) {
         if let Some(claim) = self.claims.get_mut(&audit) {
             claim.idle = Some(sessions);

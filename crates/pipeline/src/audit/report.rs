@@ -10,16 +10,16 @@ use highwater_control::text::cut;
 use highwater_verify::{TableName, TableReport};
 
 use super::Ledger;
-use super::ledger::{Difference, Gap, Outcome, Row, RowKind};
+use super::ledger::{Difference, DifferingRow, Gap, PassOutcome, RowKind};
 
 const LISTED_TABLES: usize = 20;
 const LISTED_ROWS: usize = 5;
 const VALUE_WIDTH: usize = 100;
 
 /// The least time between two records of progress, for each table.
-const STORAGE_TIME: Duration = Duration::from_millis(50);
+const STORAGE_INTERVAL_PER_TABLE: Duration = Duration::from_millis(50);
 /// Progress is stored before the stored state could count as stalled.
-const MAX_STORAGE_TIME: Duration = Duration::from_secs(50);
+const MAX_STORAGE_INTERVAL: Duration = Duration::from_secs(50);
 
 const UNCOPIED_REMEDY: &str = "run highwater doctor, which names the cause; or exclude the table";
 
@@ -31,17 +31,19 @@ impl Ledger {
     pub fn overview(&self) -> AuditOverview {
         let mut different = Vec::new();
         let mut uncopied = Vec::new();
-        let mut explained = Vec::new();
+        let mut incomparable_tables = Vec::new();
         let mut matched = Vec::new();
         for (name, table) in &self.tables {
             match (&table.difference, &table.outcome) {
                 (Some(difference), _) => different.push((name, difference)),
-                (None, Outcome::MatchedSince(time)) => matched.push(*time),
-                (None, Outcome::Unchecked(reason)) if table.gap == Some(Gap::Uncopied) => {
+                (None, PassOutcome::MatchedSince(time)) => matched.push(*time),
+                (None, PassOutcome::Unchecked(reason)) if table.gap == Some(Gap::Uncopied) => {
                     uncopied.push((name, reason, Some(UNCOPIED_REMEDY)));
                 }
-                (None, Outcome::Unchecked(reason)) => explained.push((name, reason, None)),
-                (None, Outcome::Unknown) => {}
+                (None, PassOutcome::Unchecked(reason)) => {
+                    incomparable_tables.push((name, reason, None))
+                }
+                (None, PassOutcome::Unknown) => {}
             }
         }
 
@@ -53,7 +55,7 @@ impl Ledger {
         };
 
         let tables = different.iter().take(LISTED_TABLES).map(|(name, it)| it.entry(name));
-        let others = uncopied.iter().chain(&explained).take(LISTED_TABLES);
+        let others = uncopied.iter().chain(&incomparable_tables).take(LISTED_TABLES);
         let others = others.map(|&(name, reason, remedy)| {
             build!(AuditedTable {
                 table: name.clone(),
@@ -70,7 +72,7 @@ impl Ledger {
             unchecked,
             matched_since: matched.iter().min().copied().map(time_text),
             uncopied: uncopied.len(),
-            incomparable: explained.len(),
+            incomparable: incomparable_tables.len(),
             coverage: self.coverage(),
             expected_end: self.progress.expected_end.map(time_text),
             advanced_at: self.progress.advanced_at.map(time_text),
@@ -90,7 +92,7 @@ pub fn is_worth_storing(stored: &AuditOverview, new: &AuditOverview, age: Durati
         || stored.coverage.is_some() != new.coverage.is_some()
         || stored.stalls_at.is_some() != new.stalls_at.is_some()
         || stored.stalled && stored.stalls_at != new.stalls_at
-        || age >= MAX_STORAGE_TIME.min(STORAGE_TIME * tables)
+        || age >= MAX_STORAGE_INTERVAL.min(STORAGE_INTERVAL_PER_TABLE * tables)
 }
 
 impl Difference {
@@ -121,7 +123,7 @@ impl Difference {
         }
     }
 
-    fn row_text(&self, row: &Row) -> String {
+    fn row_text(&self, row: &DifferingRow) -> String {
         let part = |(name, value): (&String, &String)| {
             format!("{name}={}", cut(value.clone(), VALUE_WIDTH))
         };

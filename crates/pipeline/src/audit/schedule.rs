@@ -13,15 +13,16 @@ use super::progress::AuditSpeed;
 const WAIT: Duration = Duration::from_secs(5);
 /// The time between two checks whether a pipeline can be audited.
 const OBSTACLE_WAIT: Duration = Duration::from_mins(1);
-const FIRST_RETRY: Duration = Duration::from_secs(15);
-const LAST_RETRY: Duration = Duration::from_mins(10);
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(15);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(10);
 const DEFAULT_INTERVAL: Duration = Duration::from_mins(10);
 
-/// The busy time of a step that had to give up its sessions. Its rest makes logins rare.
+/// The busy time of a step whose sessions another audit has displaced. A long step earns a long
+/// rest, which makes logins rare.
 const LONG_STEP: Duration = Duration::from_secs(3);
 
 /// The longest time between two reads of the rows that are known to differ.
-const RECHECK: Duration = Duration::from_mins(1);
+const MAX_RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// One of a pipeline's connectors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,6 +61,7 @@ impl From<CommandError> for Hindrance {
 /// The sink's `audit.*` settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Pace {
+    /// The share of the elapsed time for which the audit may keep the databases busy.
     pub(super) percent: u32,
     pub(super) interval: Duration,
     pub(super) repairs: bool,
@@ -101,15 +103,15 @@ impl Pace {
 
     /// Returns the milliseconds for which sessions wait for work that is not due yet.
     pub(super) fn linger_ms(self) -> i64 {
-        i64::try_from(RECHECK.min(self.interval / 10).as_millis()).unwrap_or(0)
+        i64::try_from(MAX_RECHECK_INTERVAL.min(self.interval / 10).as_millis()).unwrap_or(0)
     }
 
     pub(super) fn recheck(self) -> Duration {
-        self.interval.min(RECHECK)
+        self.interval.min(MAX_RECHECK_INTERVAL)
     }
 }
 
-/// Returns the time for comparing that justifies this time for preparing.
+/// Returns the least time for comparing that makes `setup` worthwhile.
 pub(super) fn worthwhile_after(setup: Duration) -> Duration {
     LONG_STEP.min(setup * 4)
 }
@@ -181,7 +183,9 @@ impl Schedule {
                 self.pace.map_or(WAIT, |pace| pace.interval.min(WAIT))
             }
             Some(Hindrance::Obstacle(_)) => OBSTACLE_WAIT,
-            Some(Hindrance::Failed(_)) => LAST_RETRY.min(FIRST_RETRY * (1 << self.failures.min(8))),
+            Some(Hindrance::Failed(_)) => {
+                MAX_RETRY_DELAY.min(FIRST_RETRY_DELAY * (1 << self.failures.min(8)))
+            }
         };
 
         self.failures = if has_failed { self.failures.saturating_add(1) } else { 0 };
@@ -197,12 +201,12 @@ const MAX_READS: u32 = 40;
 
 /// A series of reads of the rows that are not equal yet.
 #[derive(Default)]
-pub(super) struct Reads {
+pub(super) struct SuspectReads {
     count: u32,
     since_change: u32,
 }
 
-impl Reads {
+impl SuspectReads {
     /// Records a read, and returns the pause before the next one, if any. A changing row is read
     /// often, because it is equal only if the target shows a version that was seen in the source.
     pub(super) fn pause_after(&mut self, is_changing: bool, has_budget: bool) -> Option<Duration> {

@@ -91,9 +91,10 @@ pub(crate) fn captured_names(
     all: &[Listed],
     captured: &SourceTables,
 ) -> Vec<String> {
-    let own = all.iter().find(|it| it.name == *table).into_iter().flat_map(|it| &it.ancestors);
+    let ancestors_of_table =
+        all.iter().find(|it| it.name == *table).into_iter().flat_map(|it| &it.ancestors);
     let partitions = all.iter().filter(|it| it.ancestors.contains(table)).map(|it| &it.name);
-    let names = [table].into_iter().chain(partitions).chain(own).map(qualified);
+    let names = [table].into_iter().chain(partitions).chain(ancestors_of_table).map(qualified);
     names
         .filter(|name| captured.tables.as_ref().is_some_and(|all| all.contains_key(name)))
         .collect()
@@ -110,15 +111,18 @@ pub(super) fn uncaptured_tables<'a>(
     selected: &'a [Listed],
     captured: &BTreeMap<String, ReadState>,
 ) -> Vec<&'a TableName> {
-    let is_work = |name: &TableName| {
+    let is_work_table = |name: &TableName| {
         let is_of = |engine| WorkTable::recognize(engine, &name.schema, &name.table).is_some();
         is_of(Engine::Postgres) || is_of(Engine::MySql)
     };
     let signals = source.setting("signal.data.collection");
-    let has_signals = |name: &TableName| name.to_string().eq_ignore_ascii_case(signals.trim());
+    let is_signal_table = |name: &TableName| name.to_string().eq_ignore_ascii_case(signals.trim());
 
     let leaves = selected.iter().filter(|it| !it.is_partitioned && !is_captured(it, captured));
-    leaves.map(|table| &table.name).filter(|name| !is_work(name) && !has_signals(name)).collect()
+    leaves
+        .map(|table| &table.name)
+        .filter(|name| !is_work_table(name) && !is_signal_table(name))
+        .collect()
 }
 
 /// Decides whether a table that is not captured is a fault. Without an include list, an

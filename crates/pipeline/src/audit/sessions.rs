@@ -104,8 +104,8 @@ impl AuditSessions {
         self.has_parked = false;
     }
 
-    /// Closes the sessions if the source's shutdown waits for them (rule R8). The target's waits
-    /// for the sink anyway.
+    /// Closes the sessions if the source's shutdown waits for them (rule R8). The target needs no such
+    /// check, because its shutdown waits for the sink anyway.
     pub async fn yield_to_shutdown(&mut self) {
         let source = |open: &OpenSessions| Some((open.source.clone()?, open.opened));
         let parked = self.pool.borrow().quota.parked(self.number).and_then(source);
@@ -136,17 +136,17 @@ impl AuditSessions {
         self.pool.borrow().quota.parked(self.number).is_some()
     }
 
-    /// Returns true if another audit has needed the place of the last step's sessions.
+    /// Returns true if another audit has closed the last step's sessions to stay within the quota.
     pub(super) fn is_displaced(&self) -> bool {
         self.has_parked && !self.is_open()
     }
 
     /// Returns the last step's sessions, if they still work and suit the pipeline.
-    pub(super) async fn resume(&self, seen: &Observation) -> Option<OpenSessions> {
+    pub(super) async fn resume(&self, observation: &Observation) -> Option<OpenSessions> {
         let mut open = self.pool.borrow_mut().quota.take(self.number)?;
         // A connector's reader knows the tables only as they were described at its login.
         let is_outdated = open.source.is_none() && self.plan.is_none();
-        if is_outdated || open.settings != seen.settings || open.opened.elapsed() > MAX_AGE {
+        if is_outdated || open.settings != observation.settings || open.opened.elapsed() > MAX_AGE {
             return None;
         }
 
@@ -161,48 +161,50 @@ impl AuditSessions {
     /// Logs in to both databases. Returns `None` if the source captures no database yet.
     pub(super) async fn open(
         &self,
-        seen: &Observation,
+        observation: &Observation,
         target: &Address,
         schedule: &mut Schedule,
         meter: &mut BusyMeter,
     ) -> Result<Option<OpenSessions>, Hindrance> {
         // A MySQL session can read every captured database.
-        let source = seen.pipeline.addresses(&seen.settings[0])?.into_iter().next();
-        schedule.allow_logins(&seen.settings)?;
+        let source = observation.pipeline.addresses(&observation.settings[0])?.into_iter().next();
+        schedule.allow_logins(&observation.settings)?;
 
         let mut servers = match &source {
             Some(source) => vec![server_of(source)],
             // SQL Server's reader has a second session, for the catalog.
-            None => vec![SERVER_KEYS.map(|key| setting(&seen.settings[0], key)).join(" "); 2],
+            None => {
+                vec![SERVER_KEYS.map(|key| setting(&observation.settings[0], key)).join(" "); 2]
+            }
         };
         servers.push(server_of(target));
         meter.wait(self.reserve(&servers)).await?;
 
-        let mut failed = |side: Side, error: Error| {
+        let mut to_hindrance = |side: Side, error: Error| {
             if error.cause != Cause::Login {
                 return Hindrance::from(error);
             }
-            schedule.note_rejection(side, &seen.settings[side as usize], &error.what);
+            schedule.note_rejection(side, &observation.settings[side as usize], &error.what);
             Hindrance::Login(side, error.what)
         };
 
         let opened = Instant::now();
-        let rows = seen.pipeline.open_rows(&seen.settings[0], REQUEST_TIMEOUT).await;
+        let rows = observation.pipeline.open_rows(&observation.settings[0], REQUEST_TIMEOUT).await;
         let target = self.connect(target, "target");
-        let sessions = match (rows.map_err(|error| failed(Side::Source, error))?, &source) {
+        let sessions = match (rows.map_err(|error| to_hindrance(Side::Source, error))?, &source) {
             (Some(rows), _) => {
-                let target = target.await.map_err(|error| failed(Side::Sink, error))?;
+                let target = target.await.map_err(|error| to_hindrance(Side::Sink, error))?;
                 Sessions::Rows(rows, Box::new(target))
             }
             (None, Some(source)) => {
                 let source = self.connect(source, "source").await;
-                let source = source.map_err(|error| failed(Side::Source, error))?;
-                let target = target.await.map_err(|error| failed(Side::Sink, error))?;
+                let source = source.map_err(|error| to_hindrance(Side::Source, error))?;
+                let target = target.await.map_err(|error| to_hindrance(Side::Sink, error))?;
                 Sessions::Databases(Box::new([source, target]))
             }
             (None, None) => return Ok(None),
         };
-        Ok(Some(OpenSessions { sessions, source, settings: seen.settings.clone(), opened }))
+        Ok(Some(OpenSessions { sessions, source, settings: observation.settings.clone(), opened }))
     }
 
     async fn reserve(&self, servers: &[String]) -> Result<(), Hindrance> {

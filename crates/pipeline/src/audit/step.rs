@@ -1,7 +1,9 @@
 //! One step of the audit: it compares ranges for a short time, after which the audit rests.
 //!
 //! A row is confirmed to differ only if the target keeps the same wrong value while it passes
-//! several barriers, and the table's definition is still the same afterwards.
+//! several barriers, and the table's definition is still the same afterwards. The target passes a
+//! barrier when it has every change that the source had committed before the barrier was requested.
+//! A suspect is a row that has not been seen equal yet.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -14,11 +16,11 @@ use highwater_verify::{
     Cause, CopiedTable, DifferenceKind, Error, JudgedRow, Matching, Sessions, Suspects, TablePair,
 };
 
-use super::ledger::{Difference, Gap, RangeResult, Row, RowKind, Table, Work};
+use super::ledger::{Difference, DifferingRow, Gap, RangeResult, RowKind, TableLedger, TableWork};
 use super::meter::BusyMeter;
 use super::plan::AuditPlan;
 use super::progress::AuditSpeed;
-use super::schedule::{Pace, Reads, watch_pause, worthwhile_after};
+use super::schedule::{Pace, SuspectReads, watch_pause, worthwhile_after};
 use super::sessions::{AuditPool, AuditSessions};
 use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, scope};
 use crate::verify::advice::advice;
@@ -58,41 +60,41 @@ pub async fn step_with(
     server: &impl AuditServer,
     ledger: &mut Ledger,
     schedule: &mut Schedule,
-    kept: &mut AuditSessions,
+    sessions: &mut AuditSessions,
 ) {
     let began_at = now();
     let mut meter = BusyMeter::start();
-    let was_open = kept.is_open();
-    let mut result = Box::pin(run(server, ledger, schedule, kept, &mut meter)).await;
+    let was_open = sessions.is_open();
+    let mut result = Box::pin(run(server, ledger, schedule, sessions, &mut meter)).await;
     // A server may end an idle session, which a connector's reader notices only when it is used.
     if was_open && matches!(result, Err(Hindrance::Failed(_))) {
-        kept.close();
-        result = Box::pin(run(server, ledger, schedule, kept, &mut meter)).await;
+        sessions.close();
+        result = Box::pin(run(server, ledger, schedule, sessions, &mut meter)).await;
     }
     if result.is_err() {
-        kept.close();
+        sessions.close();
     }
 
     let hindrance = result.err().map(|it| match it {
-        Hindrance::Login(side, what) => Hindrance::Login(side, quoted(server, &what)),
-        Hindrance::Failed(what) => Hindrance::Failed(quoted(server, &what)),
+        Hindrance::Login(side, what) => Hindrance::Login(side, status_text(server, &what)),
+        Hindrance::Failed(what) => Hindrance::Failed(status_text(server, &what)),
         other => other,
     });
     if matches!(hindrance, Some(Hindrance::Obstacle(_))) {
         ledger.tables.clear();
     }
 
-    let is_whole = hindrance.is_none();
+    let is_complete = hindrance.is_none();
     schedule.note_step(meter.busy(), hindrance, Instant::now());
     let rest = schedule.remaining_rest().max(MIN_REST);
-    if is_whole {
+    if is_complete {
         schedule.speed.note_cycle(meter.elapsed() + rest);
     }
     ledger.note_step(schedule, rest, began_at, now());
 }
 
 /// Prepares a database's message for the status. It may quote a row.
-fn quoted(server: &impl AuditServer, what: &str) -> String {
+fn status_text(server: &impl AuditServer, what: &str) -> String {
     row_data(cut(server.redact(what), MAX_ERROR_WIDTH))
 }
 
@@ -101,7 +103,9 @@ fn now() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-async fn in_time<T>(work: impl Future<Output = Result<T, Hindrance>>) -> Result<T, Hindrance> {
+async fn within_catch_up_timeout<T>(
+    work: impl Future<Output = Result<T, Hindrance>>,
+) -> Result<T, Hindrance> {
     let late = |_| Err(Hindrance::Waiting("the target is behind its source".to_owned()));
     tokio::time::timeout(CATCH_UP_TIMEOUT, work).await.unwrap_or_else(late)
 }
@@ -114,11 +118,11 @@ async fn observe(server: &impl AuditServer) -> Result<Observation, Hindrance> {
 /// Waits until the target has the whole trail, and at least the records before `offset`.
 async fn caught_up(
     server: &impl AuditServer,
-    seen: Observation,
+    observation: Observation,
     offset: u64,
 ) -> Result<Observation, Hindrance> {
-    let pipeline = seen.connectors();
-    scope::admit(&pipeline, &seen.captured)?;
+    let pipeline = observation.connectors();
+    scope::admit(&pipeline, &observation.captured)?;
 
     // The end is read after the source's state, so it covers every snapshot that has finished.
     let trail = pipeline.trail();
@@ -127,41 +131,44 @@ async fn caught_up(
         tokio::time::sleep(SHORT_POLL_INTERVAL).await;
         server.check_running()?;
     }
-    Ok(seen)
+    Ok(observation)
 }
 
 async fn run(
     server: &impl AuditServer,
     ledger: &mut Ledger,
     schedule: &mut Schedule,
-    kept: &mut AuditSessions,
+    audit_sessions: &mut AuditSessions,
     meter: &mut BusyMeter,
 ) -> Result<(), Hindrance> {
     schedule.awaits_read = false;
-    let seen = meter.wait(in_time(observe(server))).await?;
-    schedule.awaits_read = !scope::is_idle(&seen.captured, |_| true);
-    let pace = *schedule.pace.insert(Pace::of(&seen.settings[1]));
-    let seen = meter.wait(in_time(caught_up(server, seen, 0))).await?;
+    let observation = meter.wait(within_catch_up_timeout(observe(server))).await?;
+    schedule.awaits_read = !scope::is_idle(&observation.captured, |_| true);
+    let pace = *schedule.pace.insert(Pace::of(&observation.settings[1]));
+    let observation =
+        meter.wait(within_catch_up_timeout(caught_up(server, observation, 0))).await?;
 
-    let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
+    let verifier = observation.pipeline.verifier(server.host(), &observation.settings[1])?;
     let unsupported = || Hindrance::Obstacle("the target is not a database".to_owned());
     let address = verifier.address().ok_or_else(unsupported)?;
 
-    kept.plan.take_if(|plan| !plan.is_current(&seen) || ledger.is_listing_due(pace, now()));
-    let is_displaced = kept.is_displaced();
-    let mut open = meter.wait(kept.resume(&seen)).await;
+    audit_sessions
+        .plan
+        .take_if(|plan| !plan.is_current(&observation) || ledger.is_listing_due(pace, now()));
+    let is_displaced = audit_sessions.is_displaced();
+    let mut open = meter.wait(audit_sessions.resume(&observation)).await;
     if open.is_none() {
-        open = kept.open(&seen, address, schedule, meter).await?;
+        open = audit_sessions.open(&observation, address, schedule, meter).await?;
     }
     let Some(mut open) = open else {
         ledger.list(Vec::new(), now());
-        kept.close();
+        audit_sessions.close();
         return Ok(());
     };
 
     if let Sessions::Databases(both) = &mut open.sessions {
         let [source, target] = &mut **both;
-        if verifier.is_cut_over(target, &source.name, seen.pipeline.names().sink).await {
+        if verifier.is_cut_over(target, &source.name, observation.pipeline.names().sink).await {
             return Err(Hindrance::Obstacle("the target has been cut over".to_owned()));
         }
     }
@@ -170,8 +177,8 @@ async fn run(
         server,
         meter,
         verifier,
-        pipeline: seen.connectors(),
-        seen,
+        pipeline: observation.connectors(),
+        observation,
         sessions: &mut open.sessions,
         pace,
         speed: &mut schedule.speed,
@@ -179,22 +186,22 @@ async fn run(
         rereads_until: Duration::ZERO,
         rows: 0,
     };
-    let plan = match kept.plan.take() {
+    let plan = match audit_sessions.plan.take() {
         Some(plan) => plan,
         None => step.list(ledger).await?,
     };
     let time = pace.step_time(step.meter.busy(), is_displaced);
     match step.work(&plan, ledger, time).await {
-        Ok(()) => kept.plan = Some(plan),
+        Ok(()) => audit_sessions.plan = Some(plan),
         Err(Interruption::Step(hindrance)) => return Err(hindrance),
         // A migration or a privilege may be the cause, so the next step logs in and lists the tables.
         Err(Interruption::Table(_)) => {}
     }
 
-    if kept.plan.is_some() && ledger.next(pace, now() + pace.linger_ms()).is_some() {
-        kept.park(open).await;
+    if audit_sessions.plan.is_some() && ledger.next(pace, now() + pace.linger_ms()).is_some() {
+        audit_sessions.park(open).await;
     } else {
-        kept.close();
+        audit_sessions.close();
     }
     Ok(())
 }
@@ -227,7 +234,7 @@ struct AuditStep<'a, S> {
     verifier: Box<dyn Verifier>,
     pipeline: Pipeline,
     /// The state at the last barrier.
-    seen: Observation,
+    observation: Observation,
     sessions: &'a mut Sessions,
     pace: Pace,
     speed: &'a mut AuditSpeed,
@@ -262,7 +269,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
         Ok(plan)
     }
 
-    /// Compares for about this busy `time`: first the tables whose turn it is, then by size.
+    /// Compares for about this busy `time`: first the tables that have waited longest, then by size.
     async fn work(
         &mut self,
         plan: &AuditPlan,
@@ -282,10 +289,10 @@ impl<S: AuditServer> AuditStep<'_, S> {
 
         // One table can overrun the first part. The second grows with it, which keeps the shares.
         let busy = self.meter.busy();
-        let matched = worthwhile_after(busy.saturating_sub(began));
-        let until = busy + matched.max(time - time / STEP_PARTS);
+        let proportional_time = worthwhile_after(busy.saturating_sub(began));
+        let until = busy + proportional_time.max(time - time / STEP_PARTS);
         while self.meter.busy() < until {
-            let by_size = ledger.next_by_size(pace, now()).map(|name| (name, Work::Scan));
+            let by_size = ledger.next_by_size(pace, now()).map(|name| (name, TableWork::Scan));
             let Some((name, work)) = by_size.or_else(|| ledger.next(pace, now())) else { break };
             self.visit(plan, ledger, &name, work, until).await?;
         }
@@ -298,10 +305,10 @@ impl<S: AuditServer> AuditStep<'_, S> {
         plan: &AuditPlan,
         ledger: &mut Ledger,
         name: &str,
-        work: Work,
+        work: TableWork,
         until: Duration,
     ) -> Result<(), Interruption> {
-        let table = plan.tables.get(name).ok_or_else(migrating)?;
+        let table = plan.tables.get(name).ok_or_else(table_altered)?;
         let is_pending = ledger.tables.get(name).is_some_and(|it| ledger.is_pending(it));
         let began = self.meter.busy();
         self.rows = 0;
@@ -309,19 +316,19 @@ impl<S: AuditServer> AuditStep<'_, S> {
         let mut result = Box::pin(self.compare(plan, table, ledger, work, until)).await;
 
         let entry = ledger.table(name);
-        if is_pending && work == Work::Scan && result.is_ok() {
+        if is_pending && work == TableWork::Scan && result.is_ok() {
             self.speed.note_visit(entry, self.rows, self.meter.busy().saturating_sub(began));
         }
         if let Some(difference) = &mut entry.difference {
             difference.remedy = self.remedy(plan, table, difference);
         }
 
-        // The copy may have the only good rows (rule R13).
+        // A table in doubt is not repaired, because its copy may have the only good rows (rule R13).
         if result.is_ok() && self.pace.repairs && !self.doubted.iter().any(|it| it == name) {
             result = self.repair(plan, table, entry).await;
         }
         if let Err(Interruption::Table(error)) = &result {
-            entry.fail(&quoted(self.server, &error.what), now());
+            entry.fail(&status_text(self.server, &error.what), now());
         }
         result
     }
@@ -332,7 +339,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
         let keeps_extra = report.counts[DifferenceKind::Extra as usize] > 0
             && scope::kept_rows(&self.pipeline).is_some();
 
-        if advice.has_snapshot && !keeps_extra && !self.seen.pipeline.reads_rows() {
+        if advice.has_snapshot && !keeps_extra && !self.observation.pipeline.reads_rows() {
             format!("run highwater pipeline repair {}", shell_word(&self.pipeline.source.name))
         } else {
             advice.text
@@ -345,14 +352,15 @@ impl<S: AuditServer> AuditStep<'_, S> {
         &mut self,
         plan: &AuditPlan,
         table: &CopiedTable,
-        entry: &mut Table,
+        entry: &mut TableLedger,
     ) -> Result<(), Interruption> {
         let Some((columns, keys)) = entry.rows_to_repair() else { return Ok(()) };
         let Sessions::Databases(databases) = &mut *self.sessions else { return Ok(()) };
         let [source, target] = &mut **databases;
 
-        let names = scope::captured_names(table.source(), &plan.all, &self.seen.captured);
-        let has_keys = names.iter().all(|name| self.seen.pipeline.record_key(name).is_some());
+        let names = scope::captured_names(table.source(), &plan.all, &self.observation.captured);
+        let has_keys =
+            names.iter().all(|name| self.observation.pipeline.record_key(name).is_some());
         let key = source.source_key(table.source(), &columns).await?;
         if !has_keys {
             return Ok(());
@@ -377,9 +385,9 @@ impl<S: AuditServer> AuditStep<'_, S> {
         }
 
         for name in names {
-            let mut repair = self.seen.repair_of(&name);
+            let mut repair = self.observation.repair_of(&name);
             repair.condition = Some(condition.clone());
-            self.server.request_repair(&self.seen.captured, &repair).await?;
+            self.server.request_repair(&self.observation.captured, &repair).await?;
         }
         entry.note_repair(keys);
         Err(Hindrance::Waiting("the source is reading rows for a repair".to_owned()).into())
@@ -387,8 +395,15 @@ impl<S: AuditServer> AuditStep<'_, S> {
 
     async fn plan(&mut self) -> Result<AuditPlan, Hindrance> {
         let api = self.server.api();
-        AuditPlan::read(api, &*self.verifier, &self.seen, &self.doubted, self.sessions, self.meter)
-            .await
+        AuditPlan::read(
+            api,
+            &*self.verifier,
+            &self.observation,
+            &self.doubted,
+            self.sessions,
+            self.meter,
+        )
+        .await
     }
 
     async fn compare(
@@ -396,14 +411,14 @@ impl<S: AuditServer> AuditStep<'_, S> {
         plan: &AuditPlan,
         table: &CopiedTable,
         ledger: &mut Ledger,
-        work: Work,
+        work: TableWork,
         until: Duration,
     ) -> Result<(), Interruption> {
         let name = qualified(table.source());
         let entry = ledger.table(&name);
         let began = self.meter.busy();
         match self.sessions.matching(table, &plan.options).await? {
-            Matching::Comparable(pair) if work == Work::Recheck => {
+            Matching::Comparable(pair) if work == TableWork::Recheck => {
                 let mut suspects = Suspects::new(entry.known_keys(&pair.key_columns()));
                 self.rereads_until = self.meter.busy() + REREAD_TIME;
                 self.reread(&pair, &mut suspects).await?;
@@ -470,7 +485,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
             if !confirmed.is_empty() {
                 match self.current_matching(name).await? {
                     Some(Matching::Comparable(it)) if it.definition() == definition => {}
-                    _ => return Err(migrating()),
+                    _ => return Err(table_altered()),
                 }
             }
 
@@ -500,17 +515,17 @@ impl<S: AuditServer> AuditStep<'_, S> {
         // Most rows are only lagging, and need no barrier.
         self.reread(pair, &mut suspects).await?;
 
-        let mut barriers = Vec::new();
+        let mut barrier_times = Vec::new();
         while !suspects.is_empty() {
-            barriers.push(Instant::now());
+            barrier_times.push(Instant::now());
             self.pass_barrier(Some((pair, &mut suspects))).await?;
             self.reread(pair, &mut suspects).await?;
 
             // A wrong value counts only if it has lasted through the last `BARRIERS` barriers.
-            let Some(since) = barriers.iter().nth_back(BARRIERS - 1) else { continue };
+            let Some(since) = barrier_times.iter().nth_back(BARRIERS - 1) else { continue };
             let judged = pair.judge(&suspects, *since);
             let is_decided = judged.iter().all(|row| row.kind != DifferenceKind::Unsettled);
-            if is_decided || barriers.len() >= MAX_BARRIERS {
+            if is_decided || barrier_times.len() >= MAX_BARRIERS {
                 return Ok(judged);
             }
         }
@@ -518,7 +533,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
     }
 
     async fn reread(&mut self, pair: &TablePair, suspects: &mut Suspects) -> Result<(), Error> {
-        let mut reads = Reads::default();
+        let mut reads = SuspectReads::default();
         loop {
             let is_changing = self.sessions.reread(pair, suspects).await?;
             let pause = reads.pause_after(is_changing, self.meter.busy() < self.rereads_until);
@@ -540,17 +555,17 @@ impl<S: AuditServer> AuditStep<'_, S> {
         let server = self.server;
         let source = &self.pipeline.source.name;
         server.check_running()?;
-        let mut passing = Box::pin(in_time(async {
+        let mut passing = Box::pin(within_catch_up_timeout(async {
             let offset = catch_up::barrier(server.api(), source).await?.offset;
             caught_up(server, observe(server).await?, offset).await
         }));
         self.meter.charged += BARRIER_COST;
 
         let mut is_changing = true;
-        let seen = loop {
+        let observation = loop {
             let waiting = tokio::time::timeout(watch_pause(is_changing), &mut passing);
-            if let Ok(seen) = self.meter.wait(waiting).await {
-                break seen?;
+            if let Ok(observation) = self.meter.wait(waiting).await {
+                break observation?;
             }
             if let Some((pair, suspects)) = &mut watched
                 && self.meter.busy() < self.rereads_until
@@ -562,10 +577,10 @@ impl<S: AuditServer> AuditStep<'_, S> {
             }
         };
 
-        if seen.settings != self.seen.settings {
+        if observation.settings != self.observation.settings {
             return Err(Hindrance::Waiting("the settings have changed".to_owned()).into());
         }
-        self.seen = seen;
+        self.observation = observation;
         Ok(())
     }
 
@@ -587,23 +602,23 @@ impl<S: AuditServer> AuditStep<'_, S> {
             self.pass_barrier(None).await?;
             match self.current_matching(name).await? {
                 Some(Matching::Lacking { columns, has_values: true }) if columns == lacking => {}
-                _ => return Err(migrating()),
+                _ => return Err(table_altered()),
             }
         }
         Ok(())
     }
 }
 
-fn migrating() -> Interruption {
+fn table_altered() -> Interruption {
     Hindrance::Waiting("a table is being altered".to_owned()).into()
 }
 
-fn confirmed_row(JudgedRow { key, kind, columns, .. }: JudgedRow) -> Option<Row> {
+fn confirmed_row(JudgedRow { key, kind, columns, .. }: JudgedRow) -> Option<DifferingRow> {
     let kind = match kind {
         DifferenceKind::Missing => RowKind::Missing,
         DifferenceKind::Extra => RowKind::Extra,
         DifferenceKind::Different => RowKind::Different,
         DifferenceKind::Unsettled => return None,
     };
-    Some(Row { key, kind, columns, confirmed_at: 0, is_requested: false })
+    Some(DifferingRow { key, kind, columns, confirmed_at: 0, is_requested: false })
 }

@@ -9,9 +9,9 @@ use highwater_control::kind::Settings;
 use highwater_verify::{Cursor, Listed, TableName};
 use serde_json::{Value, json};
 
-use super::ledger::{Gap, ListedTable, RangeResult, Row, RowKind, Work};
+use super::ledger::{DifferingRow, Gap, ListedTable, RangeResult, RowKind, TableWork};
 use super::progress::{AuditedState, expect_progress};
-use super::schedule::{Pace, Reads};
+use super::schedule::{Pace, SuspectReads};
 use super::{Hindrance, Ledger, Schedule, Side, scope};
 
 const PACE: Pace = Pace { percent: 1, interval: Duration::from_hours(1), repairs: false };
@@ -28,7 +28,7 @@ fn sized(name: &str, rows: u64) -> ListedTable {
 }
 
 fn range(keys: std::ops::Range<u32>, is_last: bool) -> RangeResult {
-    let row = |key: u32| Row {
+    let row = |key: u32| DifferingRow {
         key: vec![key.to_string()],
         kind: RowKind::Missing,
         columns: Vec::new(),
@@ -40,7 +40,7 @@ fn range(keys: std::ops::Range<u32>, is_last: bool) -> RangeResult {
 }
 
 fn scan(ledger: &mut Ledger, table: &str, range: RangeResult, now: i64) -> bool {
-    ledger.table(table).visit(Work::Scan, now);
+    ledger.table(table).visit(TableWork::Scan, now);
     ledger.table(table).cursor("definition", now);
     ledger.note_range(table, range, now)
 }
@@ -60,7 +60,7 @@ fn only_a_new_doubt_makes_a_pass_due_at_once() {
     scan(&mut ledger, "a", range(0..0, true), 0);
     assert!(!ledger.note_doubts(&status("a cascade")) && ledger.next(PACE, MINUTE).is_none());
     assert!(ledger.note_doubts(&doubt));
-    assert_eq!(ledger.next(PACE, MINUTE), Some(("a".to_owned(), Work::Scan)));
+    assert_eq!(ledger.next(PACE, MINUTE), Some(("a".to_owned(), TableWork::Scan)));
     assert!(!ledger.note_doubts(&doubt) && !ledger.note_doubts(&json!({ "tasks": [] })));
 }
 
@@ -69,7 +69,7 @@ fn a_table_has_matched_only_after_a_whole_pass_and_since_its_start() {
     assert_eq!(ledger(&[]).overview().state, Unchecked);
     let mut ledger = ledger(&["a", "b"]);
     assert!(!scan(&mut ledger, "a", range(0..0, false), 1_000));
-    assert_eq!(ledger.next(PACE, 2_000), Some(("b".to_owned(), Work::Scan)));
+    assert_eq!(ledger.next(PACE, 2_000), Some(("b".to_owned(), TableWork::Scan)));
     assert!(scan(&mut ledger, "b", range(0..0, true), 2_000));
     assert_eq!((ledger.overview().state, ledger.overview().matched), (Unchecked, 1));
     let mut ledger: Ledger = serde_json::from_value(json!(ledger)).unwrap();
@@ -105,13 +105,13 @@ fn a_difference_lasts_until_its_rows_are_equal() {
     scan(&mut ledger, "a", range(7..9, true), 1);
     assert_eq!(hide_row_data(&ledger.overview().tables[0].rows[0]), "missing [row data hidden]");
     assert_eq!(ledger.next(PACE, 2), None);
-    assert_eq!(ledger.next(PACE, 2 * MINUTE), Some(("a".to_owned(), Work::Recheck)));
+    assert_eq!(ledger.next(PACE, 2 * MINUTE), Some(("a".to_owned(), TableWork::Recheck)));
     assert!((0..3).any(|_| ledger.table("a").fail("timeout", 3)));
     ledger.table("a").note_recheck(|key| key == ["7"]);
     assert_eq!(ledger.overview().tables[0].what, "rows differ: 1 missing");
     ledger.table("a").note_recheck(|_| false);
     assert_eq!(ledger.overview().state, Unchecked);
-    assert_eq!(ledger.next(PACE, 4), Some(("a".to_owned(), Work::Scan)));
+    assert_eq!(ledger.next(PACE, 4), Some(("a".to_owned(), TableWork::Scan)));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_range_with_too_many_differences_is_held_until_it_matches() {
     assert_eq!(ledger.next(PACE, 2), None);
     ledger.table("a").note_recheck(|_| false);
     assert_eq!(ledger.overview().state, Different);
-    assert_eq!(ledger.next(PACE, 2), Some(("a".to_owned(), Work::Scan)));
+    assert_eq!(ledger.next(PACE, 2), Some(("a".to_owned(), TableWork::Scan)));
     scan(&mut ledger, "a", range(0..0, false), 3);
     assert_eq!(ledger.overview().state, Unchecked);
 }
@@ -177,7 +177,7 @@ fn a_rejected_login_waits_for_another_secret_or_a_restart_of_its_connector() {
 #[test]
 fn only_a_changing_row_is_read_often() {
     let count = |is_changing, has_budget| {
-        let mut reads = Reads::default();
+        let mut reads = SuspectReads::default();
         1 + std::iter::from_fn(|| reads.pause_after(is_changing, has_budget)).count()
     };
     assert_eq!([count(false, true), count(true, true), count(true, false)], [4, 40, 4]);
@@ -271,7 +271,7 @@ fn large_tables_get_ranges_in_proportion_to_their_rows() {
         scan(&mut ledger, &name, equal_rows(10_000, false), now);
     }
     assert_eq!(["x", "y"].map(|name| ledger.table(name).compared()), [750_000, 250_000]);
-    assert_eq!(ledger.next(PACE, 101), Some(("small0".to_owned(), Work::Scan)));
+    assert_eq!(ledger.next(PACE, 101), Some(("small0".to_owned(), TableWork::Scan)));
 }
 
 #[test]

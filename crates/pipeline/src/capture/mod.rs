@@ -132,8 +132,9 @@ impl Capture {
         let request = Client::new(api).config_now(&self.plan.name);
         // Printing needs no server, so one that is absent or slow is not waited for.
         let stored = tokio::time::timeout(PRINT_TIMEOUT, request).await;
-        let is_unknown = |error: &CommandError| error.exit != Exit::Unreachable;
-        if stored.as_ref().map_or(true, |answer| answer.as_ref().is_err_and(is_unknown)) {
+        // Warn after a timeout or an error, but not if no server is reachable.
+        let is_server_error = |error: &CommandError| error.exit != Exit::Unreachable;
+        if stored.as_ref().map_or(true, |answer| answer.as_ref().is_err_and(is_server_error)) {
             api.operator().warn(&format!(
                 "the server did not show connector {}, so the file lacks anything that it hides",
                 self.plan.name
@@ -146,10 +147,10 @@ impl Capture {
             .flatten()
             .and_then(|it| self.plan.config(Some(&it)).ok());
         let lists = [TABLES, "schema.include.list", EXCLUDED_TABLES, EXCLUDED_COLUMNS];
-        let hides = |key: &str| {
+        let is_hiding_key = |key: &str| {
             key.starts_with("column.") || lists.iter().any(|own| key == self.plan.key(own))
         };
-        for (key, value) in merged.into_iter().flatten().filter(|(key, _)| hides(key)) {
+        for (key, value) in merged.into_iter().flatten().filter(|(key, _)| is_hiding_key(key)) {
             if file["config"][&key] != value {
                 let name = &self.plan.name;
                 api.operator().note(&format!("{} keeps what connector {name} hides", safe(&key)));
@@ -312,7 +313,7 @@ async fn summary(api: &dyn Server, capture: &CheckedCapture, ending: &str) -> St
     let SourceConfigBuilder { name, database, form, .. } = plan;
     let value = |common| plain(&config[form.key(common)]);
     let kafka: KafkaAddress = fetch(api, "/highwater/v1/kafka").await.unwrap_or_default();
-    let at = url_flag(api);
+    let url_option = url_flag(api);
     let release = if form.needs_release() { " --drop-slot" } else { "" };
 
     // A webhook has lines of its own, and its user needs no other way to read the changes.
@@ -322,8 +323,8 @@ async fn summary(api: &dyn Server, capture: &CheckedCapture, ending: &str) -> St
         lines.push(("WebSocket", api.url().replacen("http", "ws", 1) + &stream_path(name)));
         lines.push(("Kafka", format!("{}, topic {}", or_dash(&kafka.bootstrap), value(TRAIL))));
     }
-    lines.push(("Status", format!("highwater connector show {name}{at}")));
-    lines.push(("Remove", format!("highwater connector delete {name}{release}{at}")));
+    lines.push(("Status", format!("highwater connector show {name}{url_option}")));
+    lines.push(("Remove", format!("highwater connector delete {name}{release}{url_option}")));
     if lists_addresses && Client::new(api).has_console().await {
         lines.push(("Console", format!("{}/console/connectors/{}", api.url(), segment(name))));
     }

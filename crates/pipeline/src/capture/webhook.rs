@@ -105,14 +105,14 @@ fn replacement(name: &str, stored: &Value, config: &Value) -> Option<String> {
         return None;
     }
     let [old, new] = [old, new].map(|url| Address::parse(&url).ok().map(|it| it.origin));
-    let place = |origin: &Option<String>| {
+    let at_origin = |origin: &Option<String>| {
         origin.as_ref().map_or(String::new(), |origin| format!(" at {}", safe(origin)))
     };
     Some(format!(
         "another URL{} replaces the URL{} of webhook {name}. The old URL gets no further changes, and \
          the new one does not get the rows that were already sent",
-        place(&new),
-        place(&old)
+        at_origin(&new),
+        at_origin(&old)
     ))
 }
 

@@ -66,7 +66,7 @@ pub async fn refuse_by_hand(
     }
 
     let sink = sink.map(|sink| sink.name.as_str());
-    let sql = match counters(operator, reader, &plan, &mut *target, sink).await {
+    let sql = match counter_sql(operator, reader, &plan, &mut *target, sink).await {
         Ok(sql) if sql.is_empty() => {
             vec!["-- The source has no sequences or identities.".to_owned()]
         }
@@ -131,17 +131,17 @@ impl ManualCommands {
     async fn of_pipeline(api: &dyn Server, pipeline: &Pipeline, urls: &str) -> Self {
         let Pipeline { source, sink, .. } = pipeline;
         let name = shell_word(&source.name);
-        let at = url_flag(api);
+        let url_option = url_flag(api);
         let status: PipelineStatus =
             fetch(api, &route(&source.name, "status")).await.unwrap_or_default();
 
         let mut commands = Self {
             complete: format!(
-                "highwater replicate {urls} --name {name} --schema full --until-caught-up --verbose{at}"
+                "highwater replicate {urls} --name {name} --schema full --until-caught-up --verbose{url_option}"
             ),
-            verify: format!("highwater verify {urls}{at}"),
-            stop: format!("highwater connector stop {}{at}", shell_word(&sink.name)),
-            delete: format!("highwater pipeline delete {name}{at}"),
+            verify: format!("highwater verify {urls}{url_option}"),
+            stop: format!("highwater connector stop {}{url_option}", shell_word(&sink.name)),
+            delete: format!("highwater pipeline delete {name}{url_option}"),
         };
         for destination in &status.destinations {
             let key = shell_word(&destination.name);
@@ -152,10 +152,10 @@ impl ManualCommands {
                 // `highwater replicate` would add a second sink.
                 commands.complete = format!(
                     "give destination {key} `schema: full`, and wait until this reports no unfinished \
-                     schema: highwater pipeline show {name}{at}"
+                     schema: highwater pipeline show {name}{url_option}"
                 );
                 commands.verify =
-                    format!("highwater pipeline verify {name} --destination {key}{at}");
+                    format!("highwater pipeline verify {name} --destination {key}{url_option}");
             }
         }
         commands
@@ -173,7 +173,8 @@ async fn find_pipeline(
     decision::wanted(&feeding(&connectors, plan.form, &connection, target), options).cloned()
 }
 
-async fn counters(
+/// Returns the SQL that makes the target's sequences and identities continue after the source's.
+async fn counter_sql(
     operator: &dyn Operator,
     reader: DefinitionReader,
     plan: &SourceConfigBuilder,

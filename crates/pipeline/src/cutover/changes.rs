@@ -16,11 +16,11 @@ use crate::waiting::catch_up::{self, through_outage};
 
 pub(super) const CHANGED: &str = "CUTOVER_SOURCE_CHANGED";
 
-const PAGE: usize = 100;
+const PAGE_SIZE: usize = 100;
 
 /// Returns true for a record of another sink's repair or bookkeeping, which does not change the
 /// source's data.
-pub(super) fn is_for_another(record: &Record, sink: &str) -> bool {
+pub(super) fn is_unrelated_record(record: &Record, sink: &str) -> bool {
     let table = record.row.as_ref().and_then(|row| row.table.rsplit('.').next());
     let mut headers = record.headers.iter();
     headers.any(|header| header.name == repair::HEADER && header.value.as_deref() != Some(sink))
@@ -46,50 +46,55 @@ async fn first_change(
 
     let trail = segment(&pipeline.trail());
     let mut from = offset;
-    let unknown = || "a captured table".to_owned();
+    let unknown_table = || "a captured table".to_owned();
     let record = loop {
         // The route truncates the records of a longer page sooner.
-        let limit = if from == offset { 1 } else { PAGE };
+        let limit = if from == offset { 1 } else { PAGE_SIZE };
         let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit={limit}");
         let page: RecordPage = match through_outage(async || fetch(api, &path).await).await {
-            Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
+            Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown_table())),
             page => page?,
         };
 
         let is_empty = page.records.is_empty();
         let mut records = page.records.into_iter();
-        if let Some(record) = records.find(|record| !is_for_another(record, &pipeline.sink.name)) {
+        if let Some(record) =
+            records.find(|record| !is_unrelated_record(record, &pipeline.sink.name))
+        {
             break record;
         }
 
         // The other offsets belong to transaction markers, unless retention has deleted records.
         match page.next.parse() {
-            _ if page.from.parse() != Ok(from) => return Ok(Some(unknown())),
+            _ if page.from.parse() != Ok(from) => return Ok(Some(unknown_table())),
             _ if page.stopped == PageEnd::End => return Ok(None),
             Ok(next) if !is_empty => from = next,
-            _ => return Ok(Some(unknown())),
+            _ => return Ok(Some(unknown_table())),
         }
     };
 
     let text = record.value.flatten().unwrap_or_default();
     let value: Value = serde_json::from_str(&text).unwrap_or_default();
     Ok(Some(
-        value["source"]["table"].as_str().map_or_else(unknown, |table| format!("table {table}")),
+        value["source"]["table"]
+            .as_str()
+            .map_or_else(unknown_table, |table| format!("table {table}")),
     ))
 }
 
 /// Returns the name under which the operator accepts the loss of writes to an unlogged table.
-fn late_writes(table: &str) -> String {
+fn late_writes_name(table: &str) -> String {
     printable(format!("late writes to {table}").as_bytes())
 }
 
-/// The trail lacks such changes, so `--apply-changes` is no remedy.
-fn unlogged_changed_later(tables: &[String]) -> CommandError {
+/// Returns the error for writes to unlogged tables after the cut-over. The trail lacks such changes,
+/// so `--apply-changes` is no remedy.
+fn later_unlogged_change_error(tables: &[String]) -> CommandError {
     let what = format!(
         "unlogged tables have changed in the source since the cut-over, and the target lacks those changes: {}",
         tables.join(", ")
     );
-    let flag = |table: &String| format!(" --accept {}", shell_word(&late_writes(table)));
+    let flag = |table: &String| format!(" --accept {}", shell_word(&late_writes_name(table)));
     CommandError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
         .kept("the pipeline, whose sink stays stopped")
         .remedy(format!(
@@ -106,25 +111,27 @@ impl CutoverRun<'_> {
         marker: &Marker,
     ) -> Result<(), CommandError> {
         if let Some(subject) = first_change(self.api, pipeline, marker.offset).await? {
-            return Err(self.still_written(pipeline, &subject).await);
+            return Err(self.source_changed_error(pipeline, &subject).await);
         }
         let tables = self.written_unlogged(marker).await?;
         match tables.first() {
             None => Ok(()),
-            Some(_) if marker.is_final() => Err(unlogged_changed_later(&tables)),
-            Some(table) => Err(self.still_written(pipeline, &format!("table {table}")).await),
+            Some(_) if marker.is_final() => Err(later_unlogged_change_error(&tables)),
+            Some(table) => {
+                Err(self.source_changed_error(pipeline, &format!("table {table}")).await)
+            }
         }
     }
 
     /// Lists the unlogged tables with writes that the target lacks and the operator has not accepted.
     async fn written_unlogged(&mut self, marker: &Marker) -> Result<Vec<String>, CommandError> {
         let mut tables = self.databases.written_unlogged(marker).await?;
-        tables.retain(|table| !self.log.accepts(&late_writes(table)));
+        tables.retain(|table| !self.log.accepts(&late_writes_name(table)));
         Ok(tables)
     }
 
     /// Returns the error that reports that the source database was written to during the cut-over.
-    pub(super) async fn still_written(
+    pub(super) async fn source_changed_error(
         &mut self,
         pipeline: &Pipeline,
         subject: &str,
@@ -149,10 +156,10 @@ impl CutoverRun<'_> {
         if let Some(copied) = &marker.large_objects
             && self.databases.large_objects().await? != *copied
         {
-            return Err(self.changed_later(pipeline, marker, "a large object"));
+            return Err(self.later_change_error(pipeline, marker, "a large object"));
         }
         let tables = self.written_unlogged(marker).await?;
-        if tables.is_empty() { Ok(()) } else { Err(unlogged_changed_later(&tables)) }
+        if tables.is_empty() { Ok(()) } else { Err(later_unlogged_change_error(&tables)) }
     }
 
     /// Fails if a captured table has changed in the source since the cut-over.
@@ -166,17 +173,22 @@ impl CutoverRun<'_> {
             let remedy = format!(
                 "{}. If the source no longer exists, delete the connectors instead:\n    {}",
                 error.remedy,
-                self.deletion(marker, "")
+                self.delete_connectors_command(marker, "")
             );
             return Err(error.remedy(remedy));
         }
         match first_change(self.api, pipeline, marker.offset).await? {
-            Some(subject) => Err(self.changed_later(pipeline, marker, &subject)),
+            Some(subject) => Err(self.later_change_error(pipeline, marker, &subject)),
             None => Ok(()),
         }
     }
 
-    fn changed_later(&self, pipeline: &Pipeline, marker: &Marker, subject: &str) -> CommandError {
+    fn later_change_error(
+        &self,
+        pipeline: &Pipeline,
+        marker: &Marker,
+        subject: &str,
+    ) -> CommandError {
         let lacks = if marker.phase == Phase::Reopened { "may lack" } else { "lacks" };
         let what = format!(
             "{subject} has changed in the source since the cut-over, and the target {lacks} that change"
@@ -184,9 +196,9 @@ impl CutoverRun<'_> {
         let remedy = format!(
             "find the application that still uses the source, and run one of these lines\n    {}\n    \
              {} --apply-changes  # applies them, over the target's rows with equal keys, such as new serial ids\n    {}",
-            self.listing(marker),
+            self.list_changes_command(marker),
             self.command(pipeline),
-            self.discarding(marker),
+            self.discard_changes_command(marker),
         );
         CommandError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
             .kept("the pipeline, whose sink stays stopped")
@@ -194,22 +206,25 @@ impl CutoverRun<'_> {
     }
 
     /// Returns the command line that prints the source's changes since the cut-over.
-    pub(super) fn listing(&self, marker: &Marker) -> String {
+    pub(super) fn list_changes_command(&self, marker: &Marker) -> String {
         let trail = shell_word(&marker.trail);
-        let at = url_flag(self.api);
-        format!("highwater topic read {trail} --offset {}{at}  # lists the changes", marker.offset)
+        let url_option = url_flag(self.api);
+        format!(
+            "highwater topic read {trail} --offset {}{url_option}  # lists the changes",
+            marker.offset
+        )
     }
 
     /// Returns the command line that removes the pipeline, whatever has changed in the source.
-    pub(super) fn discarding(&self, marker: &Marker) -> String {
-        self.deletion(marker, " --drop-slot") + "  # discards them"
+    pub(super) fn discard_changes_command(&self, marker: &Marker) -> String {
+        self.delete_connectors_command(marker, " --drop-slot") + "  # discards them"
     }
 
-    fn deletion(&self, marker: &Marker, source_flags: &str) -> String {
+    fn delete_connectors_command(&self, marker: &Marker, source_flags: &str) -> String {
         let [source, sink] = [&marker.connector, &marker.sink].map(|name| shell_word(name));
-        let at = url_flag(self.api);
+        let url_arg = url_flag(self.api);
         format!(
-            "highwater connector delete {sink}{at} && highwater connector delete {source}{source_flags}{at}"
+            "highwater connector delete {sink}{url_arg} && highwater connector delete {source}{source_flags}{url_arg}"
         )
     }
 }

@@ -7,7 +7,8 @@ use highwater_control::kind::{Difference, Impact, Marker, Rejected, refused};
 
 use super::CutoverOptions;
 
-/// Returns true if something replaces the pipeline once its target is complete.
+/// Returns true if the pipeline has a sequel: a way back or moved destinations, which replace it once
+/// its target is complete.
 pub(super) const fn has_sequel(marker: &Marker) -> bool {
     marker.reversal.is_some() || marker.relocation.is_some()
 }

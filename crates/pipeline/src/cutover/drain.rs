@@ -13,14 +13,16 @@ use http::Method;
 use serde_json::json;
 
 use super::CutoverRun;
-use crate::waiting::catch_up::{POLL_INTERVAL, no_stopped_table, sink_offset, through_outage};
+use crate::waiting::catch_up::{
+    POLL_INTERVAL, require_no_stopped_table, sink_offset, through_outage,
+};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
 const SCHEMA_COPY: &str = "schema.copy";
 
 /// The number of offsets that are searched for the last change before an offset.
-const WINDOW: u64 = 50;
+const SEARCH_WINDOW: u64 = 50;
 
 fn header_of(record: &Record) -> Option<Hw> {
     let header = record.headers.iter().find(|header| header.name == HW_HEADER)?;
@@ -53,8 +55,9 @@ impl CutoverRun<'_> {
             tokio::time::sleep(POLL_INTERVAL).await;
             let status = through_outage(async || client.status(sink).await).await?;
             if status.task_state() == Some(ConnectorState::Running) {
-                no_stopped_table(self.api, sink).await?;
+                require_no_stopped_table(self.api, sink).await?;
             } else if let Some(failure) = client.failure(sink).await? {
+                // A sink that reads the source's definitions is retried once without them.
                 if !std::mem::take(&mut reads_source) {
                     return Err(failure);
                 }
@@ -75,6 +78,7 @@ impl CutoverRun<'_> {
         watch.settled().await.map(drop)
     }
 
+    /// Returns true if the sink has applied the whole trail, apart from an incomplete last transaction.
     async fn is_drained(&self, pipeline: &Pipeline) -> Result<bool> {
         let page = self.trail_page(pipeline, self.applied_offset(pipeline).await?, 1).await?;
         let Some(first) = page.records.first() else { return Ok(page.stopped == PageEnd::End) };
@@ -95,9 +99,11 @@ impl CutoverRun<'_> {
 
     /// Returns the header of the last change shortly before `end`. A snapshot's rows do not count.
     pub(super) async fn change_before(&self, pipeline: &Pipeline, end: u64) -> Result<Option<Hw>> {
-        let page = self.trail_page(pipeline, end.saturating_sub(WINDOW), WINDOW).await?;
+        let page =
+            self.trail_page(pipeline, end.saturating_sub(SEARCH_WINDOW), SEARCH_WINDOW).await?;
         let is_before = |record: &&Record| record.offset.parse().is_ok_and(|at: u64| at < end);
         let mut headers = page.records.iter().filter(is_before).filter_map(header_of);
+        // Only changes from the source's log have a lane.
         Ok(headers.rfind(|header| header.lane.is_some()))
     }
 

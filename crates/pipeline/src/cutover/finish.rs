@@ -107,6 +107,7 @@ impl CutoverRun<'_> {
             self.refuse_other_readers(connectors, &marker.sink, &marker.trail).await?;
         }
         self.refuse_later_changes(pipeline, &marker).await?;
+
         marker.source_objects = self.source_objects(connectors, &pipeline.source);
         marker.phase = Phase::Removing;
         self.databases.store(&marker).await?;
@@ -121,12 +122,12 @@ impl CutoverRun<'_> {
         }
 
         let Some(publication) = source.config[PUBLICATION].as_str() else { return Settings::new() };
-        let shares = |other: &&Connector| {
+        let shares_publication = |other: &&Connector| {
             other.name != source.name
                 && other.config[PUBLICATION] == publication
                 && other.captures(self.source.part("dbname"))
         };
-        if let Some(Connector { name, .. }) = connectors.iter().find(shares) {
+        if let Some(Connector { name, .. }) = connectors.iter().find(shares_publication) {
             self.log.warn(&format!(
                 "publication {publication} stays, because connector {name} uses it"
             ));

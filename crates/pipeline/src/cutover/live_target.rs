@@ -13,13 +13,13 @@ use highwater_control::text::{segment, shell_word};
 use serde_json::Value;
 
 use super::CutoverRun;
-use super::changes::is_for_another;
+use super::changes::is_unrelated_record;
 use crate::verify::verdict::DIFFERENT;
 use crate::waiting::catch_up::{self, POLL_INTERVAL, through_outage};
 use crate::waiting::halted;
 
 /// The `op` and a description of each record that can remove or replace many rows of other writers.
-const SWEEPING: [(&str, &str); 4] = [
+const SWEEPING_OPERATIONS: [(&str, &str); 4] = [
     ("ddl", "a schema change"),
     ("t", "a TRUNCATE"),
     ("snapshot_begin", "a snapshot"),
@@ -44,9 +44,16 @@ async fn has_record(
         let is_match = |record: Record| {
             let text = record.value.flatten().unwrap_or_default();
             let value: Value = serde_json::from_str(&text).unwrap_or_default();
-            value.get("payload").unwrap_or(&value)["op"].as_str().is_none_or(|own| own == op)
+            value.get("payload").unwrap_or(&value)["op"]
+                .as_str()
+                .is_none_or(|record_op| record_op == op)
         };
-        if page.records.into_iter().filter(|record| !is_for_another(record, sink)).any(is_match) {
+        if page
+            .records
+            .into_iter()
+            .filter(|record| !is_unrelated_record(record, sink))
+            .any(is_match)
+        {
             return Ok(true);
         }
 
@@ -71,12 +78,12 @@ impl CutoverRun<'_> {
             if marker.phase == Phase::Applying {
                 self.close_target(pipeline, &mut marker).await?;
             }
-            applied.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
+            applied.map_err(|error| self.adapt_to_live_target(pipeline, &marker, error))?;
         }
 
         if marker.phase == Phase::Reopened {
             let checked = self.check_again(pipeline, &mut marker).await;
-            checked.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
+            checked.map_err(|error| self.adapt_to_live_target(pipeline, &marker, error))?;
         }
         Ok(marker)
     }
@@ -111,7 +118,7 @@ impl CutoverRun<'_> {
                 .kept("the sink, which may still write to the live target")
                 .remedy(format!("highwater connector stop {sink}{at}"))
         })?;
-        stored.map_err(|error| self.about_live_target(pipeline, marker, error))
+        stored.map_err(|error| self.adapt_to_live_target(pipeline, marker, error))
     }
 
     /// Lets the stopped sink apply everything that the source has committed. If the marker's phase
@@ -151,15 +158,15 @@ impl CutoverRun<'_> {
         marker: &Marker,
         sink: &str,
     ) -> Result<(), CommandError> {
-        for (op, description) in SWEEPING {
+        for (op, description) in SWEEPING_OPERATIONS {
             if has_record(self.api, &marker.trail, marker.offset, op, sink).await? {
                 let what = format!(
                     "the source's changes include {description}, which could remove data that applications wrote to the target"
                 );
                 let remedy = format!(
                     "copy the changes that you need by hand, and discard the others\n    {}\n    {}",
-                    self.listing(marker),
-                    self.discarding(marker)
+                    self.list_changes_command(marker),
+                    self.discard_changes_command(marker)
                 );
                 return Err(refused(&what, remedy));
             }
@@ -185,14 +192,14 @@ impl CutoverRun<'_> {
     }
 
     /// Adapts an error to a live target, in which a snapshot would delete the applications' rows.
-    fn about_live_target(
+    fn adapt_to_live_target(
         &self,
         pipeline: &Pipeline,
         marker: &Marker,
         error: CommandError,
     ) -> CommandError {
         let error = error.kept("the target, which applications may be using; the sink is stopped");
-        // The remedy may be that of a failed connector.
+        // Only a remedy that leads to a snapshot is replaced. A failed connector's remedy can be one.
         if error.code != DIFFERENT && !Subcommand::Snapshot.is_in(&error.remedy) {
             return error;
         }

@@ -71,6 +71,7 @@ impl CutoverEnds {
     }
 }
 
+/// Sets the destination's sink in `options`, and returns the URLs of the source and the target.
 fn select_copy(
     status: &PipelineStatus,
     destination: &str,
@@ -124,9 +125,9 @@ fn with_password(url: &str, part: &PartSpec, operator: &dyn Operator) -> Option<
     let parse = |url: &str| Endpoint::new("source", url, &|_| None).ok();
 
     let (address, reference) = split_password(&part.url.as_ref()?.value);
-    let written = expanded(&address, operator)?;
+    let written = expand_variables(&address, operator)?;
     let separate = part.password.as_ref().map(|it| &it.value).or(reference.as_ref());
-    let separate = separate.and_then(|text| expanded(text, operator));
+    let separate = separate.and_then(|text| expand_variables(text, operator));
 
     // The server's URL of SQL Server or Oracle lacks the parameters, so the file's replaces it.
     let Some(stored) = parse(url) else {
@@ -135,15 +136,15 @@ fn with_password(url: &str, part: &PartSpec, operator: &dyn Operator) -> Option<
         return (has_same_scheme && url.contains('@')).then_some(login);
     };
 
-    let own = parse(&written)?;
-    let password = separate.unwrap_or_else(|| own.part("password").to_owned());
-    let is_same = own.place() == stored.place()
-        && ["user", "hostaddr"].iter().all(|key| own.part(key) == stored.part(key));
+    let in_file = parse(&written)?;
+    let password = separate.unwrap_or_else(|| in_file.part("password").to_owned());
+    let is_same = in_file.place() == stored.place()
+        && ["user", "hostaddr"].iter().all(|key| in_file.part(key) == stored.part(key));
     (is_same && !password.is_empty()).then(|| insert(url, &password))
 }
 
 /// Replaces each `${env:NAME}`. Returns `None` for an unset variable, or any other reference.
-fn expanded(text: &str, operator: &dyn Operator) -> Option<String> {
+fn expand_variables(text: &str, operator: &dyn Operator) -> Option<String> {
     let mut pieces = text.split("${");
     let mut result = pieces.next()?.to_owned();
     for piece in pieces {

@@ -31,7 +31,7 @@ const UNAPPLIED: &str = "unapplied changes";
 /// The name under which the operator leaves the other destinations with the lost database.
 const STRANDED: &str = "stranded destinations";
 
-/// What the old database has after a return without the new one.
+/// The state of the old database after a return without the new one.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct FallbackReport {
@@ -174,12 +174,12 @@ impl CutoverRun<'_> {
             Err(error) if self.log.accepts(UNAPPLIED) => {
                 self.log.warn(&format!("the rest of the trail is not applied: {}", error.what));
             }
-            Err(error) => return Err(or_accept(error, UNAPPLIED)),
+            Err(error) => return Err(with_accept_remedy(error, UNAPPLIED)),
         }
         self.warn_of_missing_rows(&pipeline.sink.name).await
     }
 
-    /// Repeats a connector's own doubts, because no comparison can find missing rows any more.
+    /// Repeats a connector's warnings, because no comparison can find missing rows any more.
     async fn warn_of_missing_rows(&self, name: &str) -> Result<()> {
         let overview: ConnectorOverview = fetch(self.api, &own_path(name, "/overview")).await?;
         for warning in &overview.warnings {
@@ -217,19 +217,21 @@ impl CutoverRun<'_> {
             along::return_without_source(self.api, &self.kinds, self.log, pipeline, &old);
         match Box::pin(returned).await {
             Ok(true) => return Ok(()),
+            // A rename could reveal hidden values, and the warning has been given.
             Ok(false) => {}
             Err(error) if self.log.accepts(STRANDED) => self.log.warn(&format!(
                 "the other destinations stay with the lost database: {}",
                 error.what
             )),
-            Err(error) => return Err(or_accept(error, STRANDED)),
+            Err(error) => return Err(with_accept_remedy(error, STRANDED)),
         }
         self.announce_return(marker).await
     }
 }
 
-/// Adds the way past a step, because the applications are down until the command succeeds.
-fn or_accept(error: CommandError, loss: &str) -> CommandError {
+/// Adds the `--accept` flag that skips a step to the error's remedy, because the applications are down
+/// until the command succeeds.
+fn with_accept_remedy(error: CommandError, loss: &str) -> CommandError {
     let alternative = format!("\nTo go back without this step, add --accept {}", shell_word(loss));
     let steps = remedy![error.details.remedy.clone(), alternative];
     error.remedy(steps)

@@ -1,5 +1,6 @@
 //! Prepares a target for use by applications, and stops its sink. The target stores the progress,
-//! so that an interrupted cut-over can be repeated.
+//! as a marker, so that an interrupted cut-over can be repeated. A way back is a pipeline from the new
+//! database to the old one.
 //!
 //! `plan::cutover` orders the steps, `switch` runs them, and `state` reports them to the server.
 //! `locate` finds the databases of a named pipeline, and `along` moves its other destinations.
@@ -154,9 +155,11 @@ impl<'a> Cutover<'a> {
 
         // Both databases often have one name. Swapped URLs must not select the pipeline by it.
         if let Ok(new) = Endpoint::new("target", &databases.url(), &|_| None) {
-            let writes = |own: &Pipeline| target.sink_match(&own.sink.config) == SinkMatch::Exact;
-            pipelines.retain(|own| writes(own) || !reads(&own.source, &new));
+            let writes_target =
+                |pipeline: &Pipeline| target.sink_match(&pipeline.sink.config) == SinkMatch::Exact;
+            pipelines.retain(|pipeline| writes_target(pipeline) || !reads(&pipeline.source, &new));
         }
+
         let mut run = CutoverRun {
             api,
             kinds,
@@ -211,8 +214,8 @@ impl CutoverRun<'_> {
 
         let pipeline = match chosen {
             Ok(pipeline) => pipeline,
-            Err(absent) => {
-                let marker = self.begun_handover(connectors, markers).ok_or(absent)?;
+            Err(not_found) => {
+                let marker = self.begun_handover(connectors, markers).ok_or(not_found)?;
                 return Box::pin(self.hand_over(connectors, marker, false)).await;
             }
         };
@@ -279,9 +282,9 @@ impl CutoverRun<'_> {
     async fn warn_of_other_writers(
         &self,
         all: &[Pipeline],
-        own: &Pipeline,
+        chosen: &Pipeline,
     ) -> Result<(), CommandError> {
-        for other in all.iter().filter(|other| other.sink.name != own.sink.name) {
+        for other in all.iter().filter(|other| other.sink.name != chosen.sink.name) {
             if other.has_same_hosts && !self.is_sink_stopped(other).await? {
                 let name = shell_word(&other.source.name);
                 self.log.warn(&match self.options.destination {
@@ -397,16 +400,16 @@ impl CutoverRun<'_> {
     /// Returns the command line for this pipeline, in the operator's form and without passwords.
     fn command(&self, pipeline: &Pipeline) -> String {
         let name = shell_word(&pipeline.source.name);
-        let at = url_flag(self.api);
+        let url_option = url_flag(self.api);
         if let Some(destination) = &self.options.destination {
             return format!(
-                "highwater pipeline cutover {name} --to {}{at}",
+                "highwater pipeline cutover {name} --to {}{url_option}",
                 shell_word(destination)
             );
         }
 
         let [source, target] =
             [self.source.url(true), self.databases.url()].map(|url| shell_word(&url));
-        format!("highwater cutover {source} {target} --name {name}{at}")
+        format!("highwater cutover {source} {target} --name {name}{url_option}")
     }
 }

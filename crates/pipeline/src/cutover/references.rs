@@ -17,7 +17,7 @@ pub(super) fn source_reference(source: &Connector, login: &Endpoint) -> Option<S
     reference_in(source, PASSWORD)
 }
 
-/// Does the same for a SQL sink.
+/// Returns the reference to a SQL sink's password, if the sink logs in as the user of `login`.
 pub(super) fn sink_reference(sink: &Connector, login: &Endpoint) -> Option<String> {
     if sink.config[SINK_USER] != login.part("user") {
         return None;
@@ -25,7 +25,7 @@ pub(super) fn sink_reference(sink: &Connector, login: &Endpoint) -> Option<Strin
     reference_in(sink, SINK_PASSWORD)
 }
 
-/// The server masks every password that is not a reference.
+/// Returns a setting if it is a reference. The server masks every other password.
 fn reference_in(connector: &Connector, key: &str) -> Option<String> {
     connector.config[key].as_str().filter(|shown| shown.contains("${")).map(str::to_owned)
 }

@@ -24,7 +24,7 @@ use crate::model::task_report::TaskDetails;
 use crate::verify::{report, verdict};
 
 /// The seconds for which a rehearsal counts. Writes that bypass the trail get likelier with time.
-const LIFETIME: u64 = 3_600;
+const LIFETIME_SECONDS: u64 = 3_600;
 
 /// The number of records that are read even if the tables have fewer rows.
 const MIN_RECORDS: u64 = 100_000;
@@ -33,10 +33,10 @@ const MIN_RECORDS: u64 = 100_000;
 pub(super) const RECHECK: Duration = Duration::from_secs(5);
 
 /// The most keys of a table that the first pass leaves to the second.
-const CARRIED_KEYS: usize = 100_000;
+const MAX_CARRIED_KEYS: usize = 100_000;
 
 /// The most bytes of keys in the stored record, which must fit MySQL's `text`.
-const STORED_BYTES: usize = 50_000;
+const MAX_STORED_BYTES: usize = 50_000;
 
 /// The result of checking the target's rows once.
 struct RehearsalPass {
@@ -110,7 +110,7 @@ impl CutoverRun<'_> {
         record.fingerprint = self.fingerprint(pipeline).await?;
         let all = self.logged_tables().await?;
         let mut options = self.comparison_options(pipeline, &all).await?;
-        options.base.max_keys = CARRIED_KEYS;
+        options.base.max_keys = MAX_CARRIED_KEYS;
         if let Some(earlier) = earlier {
             options.base.recheck = RECHECK;
             options.changes = self.changes_since(pipeline, earlier, offset, &all).await?;
@@ -157,7 +157,7 @@ impl CutoverRun<'_> {
         if !comparison.is_equal() {
             self.log.operator.note(&report::text(&comparison, false));
         } else if failures.is_empty() {
-            if json!(record.unconfirmed).to_string().len() > STORED_BYTES {
+            if json!(record.unconfirmed).to_string().len() > MAX_STORED_BYTES {
                 record.unconfirmed.iter_mut().for_each(|table| table.keys = None);
             }
             self.rehearsal_target()?.store_rehearsal(&pipeline.sink.name, Some(&record)).await?;
@@ -169,7 +169,7 @@ impl CutoverRun<'_> {
     }
 
     /// Returns the rows that a cut-over at `offset` must check, or `None` for all.
-    pub(super) async fn unrehearsed(
+    pub(super) async fn unrehearsed_changes(
         &mut self,
         pipeline: &Pipeline,
         offset: u64,
@@ -202,6 +202,7 @@ impl CutoverRun<'_> {
         target.store_rehearsal(&pipeline.sink.name, None).await
     }
 
+    /// Returns the rows that the `last` rehearsal does not cover at `offset`, or `None` for all rows.
     async fn changes_since(
         &mut self,
         pipeline: &Pipeline,
@@ -210,7 +211,7 @@ impl CutoverRun<'_> {
         all: &[Listed],
     ) -> Result<Option<Arc<Changes>>, CommandError> {
         let present =
-            Present { fingerprint: self.fingerprint(pipeline).await?, offset, time: now() };
+            PipelineNow { fingerprint: self.fingerprint(pipeline).await?, offset, time: now() };
         let reason = objection(last, &present, &pipeline.source);
         let changes = match reason {
             Some(_) => None,
@@ -237,8 +238,9 @@ impl CutoverRun<'_> {
         Ok(Some(Arc::new(changes)))
     }
 
-    /// Returns an empty text if the source's generation is unknown. A move of the source's offset
-    /// can skip changes without a record, but always begins a generation (rule P4).
+    /// Returns a hash of everything that must stay the same for a rehearsal to count, or an empty text
+    /// if the source's generation is unknown. A move of the source's offset can skip changes without a
+    /// record, but always begins a generation (rule P4).
     async fn fingerprint(&mut self, pipeline: &Pipeline) -> Result<String, CommandError> {
         let status = Client::new(self.api).status(&pipeline.source.name).await?;
         let Some(generation) =
@@ -255,18 +257,18 @@ impl CutoverRun<'_> {
 }
 
 /// The facts with which a rehearsal's record is compared.
-struct Present {
+struct PipelineNow {
     fingerprint: String,
     offset: u64,
     time: u64,
 }
 
 /// Returns the reason that a rehearsal saves no work, if there is one.
-fn objection(last: &Rehearsal, present: &Present, source: &Connector) -> Option<&'static str> {
+fn objection(last: &Rehearsal, present: &PipelineNow, source: &Connector) -> Option<&'static str> {
     let is_set = |key| !["", "none", "false"].contains(&source.setting(key).as_str());
     if ["skipped.operations", "transforms", "debezium.defaults"].into_iter().any(is_set) {
         Some("the source connector's settings can leave changes out of the trail")
-    } else if present.time.abs_diff(last.ended_at) > LIFETIME {
+    } else if present.time.abs_diff(last.ended_at) > LIFETIME_SECONDS {
         Some("the rehearsal is more than an hour old")
     } else if present.fingerprint.is_empty()
         || present.fingerprint != last.fingerprint
@@ -310,14 +312,14 @@ mod tests {
         last.offset = 5;
         last.fingerprint = "a".to_owned();
         for (fingerprint, offset, time, skipped, counts) in [
-            ("a", 9, LIFETIME, "none", true),
-            ("a", 9, LIFETIME + 1, "", false),
+            ("a", 9, LIFETIME_SECONDS, "none", true),
+            ("a", 9, LIFETIME_SECONDS + 1, "", false),
             ("b", 9, 0, "", false),
             ("a", 4, 0, "", false),
             ("a", 6 + MIN_RECORDS, 0, "", false),
             ("a", 9, 0, "d", false),
         ] {
-            let present = Present { fingerprint: fingerprint.to_owned(), offset, time };
+            let present = PipelineNow { fingerprint: fingerprint.to_owned(), offset, time };
             let source = Connector::new("shop", json!({ "skipped.operations": skipped }));
             let reason = objection(&last, &present, &source);
             assert_eq!(reason.is_none(), counts, "{fingerprint} {offset} {time} {skipped}");

@@ -16,7 +16,7 @@ use highwater_control::text::{plain, shell_word};
 
 use super::CutoverRun;
 use crate::execute::removal::{CleanupFailure, RemovalHost, run_removal_step};
-use crate::model::pipeline::{Kind, Member};
+use crate::model::pipeline::{Kind, StoredDestination};
 use crate::model::removal::{RemovalStep, SourceDatabase, SourceRelease};
 use crate::model::{NOT_FOUND, StoredConnector, route, settings_of};
 use crate::observe::topics::{group_of, visible_topology};
@@ -36,7 +36,7 @@ impl CutoverRun<'_> {
         let config = named(&marker.sink).map(|sink| settings_of(&sink.config)).unwrap_or_default();
         let stored =
             StoredConnector { name: marker.sink.clone(), config, ..StoredConnector::default() };
-        let sink = Member { key: marker.sink.clone(), kind: Kind::Copy, stored };
+        let sink = StoredDestination { key: marker.sink.clone(), kind: Kind::Copy, stored };
 
         let source = named(&marker.connector);
         let mut release = SourceRelease {
@@ -88,7 +88,7 @@ impl CutoverRun<'_> {
         &self,
         marker: &Marker,
         connectors: &[Connector],
-        sink: &Member,
+        sink: &StoredDestination,
     ) -> (Option<ClusterInspector>, TopicVerdicts) {
         let mut claims = TopicClaims::default();
         claims.connectors.insert(marker.connector.clone());
@@ -147,7 +147,7 @@ impl RemovalHost for CommandRemoval<'_, '_> {
     }
 
     /// Keeps the sink's bookkeeping in the target, which protects the live database (rule R15).
-    async fn remove_part(&self, member: &Member) -> Result<()> {
+    async fn remove_part(&self, member: &StoredDestination) -> Result<()> {
         let name = &member.stored.name;
         Client::new(self.api()).delete(name).await?;
         self.report("connector", &format!("{name} deleted"));

@@ -24,7 +24,7 @@ use crate::verify::{report, verdict};
 use crate::waiting::{catch_up, halted};
 
 const SNAPSHOT_MODE: &str = "snapshot.mode";
-const OMIT: &str = "omit --reverse";
+const OMIT_REVERSE: &str = "omit --reverse";
 
 /// The pipeline that keeps the old database current.
 #[derive(Debug)]
@@ -40,7 +40,9 @@ pub struct WayBack {
 
 impl CutoverRun<'_> {
     pub(super) fn reversal_target(&mut self) -> Result<&mut dyn ReversalTarget, CommandError> {
-        self.databases.reversal().ok_or_else(|| refused("this target cannot be a source", OMIT))
+        self.databases
+            .reversal()
+            .ok_or_else(|| refused("this target cannot be a source", OMIT_REVERSE))
     }
 
     /// Plans the reversal, and checks both databases as for any new pipeline. Changes nothing.
@@ -63,9 +65,9 @@ impl CutoverRun<'_> {
             self.refuse_other_readers(&connectors, &pipeline.sink.name, &pipeline.trail()).await?;
         }
 
-        plan.name = name_after(&pipeline.source.name);
+        plan.name = next_way_back_name(&pipeline.source.name);
         while connectors.iter().any(|it| it.name == plan.name || it.name == sink_name(&plan.name)) {
-            plan.name = name_after(&plan.name);
+            plan.name = next_way_back_name(&plan.name);
         }
 
         let [new, old] = self.endpoints().await?;
@@ -99,6 +101,7 @@ impl CutoverRun<'_> {
         Ok(plan)
     }
 
+    /// Builds and checks the way back. `forward` is the sink that it replaces.
     async fn checked_replication(
         &mut self,
         plan: &Reversal,
@@ -174,12 +177,12 @@ impl CutoverRun<'_> {
         self.log.say("reverse", &format!("pipeline {name} keeps the old database current"));
 
         let [new, old] = [self.databases.url(), self.source.url(true)].map(|url| shell_word(&url));
-        let at = url_flag(self.api);
+        let url_option = url_flag(self.api);
         let cutover = match self.options.destination {
-            Some(_) => format!("highwater pipeline cutover {name} --to sink{at}"),
-            None => format!("highwater cutover {new} {old} --name {name}{at}"),
+            Some(_) => format!("highwater pipeline cutover {name} --to sink{url_option}"),
+            None => format!("highwater cutover {new} {old} --name {name}{url_option}"),
         };
-        WayBack { cutover, removal: format!("highwater pipeline delete {name}{at}"), name }
+        WayBack { cutover, removal: format!("highwater pipeline delete {name}{url_option}"), name }
     }
 
     async fn start_backward(&mut self, plan: &Reversal, forward: &str) -> Result<(), CommandError> {
@@ -236,7 +239,7 @@ impl CutoverRun<'_> {
 
 /// Returns the next name in the series `shop`, `shop-back`, `shop-back2`. A name is not used again,
 /// because the databases keep the markers of its cut-over.
-fn name_after(name: &str) -> String {
+fn next_way_back_name(name: &str) -> String {
     let (base, ending) =
         match name.rsplit_once("-back").map(|(base, n)| (base, n, n.parse::<u32>())) {
             Some((base, "", _)) => (base, "-back2".to_owned()),
@@ -252,9 +255,9 @@ mod tests {
 
     #[test]
     fn each_reversal_has_a_new_name_within_the_limit() {
-        let names = ["shop", "shop-back", "shop-back9", "shop-backup"].map(name_after);
+        let names = ["shop", "shop-back", "shop-back9", "shop-backup"].map(next_way_back_name);
         assert_eq!(names, ["shop-back", "shop-back2", "shop-back10", "shop-backup-back"]);
-        let long = name_after(&name_after(&"a".repeat(MAX_NAME)));
+        let long = next_way_back_name(&next_way_back_name(&"a".repeat(MAX_NAME)));
         assert_eq!(long, "a".repeat(MAX_NAME - 6) + "-back2");
     }
 }

@@ -78,7 +78,7 @@ impl CutoverRun<'_> {
     async fn store_state(&self, name: &str, state: CutoverState) -> Result<CutoverState> {
         let path = route(name, "cutover");
         match through_outage(async || post(self.api, &path, &state).await).await {
-            // `record_in_server` warns of that.
+            // `record_in_server` warns that the server keeps no record.
             Err(error) if is_unavailable(&error) => Ok(state),
             stored => stored,
         }

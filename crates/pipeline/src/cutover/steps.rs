@@ -34,7 +34,7 @@ impl CutoverRun<'_> {
         let all = self.databases.source_tables().await?;
         let mut options = self.comparison_options(pipeline, &all).await?;
         if !is_live {
-            options.changes = self.unrehearsed(pipeline, marker.offset, &all).await?;
+            options.changes = self.unrehearsed_changes(pipeline, marker.offset, &all).await?;
         }
 
         self.databases.complete(pipeline, &all, &mut options, marker).await?;
@@ -61,7 +61,8 @@ impl CutoverRun<'_> {
         self.databases.ignore_columns(options);
         let mut differences = self.databases.differences(pipeline, is_sink_stopped).await?;
         if self.options.accept_rejected {
-            differences.retain(|own| rejected.iter().all(|object| object.name != own.name));
+            differences
+                .retain(|difference| rejected.iter().all(|object| object.name != difference.name));
         }
         self.log.settle(&differences)
     }
@@ -99,12 +100,12 @@ impl CutoverRun<'_> {
 
         // The source connector captures neither of these, and the earlier steps have made them equal.
         if self.databases.has_sequence_moved(pipeline, all, options).await? {
-            return Err(self.still_written(pipeline, "a sequence").await);
+            return Err(self.source_changed_error(pipeline, "a sequence").await);
         }
         if has_copied_large_objects
             && comparison.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
         {
-            return Err(self.still_written(pipeline, "a large object").await);
+            return Err(self.source_changed_error(pipeline, "a large object").await);
         }
 
         for report in &comparison.reports {
@@ -131,9 +132,9 @@ impl CutoverRun<'_> {
         &mut self,
         rejected: &[Rejected],
     ) -> Result<(), CommandError> {
-        let open: Vec<_> =
+        let unaccepted: Vec<_> =
             rejected.iter().filter(|object| !self.log.accepts(&object.name)).collect();
-        if decision::tolerates(&open, &self.options) {
+        if decision::tolerates(&unaccepted, &self.options) {
             return Ok(());
         }
 

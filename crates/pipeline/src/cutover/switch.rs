@@ -68,7 +68,7 @@ impl CutoverRun<'_> {
                 *marker = Box::pin(self.repeat(pipeline, marker.clone())).await?
             }
             SwitchStep::PlanSequel => Box::pin(self.add_sequel(pipeline, marker)).await?,
-            SwitchStep::StopSink => self.stop_for_good(pipeline, marker).await?,
+            SwitchStep::StopSink => self.stop_sink_permanently(pipeline, marker).await?,
             SwitchStep::RequireUnchangedSource => {
                 self.refuse_later_changes(pipeline, marker).await?
             }
@@ -130,7 +130,11 @@ impl CutoverRun<'_> {
     }
 
     /// Stops the sink. Resumes it if the source has changed since the target was verified.
-    async fn stop_for_good(&mut self, pipeline: &Pipeline, marker: &mut Marker) -> Result<()> {
+    async fn stop_sink_permanently(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<()> {
         self.stop_sink(pipeline).await?;
         match self.refuse_changes(pipeline, marker).await {
             Err(error) if error.code == changes::CHANGED => {
@@ -188,7 +192,7 @@ impl CutoverRun<'_> {
         mut marker: Marker,
         is_unused: bool,
     ) -> Result<CutoverReport> {
-        let kept = |error: CommandError| {
+        let explain_failure = |error: CommandError| {
             let error = if error.remedy.is_empty() { error.remedy(RETRY) } else { error };
             error.kept("the cut-over; the old database is not known to follow the new one")
         };
@@ -198,11 +202,13 @@ impl CutoverRun<'_> {
             match step {
                 HandoverStep::LeaveSource => self.leave_source(&mut marker).await?,
                 HandoverStep::StartWayBack => {
-                    Box::pin(self.start_way_back(connectors, &mut marker)).await.map_err(kept)?;
+                    Box::pin(self.start_way_back(connectors, &mut marker))
+                        .await
+                        .map_err(explain_failure)?;
                 }
                 HandoverStep::VerifyWayBack => {
                     let name = way_back.as_deref().unwrap_or_default();
-                    Box::pin(self.verify_backward(name)).await.map_err(kept)?;
+                    Box::pin(self.verify_backward(name)).await.map_err(explain_failure)?;
                 }
                 HandoverStep::RecordResult => self.record_handover(&marker).await?,
             }
@@ -233,7 +239,8 @@ impl CutoverRun<'_> {
         self.complete_removal(marker).await
     }
 
-    /// Completes the pipeline's record, or deletes it. Until now, it has let a command continue by name.
+    /// Completes the pipeline's record, or deletes it. The record was kept until now so that an
+    /// interrupted command could find the pipeline by its name.
     pub(super) async fn record_handover(&self, marker: &Marker) -> Result<()> {
         if moves(marker, &marker.connector) {
             self.announce(marker, CutoverStage::Complete).await.map(drop)

@@ -13,11 +13,11 @@ use highwater_verify::{Changes, Listed, NamedKey, RowEffect, TableName};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::changes::is_for_another;
+use super::changes::is_unrelated_record;
 use crate::waiting::catch_up::through_outage;
 
 /// The most records that the server returns at once.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 
 #[derive(Deserialize)]
 struct TrailEnvelope {
@@ -50,7 +50,7 @@ pub(super) async fn changes(
     let trail = segment(&pipeline.trail());
     let mut collector = ChangeCollector::new(all);
     let mut from = offsets.start;
-    let mut limit = PAGE;
+    let mut limit = PAGE_SIZE;
     while from < offsets.end {
         let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit={limit}");
         let page: RecordPage = match through_outage(async || fetch(api, &path).await).await {
@@ -61,8 +61,10 @@ pub(super) async fn changes(
         // The server divides a page's bytes among its records, so wide rows need shorter pages.
         let truncated = page.records.iter().position(|record| record.omitted_bytes.is_some());
         let (whole, rest) = page.records.split_at(truncated.unwrap_or(page.records.len()));
-        let mut own = whole.iter().filter(|record| !is_for_another(record, &pipeline.sink.name));
-        if page.from.parse() != Ok(from) || !own.all(|record| collector.add(record).is_some()) {
+        let mut relevant =
+            whole.iter().filter(|record| !is_unrelated_record(record, &pipeline.sink.name));
+        if page.from.parse() != Ok(from) || !relevant.all(|record| collector.add(record).is_some())
+        {
             return Ok(None);
         }
 
@@ -72,7 +74,7 @@ pub(super) async fn changes(
             Ok(next) if next > from || truncated.is_some() && limit > 1 => from = next,
             _ => return Ok(None),
         }
-        limit = if truncated.is_some() { limit.div_ceil(4) } else { (limit * 2).min(PAGE) };
+        limit = if truncated.is_some() { limit.div_ceil(4) } else { (limit * 2).min(PAGE_SIZE) };
     }
     Ok(Some(collector.changes))
 }
@@ -137,6 +139,7 @@ impl<'a> ChangeCollector<'a> {
             columns.keys().map(|name| Some((name.clone(), text(row.get(name)?)?))).collect()
         };
         let key = key_in(&columns)?;
+        // A change of the key also removes the row with the former key.
         if let Some(before) = before {
             let former = key_in(&before)?;
             if former != key {

@@ -50,7 +50,7 @@ pub(super) async fn reconfigure(
     part: &PartIntent,
 ) -> Result<Option<CommandError>> {
     let (_, watch) = configs::reconfigure(api, Method::PUT, &part.name, &part.config, true).await?;
-    settle(api, &watch).await
+    wait_until_settled(api, &watch).await
 }
 
 /// Starts a connector, also if it is paused or an earlier start has failed.
@@ -64,9 +64,10 @@ pub(super) async fn start(api: &dyn Server, part: &PartIntent) -> Result<()> {
         } else {
             resume(api, name, true).await?
         };
-    settle(api, &watch).await?.map_or(Ok(()), Err)
+    wait_until_settled(api, &watch).await?.map_or(Ok(()), Err)
 }
 
+/// Restarts a failed connector by storing its configuration again.
 pub(super) async fn restart_if_failed(api: &dyn Server, part: &PartIntent) -> Result<()> {
     // A changed connector has just restarted, and another failed login could lock its account.
     if part.is_changed() {
@@ -80,7 +81,7 @@ pub(super) async fn restart_if_failed(api: &dyn Server, part: &PartIntent) -> Re
 }
 
 /// Waits until a connector runs, is at rest or has failed. Returns its error in the last case.
-async fn settle(api: &dyn Server, watch: &Watch<'_>) -> Result<Option<CommandError>> {
+async fn wait_until_settled(api: &dyn Server, watch: &Watch<'_>) -> Result<Option<CommandError>> {
     // A new slot waits for open transactions, so only the request's own limit ends the wait.
     loop {
         if let Some(status) = watch.settled().await? {
@@ -121,6 +122,7 @@ pub(super) async fn write_stream(
     Ok(())
 }
 
+/// Requests snapshots of the source's tables that match the patterns in `intent.reads`.
 pub(super) async fn read_again(api: &dyn Server, intent: &PipelineIntent) -> Result<()> {
     let source = &intent.source.name;
     let patterns = Vec::from_iter(intent.reads.iter().cloned());

@@ -69,6 +69,7 @@ pub(super) async fn require_empty_trail(
 /// Returns true if a record has ever been written to the trail that a sink reads.
 async fn has_records(api: &dyn Server, sink: &str) -> Result<bool> {
     match catch_up::trail_end(api, sink).await {
+        // The server cannot plan a move of this sink, so no record is known.
         Err(error) if error.code == "REQUEST_INVALID" => Ok(false),
         end => Ok(end?.offset > 0),
     }
@@ -92,9 +93,9 @@ pub(super) async fn prepare(
     let is_adopted = adopts_position(&draft.source_config);
     let has_rows = has_snapshot_rows(&draft.source_config)
         && draft.tables.as_ref().is_none_or(|tables| !tables.is_empty());
-    let has_own_begin = sink.config[BEGIN].as_str().is_some_and(|begin| begin != SNAPSHOT);
+    let has_explicit_begin = sink.config[BEGIN].as_str().is_some_and(|begin| begin != SNAPSHOT);
 
-    let first_rows = if has_source_run && is_unused && has_rows && !has_own_begin {
+    let first_rows = if has_source_run && is_unused && has_rows && !has_explicit_begin {
         FirstRows::Baseline
     } else if (has_source_run || is_adopted) && is_sink_new && has_rows {
         FirstRows::NewSnapshot

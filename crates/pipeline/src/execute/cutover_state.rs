@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::reservation::{is_reserved, reserve_within};
 use crate::model::Context;
-use crate::model::pipeline::Observed;
+use crate::model::pipeline::ObservedPipelines;
 use crate::model::record::{BACKGROUND_UPDATE, Record};
 use crate::model::staying::{can_continue, needs_of};
 use crate::observe::checks::resolve;
@@ -35,18 +35,21 @@ pub async fn store_cutover_state(
     }
 
     let _reservation = reserve_within(name, QUEUE_TIMEOUT).await?;
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
     let mut record = pipeline.record.clone();
     record.require_known(name)?;
 
     let earlier = record.cutover.take().unwrap_or_default();
+    // A report for another sink begins a new cut-over. An earlier one that moved the source is kept.
     if earlier.sink == state.sink {
-        keep_handover(&mut state, &earlier);
+        merge_handover(&mut state, &earlier);
     } else if earlier.moves_source {
         record.earlier_moves.push(earlier.clone());
     }
 
+    // The command does not repeat these fields in each report, and a deleted sink is no member any
+    // more, so they fall back to the earlier state.
     let member = pipeline.member(&state.sink, false);
     state.destination = member.map_or(earlier.destination, |it| it.key.clone());
     state.way_back_of = state.way_back_of.or(earlier.way_back_of);
@@ -68,8 +71,8 @@ pub async fn store_cutover_state(
     Ok(state)
 }
 
-/// Adds what only an `earlier` report of the same cut-over has.
-fn keep_handover(state: &mut CutoverState, earlier: &CutoverState) {
+/// Adds the staying sinks and ended generations of an `earlier` report of the same cut-over.
+fn merge_handover(state: &mut CutoverState, earlier: &CutoverState) {
     for staying in &earlier.staying {
         if state.staying.iter().all(|it| it.name != staying.name) {
             state.staying.push(staying.clone());
@@ -82,21 +85,24 @@ fn keep_handover(state: &mut CutoverState, earlier: &CutoverState) {
 }
 
 /// Removes the states of cut-overs that an operator has abandoned, and the entries of sinks that no
-/// longer stay behind, while `leads` returns true.
-pub(crate) async fn clear_abandoned(context: Context<'_>, leads: impl Fn() -> bool) -> Infallible {
+/// longer stay behind, while `is_leader` returns true.
+pub(crate) async fn clear_abandoned(
+    context: Context<'_>,
+    is_leader: impl Fn() -> bool,
+) -> Infallible {
     loop {
         tokio::time::sleep(TICK).await;
-        if !leads() {
+        if !is_leader() {
             continue;
         }
 
         for (name, stored) in context.platform.records() {
             if let Some(record) = without_abandoned(context, &name, Record::read(&stored)).await {
-                replace(context, &name, &stored, &record).await;
+                store_if_unchanged(context, &name, &stored, &record).await;
             } else if let Some(record) =
                 without_resolved(context, &name, Record::read(&stored)).await
             {
-                replace(context, &name, &stored, &record).await;
+                store_if_unchanged(context, &name, &stored, &record).await;
             }
         }
     }
@@ -131,10 +137,13 @@ async fn is_resolved(context: Context<'_>, source: &str, staying: &StayingDestin
 
 /// Returns the corrected record if its source is deleted, or if its sink replicates again.
 async fn without_abandoned(context: Context<'_>, name: &str, mut record: Record) -> Option<Record> {
+    // From here on, `record` is the corrected record, without the cut-over. A move in progress is
+    // never abandoned.
     let state = record.cutover.take().filter(|it| it.stage != CutoverStage::Moving)?;
     let connectors = context.platform.connectors();
     if connectors.iter().all(|it| it.name != name) {
         record.earlier_moves.clear();
+        // The source is deleted. The record is corrected, and thereby removed, only if it has nothing else.
         return (record == Record::default()).then_some(record);
     }
     if state.stage == CutoverStage::Replicating || state.moves_source {
@@ -155,6 +164,7 @@ async fn without_abandoned(context: Context<'_>, name: &str, mut record: Record)
         return None;
     }
 
+    // A way back keeps its role, and returns to the first stage.
     if state.way_back_of.is_some() {
         let CutoverState { destination, sink, source, target, way_back_of, .. } = state;
         let stage = CutoverStage::Replicating;
@@ -165,7 +175,7 @@ async fn without_abandoned(context: Context<'_>, name: &str, mut record: Record)
 }
 
 /// Stores `record`, unless a request has changed the pipeline since it was `stored`.
-async fn replace(context: Context<'_>, name: &str, stored: &Value, record: &Record) {
+async fn store_if_unchanged(context: Context<'_>, name: &str, stored: &Value, record: &Record) {
     let _guard = BACKGROUND_UPDATE.lock().await;
     if is_reserved(name) || context.platform.records().get(name) != Some(stored) {
         return;

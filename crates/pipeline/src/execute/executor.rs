@@ -13,7 +13,7 @@ use super::removal::remove_member;
 use super::{connectors, overwrite, publication, webhooks};
 use crate::file::PipelineSpec;
 use crate::model::intent::{PartIntent, PipelineIntent};
-use crate::model::pipeline::{Kind, Member};
+use crate::model::pipeline::{Kind, StoredDestination};
 use crate::model::record::Record;
 use crate::model::step::{PipelineStep, StepPlan};
 use crate::model::{Context, refused};
@@ -166,7 +166,7 @@ impl<'a> StepExecutor<'a> {
         }
 
         // A removal stops its sink first. If it is interrupted, a file that has the sink starts it again.
-        for (Member { kind, stored, .. }, _) in &intent.removed {
+        for (StoredDestination { kind, stored, .. }, _) in &intent.removed {
             if *kind != Kind::Stream && !ConnectorState::from(stored.state.as_str()).is_inactive() {
                 record.starting.insert(stored.name.clone());
             }

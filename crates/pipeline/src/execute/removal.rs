@@ -8,7 +8,7 @@ use highwater_control::kind::Settings;
 use highwater_control::server::{Server, own_path, post};
 use serde_json::json;
 
-use crate::model::pipeline::{Kind, Member};
+use crate::model::pipeline::{Kind, StoredDestination};
 use crate::model::removal::{RemovalStep, SourceDatabase, SourceRelease};
 use crate::model::{Context, refused};
 use crate::observe::topics;
@@ -19,7 +19,7 @@ type Result<T> = std::result::Result<T, CommandError>;
 pub(crate) trait RemovalHost {
     fn api(&self) -> &dyn Server;
 
-    async fn remove_part(&self, member: &Member) -> Result<()>;
+    async fn remove_part(&self, member: &StoredDestination) -> Result<()>;
 
     async fn delete_topic(&self, topic: &str) -> Result<()>;
 
@@ -95,10 +95,11 @@ async fn delete_source(
                 host.report("connector", &result);
                 return Ok(false);
             }
-            Err(error) => tolerate(host, name, CleanupFailure::Position(error))?,
+            Err(error) => warn_or_fail(host, name, CleanupFailure::Position(error))?,
         }
     }
 
+    // The position stays in the database, so only the stored offset is removed.
     let reset = async {
         client.stop(name).await?;
         client.reset_offsets(name).await
@@ -126,25 +127,29 @@ async fn drop_objects(
     };
 
     // Whoever continues from a position that stays also needs the other objects.
-    let mut kept: Vec<_> =
+    let mut remaining_objects: Vec<_> =
         objects.iter().filter(|it| keeps_position || it.is_adopted).cloned().collect();
-    if kept.is_empty() {
+    // The objects are dropped only if none of them must stay.
+    if remaining_objects.is_empty() {
         match connector.drop_objects(config).await {
-            Ok(remaining) => kept = remaining,
+            Ok(remaining) => remaining_objects = remaining,
             Err(error) => {
                 let error = CommandError::new(Exit::Failed, error.code, error.what);
-                tolerate(host, name, CleanupFailure::Objects(error))?;
-                kept.extend(objects.iter().filter(|object| !object.is_position).cloned());
+                warn_or_fail(host, name, CleanupFailure::Objects(error))?;
+                remaining_objects
+                    .extend(objects.iter().filter(|object| !object.is_position).cloned());
             }
         }
 
-        for object in objects.iter().filter(|object| kept.iter().all(|it| it.label != object.label))
+        for object in objects
+            .iter()
+            .filter(|object| remaining_objects.iter().all(|it| it.label != object.label))
         {
             host.report("source", &format!("{} dropped", object.label));
         }
     }
 
-    for SourceObject { label, sql, .. } in kept {
+    for SourceObject { label, sql, .. } in remaining_objects {
         host.warn(&format!(
             "{label} stays in the source. If nothing else uses it, run there: {sql};"
         ));
@@ -152,7 +157,8 @@ async fn drop_objects(
     Ok(())
 }
 
-fn tolerate(host: &impl RemovalHost, name: &str, failure: CleanupFailure) -> Result<()> {
+/// Warns of a failed cleanup, unless the host makes it an error.
+fn warn_or_fail(host: &impl RemovalHost, name: &str, failure: CleanupFailure) -> Result<()> {
     let (CleanupFailure::Position(error) | CleanupFailure::Objects(error)) = &failure;
     let warning = format!("the source was not cleaned up: {}", error.what);
     if let Some(error) = host.fatal_error(name, failure) {
@@ -182,7 +188,7 @@ pub(crate) async fn require_unmanaged(
 }
 
 /// Removes a stream, or a sink with its position and its bookkeeping in the target.
-pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Result<()> {
+pub(crate) async fn remove_member(context: Context<'_>, member: &StoredDestination) -> Result<()> {
     let api = context.api;
     let client = Client::new(api);
     let stored = &member.stored;
@@ -193,21 +199,22 @@ pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
 
     client.stop(name).await?;
 
-    let mut kept_group = topics::reason_to_keep_group(context, stored).await?;
-    let forgotten = async {
+    let mut reason_to_keep_group = topics::reason_to_keep_group(context, stored).await?;
+    // Removes the sink's position: through its kind if that can do so, or else by a reset of its offsets.
+    let remove_position = async {
         if let Some(kind) = context.kinds.target_of_class(&stored.class)
-            && kind.forget(name, &resolved(context, &stored.config)?).await?
+            && kind.forget(name, &resolve_secrets(context, &stored.config)?).await?
         {
             return Ok(());
         }
         // A reset of the offsets deletes the whole group.
-        if kept_group.is_some() {
+        if reason_to_keep_group.is_some() {
             return Ok(());
         }
         client.reset_offsets(name).await
     };
     // A target that has gone for good is a common reason for a removal.
-    if let Err(error) = forgotten.await {
+    if let Err(error) = remove_position.await {
         api.operator().warn(&format!(
             "the position of {name} stays in its target, so give a later destination there another name: {}",
             error.what
@@ -216,10 +223,10 @@ pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
 
     // Without its group, a later sink of this name does not continue from here.
     let group = topics::group_of(stored);
-    if kept_group.is_none() {
-        kept_group = refusal_of(context.platform.delete_group(&group).await)?;
+    if reason_to_keep_group.is_none() {
+        reason_to_keep_group = refusal_of(context.platform.delete_group(&group).await)?;
     }
-    if let Some(reason) = kept_group {
+    if let Some(reason) = reason_to_keep_group {
         api.operator().warn(&format!(
             "consumer group {group} stays, so give a later destination another name than {name}: {reason}"
         ));
@@ -228,7 +235,7 @@ pub(crate) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
     client.delete(name).await
 }
 
-fn resolved(context: Context<'_>, config: &Settings) -> Result<Settings> {
+fn resolve_secrets(context: Context<'_>, config: &Settings) -> Result<Settings> {
     context
         .platform
         .resolve(config)

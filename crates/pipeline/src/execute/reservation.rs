@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::model::record::applied_files;
 use crate::model::{Context, refused};
 
-/// The names of the pipelines that this server is creating.
+/// The names of the pipelines that a request on this server is creating or changing.
 static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// The names of the pipelines whose running change must end, once for each request that needs that.

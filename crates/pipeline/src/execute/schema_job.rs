@@ -27,7 +27,7 @@ type Result<T> = std::result::Result<T, CommandError>;
 const TICK: Duration = Duration::from_secs(1);
 
 /// The time within which a change or a deletion of the pipeline ends the work in its target.
-const INTERRUPTION: Duration = Duration::from_millis(50);
+const INTERRUPTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shortest time between two reads of the source's definitions.
 const CATALOG_INTERVAL: Duration = Duration::from_mins(1);
@@ -75,13 +75,14 @@ impl SchemaJob<'_> {
         let mut watched = None;
 
         loop {
-            let start = self.wait_for_tasks().await;
-            let is_restarted = last_start.replace(start.clone()).as_ref() != Some(&start);
+            let sink_start = self.wait_for_tasks().await;
+            // Also true for the first attempt. Rejected objects are retried only after a restart of the sink.
+            let is_restarted = last_start.replace(sink_start.clone()).as_ref() != Some(&sink_start);
 
             match Box::pin(self.attempt(is_restarted, &mut watched)).await {
                 Ok(pause) => {
                     failures = 0;
-                    self.pause(pause, &start, || self.is_requested()).await;
+                    self.pause(pause, &sink_start, || self.is_requested()).await;
                 }
                 Err(error) => {
                     let pause = retry_pause(error.exit, failures);
@@ -92,7 +93,7 @@ impl SchemaJob<'_> {
                     }
 
                     let secrets = self.digest_secrets();
-                    self.pause(pause, &start, || self.digest_secrets() != secrets).await;
+                    self.pause(pause, &sink_start, || self.digest_secrets() != secrets).await;
                 }
             }
         }
@@ -165,9 +166,9 @@ impl SchemaJob<'_> {
         let pause = CATALOG_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
         let version = digest_of(&json!([self.source.shown, self.sink.shown, definitions]));
 
-        let SchemaProgress { version: finished, mut rejected, .. } =
+        let SchemaProgress { version: finished_version, mut rejected, .. } =
             record.schemas.get(name).cloned().unwrap_or_default();
-        if is_requested || finished != version || retries_rejected && !rejected.is_empty() {
+        if is_requested || finished_version != version || retries_rejected && !rejected.is_empty() {
             self.catch_up().await?;
             rejected = tokio::select! {
                 biased;
@@ -198,10 +199,10 @@ impl SchemaJob<'_> {
         copy.target.finish_stored_copy(self.context.api, &copy.draft).await
     }
 
-    /// Returns when a request changes or deletes the pipeline.
+    /// Waits until a request changes or deletes the pipeline.
     async fn interruption(&self) {
         while self.record().phase == Phase::Applied {
-            sleep(INTERRUPTION).await;
+            sleep(INTERRUPTION_POLL_INTERVAL).await;
         }
     }
 
@@ -240,6 +241,7 @@ impl SchemaJob<'_> {
         }
     }
 
+    /// Returns a digest of both connectors' resolved settings, which changes when a secret does.
     fn digest_secrets(&self) -> String {
         let resolved =
             [&self.source, &self.sink].map(|it| self.context.platform.resolve(&it.config).ok());
@@ -279,7 +281,8 @@ impl SchemaJob<'_> {
         }
     }
 
-    /// Changes the record between two requests. A reservation would make a request fail meanwhile.
+    /// Changes the record while no request has reserved the pipeline. It takes no reservation itself,
+    /// because that would make a request fail.
     async fn update(&self, change: impl FnOnce(&mut Record)) -> Result<()> {
         let name = &self.source.name;
         let platform = self.context.platform;

@@ -20,8 +20,8 @@ use crate::model::{Context, StoredConnector};
 
 const TICK: Duration = Duration::from_secs(1);
 
-/// Keeps the copies' schemas complete until the future is dropped, while `leads` returns true.
-pub(crate) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infallible {
+/// Keeps the copies' schemas complete until the future is dropped, while `is_leader` returns true.
+pub(crate) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> Infallible {
     let mut running = FuturesUnordered::new();
     let mut handles = BTreeMap::<String, AbortHandle>::new();
     let mut ticks = tokio::time::interval(TICK);
@@ -33,7 +33,7 @@ pub(crate) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infal
             Some(_) = running.next() => continue,
         }
 
-        let jobs = if leads() { due_jobs(context) } else { BTreeMap::new() };
+        let jobs = if is_leader() { due_jobs(context) } else { BTreeMap::new() };
         for (_, outdated) in handles.extract_if(.., |key, _| !jobs.contains_key(key)) {
             outdated.abort();
         }

@@ -25,15 +25,15 @@ const PAUSE_FACTOR: u32 = 10;
 const TIME_LIMIT: Duration = Duration::from_mins(2);
 const RETRY_PAUSE: Duration = Duration::from_mins(1);
 
-/// Runs until the future is dropped, while `leads` returns true.
-pub(crate) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infallible {
+/// Runs until the future is dropped, while `is_leader` returns true.
+pub(crate) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> Infallible {
     // The time of the next refresh, by a digest of the settings. `None` waits for other settings.
     let mut schedule = BTreeMap::<String, Option<Instant>>::new();
 
     loop {
         tokio::time::sleep(INTERVAL).await;
         let earlier = std::mem::take(&mut schedule);
-        if !leads() {
+        if !is_leader() {
             continue;
         }
 

@@ -35,7 +35,8 @@ struct TestResponse {
     duration_ms: Option<u32>,
 }
 
-/// Checks a new copy against the tables. A new source did not exist during the plan.
+/// Checks a webhook in copy mode against the source's tables. The plan could not do so if the source
+/// did not exist yet.
 pub(super) async fn check_tables(
     api: &dyn Server,
     source: &str,
@@ -50,13 +51,14 @@ pub(super) async fn check_tables(
     }
 
     // The wait only improves the check: the sink's status warns of tables that appear later.
-    let mut known = 0;
+    // It ends when the number of described tables has stopped growing.
+    let mut previous_count = 0;
     for _ in 0..DESCRIPTION_POLLS {
         let count = described_tables(api, source).await.map_or(0, |all| all.len());
-        if count > 0 && count == known {
+        if count > 0 && count == previous_count {
             break;
         }
-        known = count;
+        previous_count = count;
         tokio::time::sleep(DESCRIPTION_PAUSE).await;
     }
 

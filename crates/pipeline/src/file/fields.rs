@@ -6,7 +6,7 @@ use highwater_connector::{nearest, url_passwords};
 use highwater_control::kind::SchemaLevel;
 use serde_json::{Map, Value};
 
-use super::tree::{Content, Node};
+use super::tree::{YamlContent, YamlNode};
 use super::{DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenShape};
 
 pub(super) const PIPELINE_KEYS: &[&str] = &["$schema", "name", "source", "destinations"];
@@ -56,18 +56,18 @@ pub(super) fn shown(key: &str) -> &str {
 }
 
 /// The members of a mapping that have not been read yet.
-pub(super) struct UnreadMembers(BTreeMap<String, Node>);
+pub(super) struct UnreadMembers(BTreeMap<String, YamlNode>);
 
 impl UnreadMembers {
-    pub(super) fn of(node: Node, subject: &str, known: &[&str]) -> Result<Self> {
+    pub(super) fn of(node: YamlNode, subject: &str, known: &[&str]) -> Result<Self> {
         let members = mapping(node, subject)?;
         match members.iter().find(|(key, _)| !known.contains(&key.as_str())) {
-            Some((key, node)) => Err(unknown(key, node.line, subject, known)),
+            Some((key, node)) => Err(unknown_key(key, node.line, subject, known)),
             None => Ok(Self(members.into_iter().collect())),
         }
     }
 
-    pub(super) fn take(&mut self, key: &str) -> Option<Node> {
+    pub(super) fn take(&mut self, key: &str) -> Option<YamlNode> {
         self.0.remove(key)
     }
 
@@ -87,8 +87,9 @@ impl UnreadMembers {
             return Ok(Some(Text { value, line }));
         }
 
-        let near = nearest(&value, choices.iter().copied()).map(str::to_owned);
-        let suggestion = format!("write {key}: {}", near.unwrap_or_else(|| choices.join(" or ")));
+        let intended = nearest(&value, choices.iter().copied()).map(str::to_owned);
+        let suggestion =
+            format!("write {key}: {}", intended.unwrap_or_else(|| choices.join(" or ")));
         Err(Mistake::new(line, format!("{key} has an unknown value"), suggestion))
     }
 
@@ -107,11 +108,11 @@ impl UnreadMembers {
 
     /// Reads a list of names, or one text with commas.
     fn names(&mut self, key: &str) -> Result<Vec<Text>> {
-        let Some(Node { line, content }) = self.0.remove(key) else { return Ok(Vec::new()) };
+        let Some(YamlNode { line, content }) = self.0.remove(key) else { return Ok(Vec::new()) };
         let items = match content {
-            Content::Null => Vec::new(),
-            Content::List(items) => items,
-            content => vec![Node { line, content }],
+            YamlContent::Null => Vec::new(),
+            YamlContent::List(items) => items,
+            content => vec![YamlNode { line, content }],
         };
 
         let mut names = Vec::new();
@@ -133,14 +134,16 @@ impl UnreadMembers {
     }
 }
 
-fn unknown(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake {
-    let synonym = SYNONYMS.iter().find(|(word, own)| *word == key && known.contains(own));
-    let near = synonym.map(|(_, own)| *own).or_else(|| nearest(key, known.iter().copied()));
-    let suggestion = match near {
+fn unknown_key(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake {
+    let synonym =
+        SYNONYMS.iter().find(|(word, known_key)| *word == key && known.contains(known_key));
+    let intended =
+        synonym.map(|(_, known_key)| *known_key).or_else(|| nearest(key, known.iter().copied()));
+    let suggestion = match intended {
         _ if known == SOURCE_KEYS && ["where", "mask", "mask_key", "rename"].contains(&key) => {
             format!("move {key} below a destination")
         }
-        Some(near) => format!("did you mean {near}?"),
+        Some(intended) => format!("did you mean {intended}?"),
         None if key.contains(':') => "write a space after the key's colon".to_owned(),
         None if key.contains('.') && known.contains(&"settings") => {
             "move a connector's setting below settings:".to_owned()
@@ -153,10 +156,10 @@ fn unknown(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake {
     Mistake::new(line, format!("{subject} has no key {}", shown(key)), suggestion)
 }
 
-pub(super) fn mapping(node: Node, subject: &str) -> Result<Vec<(String, Node)>> {
+pub(super) fn mapping(node: YamlNode, subject: &str) -> Result<Vec<(String, YamlNode)>> {
     match node.content {
-        Content::Map(members) => Ok(members),
-        Content::Null => Ok(Vec::new()),
+        YamlContent::Map(members) => Ok(members),
+        YamlContent::Null => Ok(Vec::new()),
         _ => Err(Mistake::new(
             node.line,
             format!("{subject} must have keys with values"),
@@ -165,13 +168,13 @@ pub(super) fn mapping(node: Node, subject: &str) -> Result<Vec<(String, Node)>> 
     }
 }
 
-pub(super) fn text(Node { line, content }: Node, subject: &str) -> Result<Text> {
+pub(super) fn text(YamlNode { line, content }: YamlNode, subject: &str) -> Result<Text> {
     match content {
-        Content::Text { text, is_plain: true } if text.starts_with(['“', '‘', '„']) => {
+        YamlContent::Text { text, is_plain: true } if text.starts_with(['“', '‘', '„']) => {
             Err(Mistake::new(line, format!("{subject} has typographic quotes"), "use \" or '"))
         }
-        Content::Text { text, .. } => Ok(Text { value: text, line }),
-        Content::Null => Err(Mistake::new(
+        YamlContent::Text { text, .. } => Ok(Text { value: text, line }),
+        YamlContent::Null => Err(Mistake::new(
             line,
             format!("{subject} has no value"),
             "add the value or remove the key; a value that begins with # or & needs quotes",
@@ -184,7 +187,7 @@ pub(super) fn text(Node { line, content }: Node, subject: &str) -> Result<Text> 
     }
 }
 
-pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
+pub(super) fn pipeline(root: YamlNode) -> Result<PipelineSpec> {
     let line = root.line;
     let mut members = UnreadMembers::of(root, "a pipeline", PIPELINE_KEYS)?;
     let missing = |key: &str, example: &str| {
@@ -216,7 +219,7 @@ pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
     Ok(PipelineSpec { name, source, destinations, ..PipelineSpec::default() })
 }
 
-fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
+fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
     let line = node.line;
     let subject = format!("destination {}", shown(&key));
     if key.is_empty() || shown(&key) != key {
@@ -224,7 +227,7 @@ fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
             "the name of {subject} has other characters than letters, digits, - and _, or more than {MAX_SHOWN_KEY}"
         );
         return Err(Mistake::new(line, cause, "write NAME: {url: URL}"));
-    } else if SOURCE_KEYS.contains(&key.as_str()) && !matches!(node.content, Content::Map(_)) {
+    } else if SOURCE_KEYS.contains(&key.as_str()) && !matches!(node.content, YamlContent::Map(_)) {
         let suggestion = "give each destination a name, as in replica: {url: URL}";
         return Err(Mistake::new(line, format!("{key} is not below a destination"), suggestion));
     }
@@ -262,7 +265,7 @@ fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
     }
 }
 
-fn stream(node: Node) -> Result<Map<String, Value>> {
+fn stream(node: YamlNode) -> Result<Map<String, Value>> {
     let line = node.line;
     match node.into_json() {
         Value::Object(attributes) => Ok(attributes),
@@ -308,24 +311,24 @@ fn part(line: usize, subject: &str, members: &mut UnreadMembers) -> Result<PartS
 /// list of mappings becomes JSON.
 fn flatten(
     prefix: &str,
-    members: Vec<(String, Node)>,
+    members: Vec<(String, YamlNode)>,
     settings: &mut BTreeMap<String, Text>,
 ) -> Result<()> {
-    for (key, Node { line, content }) in members {
+    for (key, YamlNode { line, content }) in members {
         let key = format!("{prefix}{key}");
         let subject = format!("the setting {}", shown(&key));
-        let is_scalar = |item: &Node| matches!(item.content, Content::Text { .. });
+        let is_scalar = |item: &YamlNode| matches!(item.content, YamlContent::Text { .. });
         let value = match content {
-            Content::Map(members) => {
+            YamlContent::Map(members) => {
                 flatten(&format!("{key}."), members, settings)?;
                 continue;
             }
-            Content::List(items) if items.iter().all(is_scalar) => {
+            YamlContent::List(items) if items.iter().all(is_scalar) => {
                 let items = items.into_iter().map(|item| text(item, &subject).map(|it| it.value));
                 items.collect::<Result<Vec<_>>>()?.join(",")
             }
-            content @ Content::List(_) => Node { line, content }.into_json().to_string(),
-            content => text(Node { line, content }, &subject)?.value,
+            content @ YamlContent::List(_) => YamlNode { line, content }.into_json().to_string(),
+            content => text(YamlNode { line, content }, &subject)?.value,
         };
 
         if settings.insert(key, Text { value, line }).is_some() {

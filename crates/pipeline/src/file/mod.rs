@@ -148,8 +148,8 @@ impl PipelineSpec {
 
     /// Returns the name of a destination's connector or stream.
     pub(crate) fn part_name(&self, destination: &DestinationSpec) -> String {
-        let own = destination.name.as_ref().map(|name| name.value.clone());
-        own.unwrap_or_else(|| format!("{}-{}", self.name(), destination.key))
+        let explicit = destination.name.as_ref().map(|name| name.value.clone());
+        explicit.unwrap_or_else(|| format!("{}-{}", self.name(), destination.key))
     }
 
     /// Returns the error for a mistake in a line of this file.
@@ -190,6 +190,7 @@ impl Mistake {
     }
 }
 
+/// Returns the prefix of a message about a line, such as `shop.yaml, line 3: `.
 fn place(path: &str, line: usize) -> String {
     match path {
         "" => format!("line {line}: "),

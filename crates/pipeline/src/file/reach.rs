@@ -58,6 +58,7 @@ impl PipelineSpec {
         let Some(folder) = folder.map(Path::to_owned) else { return };
         let anchor = |text: &mut Text| text.value = anchored_references(&text.value, &folder);
         self.destinations.iter_mut().flat_map(|it| &mut it.secret).for_each(anchor);
+
         let destinations = self.destinations.iter_mut().map(|it| &mut it.part);
         for part in [&mut self.source].into_iter().chain(destinations) {
             for setting in part.settings.values_mut() {
@@ -83,6 +84,7 @@ impl PipelineSpec {
                 found.paths.extend(path.and_then(|it| it.split(':').next()).map(PathBuf::from));
             }
         }
+
         let settings = self.parts().flat_map(|part| part.settings.values());
         let named = settings.map(|it| Path::new(&it.value));
         // Other absolute values, such as the path of a URL, name no file.
@@ -121,6 +123,7 @@ impl PipelineSpec {
     }
 }
 
+/// Resolves a relative path against `folder`. One that begins with `~` or a reference stays as it is.
 fn anchored(path: &str, folder: &Path) -> String {
     if path.is_empty() || path.starts_with(['/', '~', '$']) {
         return path.to_owned();
@@ -129,6 +132,7 @@ fn anchored(path: &str, folder: &Path) -> String {
     folder.components().chain(parts).collect::<PathBuf>().display().to_string()
 }
 
+/// Anchors the paths in references such as `${file:PATH}` and `${file:PATH:KEY}`.
 fn anchored_references(value: &str, folder: &Path) -> String {
     let anchor = |rest: &str| {
         let provider = PATH_PROVIDERS.into_iter().find(|start| rest.starts_with(start))?;
@@ -136,6 +140,7 @@ fn anchored_references(value: &str, folder: &Path) -> String {
         let (path, after) = path.split_at(path.find([':', '}']).filter(|_| path.contains('}'))?);
         Some(format!("{provider}{}{after}", anchored(path, folder)))
     };
+    // The first piece is the text before any reference.
     let pieces = value.split("${").enumerate();
     let pieces = pieces.map(|(at, it)| anchor(it).filter(|_| at > 0).unwrap_or(it.to_owned()));
     pieces.collect::<Vec<_>>().join("${")

@@ -7,7 +7,7 @@ use highwater_connector::{name_part, name_parts};
 use highwater_control::error::CommandError;
 
 use super::fields::{UnreadMembers, mapping, shown, text};
-use super::tree::{self, Content, Node};
+use super::tree::{self, YamlContent, YamlNode};
 use super::write::{quoted, scalar};
 use super::{Mistake, Text, place};
 
@@ -18,7 +18,7 @@ pub(crate) const RENAME: &str = "rename";
 const MEMBERS: [&str; 4] = [WHERE, COLUMNS, MASK, RENAME];
 
 /// Words that are more likely the name of a mask than a constant.
-const MASK_NAMES: [&str; 14] = [
+const LIKELY_MASK_NAMES: [&str; 14] = [
     "hashed", "hsah", "hahs", "has", "hmac", "md5", "sha", "sha256", "sha-256", "nul", "nil",
     "random", "fake", "constant",
 ];
@@ -91,6 +91,7 @@ impl WrittenShape {
     /// Returns the line of the rule that best fits a finding.
     pub(crate) fn line_of(&self, member: &str, table: &str, column: Option<&str>) -> Option<usize> {
         let column = column.map(str::to_lowercase);
+        // The tuple ranks the table before the member, and the member before the column.
         let distance = |it: &&RuleLine| {
             (!may_be_same_table(&it.table, table), it.member != member, it.column != column)
         };
@@ -126,7 +127,7 @@ impl WrittenShape {
         Ok(self.spec.0.entry(table).or_default())
     }
 
-    fn add_condition(&mut self, table: &[String], node: Node) -> Result<()> {
+    fn add_condition(&mut self, table: &[String], node: YamlNode) -> Result<()> {
         let subject = format!("the condition of {}", joined(table));
         let Text { value, line } = literal(node, &subject)?;
 
@@ -139,11 +140,15 @@ impl WrittenShape {
         Ok(())
     }
 
-    fn add_columns(&mut self, table: &[String], Node { line, content }: Node) -> Result<()> {
+    fn add_columns(
+        &mut self,
+        table: &[String],
+        YamlNode { line, content }: YamlNode,
+    ) -> Result<()> {
         let items = match content {
-            Content::Null => Vec::new(),
-            Content::List(items) => items,
-            content => vec![Node { line, content }],
+            YamlContent::Null => Vec::new(),
+            YamlContent::List(items) => items,
+            content => vec![YamlNode { line, content }],
         };
 
         let mut columns = Vec::new();
@@ -162,7 +167,7 @@ impl WrittenShape {
         Ok(())
     }
 
-    fn add_mask(&mut self, mut parts: Vec<String>, node: Node) -> Result<()> {
+    fn add_mask(&mut self, mut parts: Vec<String>, node: YamlNode) -> Result<()> {
         let line = node.line;
         let column = parts.pop().unwrap_or_default();
         if parts.is_empty() {
@@ -175,7 +180,7 @@ impl WrittenShape {
         Ok(())
     }
 
-    fn add_rename(&mut self, mut parts: Vec<String>, node: Node) -> Result<()> {
+    fn add_rename(&mut self, mut parts: Vec<String>, node: YamlNode) -> Result<()> {
         let Text { value, line } = literal(node, "the new name")?;
         let new = parts_of(&value, line)?;
         if new.len() > 2 {
@@ -221,9 +226,9 @@ impl WrittenShape {
 
         let mut lines = Vec::new();
         for member in MEMBERS {
-            if let Some(own) = entries.remove(member) {
+            if let Some(member_lines) = entries.remove(member) {
                 lines.push(format!("{member}:"));
-                lines.extend(own);
+                lines.extend(member_lines);
             }
         }
         lines
@@ -245,11 +250,11 @@ fn example(member: &str) -> &'static str {
     }
 }
 
-fn entries(member: &str, node: Node) -> Result<Vec<(String, Node)>> {
+fn entries(member: &str, node: YamlNode) -> Result<Vec<(String, YamlNode)>> {
     const MAX_RULES: usize = 2_000;
     let line = node.line;
     // Entries that are commented out, or not indented, must not send everything.
-    if !matches!(node.content, Content::Map(_)) {
+    if !matches!(node.content, YamlContent::Map(_)) {
         return Err(Mistake::new(line, format!("{member} names no table"), example(member)));
     }
 
@@ -262,7 +267,7 @@ fn entries(member: &str, node: Node) -> Result<Vec<(String, Node)>> {
 }
 
 /// Reads a value without references. Those could change a rule without a plan.
-fn literal(node: Node, subject: &str) -> Result<Text> {
+fn literal(node: YamlNode, subject: &str) -> Result<Text> {
     let text = text(node, subject)?;
     if text.value.contains("${") {
         let cause = format!("{subject} cannot have a reference");
@@ -289,12 +294,12 @@ fn joined(parts: &[String]) -> String {
     parts.iter().map(|part| name_part(part)).collect::<Vec<_>>().join(".")
 }
 
-fn mask_of(node: Node) -> Result<MaskSpec> {
+fn mask_of(node: YamlNode) -> Result<MaskSpec> {
     let line = node.line;
-    let is_plain = matches!(node.content, Content::Text { is_plain: true, .. });
+    let is_plain = matches!(node.content, YamlContent::Text { is_plain: true, .. });
     match node.content {
-        Content::Null => return Ok(MaskSpec::Null),
-        Content::Map(_) => {
+        YamlContent::Null => return Ok(MaskSpec::Null),
+        YamlContent::Map(_) => {
             let constant = UnreadMembers::of(node, "a mask", &["constant"])?.take("constant");
             let constant =
                 constant.ok_or_else(|| Mistake::new(line, "the mask is empty", example(MASK)))?;
@@ -307,7 +312,7 @@ fn mask_of(node: Node) -> Result<MaskSpec> {
     match value.trim().to_lowercase().as_str() {
         "hash" => Ok(MaskSpec::Hash),
         "null" => Ok(MaskSpec::Null),
-        word if is_plain && MASK_NAMES.contains(&word) => Err(Mistake::new(
+        word if is_plain && LIKELY_MASK_NAMES.contains(&word) => Err(Mistake::new(
             line,
             format!("there is no mask {word}"),
             "write hash or null, or put a constant in quotes",

@@ -19,7 +19,8 @@ fn variable_in(value: &str) -> Option<&str> {
     })
 }
 
-/// Does the same for a password, which can contain any text, so that only the whole value counts.
+/// Returns the variable that a password consists of. A password can contain any text, so only the whole
+/// value counts. A word that is no name in upper case may be the secret, and is reported as `NAME`.
 fn variable_as_secret(value: &str) -> Option<&str> {
     let inner = value.trim().strip_prefix("${")?.strip_suffix('}')?;
     let is_word = inner.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');

@@ -15,39 +15,39 @@ const MAX_DEPTH: usize = 16;
 const MAX_EXPANDED_BYTES: usize = 8 << 20;
 const NODE_BYTES: usize = 64;
 
-const QUOTE: &str = "put the value in single quotes";
+const QUOTE_SUGGESTION: &str = "put the value in single quotes";
 
 #[derive(Clone)]
-pub(super) struct Node {
+pub(super) struct YamlNode {
     pub(super) line: usize,
-    pub(super) content: Content,
+    pub(super) content: YamlContent,
 }
 
 #[derive(Clone)]
-pub(super) enum Content {
+pub(super) enum YamlContent {
     Null,
     /// A scalar. Only one without quotes can be a number or a boolean.
     Text {
         text: String,
         is_plain: bool,
     },
-    List(Vec<Node>),
+    List(Vec<YamlNode>),
     /// The members in their order. Each node has the line of its key.
-    Map(Vec<(String, Node)>),
+    Map(Vec<(String, YamlNode)>),
 }
 
-impl Node {
+impl YamlNode {
     /// Converts the node to JSON, with YAML's numbers and booleans.
     pub(super) fn into_json(self) -> Value {
         match self.content {
-            Content::Null => Value::Null,
-            Content::Text { text, is_plain } => {
+            YamlContent::Null => Value::Null,
+            YamlContent::Text { text, is_plain } => {
                 let typed = serde_json::from_str::<Value>(&text.to_lowercase()).ok();
                 let typed = typed.filter(|it| is_plain && (it.is_number() || it.is_boolean()));
                 typed.unwrap_or(Value::String(text))
             }
-            Content::List(items) => items.into_iter().map(Self::into_json).collect(),
-            Content::Map(members) => {
+            YamlContent::List(items) => items.into_iter().map(Self::into_json).collect(),
+            YamlContent::Map(members) => {
                 members.into_iter().map(|(key, node)| (key, node.into_json())).collect()
             }
         }
@@ -55,13 +55,13 @@ impl Node {
 }
 
 /// Returns the file's only document.
-pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
+pub(super) fn parse(text: &str) -> Result<YamlNode, Mistake> {
     if text.len() as u64 > MAX_BYTES {
         let cause = format!("the file is larger than {MAX_BYTES} bytes");
         return Err(Mistake::new(1, cause, "name several tables at once with *"));
     }
 
-    let text = &readable(text);
+    let text = &normalize_whitespace(text);
     let mut events = Vec::new();
     for parsed in Parser::new_from_str(text) {
         let (event, span) = parsed.map_err(|error| syntax_error(text, &error))?;
@@ -74,7 +74,7 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
     let mut reader = NodeReader { events: events.into_iter(), anchors: HashMap::new(), bytes: 0 };
     let mut documents = Vec::new();
     while let Some(node) = reader.node(0)? {
-        if !matches!(node.content, Content::Null) {
+        if !matches!(node.content, YamlContent::Null) {
             documents.push(node);
         }
     }
@@ -89,7 +89,7 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
 }
 
 /// Removes a byte order mark, and replaces the no-break spaces with which a web page indents.
-fn readable(text: &str) -> String {
+fn normalize_whitespace(text: &str) -> String {
     let line = |line: &str| {
         let content = line.trim_start_matches([' ', '\u{a0}']);
         " ".repeat(line[..line.len() - content.len()].chars().count()) + content
@@ -102,7 +102,7 @@ fn syntax_error(text: &str, error: &ScanError) -> Mistake {
     let source = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
 
     // After a value without quotes, the parser reports a tab at the line of that value.
-    let has_tab = |own: &str| own.trim_start_matches(' ').starts_with('\t');
+    let has_tab = |line_text: &str| line_text.trim_start_matches(' ').starts_with('\t');
     if let Some(later) = text.lines().skip(line.saturating_sub(1)).take(2).position(has_tab) {
         let cause = "the line is indented with a tab";
         return Mistake::new(line + later, cause, "indent with spaces, not with tabs");
@@ -123,22 +123,22 @@ fn syntax_error(text: &str, error: &ScanError) -> Mistake {
 }
 
 /// Returns true if the last member is on `line`, and has a value without quotes.
-fn ends_with_plain_text(members: &[(String, Node)], line: usize) -> bool {
+fn ends_with_plain_text(members: &[(String, YamlNode)], line: usize) -> bool {
     members.last().is_some_and(|(_, node)| {
-        node.line == line && matches!(node.content, Content::Text { is_plain: true, .. })
+        node.line == line && matches!(node.content, YamlContent::Text { is_plain: true, .. })
     })
 }
 
 struct NodeReader {
     events: std::vec::IntoIter<(Event<'static>, usize)>,
     /// The anchored nodes with their sizes.
-    anchors: HashMap<usize, (Node, usize)>,
+    anchors: HashMap<usize, (YamlNode, usize)>,
     bytes: usize,
 }
 
 impl NodeReader {
     /// Reads a node. Returns `None` at the end of a collection or of the file.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, Mistake> {
+    fn node(&mut self, depth: usize) -> Result<Option<YamlNode>, Mistake> {
         let Some((event, line)) = self.events.next().filter(|(event, _)| event.is_node()) else {
             return Ok(None);
         };
@@ -150,7 +150,7 @@ impl NodeReader {
             return Err(Mistake::new(
                 line,
                 "YAML reads a value that begins with ! as a tag",
-                QUOTE,
+                QUOTE_SUGGESTION,
             ));
         }
 
@@ -163,7 +163,7 @@ impl NodeReader {
                 while let Some(item) = self.node(depth + 1)? {
                     items.push(item);
                 }
-                Content::List(items)
+                YamlContent::List(items)
             }
             _ => match event.scalar() {
                 Some((text, style)) => scalar(text, style),
@@ -171,7 +171,7 @@ impl NodeReader {
             },
         };
 
-        let node = Node { line, content };
+        let node = YamlNode { line, content };
         if let Some(anchor) = event.anchor_id() {
             // The copy that is kept for aliases counts towards the limit too.
             let size = self.bytes - before;
@@ -190,54 +190,60 @@ impl NodeReader {
         Ok(())
     }
 
-    fn alias(&mut self, anchor: Option<usize>, line: usize) -> Result<Content, Mistake> {
+    fn alias(&mut self, anchor: Option<usize>, line: usize) -> Result<YamlContent, Mistake> {
         let (node, size) =
             anchor.and_then(|id| self.anchors.get(&id).cloned()).ok_or_else(|| {
-                Mistake::new(line, "YAML reads a value that begins with * as an alias", QUOTE)
+                Mistake::new(
+                    line,
+                    "YAML reads a value that begins with * as an alias",
+                    QUOTE_SUGGESTION,
+                )
             })?;
         self.grow(size, line).map(|()| node.content)
     }
 
-    fn mapping(&mut self, depth: usize) -> Result<Content, Mistake> {
+    fn mapping(&mut self, depth: usize) -> Result<YamlContent, Mistake> {
         let mut members = Vec::new();
         let mut merged = Vec::new();
         let mut keys = HashSet::new();
-        while let Some(Node { line, content }) = self.node(depth + 1)? {
-            let Content::Text { text: key, .. } = content else {
+        while let Some(YamlNode { line, content }) = self.node(depth + 1)? {
+            let YamlContent::Text { text: key, .. } = content else {
                 return Err(Mistake::new(line, "a key must be a word", "write KEY: VALUE"));
             };
 
+            // In `{password: a,b}`, the comma makes `b` a key without a value. That is a mistake, unless the
+            // key is `stream` or its value is an explicit null.
             let next = self.events.as_slice().first().and_then(|(event, _)| event.scalar());
             let may_be_null =
                 key == "stream" || next.is_some_and(|(text, _)| text.eq_ignore_ascii_case("null"));
-            match (key.as_str(), self.node(depth + 1)?.map_or(Content::Null, |it| it.content)) {
-                ("<<", Content::Map(shared)) => merged.extend(shared),
+            match (key.as_str(), self.node(depth + 1)?.map_or(YamlContent::Null, |it| it.content)) {
+                ("<<", YamlContent::Map(shared)) => merged.extend(shared),
                 // The key may be the rest of a password, so it is not shown.
-                (_, Content::Null) if !may_be_null && ends_with_plain_text(&members, line) => {
+                (_, YamlContent::Null) if !may_be_null && ends_with_plain_text(&members, line) => {
                     let cause = "a comma ends a value, or a key has none";
-                    return Err(Mistake::new(line, cause, QUOTE));
+                    return Err(Mistake::new(line, cause, QUOTE_SUGGESTION));
                 }
                 _ if !keys.insert(key.clone()) => {
                     let cause = format!("the key {} is repeated", super::fields::shown(&key));
                     return Err(Mistake::new(line, cause, "keep only one"));
                 }
-                (_, content) => members.push((key, Node { line, content })),
+                (_, content) => members.push((key, YamlNode { line, content })),
             }
         }
 
         // The mapping's own keys take precedence over those that `<<` has merged.
         members.extend(merged.into_iter().filter(|(key, _)| keys.insert(key.clone())));
-        Ok(Content::Map(members))
+        Ok(YamlContent::Map(members))
     }
 }
 
-fn scalar(text: &str, style: ScalarStyle) -> Content {
+fn scalar(text: &str, style: ScalarStyle) -> YamlContent {
     let is_plain = matches!(style, ScalarStyle::Plain { .. });
     match style {
-        _ if is_plain && matches!(text, "" | "~" | "null" | "Null" | "NULL") => Content::Null,
+        _ if is_plain && matches!(text, "" | "~" | "null" | "Null" | "NULL") => YamlContent::Null,
         ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. } => {
-            Content::Text { text: text.trim_end().to_owned(), is_plain }
+            YamlContent::Text { text: text.trim_end().to_owned(), is_plain }
         }
-        _ => Content::Text { text: text.to_owned(), is_plain },
+        _ => YamlContent::Text { text: text.to_owned(), is_plain },
     }
 }

@@ -55,11 +55,11 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
     all.into_iter().flatten().chain(of_kind).collect()
 }
 
-/// Returns the lines of a source or a destination, with its `own` members after its login.
-fn part(part: &PartSpec, own: Vec<String>) -> Vec<String> {
+/// Returns the lines of a source or a destination, with its `extra_members` members after its login.
+fn part(part: &PartSpec, extra_members: Vec<String>) -> Vec<String> {
     let mut lines = Vec::from_iter(member("url", &part.url));
     lines.extend(member("password", &part.password));
-    lines.extend(own);
+    lines.extend(extra_members);
 
     for (key, list) in part.selection.lists().into_iter().filter(|(_, list)| !list.is_empty()) {
         let names: Vec<_> = list.iter().map(|name| scalar(&name.value)).collect();
@@ -95,6 +95,7 @@ fn flow(value: &Value) -> String {
     }
 }
 
+/// Formats a text as a YAML scalar, with quotes unless it is a simple word.
 pub(super) fn scalar(text: &str) -> String {
     let is_plain = text.starts_with(|it: char| it.is_ascii_alphanumeric())
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))

@@ -145,11 +145,11 @@ impl GuidedStart<'_> {
         });
         let checked = checked_config(self.api, &mut plan, None).await.map(drop);
         // Without a session there is no list, and a second failed login could lock the account.
-        let stops = |error: &CommandError| {
+        let prevents_listing = |error: &CommandError| {
             ["LOGIN", "CONNECTION", "CONFIG_INVALID"].iter().any(|code| error.code.contains(code))
                 || error.is_about(plan.key("database.user"))
         };
-        if checked.as_ref().is_err_and(stops) {
+        if checked.as_ref().is_err_and(prevents_listing) {
             return checked;
         }
         if plan.form.kind().needs_table_names() && self.request.source.tables.is_empty() {
@@ -238,7 +238,7 @@ impl GuidedStart<'_> {
         Ok(())
     }
 
-    /// Returns the summary, which is empty after a check.
+    /// Checks or starts a capture. Returns the summary, which is empty after a check.
     async fn capture(&self, webhook: Option<WebhookRequest>) -> Result<String, CommandError> {
         let capture = Capture::new(self.kinds, self.requester, &self.request.source, webhook)?;
         capture.permissions()?;
@@ -249,7 +249,7 @@ impl GuidedStart<'_> {
         }
     }
 
-    /// Returns the summary, which is empty after a check.
+    /// Checks or starts a replication. Returns the summary, which is empty after a check.
     async fn replicate(&self, url: &str, overwrite: bool) -> Result<String, CommandError> {
         let mut options = ReplicateOptions::default();
         options.overwrite = overwrite;

@@ -60,6 +60,7 @@ pub(super) async fn require_free(api: &dyn Server, name: &str) -> Result<(), Com
 
 /// Returns `name`, or else the first of `name_2`, `name_3` and so on that is free.
 pub(super) async fn first_free(api: &dyn Server, name: &str) -> Result<String, CommandError> {
+    // The name is truncated to leave room for the underscore and two digits.
     let numbered = (2..=MAX_SUFFIX).map(|number| format!("{name:.0$}_{number}", MAX_NAME - 3));
     for candidate in [name.to_owned()].into_iter().chain(numbered) {
         if parts(api, &candidate).await?.is_empty() {

@@ -100,6 +100,7 @@ impl Admitted {
         let login = Login::source(kinds.source(&source)?, &source, &password, allowed)?;
         let mut variables = login.variables.clone();
         let url = destination.url.trim();
+        // Streams and webhooks are not among the kinds of target, so `None` is one of those two.
         let destination = match kinds.targets().find(|kind| kind.form().name == kind_name) {
             None if kind_name == STREAM => Destination::Stream,
             _ if url.is_empty() => {

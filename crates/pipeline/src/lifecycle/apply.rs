@@ -17,10 +17,10 @@ use crate::execute::executor::{RecordedChange, StepExecutor};
 use crate::execute::removal::require_unmanaged;
 use crate::file::PipelineSpec;
 use crate::model::intent::PipelineIntent;
-use crate::model::pipeline::{Kind, Observed, Pipeline};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline};
 use crate::model::record::{Record, SCHEMA_MEMBER, digest_of};
 use crate::model::{Context, listed, refused};
-use crate::observe::checks::{Checked, Checks};
+use crate::observe::checks::{CheckResults, Checks};
 use crate::observe::removal::{advise_of_renamed_copy, describe_losses};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::effects::{Effects, planned, step};
@@ -37,9 +37,9 @@ type Result<T> = std::result::Result<T, CommandError>;
 pub(super) async fn plan_spec(
     context: Context<'_>,
     spec: &PipelineSpec,
-    observed: &Observed,
+    observed: &ObservedPipelines,
 ) -> Result<PipelinePlan> {
-    let pipeline = changeable(context, observed, spec.name())?;
+    let pipeline = changeable_pipeline(context, observed, spec.name())?;
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
 
     Ok(FileChange::check(context, observed, &pipeline, &wanted).await?.plan())
@@ -49,9 +49,9 @@ pub(super) async fn plan_spec(
 pub(super) async fn preview_spec(
     context: Context<'_>,
     spec: &PipelineSpec,
-    observed: &Observed,
+    observed: &ObservedPipelines,
 ) -> Result<PipelinePlan> {
-    let pipeline = changeable(context, observed, spec.name())?;
+    let pipeline = changeable_pipeline(context, observed, spec.name())?;
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
     let change = FileChange::check(context, observed, &pipeline, &wanted).await?;
 
@@ -65,12 +65,13 @@ pub(super) async fn apply_spec(
     context: Context<'_>,
     request: &FileRequest,
     spec: &PipelineSpec,
-    observed: &Observed,
+    observed: &ObservedPipelines,
 ) -> Result<PipelinePlan> {
-    let pipeline = changeable(context, observed, spec.name())?;
+    let pipeline = changeable_pipeline(context, observed, spec.name())?;
     let wanted = Wanted::of(context, spec, pipeline.source.is_some())?;
 
     let check = || Box::pin(FileChange::check(context, observed, &pipeline, &wanted));
+    // If replica identities are set, the file is checked a second time.
     let mut checked = check().await;
     if request.set_replica_identity && checked.as_ref().err().is_none_or(may_lack_identity) {
         let changes = Changes::between(context, &wanted, &pipeline, observed)?;
@@ -88,14 +89,18 @@ pub(super) async fn apply_spec(
 
     if request.unattended {
         let mut record = pipeline.record.clone();
-        record.held = risky_steps(&plan);
-        store_changed(context, &pipeline, &record).await?;
+        record.held = steps_needing_consent(&plan);
+        store_if_changed(context, &pipeline, &record).await?;
     }
     Ok(plan)
 }
 
 /// Returns the stored pipeline or an empty one, unless its state allows no change.
-fn changeable(context: Context<'_>, observed: &Observed, name: &str) -> Result<Pipeline> {
+fn changeable_pipeline(
+    context: Context<'_>,
+    observed: &ObservedPipelines,
+    name: &str,
+) -> Result<Pipeline> {
     let Some(pipeline) = observed.pipelines.get(name) else {
         return Ok(Pipeline { name: name.to_owned(), ..Pipeline::default() });
     };
@@ -139,14 +144,14 @@ struct FileChange<'a> {
     pipeline: &'a Pipeline,
     wanted: &'a Wanted<'a>,
     changes: Changes<'a>,
-    checked: Checked,
+    checked: CheckResults,
     intent: PipelineIntent,
 }
 
 impl<'a> FileChange<'a> {
     async fn check(
         context: Context<'a>,
-        observed: &Observed,
+        observed: &ObservedPipelines,
         pipeline: &'a Pipeline,
         wanted: &'a Wanted<'a>,
     ) -> Result<Self> {
@@ -195,13 +200,14 @@ impl<'a> FileChange<'a> {
         // An interrupted change keeps its consent.
         let record = &self.pipeline.record;
         let is_approved = |step: &PlanStep| record.approved.iter().any(|it| covers(it, step));
-        record.digest == file_digest(self.wanted) && risky_steps(plan).iter().all(is_approved)
+        record.digest == file_digest(self.wanted)
+            && steps_needing_consent(plan).iter().all(is_approved)
     }
 
     /// Returns the record with which the change begins.
     fn approved_record(&self, path: &str, plan: &PipelinePlan) -> Record {
         let mut record = self.pipeline.record.clone();
-        record.approved = risky_steps(plan);
+        record.approved = steps_needing_consent(plan);
         record.trail.clone_from(&self.changes.trail);
         record_urls(self.wanted.spec, &mut record.urls);
 
@@ -236,7 +242,7 @@ impl<'a> FileChange<'a> {
 
         complete(&mut record, wanted, &changes);
         if plan.state == PlanState::Unchanged {
-            store_changed(context, pipeline, &record).await.map_err(interrupted)?;
+            store_if_changed(context, pipeline, &record).await.map_err(interrupted)?;
         } else {
             // The change has stored its own phase, even if the record is now as it was before.
             record.store(context.platform, &pipeline.name).await.map_err(interrupted)?;
@@ -247,15 +253,19 @@ impl<'a> FileChange<'a> {
 }
 
 /// Adds the tables that each examined copy must rebuild, and those that its earlier rows lack.
-fn add_findings_of_targets(intent: &mut PipelineIntent, changes: &Changes<'_>, checked: &Checked) {
+fn add_findings_of_targets(
+    intent: &mut PipelineIntent,
+    changes: &Changes<'_>,
+    checked: &CheckResults,
+) {
     let destinations = intent.destinations.iter_mut().zip(&changes.destinations);
     for (copy, change) in destinations.filter(|(it, _)| it.kind == Kind::Copy) {
         let sink = &change.wanted.part.name;
-        let Some(own) = checked.copies.iter().find(|it| it.draft.sink == *sink) else { continue };
-        let draft = &own.draft;
+        let Some(entry) = checked.copies.iter().find(|it| it.draft.sink == *sink) else { continue };
+        let draft = &entry.draft;
 
         // The file has withdrawn an interrupted change, whose rebuild the server would now refuse.
-        if own.keeps_rows() {
+        if entry.keeps_rows() {
             copy.rebuilds.clear();
         }
 
@@ -284,7 +294,7 @@ fn warn_of_interrupted_removals(context: Context<'_>, record: &Record, intent: &
     }
 }
 
-fn risky_steps(plan: &PipelinePlan) -> Vec<PlanStep> {
+fn steps_needing_consent(plan: &PipelinePlan) -> Vec<PlanStep> {
     plan.steps.iter().filter(|step| step.effect.needs_consent()).cloned().collect()
 }
 
@@ -294,7 +304,11 @@ fn covers(earlier: &PlanStep, step: &PlanStep) -> bool {
         && step.names.iter().all(|name| earlier.names.contains(name))
 }
 
-async fn store_changed(context: Context<'_>, pipeline: &Pipeline, record: &Record) -> Result<()> {
+async fn store_if_changed(
+    context: Context<'_>,
+    pipeline: &Pipeline,
+    record: &Record,
+) -> Result<()> {
     if *record == pipeline.record {
         Ok(())
     } else {
@@ -320,12 +334,12 @@ fn require_running(context: Context<'_>, pipeline: &Pipeline, changes: &Changes<
         _ => return Ok(()),
     };
     let name = shell_word(&pipeline.name);
-    let at = url_flag(context.api);
+    let url_option = url_flag(context.api);
     Err(refused(
         format!(
             "the source of pipeline {name} is paused or stopped, so a new destination would get no rows"
         ),
-        format!("highwater {noun} resume {name}{at}; then {RETRY}"),
+        format!("highwater {noun} resume {name}{url_option}; then {RETRY}"),
     ))
 }
 
@@ -357,13 +371,16 @@ fn note_kept_settings(
         Some(destination) => Some(&destination.part.settings),
         None => (name == pipeline.name).then_some(&stored.source.settings),
     };
+
     let has_moved = pipeline.record.source_moves().next().is_some();
     for (part, change) in parts(wanted, changes) {
-        let known = pipeline.record.known_keys.get(&part.name);
+        let known_keys = pipeline.record.known_keys.get(&part.name);
+        // A setting that stays, that the file lacks, and that no earlier change has recorded. A cut-over
+        // sets `BOOKKEEPING_TABLES` itself.
         let is_kept = |key: &&String| {
             change.after.contains_key(*key)
                 && !part.keys.contains_key(*key)
-                && known.is_none_or(|it| !it.contains(*key))
+                && known_keys.is_none_or(|it| !it.contains(*key))
                 && (!has_moved || key.as_str() != BOOKKEEPING_TABLES)
         };
         let kept: Vec<_> =

@@ -13,7 +13,7 @@ use crate::execute::removal::{
     CleanupFailure, RemovalHost, remove_member, require_unmanaged, run_removal_step,
 };
 use crate::execute::reservation::reserve_deletion;
-use crate::model::pipeline::{Member, Observed, Pipeline, prefix_of};
+use crate::model::pipeline::{ObservedPipelines, Pipeline, StoredDestination, prefix_of};
 use crate::model::record::Removal;
 use crate::model::removal::{RemovalPlan, RemovalStep, UndeliveredBySink};
 use crate::model::{Context, refused};
@@ -31,7 +31,7 @@ pub async fn delete(
     request: &DeleteRequest,
 ) -> Result<PipelinePlan> {
     let _reservation = reserve_deletion(context, name, request).await?;
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
     let mut record = pipeline.record.clone();
     record.require_known(name)?;
@@ -44,6 +44,7 @@ pub async fn delete(
 
     require_unmanaged(context, pipeline.connectors().map(|connector| &connector.name)).await?;
 
+    // An interrupted deletion has saved the source's settings, because the connector may be gone.
     let source = match (&record.removal, &pipeline.source) {
         (Some(removal), _) => removal.source.clone(),
         (None, Some(source)) => source.config.clone(),
@@ -149,7 +150,7 @@ impl RemovalHost for LeaderRemoval<'_> {
         self.context.api
     }
 
-    async fn remove_part(&self, member: &Member) -> Result<()> {
+    async fn remove_part(&self, member: &StoredDestination) -> Result<()> {
         remove_member(self.context, member).await
     }
 

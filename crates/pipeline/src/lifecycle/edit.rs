@@ -14,7 +14,7 @@ use super::apply::{apply_spec, plan_spec, preview_spec};
 use super::status::stored_spec;
 use crate::execute::reservation::reserve;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text, WrittenShape};
-use crate::model::pipeline::{Observed, Pipeline};
+use crate::model::pipeline::{ObservedPipelines, Pipeline};
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS};
 use crate::model::{Context, refused};
 use crate::observe::catalog::OfferedCatalog;
@@ -33,10 +33,10 @@ pub async fn selectable_tables(
     name: &str,
     destination: Option<&str>,
 ) -> Result<SelectableTables> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
     let spec = stored_spec(context, pipeline)?.into_edit()?;
-    let offer = match Offer::read(context, pipeline, &spec, destination).await? {
+    let offer = match TableOffer::read(context, pipeline, &spec, destination).await? {
         Ok(offer) => offer,
         Err(obstacle) => {
             return Ok(build!(SelectableTables { obstacle: Some(obstacle.to_owned()) }));
@@ -55,7 +55,7 @@ pub async fn selectable_tables(
 /// Plans a change, and runs it if the request asks for that and has any consent that it needs.
 pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Result<PipelinePlan> {
     let _reservation = request.apply.then(|| reserve(name)).transpose()?;
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
     if let Some(file) = pipeline.record.file.as_ref().filter(|it| context.platform.follows(it)) {
         let what = format!("pipeline {name} is managed by the file {file}");
@@ -66,7 +66,7 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
     if let Some(key) = &request.remove {
         // An interrupted removal may already have deleted it.
         if find(&spec, key).is_none() && pipeline.record.phase != Phase::Changing {
-            return Err(unknown(name, key));
+            return Err(unknown_destination(name, key));
         }
         spec.destinations.retain(|destination| destination.key != *key);
     }
@@ -83,29 +83,35 @@ pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Re
 
     let mut spec = spec.into_edit()?;
     if let Some(change) = &request.select {
-        let offer = Offer::read(context, pipeline, &spec, change.destination.as_deref()).await?;
-        let offer = offer.map_err(|obstacle| refused(obstacle.to_owned(), with_a_file(name)))?;
+        let offer =
+            TableOffer::read(context, pipeline, &spec, change.destination.as_deref()).await?;
+        let offer =
+            offer.map_err(|obstacle| refused(obstacle.to_owned(), use_a_file_remedy(name)))?;
         let selection = &mut part_of(&mut spec, change.destination.as_deref())?.selection;
-        offer.picker().apply(selection, change).map_err(|what| refused(what, with_a_file(name)))?;
+        offer
+            .picker()
+            .apply(selection, change)
+            .map_err(|what| refused(what, use_a_file_remedy(name)))?;
     }
 
     if !request.apply && request.shape.is_some() {
-        return Box::pin(preview_spec(context, &spec, &Observed::read(context).await?)).await;
+        return Box::pin(preview_spec(context, &spec, &ObservedPipelines::read(context).await?))
+            .await;
     } else if !request.apply {
-        return Box::pin(plan_spec(context, &spec, &Observed::read(context).await?)).await;
+        return Box::pin(plan_spec(context, &spec, &ObservedPipelines::read(context).await?)).await;
     }
     let consent = build!(FileRequest { approve: request.approve.clone() });
-    Box::pin(apply_spec(context, &consent, &spec, &Observed::read(context).await?)).await
+    Box::pin(apply_spec(context, &consent, &spec, &ObservedPipelines::read(context).await?)).await
 }
 
-fn with_a_file(name: &str) -> String {
+fn use_a_file_remedy(name: &str) -> String {
     let name = shell_word(name);
     format!(
         "make another change; or edit the output of highwater pipeline export {name}, and apply it"
     )
 }
 
-fn unknown(name: &str, key: &str) -> CommandError {
+fn unknown_destination(name: &str, key: &str) -> CommandError {
     let remedy = format!("highwater pipeline show {}", shell_word(name));
     refused(format!("pipeline {name} has no destination {key}"), remedy)
 }
@@ -117,7 +123,7 @@ fn find<'a>(spec: &'a PipelineSpec, key: &str) -> Option<&'a DestinationSpec> {
 fn part_of<'a>(spec: &'a mut PipelineSpec, key: Option<&str>) -> Result<&'a mut PartSpec> {
     let Some(key) = key else { return Ok(&mut spec.source) };
     let destination = spec.destinations.iter_mut().find(|destination| destination.key == key);
-    Ok(&mut destination.ok_or_else(|| unknown(&spec.name.value, key))?.part)
+    Ok(&mut destination.ok_or_else(|| unknown_destination(&spec.name.value, key))?.part)
 }
 
 fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Result<()> {
@@ -148,12 +154,12 @@ fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Re
 }
 
 /// The tables among which one part chooses.
-struct Offer {
+struct TableOffer {
     spelling: Spelling,
     tables: Vec<OfferedTable>,
 }
 
-impl Offer {
+impl TableOffer {
     /// Asks the source database. The inner error is the reason why the part has no such choice.
     async fn read(
         context: Context<'_>,
@@ -179,6 +185,7 @@ impl Offer {
         let Some(spelling) = wanted.spelling else { return Ok(Err(unlisted)) };
         let form = spelling.form;
         let operator = context.api.operator();
+        // The source chooses among all tables, so its present lists do not apply.
         if destination.is_none() && !form.kind().needs_table_names() {
             let lists = [TABLES, EXCLUDED_TABLES].map(|key| form.key(key));
             config.retain(|key, _| !lists.contains(&key.as_str()));
@@ -199,6 +206,7 @@ impl Offer {
             return Ok(Err("the source has more than 1,000 tables or 20,000 columns"));
         };
 
+        // A destination chooses only among the columns that the source captures.
         let captured = name_filter(&config, "column")?;
         for OfferedTable { name, columns, .. } in
             tables.iter_mut().filter(|_| destination.is_some())
@@ -222,6 +230,7 @@ fn has_patterns(part: &PartSpec) -> bool {
     part.settings.iter().any(|(key, text)| is_list(key) && !text.value.is_empty())
 }
 
+/// Returns true if a destination's selection is not just lists of names.
 fn has_own_rules(DestinationSpec { part, stream, .. }: &DestinationSpec) -> bool {
     has_patterns(part)
         || part.url.is_none() && stream.is_none()

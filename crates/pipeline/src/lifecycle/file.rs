@@ -12,7 +12,7 @@ use super::apply::{apply_spec, plan_spec, preview_spec};
 use super::hiding::{confirm, hide_first, store_lists};
 use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
-use crate::model::pipeline::Observed;
+use crate::model::pipeline::ObservedPipelines;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
 use crate::model::{Context, UNCONFIRMED};
 use crate::plan::identity::FileIdentity;
@@ -102,8 +102,8 @@ async fn observe_for(
     context: Context<'_>,
     request: &FileRequest,
     spec: &PipelineSpec,
-) -> Result<Observed> {
-    let observed = Observed::read(context).await?;
+) -> Result<ObservedPipelines> {
+    let observed = ObservedPipelines::read(context).await?;
     for warning in FileIdentity::of(context, spec, &observed, request.unattended).refuse_rename()? {
         context.api.operator().warn(&warning);
     }
@@ -124,27 +124,31 @@ pub fn held(api: &dyn Server, path: &str, plan: &PipelinePlan) -> CommandError {
 }
 
 /// Stores why a parsed file was not applied. The caller has reserved the name in it.
-async fn report_spec(context: Context<'_>, spec: &PipelineSpec, why: &CommandError) -> Result<()> {
-    let observed = Observed::read(context).await?;
+async fn report_spec(
+    context: Context<'_>,
+    spec: &PipelineSpec,
+    reason: &CommandError,
+) -> Result<()> {
+    let observed = ObservedPipelines::read(context).await?;
     let Some(pipeline) = FileIdentity::of(context, spec, &observed, true).governed() else {
-        return report_file(context, &spec.path, Some(why)).await;
+        return report_file(context, &spec.path, Some(reason)).await;
     };
 
     let name = &pipeline.name;
     let _reservation = (name != spec.name()).then(|| reserve(name)).transpose()?;
-    store_reason(context, name, &spec.path, Some(why)).await
+    store_reason(context, name, &spec.path, Some(reason)).await
 }
 
 /// Stores why a file was not applied, for the pipelines that came from it. `None` clears that.
 pub async fn report_file(
     context: Context<'_>,
     path: &str,
-    why: Option<&CommandError>,
+    reason: Option<&CommandError>,
 ) -> Result<()> {
     for name in pipelines_of_file(&context.platform.records(), path) {
         // A running change would overwrite the record. Its end causes another attempt.
         if let Ok(_reservation) = reserve(&name) {
-            store_reason(context, &name, path, why).await?;
+            store_reason(context, &name, path, reason).await?;
         }
     }
     Ok(())
@@ -154,18 +158,18 @@ async fn store_reason(
     context: Context<'_>,
     name: &str,
     path: &str,
-    why: Option<&CommandError>,
+    reason: Option<&CommandError>,
 ) -> Result<()> {
     let stored = context.platform.records().get(name).map(Record::read).unwrap_or_default();
     let mut record = stored.clone();
 
-    record.unapplied = why.map(|error| UnappliedFile {
+    record.unapplied = reason.map(|error| UnappliedFile {
         file: path.to_owned(),
         code: error.code.clone(),
         what: context.platform.redact(&error.what),
         remedy: context.platform.redact(&error.remedy),
     });
-    if why.is_none_or(|error| error.code != UNCONFIRMED) {
+    if reason.is_none_or(|error| error.code != UNCONFIRMED) {
         record.held.clear();
     }
 

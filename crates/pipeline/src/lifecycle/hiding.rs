@@ -18,7 +18,7 @@ use super::apply::plan_spec;
 use crate::execute::reservation::{reserve, take_over};
 use crate::file::PipelineSpec;
 use crate::model::Context;
-use crate::model::pipeline::{Kind, Observed, Pipeline};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline};
 use crate::model::record::Exclusion;
 use crate::observe::checks::Checks;
 use crate::plan::exclusions::{
@@ -34,10 +34,12 @@ type Result<T> = std::result::Result<T, CommandError>;
 /// With more columns than this, the removal of a mistyped exclusion needs consent.
 const MAX_COLUMNS: usize = 200_000;
 
-fn lacking_in<'a>(
+/// Returns the pipeline that a file governs, with the file's exclusions that are not stored yet.
+/// Returns `None` if there are none.
+fn new_exclusions<'a>(
     context: Context<'a>,
     spec: &'a PipelineSpec,
-    observed: &'a Observed,
+    observed: &'a ObservedPipelines,
 ) -> Option<(&'a Pipeline, Vec<Exclusion>)> {
     let pipeline = FileIdentity::of(context, spec, observed, true).governed()?;
     let lists = HiddenLists { context, pipeline };
@@ -51,7 +53,7 @@ pub async fn exposed_parts(
     context: Context<'_>,
     specs: &[&PipelineSpec],
 ) -> Result<Vec<Vec<PartName>>> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let parts = specs.iter().map(|spec| {
         let governed = FileIdentity::of(context, spec, &observed, true).governed();
         let Some(pipeline) = governed else { return Vec::new() };
@@ -65,20 +67,20 @@ pub async fn exposed_parts(
 
 /// Adds a file's column exclusions to the stored parts. Only the leader can do that.
 pub async fn hide_first(context: Context<'_>, spec: &PipelineSpec) -> Result<()> {
-    let observed = Observed::read(context).await?;
-    let Some((pipeline, lacking)) = lacking_in(context, spec, &observed) else { return Ok(()) };
+    let observed = ObservedPipelines::read(context).await?;
+    let Some((pipeline, lacking)) = new_exclusions(context, spec, &observed) else { return Ok(()) };
 
     // A retry must not interrupt the whole change, which can succeed where the patches have failed.
     if without(&lacking, &pipeline.record.unconfirmed).is_empty() {
         let _reservation = reserve(&pipeline.name)?;
-        let observed = Observed::read(context).await?;
+        let observed = ObservedPipelines::read(context).await?;
         return add_exclusions(context, spec, observed.named(&pipeline.name)?).await;
     }
 
     // A change that is still running would store its older lists afterwards.
     let _reservation = take_over(&pipeline.name).await?;
-    let observed = Observed::read(context).await?;
-    let Some((pipeline, lacking)) = lacking_in(context, spec, &observed) else { return Ok(()) };
+    let observed = ObservedPipelines::read(context).await?;
+    let Some((pipeline, lacking)) = new_exclusions(context, spec, &observed) else { return Ok(()) };
 
     let mut record = pipeline.record.clone();
     record.unconfirmed.extend(without(&lacking, &pipeline.record.unconfirmed));
@@ -147,7 +149,7 @@ pub(super) async fn store_lists(context: Context<'_>, patches: &ListPatches) -> 
 pub(super) async fn confirm(
     context: Context<'_>,
     spec: &PipelineSpec,
-    observed: &mut Observed,
+    observed: &mut ObservedPipelines,
 ) -> Result<Option<ListPatches>> {
     let name = spec.name();
     let stored = observed.pipelines.get(name).filter(|it| !it.record.unconfirmed.is_empty());
@@ -157,10 +159,11 @@ pub(super) async fn confirm(
     let listed = lists.wanted_by(spec);
     let wanted = lists.in_force(&listed);
     let unconfirmed = lists.in_force(&stored.record.unconfirmed);
+    // The file has dropped some of the entries that were stored early, and kept the others.
     let mut dropped = without(&unconfirmed, &wanted);
     let kept = without(&unconfirmed, &dropped);
 
-    // The checks pass over the names that a part has, so they get the parts without these.
+    // The checks skip the names that a part has already, so they get the parts without the kept entries.
     if !kept.is_empty() {
         observed.pipelines.insert(name.to_owned(), with_patches(&stored, &lists.removals(&kept)));
         let plan = Box::pin(plan_spec(context, spec, observed)).await?;

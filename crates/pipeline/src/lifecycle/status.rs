@@ -10,7 +10,7 @@ use highwater_control::server::{fetch, stream_path, url_flag};
 use highwater_control::text::shell_word;
 
 use crate::file::PipelineSpec;
-use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestination, form_of};
 use crate::model::selection::{Lists, names_of};
 use crate::model::{Context, StoredConnector, refused};
 use crate::plan::export::{source_url, spec};
@@ -24,7 +24,7 @@ const OVERVIEW: &str = "/highwater/v1/overview/granted";
 
 /// Lists the pipelines, including those that commands or connector files have created.
 pub async fn list(context: Context<'_>) -> Result<PipelineList> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let overview = fetch(context.api, OVERVIEW).await?;
     let pipelines = observed.pipelines.values().map(|it| status(context, it, &overview)).collect();
     Ok(build!(PipelineList { pipelines }))
@@ -32,7 +32,7 @@ pub async fn list(context: Context<'_>) -> Result<PipelineList> {
 
 /// Describes one pipeline.
 pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let overview = fetch(context.api, OVERVIEW).await?;
     let pipeline = observed.named(name)?;
     let connectors: Vec<_> = pipeline.connectors().map(|it| it.name.as_str()).collect();
@@ -44,7 +44,7 @@ pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
 
 /// Returns a pipeline as a file.
 pub async fn export(context: Context<'_>, name: &str) -> Result<PipelineFile> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     Ok(build!(PipelineFile { text: stored_spec(context, observed.named(name)?)?.to_yaml() }))
 }
 
@@ -63,17 +63,18 @@ pub(super) fn stored_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<P
 
 /// Pauses the source and the sinks, and cancels or holds a recovery.
 pub async fn pause(context: Context<'_>, name: &str) -> Result<Steered> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
     steer(context, pipeline, Client::pause, &recovery::interrupt(context, pipeline).await?).await
 }
 
 /// Resumes the source and the sinks.
 pub async fn resume(context: Context<'_>, name: &str) -> Result<Steered> {
-    steer(context, Observed::read(context).await?.named(name)?, Client::resume, &[]).await
+    steer(context, ObservedPipelines::read(context).await?.named(name)?, Client::resume, &[]).await
 }
 
-/// `recovering` are the connectors that a recovery, and not an operator, may have stopped.
+/// Applies `action` to each connector that an operator has not stopped. `recovering` are the
+/// connectors that a recovery may have stopped instead.
 async fn steer<'a>(
     context: Context<'a>,
     pipeline: &Pipeline,
@@ -96,7 +97,7 @@ async fn steer<'a>(
 
 fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) -> PipelineStatus {
     let Pipeline { name, record, .. } = pipeline;
-    let judged = overview.pipelines.iter().find(|it| {
+    let overview_entry = overview.pipelines.iter().find(|it| {
         it.name.as_ref() == Some(name) || it.sources.iter().any(|step| step.name == *name)
     });
     let state = |kind: StepKind, part: &str| {
@@ -109,14 +110,14 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     };
     let source = pipeline.source.as_ref().map(|source| {
         let form = form_of(context.kinds, &source.shown);
-        let mut part = described(source, &Lists::of(&source.shown, form));
+        let mut part = status_with_lists(source, &Lists::of(&source.shown, form));
         (part.name, part.kind) = (name.clone(), "source".to_owned());
         part.place = form.and_then(|form| source_url(context, form, source));
         part.state = state(StepKind::Source, name);
         part
     });
     let destinations = pipeline.members.iter().map(|member| {
-        let mut part = described(&member.stored, &Lists::of(&member.stored.shown, None));
+        let mut part = status_with_lists(&member.stored, &Lists::of(&member.stored.shown, None));
         (part.name, part.kind) = (member.key.clone(), member.kind.name().to_owned());
         part.place = place(context, member);
         part.shape = shape_sentences(&member.stored.shown, &member.key);
@@ -134,10 +135,10 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     build!(PipelineStatus {
         name: name.clone(),
         phase: record.phase.clone(),
-        condition: judged.map_or(Condition::Unknown, |it| it.condition.clone()),
-        sentence: judged.and_then(|it| it.sentence.clone()),
-        needs_attention: judged.and_then(|it| it.needs_attention),
-        concerns: judged.map(|it| it.concerns.clone()).unwrap_or_default(),
+        condition: overview_entry.map_or(Condition::Unknown, |it| it.condition.clone()),
+        sentence: overview_entry.and_then(|it| it.sentence.clone()),
+        needs_attention: overview_entry.and_then(|it| it.needs_attention),
+        concerns: overview_entry.map(|it| it.concerns.clone()).unwrap_or_default(),
         file: record.file.clone(),
         cutover: record.cutover.clone(),
         held: record.held.clone(),
@@ -146,7 +147,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     })
 }
 
-fn described(stored: &StoredConnector, lists: &Lists) -> PartStatus {
+fn status_with_lists(stored: &StoredConnector, lists: &Lists) -> PartStatus {
     build!(PartStatus {
         part: stored.name.clone(),
         tables: names_of(&lists.tables),
@@ -155,7 +156,10 @@ fn described(stored: &StoredConnector, lists: &Lists) -> PartStatus {
     })
 }
 
-fn place(context: Context<'_>, Member { kind, stored, .. }: &Member) -> Option<String> {
+fn place(
+    context: Context<'_>,
+    StoredDestination { kind, stored, .. }: &StoredDestination,
+) -> Option<String> {
     match kind {
         Kind::Copy => {
             Some(context.kinds.target_of_class(&stored.class)?.url_of(&stored.shown)?.url)

@@ -12,15 +12,18 @@ use highwater_control::kind::{Kinds, origin};
 use serde_json::{Value, json};
 
 use super::status::stored_spec;
-use crate::model::pipeline::{Kind, Observed, Pipeline, attributes, discover, source_topics};
+use crate::model::pipeline::{
+    Kind, ObservedPipelines, Pipeline, attributes, discover, source_topics,
+};
 use crate::model::{Context, StoredConnector};
 use crate::plan::wanted::WEBHOOK_URL;
 
-/// A rule can quote values, and a URL's path or query is often the receiver's only secret.
+/// The settings that only administrators see. A rule can quote values, and a URL's path or query is
+/// often the receiver's only secret.
 pub const PRIVATE_SETTINGS: [&str; 4] =
     [WEBHOOK_URL, "http.url.path", "http.rules", shape::SETTING];
 
-/// It is not valid in any of those settings, so a configuration that has it cannot be stored.
+/// The replacement of a private value. It is invalid in all those settings, so it cannot be stored.
 const HIDDEN: &str = "[hidden]";
 
 /// Replaces the value of a private setting. A URL keeps its origin.
@@ -36,7 +39,7 @@ pub async fn export_for_team(
     context: Context<'_>,
     name: &str,
 ) -> Result<PipelineFile, CommandError> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
     let mut spec = stored_spec(context, pipeline)?;
 

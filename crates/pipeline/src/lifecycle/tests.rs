@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::file::PipelineSpec;
-use crate::model::pipeline::{Kind, Observed, Pipeline, discover};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, discover};
 use crate::model::selection::Lists;
 use crate::plan::changes::Changes;
 use crate::plan::effects::Effects;
@@ -174,9 +174,13 @@ fn catalog() -> Catalog {
 }
 
 impl Fake {
-    fn observe(&self, kinds: &Kinds) -> Observed {
+    fn observe(&self, kinds: &Kinds) -> ObservedPipelines {
         let pipelines = discover(kinds, &self.connectors, &self.streams, &self.records);
-        Observed { connectors: self.connectors.clone(), streams: self.streams.clone(), pipelines }
+        ObservedPipelines {
+            connectors: self.connectors.clone(),
+            streams: self.streams.clone(),
+            pipelines,
+        }
     }
 
     /// Plans a file. Returns its effects, and the server after the change.

@@ -8,7 +8,7 @@ use highwater_api::lifecycle::PlanStep;
 use highwater_control::endpoint::Endpoint;
 use serde_json::Value;
 
-use super::pipeline::{Kind, Member};
+use super::pipeline::{Kind, StoredDestination};
 use super::policy::EntryPolicy;
 
 /// The relation between a stored part and the wanted one.
@@ -100,7 +100,7 @@ pub(crate) struct PipelineIntent {
     pub(crate) publication: Option<PublicationChange>,
     pub(crate) destinations: Vec<DestinationIntent>,
     /// The destinations that go, each with the effects of that.
-    pub(crate) removed: Vec<(Member, Vec<PlanStep>)>,
+    pub(crate) removed: Vec<(StoredDestination, Vec<PlanStep>)>,
     /// Patterns of the tables that are read again for all readers.
     pub(crate) reads: BTreeSet<String>,
     /// Whether an earlier change has not finished.

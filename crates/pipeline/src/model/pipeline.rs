@@ -39,7 +39,7 @@ impl Kind {
 
 /// A stored destination. A stream has the form of a connector whose settings are its attributes.
 #[derive(Clone)]
-pub(crate) struct Member {
+pub(crate) struct StoredDestination {
     /// Its name in the pipeline's file.
     pub(crate) key: String,
     pub(crate) kind: Kind,
@@ -52,13 +52,13 @@ pub(crate) struct Pipeline {
     pub(crate) name: String,
     /// `None` if only the record remains.
     pub(crate) source: Option<StoredConnector>,
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<StoredDestination>,
     pub(crate) record: Record,
 }
 
 impl Pipeline {
     /// Returns the sink or the stream of this name.
-    pub(crate) fn member(&self, name: &str, is_stream: bool) -> Option<&Member> {
+    pub(crate) fn member(&self, name: &str, is_stream: bool) -> Option<&StoredDestination> {
         let mut all = self.members.iter();
         all.find(|it| it.stored.name == name && (it.kind == Kind::Stream) == is_stream)
     }
@@ -76,13 +76,13 @@ impl Pipeline {
 }
 
 /// Everything on the server that a pipeline can consist of.
-pub(crate) struct Observed {
+pub(crate) struct ObservedPipelines {
     pub(crate) connectors: Vec<StoredConnector>,
     pub(crate) streams: Vec<StoredConnector>,
     pub(crate) pipelines: BTreeMap<String, Pipeline>,
 }
 
-impl Observed {
+impl ObservedPipelines {
     /// Returns the pipeline of this name, or an error that suggests another name.
     pub(crate) fn named(&self, name: &str) -> Result<&Pipeline, CommandError> {
         self.pipelines.get(name).ok_or_else(|| {
@@ -182,6 +182,7 @@ fn kind_of(kinds: &Kinds, sink: &StoredConnector) -> Kind {
     }
 }
 
+/// Groups the connectors, streams and records into pipelines, by name.
 pub(crate) fn discover(
     kinds: &Kinds,
     connectors: &[StoredConnector],
@@ -223,7 +224,7 @@ pub(crate) fn discover(
             && topics.iter().all(|topic| writes(kinds, pipeline, reader, topic))
         {
             let key = free_key(pipeline, &reader.name, kind);
-            pipeline.members.push(Member { key, kind, stored: reader.clone() });
+            pipeline.members.push(StoredDestination { key, kind, stored: reader.clone() });
         }
     }
     pipelines
@@ -232,10 +233,11 @@ pub(crate) fn discover(
 /// Returns a destination's name in the file: that of its connector without the pipeline's.
 fn free_key(pipeline: &Pipeline, name: &str, kind: Kind) -> String {
     const MAX_KEY: usize = 50;
-    let own = name.strip_prefix(&format!("{}-", pipeline.name)).filter(|key| !key.is_empty());
-    let key = own.unwrap_or(if name == pipeline.name { kind.name() } else { name });
-    let plain = |it: char| if it.is_ascii_alphanumeric() || "-.".contains(it) { it } else { '_' };
-    let key: String = key.chars().map(plain).take(MAX_KEY).collect();
+    let suffix = name.strip_prefix(&format!("{}-", pipeline.name)).filter(|key| !key.is_empty());
+    let key = suffix.unwrap_or(if name == pipeline.name { kind.name() } else { name });
+    let sanitize =
+        |it: char| if it.is_ascii_alphanumeric() || "-.".contains(it) { it } else { '_' };
+    let key: String = key.chars().map(sanitize).take(MAX_KEY).collect();
     let numbered = (2..=pipeline.members.len() + 1).map(|number| format!("{key}_{number}"));
     let mut candidates = [key.clone()].into_iter().chain(numbered);
     candidates.find(|it| pipeline.members.iter().all(|other| other.key != *it)).unwrap_or_default()

@@ -73,7 +73,7 @@ pub(crate) struct Record {
     pub(crate) approved: Vec<PlanStep>,
     /// The steps of a newer file that lack consent.
     pub(crate) held: Vec<PlanStep>,
-    /// Why the newest version of an unattended file is not applied.
+    /// The reason why the newest version of an unattended file is not applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unapplied: Option<UnappliedFile>,
     /// The exclusions that were stored before their names were checked.
@@ -215,6 +215,7 @@ impl Record {
         platform: &dyn Platform,
         name: &str,
     ) -> Result<(), CommandError> {
+        // Wait for a background update that has begun, so that this write comes after it.
         drop(BACKGROUND_UPDATE.lock().await);
         platform.store(name, Some(json!(self))).await
     }
@@ -230,8 +231,8 @@ pub fn pipelines_of_file(records: &BTreeMap<String, Value>, path: &str) -> Vec<S
     let has_file = |Record { file, unapplied, .. }| {
         file.is_some_and(|it| it == path) || unapplied.is_some_and(|it| it.file == path)
     };
-    let own = records.iter().filter(|(_, record)| has_file(Record::read(record)));
-    own.map(|(name, _)| name.clone()).collect()
+    let matching = records.iter().filter(|(_, record)| has_file(Record::read(record)));
+    matching.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the part of a record that changes when a file is applied, and not by background work.

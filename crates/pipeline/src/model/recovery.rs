@@ -60,12 +60,12 @@ pub(crate) struct Failure {
 impl Recovery {
     /// Describes the current stage, for a plan.
     pub(crate) fn sentence(&self) -> String {
-        let doing = match (&self.failure, self.stage) {
+        let activity = match (&self.failure, self.stage) {
             (Some(failure), _) => format!("a step is retried, because {}", failure.what),
             (None, Stage::Reset) => "replacing the positions".to_owned(),
             (None, Stage::Start) => "starting the connectors".to_owned(),
             (None, Stage::Compare) => "comparing the copies with the source".to_owned(),
         };
-        format!("It is recovering from {}: {doing}", self.code)
+        format!("It is recovering from {}: {activity}", self.code)
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use highwater_connector::{Config, SourceConnector, SourceObject};
 
-use super::pipeline::Member;
+use super::pipeline::StoredDestination;
 
 /// One action of a removal. Each can be repeated after a crash.
 pub(crate) enum RemovalStep<'a> {
     /// Deletes a stream or a sink.
-    RemovePart(&'a Member),
+    RemovePart(&'a StoredDestination),
     /// Deletes the source connector, and drops what it has created in its database.
     ReleaseSource(&'a SourceRelease<'a>),
     DeleteTopics(Vec<String>),

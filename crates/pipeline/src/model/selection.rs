@@ -153,6 +153,7 @@ pub(crate) fn named_tables(rules: &str) -> Option<[Vec<String>; 2]> {
     for rule in json_list(rules)? {
         let filter = rule["filter"].as_object().filter(|filter| filter.len() == 1)?;
         let names: Vec<String> = serde_json::from_value(filter.get("objectNames")?.clone()).ok()?;
+        // The included tables come first.
         lists[usize::from(rule["action"] == "exclude")].extend(names);
     }
     Some(lists)

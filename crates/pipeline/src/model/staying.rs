@@ -15,7 +15,7 @@ pub(crate) fn needs_of(settings: &Settings, versions: &[TableDescription]) -> Na
     let mut config = lists.table_settings();
     let mut spec = ShapeSpec::parse(setting(settings, shape::SETTING)).unwrap_or_default();
 
-    // A condition can test a column that is not delivered.
+    // A condition can test a column that is not delivered, so with conditions all columns are needed.
     let has_rules = [WEBHOOK_KEYS, STREAM_KEYS].iter().any(|[rules, _]| is_opaque(settings, rules));
     if !has_rules && !spec.has_filters() {
         spec.0.values_mut().for_each(|table| table.mask.clear());
@@ -31,6 +31,7 @@ pub(crate) fn can_continue(staying: &StayingDestination, needs: &Narrowing) -> b
         let is_excluded = |column: &String| {
             needs.selection().excludes_column(std::slice::from_ref(table), column)
         };
+        // An empty list of columns means that the whole table is lacking.
         !needs.selects(table) || !columns.is_empty() && columns.iter().all(is_excluded)
     };
     !staying.lacking.is_empty() && staying.lacking.iter().all(is_left_out)

@@ -4,7 +4,7 @@ use highwater_api::lifecycle::PlanStep;
 use serde_json::Value;
 
 use super::intent::{DestinationIntent, PartIntent, PipelineIntent, PublicationChange};
-use super::pipeline::Member;
+use super::pipeline::StoredDestination;
 
 /// One action of the executor. Each can be repeated after a crash.
 #[derive(Clone, Copy)]
@@ -19,7 +19,7 @@ pub(crate) enum PipelineStep<'a> {
     StoreRecord,
     /// Prints the SQL that clears a copy's newly hidden columns.
     OfferClearing(&'a DestinationIntent),
-    Remove(&'a Member),
+    Remove(&'a StoredDestination),
     /// Creates a connector as stopped.
     Create(&'a PartIntent),
     /// Replaces a configuration. A paused or stopped connector stays so.

@@ -27,11 +27,11 @@ const MAX_COLUMNS: usize = 20_000;
 /// The tables that a source offers. A partitioned table stands for its partitions.
 pub(crate) struct OfferedCatalog {
     pub(crate) tables: Vec<OfferedTable>,
-    origin: Origin,
+    origin: CatalogOrigin,
 }
 
 /// The facts that decide which of the tables a configuration selects.
-enum Origin {
+enum CatalogOrigin {
     /// The same tables in the same order, as the database lists them.
     Database(Vec<Listed>),
     /// The source whose connector has listed them. Its patterns match the tables' offered names.
@@ -39,7 +39,7 @@ enum Origin {
 }
 
 /// A table or a column that a configuration selects.
-struct Match<'a> {
+struct SelectedName<'a> {
     name: String,
     argument: &'a str,
 }
@@ -59,7 +59,7 @@ impl OfferedCatalog {
         if roots.len() > MAX_TABLES {
             return Ok(None);
         } else if roots.is_empty() {
-            return Ok(Some(Self { tables: Vec::new(), origin: Origin::Database(roots) }));
+            return Ok(Some(Self { tables: Vec::new(), origin: CatalogOrigin::Database(roots) }));
         }
         let Some(listed) = database.listed_columns(&roots, MAX_COLUMNS).await? else {
             return Ok(None);
@@ -83,7 +83,7 @@ impl OfferedCatalog {
         };
         Ok(Some(Self {
             tables: roots.iter().map(table).collect(),
-            origin: Origin::Database(roots),
+            origin: CatalogOrigin::Database(roots),
         }))
     }
 
@@ -111,20 +111,20 @@ impl OfferedCatalog {
             build!(OfferedTable { name: name.dotted(), argument, columns })
         };
         let tables = all.iter().map(table).collect();
-        let origin = Origin::Connector(form);
+        let origin = CatalogOrigin::Connector(form);
         Ok((all.len() <= MAX_TABLES && columns <= MAX_COLUMNS).then_some(Self { tables, origin }))
     }
 
     /// Returns the offered tables that `config` captures.
     fn captured(&self, config: &Value) -> Result<Vec<&OfferedTable>, CommandError> {
         match &self.origin {
-            Origin::Database(listed) => {
+            CatalogOrigin::Database(listed) => {
                 let names: BTreeSet<_> =
                     selected(config, listed)?.into_iter().map(|table| table.name).collect();
                 let offered = self.tables.iter().zip(listed);
                 Ok(offered.filter(|(_, own)| names.contains(&own.name)).map(|(it, _)| it).collect())
             }
-            Origin::Connector(form) => {
+            CatalogOrigin::Connector(form) => {
                 let [included, excluded] = [TABLES, EXCLUDED_TABLES]
                     .map(|key| patterns(config[form.key(key)].as_str().unwrap_or_default()));
                 let filter = NameFilter::new(&included, &excluded, false)
@@ -151,10 +151,12 @@ impl OfferedCatalog {
         let mut matched_tables = Vec::new();
         let mut matched_columns = Vec::new();
         for table in self.captured(config)? {
-            matched_tables.push(Match { name: table.name.clone(), argument: &table.argument });
+            matched_tables
+                .push(SelectedName { name: table.name.clone(), argument: &table.argument });
             for OfferedColumn { name, argument, .. } in &table.columns {
                 let name = format!("{}.{name}", table.name);
-                matched_columns.extend(excluded.matches(&name).then_some(Match { name, argument }));
+                matched_columns
+                    .extend(excluded.matches(&name).then_some(SelectedName { name, argument }));
             }
         }
         if !tables.is_empty() {
@@ -164,10 +166,14 @@ impl OfferedCatalog {
     }
 }
 
-fn require_same(kind: &str, wanted: &[String], matched: &[Match<'_>]) -> Result<(), CommandError> {
+fn require_same(
+    kind: &str,
+    wanted: &[String],
+    matched: &[SelectedName<'_>],
+) -> Result<(), CommandError> {
     let refused = |what: String| CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
     let mut remaining: Vec<&str> = wanted.iter().map(String::as_str).collect();
-    for Match { name, argument } in matched {
+    for SelectedName { name, argument } in matched {
         let Some(at) = remaining.iter().position(|own| own == argument) else {
             let what = format!(
                 "the connector cannot tell {kind} {name} from another {kind} with a similar name"
@@ -186,6 +192,7 @@ fn require_same(kind: &str, wanted: &[String], matched: &[Match<'_>]) -> Result<
 
 /// Replaces the characters that a flag cannot express with `*`, which matches any text.
 fn expressible(name: &str) -> String {
+    // The byte range without leading and trailing white space.
     let inner = name.len() - name.trim_start().len()..name.trim_end().len();
     let letter = |(at, letter): (usize, char)| {
         let is_plain = inner.contains(&at) && !letter.is_control() && !",\"`".contains(letter);
@@ -226,7 +233,10 @@ mod tests {
     #[test]
     fn a_selection_must_match_neither_more_nor_less_than_was_chosen() {
         let matched = |names: &[&'static str]| -> Vec<_> {
-            names.iter().map(|name| Match { name: (*name).to_owned(), argument: name }).collect()
+            names
+                .iter()
+                .map(|name| SelectedName { name: (*name).to_owned(), argument: name })
+                .collect()
         };
         let compared = |names| require_same("table", &["s.a".to_owned()], &matched(names));
         assert!(compared(&["s.a"]).is_ok());

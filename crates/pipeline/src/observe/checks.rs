@@ -39,7 +39,7 @@ type Result<T> = std::result::Result<T, CommandError>;
 
 /// The results of the checks.
 #[derive(Default)]
-pub(crate) struct Checked {
+pub(crate) struct CheckResults {
     pub(crate) catalog: Option<Catalog>,
     pub(crate) copies: Vec<CheckedCopy>,
     /// The tables whose existing rows do not obey a sink's new rules, by the sink's name.
@@ -55,11 +55,11 @@ pub(crate) struct Checks<'a> {
 
 impl Checks<'_> {
     /// Runs the checks, and adds to `changes` the settings that the targets need.
-    pub(crate) async fn run(&self, changes: &mut Changes<'_>) -> Result<Checked> {
+    pub(crate) async fn run(&self, changes: &mut Changes<'_>) -> Result<CheckResults> {
         let is_new = |it: &DestinationChange<'_>| {
             it.change.before.is_none() || self.is_starting(&it.wanted.part)
         };
-        let selects_otherwise = |change: &Change, form| {
+        let changes_selection = |change: &Change, form| {
             let keys = change.keys();
             change
                 .before
@@ -70,12 +70,13 @@ impl Checks<'_> {
         let is_changed_copy =
             |it: &DestinationChange<'_>| it.wanted.kind == Kind::Copy && !it.is_empty();
         let is_source_changed = !changes.source.is_empty();
-        let has_other_tables = selects_otherwise(&changes.source, changes.form);
+        let has_other_tables = changes_selection(&changes.source, changes.form);
         let needs_catalog = has_other_tables
             || changes
                 .destinations
                 .iter()
-                .any(|it| is_new(it) || selects_otherwise(&it.change, None) || is_changed_copy(it));
+                .any(|it| is_new(it) || changes_selection(&it.change, None) || is_changed_copy(it));
+
         refuse_unreadable(self.context.kinds, self.wanted.spec, changes)?;
         if changes.source.before.is_none() {
             self.require_unused_trail(changes).await?;
@@ -90,10 +91,10 @@ impl Checks<'_> {
         }
 
         let mut endpoint = None;
-        let mut checked = Checked::default();
+        let mut checked = CheckResults::default();
         if needs_catalog {
             endpoint = self.endpoint(&changes.source.after)?;
-            checked.catalog = self.catalog(endpoint.clone(), changes).await?;
+            checked.catalog = self.read_catalog(endpoint.clone(), changes).await?;
             let catalog = checked.catalog.as_ref();
             let renames =
                 Box::pin(renames::read(self.context.api, &self.pipeline.name, changes, catalog))
@@ -103,8 +104,9 @@ impl Checks<'_> {
         if let Some(catalog) = &checked.catalog {
             confirm(self.wanted, changes, catalog)?;
         }
+
         let mut obstacles = FileObstacles::default();
-        if is_source_changed && let Err(error) = self.source(changes).await {
+        if is_source_changed && let Err(error) = self.check_source(changes).await {
             obstacles =
                 Box::pin(self.source_obstacle(error, changes, checked.catalog.is_some())).await?;
         }
@@ -113,6 +115,7 @@ impl Checks<'_> {
         Box::pin(self.confirm_described(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
         checked.reshaped = Box::pin(self.confirm_shapes(changes)).await?;
+
         for destination in &changes.destinations {
             let part = &destination.wanted.part;
             let is_copy = destination.wanted.kind == Kind::Copy;
@@ -120,7 +123,7 @@ impl Checks<'_> {
             if destination.is_empty() && !is_new(destination) && !(is_copy && has_other_tables) {
                 continue;
             } else if !is_copy {
-                match self.sink(destination).await {
+                match self.check_sink(destination).await {
                     // The server has judged the webhook by the stored source.
                     Err(error)
                         if error.is_about(ReplacingWebhook::KEY)
@@ -167,6 +170,7 @@ impl Checks<'_> {
         self.pipeline.record.starting.contains(&part.name)
     }
 
+    /// Prefixes an error with the line of the file that has caused it.
     pub(crate) fn located(&self, part: &WantedPart, error: CommandError) -> CommandError {
         self.wanted.spec.locate(part.line_of(&error), error)
     }
@@ -222,6 +226,7 @@ impl Checks<'_> {
         let Some(spelling) = &self.wanted.spelling else { return Ok(()) };
         let spec = self.wanted.spec;
         let operator = self.context.api.operator();
+        // The source's names are confirmed among all tables, and the destinations' among the captured ones.
         let mut unexcluded = changes.source.after.clone();
         unexcluded.remove(spelling.form.key(EXCLUDED_TABLES));
         for (names, config, is_of_source) in [
@@ -245,7 +250,7 @@ impl Checks<'_> {
                     names.iter().try_for_each(|it| it.confirm(spec, spelling, &listing.tables))?
                 }
                 // A mistyped exclusion would hide nothing.
-                Err(error) if names.iter().any(described::Name::hides) => {
+                Err(error) if names.iter().any(described::ListEntry::hides) => {
                     return Err(self.located(&self.wanted.source, error));
                 }
                 Err(error) => operator.warn(&format!(
@@ -265,11 +270,12 @@ impl Checks<'_> {
         let password = spelling.form.key(highwater_control::connector::PASSWORD);
         let resolved = self.resolve(config);
         let mut secrets = resolved.map_err(|error| self.located(&self.wanted.source, error))?;
+        // Keep the password, and the values that references have supplied.
         secrets.retain(|key, value| key == password || config.get(key) != Some(&*value));
         Ok(Some(reader.with_secrets(secrets)))
     }
 
-    async fn catalog(
+    async fn read_catalog(
         &self,
         endpoint: Option<Endpoint>,
         changes: &Changes<'_>,
@@ -298,7 +304,7 @@ impl Checks<'_> {
         read.await.map_err(|error| self.located(&self.wanted.source, with_login_remedy(error)))
     }
 
-    async fn source(&self, changes: &Changes<'_>) -> Result<()> {
+    async fn check_source(&self, changes: &Changes<'_>) -> Result<()> {
         let api = self.context.api;
         let name = &self.pipeline.name;
         let config = json!(changes.source.after);
@@ -320,7 +326,8 @@ impl Checks<'_> {
         }
     }
 
-    async fn sink(
+    /// Checks a destination that is not a copy.
+    async fn check_sink(
         &self,
         DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
     ) -> Result<()> {

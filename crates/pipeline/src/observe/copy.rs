@@ -220,8 +220,8 @@ impl Checks<'_> {
             for (key, value) in change.after.iter().filter(|(key, _)| !dropped.contains(key)) {
                 let shown = member.and_then(|it| it.stored.shown.get(key));
                 let secret = if value.contains("${") { resolved.get(key) } else { None };
-                let mut passed = [secret, shown].into_iter().flatten();
-                if config.get(key).is_some_and(|own| passed.any(|it| own == it)) {
+                let mut passed_values = [secret, shown].into_iter().flatten();
+                if config.get(key).is_some_and(|derived| passed_values.any(|it| derived == it)) {
                     config.insert(key.clone(), json!(value));
                 }
             }

@@ -25,14 +25,17 @@ type Result<T> = std::result::Result<T, CommandError>;
 const VIA_ROOT: &str = "publish.via.partition.root";
 const GENERATED: &str = "publish.generated.columns";
 
-/// The comment proves that the connector has created the publication (rule R14).
-const OPTIONS: &str = "
+/// Selects a publication's two options, and whether the connector may alter it. The publication's
+/// comment proves that the connector has created it (rule R14).
+const OPTIONS_SQL: &str = "
     SELECT pubviaroot, to_jsonb(p) ->> 'pubgencols' = 's',
         obj_description(oid, 'pg_publication') = 'Created by Highwater for replication slot ' || {slot}
             AND pg_has_role(pubowner, 'USAGE') AND NOT pg_is_in_recovery()
     FROM pg_publication p WHERE pubname = {name}";
 
-const PARTITIONS: &str = "
+/// Selects each published partitioned table with each of its partitions, whether it has a key or a full
+/// replica identity, and its columns.
+const PARTITIONS_SQL: &str = "
     SELECT rn.nspname || '.' || r.relname, n.nspname || '.' || c.relname,
         r.relreplident = 'f' OR EXISTS (SELECT FROM pg_index WHERE indrelid = r.oid AND (indisprimary OR indisreplident)),
         (SELECT json_agg(attname) FROM pg_attribute WHERE attrelid = r.oid AND attnum > 0 AND NOT attisdropped)
@@ -64,10 +67,10 @@ impl Checks<'_> {
         let after = &changes.source.after;
         let is_changed = |key| is_on(before, key) != is_on(after, key);
         // An interrupted change may have stored the setting, but not altered the publication.
-        let is_open = self.pipeline.record.phase != Phase::Applied
+        let is_interrupted = self.pipeline.record.phase != Phase::Applied
             && self.pipeline.record.is_source_changed
             && after.contains_key(VIA_ROOT);
-        let checks_root = is_changed(VIA_ROOT) || is_open;
+        let checks_root = is_changed(VIA_ROOT) || is_interrupted;
         if !checks_root && !is_changed(GENERATED) {
             return Ok(None);
         }
@@ -78,13 +81,14 @@ impl Checks<'_> {
         let resolved = self.resolve(after)?;
         let name = resolved.get("publication.name").map_or("dbz_publication", String::as_str);
         let slot = resolved.get("slot.name").map_or("debezium", String::as_str);
-        let sql = OPTIONS
+        let sql = OPTIONS_SQL
             .replace("{slot}", &Engine::Postgres.literal(slot))
             .replace("{name}", &Engine::Postgres.literal(name));
         let row = session.rows(&sql).await?.concat();
         let [via_root, generated, is_own] = &row[..] else { return Ok(None) };
 
         let alter = format!("ALTER PUBLICATION {} SET", Engine::Postgres.quoted(name));
+        // An option is empty if the server's version lacks it.
         let differs =
             |key, option: &str| !option.is_empty() && is_on(after, key) != (option == "t");
         if is_changed(GENERATED) && differs(GENERATED, generated) {
@@ -160,8 +164,9 @@ async fn read_partitions(
     session: &mut Database,
     publication: &str,
 ) -> Result<Vec<PublishedPartition>> {
-    let rows =
-        session.rows(&PARTITIONS.replace("{name}", &Engine::Postgres.literal(publication))).await?;
+    let rows = session
+        .rows(&PARTITIONS_SQL.replace("{name}", &Engine::Postgres.literal(publication)))
+        .await?;
     let partition = |[root, name, has_key, columns]: [String; 4]| PublishedPartition {
         name,
         root,
@@ -212,11 +217,11 @@ fn singled_out<'a>(
 
     partitions.iter().find(|partition| {
         let PublishedPartition { name, root, .. } = partition;
-        let hides_only_own = |column: &String| {
+        let is_hidden_only_in_partition = |column: &String| {
             columns.matches(&format!("{name}.{column}"))
                 && !columns.matches(&format!("{root}.{column}"))
         };
         table_lists.iter().any(|list| list.matches(name) && !list.matches(root))
-            || partition.columns.iter().any(hides_only_own)
+            || partition.columns.iter().any(is_hidden_only_in_partition)
     })
 }

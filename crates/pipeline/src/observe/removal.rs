@@ -13,7 +13,7 @@ use highwater_control::server::{Server, own_path, post};
 use serde_json::json;
 
 use crate::model::Context;
-use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestination, form_of};
 use crate::model::removal::{SourceDatabase, SourceRelease, Undelivered, UndeliveredBySink};
 use crate::plan::changes::{Changes, DestinationChange};
 use crate::plan::removal::{removal, removal_with_losses, rename_advice};
@@ -31,7 +31,7 @@ pub(crate) fn source_release<'a>(
     context: Context<'a>,
     pipeline: &Pipeline,
     settings: &Settings,
-    observed: &Observed,
+    observed: &ObservedPipelines,
 ) -> SourceRelease<'a> {
     let key = form_of(context.kinds, settings).map(|form| form.database_key()).unwrap_or_default();
     let others = observed.connectors.iter().filter(|other| {
@@ -58,7 +58,7 @@ fn database_of<'a>(context: Context<'a>, settings: &Settings) -> Option<SourceDa
     Some(SourceDatabase::new(connector, config))
 }
 
-/// A part whose secret has gone must still be removable.
+/// Resolves references, or leaves them: a part whose secret has gone must still be removable.
 fn resolved_if_possible(context: Context<'_>, settings: &Settings) -> Settings {
     context.platform.resolve(settings).unwrap_or_else(|_| settings.clone())
 }
@@ -66,7 +66,7 @@ fn resolved_if_possible(context: Context<'_>, settings: &Settings) -> Settings {
 /// Counts the records that each sink has not confirmed. A stream's clients keep their own positions.
 pub(crate) async fn count_undelivered(
     api: &dyn Server,
-    members: impl IntoIterator<Item = &Member>,
+    members: impl IntoIterator<Item = &StoredDestination>,
 ) -> UndeliveredBySink {
     let sinks = members.into_iter().filter(|member| member.kind != Kind::Stream);
     let counts = sinks.map(|sink| async move {
@@ -99,8 +99,8 @@ pub(crate) async fn describe_losses(
 ) {
     let counts = count_undelivered(context.api, changes.removed.iter().copied()).await;
     for member in &changes.removed {
-        let plain = removal(member);
-        if let Some(line) = lines.iter_mut().find(|line| **line == plain) {
+        let plain_line = removal(member);
+        if let Some(line) = lines.iter_mut().find(|line| **line == plain_line) {
             *line = removal_with_losses(member, &counts, successor(context, changes, member));
         }
     }
@@ -129,7 +129,7 @@ pub(crate) fn advise_of_renamed_copy(
 fn successor<'a>(
     context: Context<'_>,
     changes: &'a Changes<'_>,
-    removed: &Member,
+    removed: &StoredDestination,
 ) -> Option<&'a str> {
     let mut added = changes.destinations.iter().filter(|it| it.change.before.is_none());
     let found =
@@ -137,7 +137,11 @@ fn successor<'a>(
     Some(&found.wanted.spec.key)
 }
 
-fn is_same_place(context: Context<'_>, removed: &Member, added: &DestinationChange<'_>) -> bool {
+fn is_same_place(
+    context: Context<'_>,
+    removed: &StoredDestination,
+    added: &DestinationChange<'_>,
+) -> bool {
     let before = resolved_if_possible(context, &removed.stored.config);
     let after = resolved_if_possible(context, &added.change.after);
     let is_same = |key: &str| before.get(key) == after.get(key);

@@ -28,9 +28,9 @@ pub(super) async fn read(
     }
 
     // Without a catalog, any removed entry may be a rename that the source has yet to read.
-    let describes_itself =
+    let lacks_catalog =
         catalog.is_none() && changes.form.is_some_and(|it| it.kind().has_definitions());
-    if describes_itself && !removed_tables(changes).is_empty() {
+    if lacks_catalog && !removed_tables(changes).is_empty() {
         let _ = tokio::time::timeout(BARRIER_TIMEOUT, barrier(api, source)).await;
     }
 

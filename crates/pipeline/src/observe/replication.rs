@@ -48,6 +48,7 @@ impl RequestedCopy {
         options: ReplicateOptions,
     ) -> Result<Self, CommandError> {
         let mut source = None;
+        // An unknown URL takes this branch too, so that `source_database` reports its error.
         if !kinds.source(&request.url).is_ok_and(|form| !form.kind().is_queryable()) {
             source.insert(kinds.source_database(&request.url, operator)?).warn_of_pooler(operator);
         }
@@ -131,9 +132,9 @@ impl RequestedCopy {
         }
 
         self.copy.target.check_sink(api, &self.copy.draft).await?;
-        let is_open = self.copy.draft.stored_source.is_none()
+        let is_copy_method_undecided = self.copy.draft.stored_source.is_none()
             && self.copy.draft.options.copies_directly.is_none();
-        if is_open
+        if is_copy_method_undecided
             && self.copy.draft.options.reverses.is_none()
             && self.can_copy_directly
             && api.operator().is_local()
@@ -272,6 +273,7 @@ impl RequestedCopy {
 
         self.copy.draft.connect_source(operator).await?;
         let Some(missing) = self.missing_identities().await? else { return checked };
+        // A failed check stays an error, unless the identities can be set and the operator consents.
         if let Err(error) = checked
             && !(missing.can_be_set() && (has_flag || consents_to_identity(operator, &error)?))
         {

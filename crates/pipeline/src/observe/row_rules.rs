@@ -68,11 +68,11 @@ fn replacing_webhook(config: &Settings) -> Option<ReplacingWebhook> {
 /// The stored login may no longer work.
 fn with_stored_selection(source: &Change) -> Option<Settings> {
     let stored = source.before.as_ref()?;
-    let selects = |key: &String| key.ends_with("clude.list") || key == LOB_MODE;
+    let is_selection_key = |key: &String| key.ends_with("clude.list") || key == LOB_MODE;
 
     let mut settings = source.after.clone();
-    settings.retain(|key, _| !selects(key));
-    settings.extend(stored.clone().into_iter().filter(|(key, _)| selects(key)));
+    settings.retain(|key, _| !is_selection_key(key));
+    settings.extend(stored.clone().into_iter().filter(|(key, _)| is_selection_key(key)));
     (settings != source.after).then_some(settings)
 }
 

@@ -6,10 +6,10 @@ use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, table_topics};
 use highwater_control::server::tables::described_tables;
 
-use crate::model::pipeline::{Observed, attributes, discover, readers, source_topics};
+use crate::model::pipeline::{ObservedPipelines, attributes, discover, readers, source_topics};
 use crate::model::{Context, StoredConnector};
 
-impl Observed {
+impl ObservedPipelines {
     pub(crate) async fn read(context: Context<'_>) -> Result<Self, CommandError> {
         let listed = Client::new(context.api).streams().await?;
         let streams = listed.into_iter().map(|stream| {
@@ -45,8 +45,8 @@ async fn add_described_topics(
     for source in connectors {
         let topics = source_topics(source);
         let Some(prefix) = topics.prefix() else { continue };
-        let is_open = |topic: &String| topics.has_prefix_of(topic) && !topics.owns(topic);
-        if !read.iter().any(is_open) {
+        let is_unconfirmed = |topic: &String| topics.has_prefix_of(topic) && !topics.owns(topic);
+        if !read.iter().any(is_unconfirmed) {
             continue;
         }
 

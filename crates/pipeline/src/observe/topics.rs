@@ -14,7 +14,7 @@ use highwater_control::kind::Settings;
 use highwater_control::server::Server;
 
 use crate::membership::sink_group;
-use crate::model::pipeline::{Observed, Pipeline, definition, prefix_of};
+use crate::model::pipeline::{ObservedPipelines, Pipeline, definition, prefix_of};
 use crate::model::{Context, StoredConnector, settings_of};
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -26,7 +26,7 @@ pub(crate) async fn judge(
     context: Context<'_>,
     pipeline: &Pipeline,
     source: &Settings,
-    observed: &Observed,
+    observed: &ObservedPipelines,
 ) -> Result<TopicVerdicts> {
     let Some(log) = context.log else {
         context
@@ -42,6 +42,7 @@ pub(crate) async fn judge(
     // Consent covers only the stored topics. Release 0.4.0 chose them by name and stored no ids, so
     // its list needs the same proof as a new one.
     if let Some(removal) = &pipeline.record.removal {
+        // With stored ids, only those ids prove ownership.
         claims.has_run &= removal.topic_ids.is_empty();
         for (topic, id) in &removal.topic_ids {
             claims.add(topic, TopicRole::Routed, false);
@@ -70,6 +71,8 @@ async fn has_run(context: Context<'_>, pipeline: &Pipeline) -> bool {
     Client::new(context.api).has_offset(&source.name).await.unwrap_or(false)
 }
 
+/// Lists the topics that a pipeline may have written. The last argument of `TopicClaims::add` tells
+/// whether the settings alone prove that the topic is the pipeline's.
 async fn claims(
     context: Context<'_>,
     log: &dyn LogInspector,
@@ -138,7 +141,7 @@ async fn claims(
 }
 
 /// Returns the connectors and streams that are no part of the pipeline.
-fn others(pipeline: &Pipeline, observed: &Observed) -> Topology {
+fn others(pipeline: &Pipeline, observed: &ObservedPipelines) -> Topology {
     let mut others = Topology::default();
     for connector in &observed.connectors {
         if pipeline.connectors().any(|own| own.name == connector.name) {
@@ -191,10 +194,10 @@ pub(crate) async fn reason_to_keep_group(
     sink: &StoredConnector,
 ) -> Result<Option<String>> {
     let group = group_of(sink);
-    let shares = |other: &StoredConnector| {
+    let shares_group = |other: &StoredConnector| {
         !other.is_source && other.name != sink.name && group_of(other) == group
     };
-    if let Some(other) = context.platform.connectors().into_iter().find(shares) {
+    if let Some(other) = context.platform.connectors().into_iter().find(shares_group) {
         return Ok(Some(format!("connector {} uses it", other.name)));
     }
 
@@ -206,7 +209,8 @@ pub(crate) async fn reason_to_keep_group(
         return Ok(Some(format!("it cannot be checked ({cause})")));
     }
 
-    let own = TopicUser::connector(&sink.name, &sink.config);
-    let foreign = topics.iter().find(|it| !own.reads(it) && !sink.active_topics.contains(*it));
+    let subscription = TopicUser::connector(&sink.name, &sink.config);
+    let foreign =
+        topics.iter().find(|it| !subscription.reads(it) && !sink.active_topics.contains(*it));
     Ok(foreign.map(|topic| format!("it also reads topic {topic}")))
 }

@@ -21,7 +21,9 @@ use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, keeps_unchanged, w
 use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
-use crate::model::pipeline::{Kind, Member, Observed, Pipeline, attributes, form_of, prefix_of};
+use crate::model::pipeline::{
+    Kind, ObservedPipelines, Pipeline, StoredDestination, attributes, form_of, prefix_of,
+};
 use crate::model::record::SCHEMA_MEMBER;
 use crate::model::selection::{Lists, WEBHOOK_KEYS, list_keys, unconfirmed};
 use crate::model::{Context, StoredConnector, refused};
@@ -73,7 +75,7 @@ pub(crate) struct Changes<'a> {
     pub(crate) form: Option<&'static dyn UrlForm>,
     pub(crate) trail: Option<String>,
     pub(crate) destinations: Vec<DestinationChange<'a>>,
-    pub(crate) removed: Vec<&'a Member>,
+    pub(crate) removed: Vec<&'a StoredDestination>,
 }
 
 impl<'a> Changes<'a> {
@@ -99,9 +101,9 @@ impl<'a> Changes<'a> {
         context: Context<'_>,
         wanted: &'a Wanted<'a>,
         pipeline: &'a Pipeline,
-        observed: &Observed,
+        observed: &ObservedPipelines,
     ) -> Result<Self> {
-        let comparison = Comparison { context, wanted, pipeline, observed };
+        let comparison = StoredComparison { context, wanted, pipeline, observed };
         let source = comparison.source()?;
         let form = form_of(context.kinds, &source.after);
         let trail = prefix_of(context.kinds, &source.after);
@@ -118,13 +120,14 @@ impl<'a> Changes<'a> {
             changes.destinations.push(change);
         }
 
-        let is_wanted = |member: &&Member| {
+        let is_wanted = |member: &&StoredDestination| {
             wanted.destinations.iter().any(|it| {
                 it.part.name == member.stored.name
                     && (it.kind == Kind::Stream) == (member.kind == Kind::Stream)
             })
         };
         changes.removed = pipeline.members.iter().filter(|member| !is_wanted(member)).collect();
+
         // Other readers know tables only by name, and need the second read after a rename.
         let reads_names =
             |it: &DestinationChange<'_>| it.change.before.is_none() && it.wanted.kind != Kind::Copy;
@@ -181,18 +184,19 @@ impl<'a> Changes<'a> {
     }
 }
 
-struct Comparison<'a, 'b> {
+struct StoredComparison<'a, 'b> {
     context: Context<'b>,
     wanted: &'a Wanted<'a>,
     pipeline: &'a Pipeline,
-    observed: &'b Observed,
+    observed: &'b ObservedPipelines,
 }
 
-impl<'a> Comparison<'a, '_> {
+impl<'a> StoredComparison<'a, '_> {
     fn refusal(&self, part: &WantedPart, what: String, remedy: String) -> CommandError {
         self.wanted.spec.locate(part.line, refused(what, remedy))
     }
 
+    /// Applies a part's settings from the file to its stored settings, or to the defaults of a new part.
     fn merged(&self, part: &WantedPart, stored: Option<&StoredConnector>) -> Result<Change> {
         let mut after = stored.map_or_else(|| part.defaults.clone(), |it| it.config.clone());
         // An edit is no new version of the file, so it omits nothing.
@@ -210,6 +214,7 @@ impl<'a> Comparison<'a, '_> {
         let omitted = earlier.into_iter().flatten().filter(|key| !part.keys.contains_key(*key));
         after
             .extend(omitted.filter_map(|key| Some((key.clone(), part.defaults.get(key)?.clone()))));
+
         for (key, value) in &part.keys {
             if stored.is_some_and(|stored| is_stored(stored, key, value)) {
                 continue;
@@ -237,14 +242,16 @@ impl<'a> Comparison<'a, '_> {
         let Some(before) = &change.before else { return Ok(change) };
         let kinds = self.context.kinds;
         let form = form_of(kinds, before);
-        let mut identity = vec![CLASS, "topic.routing", form.map_or(TRAIL, |form| form.key(TRAIL))];
+        // The keys that identify the source's database and trail. None of them may change.
+        let mut identity_keys =
+            vec![CLASS, "topic.routing", form.map_or(TRAIL, |form| form.key(TRAIL))];
         if let Some(form) = form {
             let port = form.key("database.port");
             if !before.contains_key(port) && change.after.get(port) == default_port(form).as_ref() {
                 change.after.remove(port);
             }
-            identity.extend([form.key("database.hostname"), port, form.database_key()]);
-            identity.extend(form.identity_keys());
+            identity_keys.extend([form.key("database.hostname"), port, form.database_key()]);
+            identity_keys.extend(form.identity_keys());
         }
 
         // A list of databases can grow, but its first one is the URL's.
@@ -253,15 +260,15 @@ impl<'a> Comparison<'a, '_> {
             let is_list = form.is_some_and(|form| form.database_key() == key);
             value.split(',').next().filter(|_| is_list).unwrap_or(value).to_owned()
         };
-        identity.retain(|key| first(before, key) != first(&change.after, key));
+        identity_keys.retain(|key| first(before, key) != first(&change.after, key));
         let scheme = self.wanted.spelling.as_ref().map(|spelling| spelling.form.schemes());
         let is_other_system =
-            scheme.is_some_and(|own| form.is_none_or(|form| form.schemes() != own));
-        if is_other_system && identity.is_empty() {
-            identity.push(CLASS);
+            scheme.is_some_and(|schemes| form.is_none_or(|form| form.schemes() != schemes));
+        if is_other_system && identity_keys.is_empty() {
+            identity_keys.push(CLASS);
         }
 
-        match identity.first() {
+        match identity_keys.first() {
             None => Ok(change),
             Some(key) => Err(self.refusal(
                 part,
@@ -269,7 +276,7 @@ impl<'a> Comparison<'a, '_> {
                 format!(
                     "give the new pipeline another name; or, if the database has moved, first run \
                      highwater connector patch {name} {}=VALUE",
-                    identity.join("=VALUE ")
+                    identity_keys.join("=VALUE ")
                 ),
             )),
         }
@@ -410,6 +417,8 @@ impl<'a> Comparison<'a, '_> {
         let Some(described) = kind.url_of(&stored.shown) else { return Ok(()) };
         let is_same_url = kind.target(&described.url, &()).is_ok_and(|it| it.url() == target.url());
         result.members.extend((!is_same_url).then_some("url"));
+
+        // If an earlier file has set `schema:` and this one omits it, the default level applies again.
         let mut level = spec.schema;
         let earlier = self.pipeline.record.keys.get(&part.name);
         if !self.wanted.spec.is_edit && earlier.is_some_and(|keys| keys.contains(SCHEMA_MEMBER)) {
@@ -417,6 +426,7 @@ impl<'a> Comparison<'a, '_> {
         }
         let is_same_level = level.is_none_or(|level| described.schema.is_none_or(|it| it == level));
         result.members.extend((!is_same_level).then_some("schema"));
+
         let form = changes.form;
         let is_login = |key: &String| {
             key.starts_with("database.") && form.is_none_or(|form| key != form.database_key())
@@ -441,6 +451,7 @@ fn present_entry(renames: &TableRenames, entry: &str) -> String {
     let Some(qualified) = entry.strip_prefix(r"([^.]*\.)?") else {
         return renames.update_entry(entry);
     };
+    // The entry spells either a table, or a schema and a table, so renames are cut to as many parts.
     let (name, parts) = qualified.strip_prefix(r"[^.]*\.").map_or((qualified, 2), |it| (it, 1));
     let shortened = |full: &str| {
         let all = Vec::from_iter(full.split('.'));
@@ -456,21 +467,23 @@ fn present_entry(renames: &TableRenames, entry: &str) -> String {
 
 /// Returns true if a file's value means the same as the stored one.
 fn is_stored(stored: &StoredConnector, key: &str, value: &str) -> bool {
-    let Some(own) = stored.config.get(key) else { return false };
-    if own == value || stored.shown.get(key).is_some_and(|shown| shown == value) {
+    let Some(stored_value) = stored.config.get(key) else { return false };
+    if stored_value == value || stored.shown.get(key).is_some_and(|shown| shown == value) {
         true
     } else if key == WEBHOOK_URL {
-        shown_url(own) == value
+        shown_url(stored_value) == value
     } else if key == shape::SETTING {
-        ShapeSpec::parse(own).is_ok_and(|own| ShapeSpec::parse(value) == Ok(own))
+        ShapeSpec::parse(stored_value)
+            .is_ok_and(|stored_value| ShapeSpec::parse(value) == Ok(stored_value))
     } else if WEBHOOK_KEYS.contains(&key) {
-        let [own, value] = [own.as_str(), value].map(|it| serde_json::from_str::<Value>(it).ok());
-        own.is_some() && own == value
+        let [stored_value, value] =
+            [stored_value.as_str(), value].map(|it| serde_json::from_str::<Value>(it).ok());
+        stored_value.is_some() && stored_value == value
     } else {
-        let [own, value] = [own.as_str(), value].map(patterns);
+        let [stored_value, value] = [stored_value.as_str(), value].map(patterns);
         list_keys(None).contains(&key)
-            && unconfirmed(&own, &value).is_empty()
-            && unconfirmed(&value, &own).is_empty()
+            && unconfirmed(&stored_value, &value).is_empty()
+            && unconfirmed(&value, &stored_value).is_empty()
     }
 }
 

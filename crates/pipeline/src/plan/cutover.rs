@@ -69,6 +69,7 @@ pub(crate) enum SwitchRefusal {
     NotCutOver,
 }
 
+/// Returns the steps that make the target the live database, after the progress in `marker`.
 pub(crate) fn plan_switch(
     marker: Option<&Marker>,
     is_sink_stopped: bool,
@@ -94,7 +95,8 @@ pub(crate) fn plan_switch(
     Ok(steps)
 }
 
-/// `is_unused` tells whether this run has verified the target, so that nobody was told to use it yet.
+/// Returns the steps that replace the pipeline. `is_unused` is true if this run has verified the target,
+/// so that nobody was told to use it yet.
 pub(crate) fn plan_handover(marker: &Marker, is_unused: bool) -> Vec<HandoverStep> {
     let mut steps = vec![HandoverStep::LeaveSource];
     if let Some(way_back) = &marker.reversal {

@@ -50,8 +50,9 @@ pub(crate) struct TrailReader<'a> {
 
 /// Returns true if a destination keeps its own value where an update has none.
 pub(crate) fn keeps_unchanged(kind: Kind, settings: &Settings) -> bool {
-    let is_plain = |(key, plain): &(&str, &str)| ["", plain].contains(&setting(settings, key));
-    kind == Kind::Copy && WRITES_OTHER_ROWS.iter().all(is_plain)
+    let is_harmless =
+        |(key, harmless): &(&str, &str)| ["", harmless].contains(&setting(settings, key));
+    kind == Kind::Copy && WRITES_OTHER_ROWS.iter().all(is_harmless)
 }
 
 /// Returns the setting with which a stored source sends whole rows again, for a destination that

@@ -20,16 +20,16 @@ use crate::model::selection::{
 use crate::source::spelling::{Spelling, is_optional, split_column, with_optional_hint};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum List {
+enum ListKind {
     Tables,
     ExcludedTables,
     ExcludedColumns,
 }
 
 /// One entry of a list.
-pub(crate) struct Name<'a> {
+pub(crate) struct ListEntry<'a> {
     text: &'a Text,
-    list: List,
+    list: ListKind,
     /// Whether it becomes a rule or a mask, which match otherwise than a connector's patterns.
     is_rule: bool,
 }
@@ -41,15 +41,15 @@ struct Mismatch {
     suggestion: String,
 }
 
-fn entries(selection: &Selection, is_rule: bool) -> impl Iterator<Item = Name<'_>> {
+fn entries(selection: &Selection, is_rule: bool) -> impl Iterator<Item = ListEntry<'_>> {
     let lists = [
-        (List::Tables, &selection.tables),
-        (List::ExcludedTables, &selection.exclude_tables),
-        (List::ExcludedColumns, &selection.exclude_columns),
+        (ListKind::Tables, &selection.tables),
+        (ListKind::ExcludedTables, &selection.exclude_tables),
+        (ListKind::ExcludedColumns, &selection.exclude_columns),
     ];
-    lists
-        .into_iter()
-        .flat_map(move |(list, texts)| texts.iter().map(move |text| Name { text, list, is_rule }))
+    lists.into_iter().flat_map(move |(list, texts)| {
+        texts.iter().map(move |text| ListEntry { text, list, is_rule })
+    })
 }
 
 /// Returns the tables that the source newly excludes. Its own checks confirm its other names.
@@ -57,40 +57,43 @@ pub(crate) fn of_source<'a>(
     spec: &'a PipelineSpec,
     spelling: &Spelling,
     changes: &Changes<'_>,
-) -> Vec<Name<'a>> {
+) -> Vec<ListEntry<'a>> {
     let earlier = changes.source.before.as_ref().map(|config| Lists::of(config, changes.form));
     let earlier = earlier.unwrap_or_default();
     entries(&spec.source.selection, false)
-        .filter(|name| name.list == List::ExcludedTables && !name.is_in(&earlier, spelling))
+        .filter(|name| name.list == ListKind::ExcludedTables && !name.is_in(&earlier, spelling))
         .collect()
 }
 
 /// Returns the names that the destinations do not have yet.
-pub(crate) fn of_destinations<'a>(spelling: &Spelling, changes: &'a Changes<'_>) -> Vec<Name<'a>> {
+pub(crate) fn of_destinations<'a>(
+    spelling: &Spelling,
+    changes: &'a Changes<'_>,
+) -> Vec<ListEntry<'a>> {
     let mut names = Vec::new();
     for destination in &changes.destinations {
         let earlier = destination.change.before.as_ref().map(|config| Lists::of(config, None));
         let earlier = earlier.unwrap_or_default();
         let wanted = destination.wanted;
-        let own = entries(&wanted.spec.part.selection, wanted.kind != Kind::Copy);
-        names.extend(own.filter(|name| !name.is_in(&earlier, spelling)));
+        let entries_in_file = entries(&wanted.spec.part.selection, wanted.kind != Kind::Copy);
+        names.extend(entries_in_file.filter(|name| !name.is_in(&earlier, spelling)));
     }
     names
 }
 
-impl Name<'_> {
+impl ListEntry<'_> {
     /// Returns true if a mistake in the name would send what it was meant to hide.
     pub(crate) fn hides(&self) -> bool {
-        self.list != List::Tables
+        self.list != ListKind::Tables
     }
 
     /// Returns a selection that has only this name, in `list`.
-    fn alone(&self, list: List) -> Selection {
-        let own = |other| Vec::from_iter((list == other).then(|| self.text.clone()));
+    fn alone(&self, list: ListKind) -> Selection {
+        let list_for = |other| Vec::from_iter((list == other).then(|| self.text.clone()));
         Selection {
-            tables: own(List::Tables),
-            exclude_tables: own(List::ExcludedTables),
-            exclude_columns: own(List::ExcludedColumns),
+            tables: list_for(ListKind::Tables),
+            exclude_tables: list_for(ListKind::ExcludedTables),
+            exclude_columns: list_for(ListKind::ExcludedColumns),
         }
     }
 
@@ -106,10 +109,10 @@ impl Name<'_> {
                 keys.into_iter().zip(to_lists(spelling, &alone)).collect()
             }
         };
-        let own = Lists::of(&settings, None);
-        missing_from(&earlier.tables, &own.tables).is_empty()
-            && missing_from(&earlier.exclude_tables, &own.exclude_tables).is_empty()
-            && unconfirmed(&earlier.columns, &own.columns).is_empty()
+        let entry_lists = Lists::of(&settings, None);
+        missing_from(&earlier.tables, &entry_lists.tables).is_empty()
+            && missing_from(&earlier.exclude_tables, &entry_lists.exclude_tables).is_empty()
+            && unconfirmed(&earlier.columns, &entry_lists.columns).is_empty()
     }
 
     /// Fails unless the name applies to some of `tables`, and to all that it seems to name.
@@ -126,14 +129,14 @@ impl Name<'_> {
 
     fn mismatch(&self, spelling: &Spelling, tables: &[Table]) -> Option<Mismatch> {
         match self.list {
-            List::ExcludedColumns => self.column_mismatch(spelling, tables),
-            List::Tables | List::ExcludedTables => self.table_mismatch(spelling, tables),
+            ListKind::ExcludedColumns => self.column_mismatch(spelling, tables),
+            ListKind::Tables | ListKind::ExcludedTables => self.table_mismatch(spelling, tables),
         }
     }
 
     fn table_mismatch(&self, spelling: &Spelling, tables: &[Table]) -> Option<Mismatch> {
-        let own = compiled(&patterns(&spelling.table(&self.text.value)));
-        let named: Vec<_> = tables.iter().filter(|it| own.matches(&it.name.dotted())).collect();
+        let pattern = compiled(&patterns(&spelling.table(&self.text.value)));
+        let named: Vec<_> = tables.iter().filter(|it| pattern.matches(&it.name.dotted())).collect();
         if named.is_empty() {
             let is_qualified = self.text.value.contains('.');
             let spell = |Table { name, .. }: &Table| match is_qualified {
@@ -145,7 +148,7 @@ impl Name<'_> {
             return None;
         }
 
-        let [rules, _] = to_rules(spelling, &self.alone(List::Tables));
+        let [rules, _] = to_rules(spelling, &self.alone(ListKind::Tables));
         let rules = Rules::from_json(&rules.into());
         let is_missed =
             |name: &String| !rules.as_ref().is_ok_and(|rules| rules.selects_table(name, None));
@@ -153,15 +156,17 @@ impl Name<'_> {
     }
 
     fn column_mismatch(&self, spelling: &Spelling, tables: &[Table]) -> Option<Mismatch> {
-        let own = compiled(&Vec::from_iter(spelling.column(&self.text.value)));
+        let pattern = compiled(&Vec::from_iter(spelling.column(&self.text.value)));
         let full_name =
             |table: &Table, column: &Column| format!("{}.{}", table.name.dotted(), column.name);
         let columns = || tables.iter().flat_map(|it| it.columns.iter().map(move |own| (it, own)));
-        let named: Vec<_> =
-            columns().filter(|(table, column)| own.matches(&full_name(table, column))).collect();
+        let named: Vec<_> = columns()
+            .filter(|(table, column)| pattern.matches(&full_name(table, column)))
+            .collect();
+        // An optional column need not exist, but its table must.
         if named.is_empty() && is_optional(&self.text.value) {
             let table = Text::from(split_column(&self.text.value).0?);
-            return Name { text: &table, ..*self }.table_mismatch(spelling, tables);
+            return ListEntry { text: &table, ..*self }.table_mismatch(spelling, tables);
         } else if named.is_empty() {
             let is_qualified = split_column(&self.text.value).0.is_some();
             let spell = |(table, column): (&Table, &Column)| match is_qualified {
@@ -183,7 +188,7 @@ impl Name<'_> {
             return None;
         }
 
-        let [_, masks] = to_rules(spelling, &self.alone(List::ExcludedColumns));
+        let [_, masks] = to_rules(spelling, &self.alone(ListKind::ExcludedColumns));
         let masks = Masks::from_json(&masks.into()).unwrap_or_default();
         let is_missed = |(table, column): &&(&Table, &Column)| {
             masks.find(Some(&table.name.qualified()), None, &column.name).is_none()
@@ -216,7 +221,7 @@ impl Name<'_> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use highwater_connector::definitions::Name as TableName;
+    use highwater_connector::definitions::ListEntry as TableName;
     use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
 
     use super::*;
@@ -276,25 +281,25 @@ mod tests {
         let tables = [table(Some("PDB"), "EMP"), table(None, "DEPT"), table(None, "A.B")];
         let spelling = Spelling { form: &Contained, database: String::new(), endpoint: None };
         for (list, written, is_rule, expected) in [
-            (List::ExcludedTables, "hr.emp", true, ""),
-            (List::ExcludedTables, "hr.dept", true, ""),
-            (List::ExcludedTables, "hr.empp", false, "did you mean hr.emp?"),
-            (List::ExcludedTables, "hr.a.b", false, ""),
-            (List::ExcludedTables, "hr.a.b", true, "would not match"),
-            (List::ExcludedTables, "hr.*a*b*", true, ""),
-            (List::ExcludedColumns, "hr.emp.pay", true, ""),
-            (List::ExcludedColumns, "pay", true, ""),
-            (List::ExcludedColumns, "hr.a.b.pay", true, "would not match"),
-            (List::ExcludedColumns, "hr.emp.id", false, "key"),
-            (List::ExcludedColumns, "pays", false, "has no column pays"),
-            (List::ExcludedColumns, "hr.emp.bonus", false, "question mark: hr.emp.bonus?"),
-            (List::ExcludedColumns, "hr.emp.bonus?", true, ""),
-            (List::ExcludedColumns, "hr.empp.bonus?", true, "has no table hr.empp"),
-            (List::ExcludedColumns, "hr.a.b.bonus?", true, "would not match"),
-            (List::ExcludedColumns, "hr.emp.id?", false, "key"),
+            (ListKind::ExcludedTables, "hr.emp", true, ""),
+            (ListKind::ExcludedTables, "hr.dept", true, ""),
+            (ListKind::ExcludedTables, "hr.empp", false, "did you mean hr.emp?"),
+            (ListKind::ExcludedTables, "hr.a.b", false, ""),
+            (ListKind::ExcludedTables, "hr.a.b", true, "would not match"),
+            (ListKind::ExcludedTables, "hr.*a*b*", true, ""),
+            (ListKind::ExcludedColumns, "hr.emp.pay", true, ""),
+            (ListKind::ExcludedColumns, "pay", true, ""),
+            (ListKind::ExcludedColumns, "hr.a.b.pay", true, "would not match"),
+            (ListKind::ExcludedColumns, "hr.emp.id", false, "key"),
+            (ListKind::ExcludedColumns, "pays", false, "has no column pays"),
+            (ListKind::ExcludedColumns, "hr.emp.bonus", false, "question mark: hr.emp.bonus?"),
+            (ListKind::ExcludedColumns, "hr.emp.bonus?", true, ""),
+            (ListKind::ExcludedColumns, "hr.empp.bonus?", true, "has no table hr.empp"),
+            (ListKind::ExcludedColumns, "hr.a.b.bonus?", true, "would not match"),
+            (ListKind::ExcludedColumns, "hr.emp.id?", false, "key"),
         ] {
             let text = Text::from(written);
-            let found = Name { text: &text, list, is_rule }.mismatch(&spelling, &tables);
+            let found = ListEntry { text: &text, list, is_rule }.mismatch(&spelling, &tables);
             let found = found.map(|it| format!("{}; {}", it.cause, it.suggestion));
             assert_eq!(found.is_none(), expected.is_empty(), "{written}: {found:?}");
             assert!(found.unwrap_or_default().contains(expected), "{written}");

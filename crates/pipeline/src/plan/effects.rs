@@ -1,4 +1,4 @@
-//! Says what a change reads, reveals and stops updating. No I/O.
+//! Describes what a change reads, reveals and stops updating. No I/O.
 //!
 //! Where the catalog is not known, each changed entry of a list counts, so that an unknown case
 //! asks for consent rather than passing.
@@ -30,7 +30,7 @@ use crate::model::selection::{
 use crate::model::{listed, refused};
 
 /// The pattern of all tables.
-const ALL: &str = ".*";
+const ALL_TABLES: &str = ".*";
 
 /// The starts of the settings that can hide values or leave out changes, apart from the three lists.
 pub(crate) const VALUE_FILTERS: [&str; 10] = [
@@ -90,7 +90,7 @@ pub(crate) fn planned(name: &str, steps: Vec<PlanStep>) -> PipelinePlan {
 
 /// The tables that one part gains and loses.
 #[derive(Default)]
-struct Moves {
+struct TableMoves {
     gained: Vec<String>,
     /// Patterns of the gained tables, with their partitions.
     patterns: Vec<String>,
@@ -99,7 +99,7 @@ struct Moves {
     lost: Vec<String>,
 }
 
-impl Moves {
+impl TableMoves {
     /// Compares the entries of two lists.
     fn of_entries(before: &Lists, after: &Lists) -> Self {
         let others = || vec!["all other tables".to_owned()];
@@ -107,7 +107,9 @@ impl Moves {
         match (before.tables.is_empty(), after.tables.is_empty()) {
             (true, true) => {}
             (true, false) => moves.lost = others(),
-            (false, true) => (moves.gained, moves.patterns) = (others(), vec![ALL.to_owned()]),
+            (false, true) => {
+                (moves.gained, moves.patterns) = (others(), vec![ALL_TABLES.to_owned()])
+            }
             (false, false) => {
                 moves.patterns = missing_from(&before.tables, &after.tables);
                 moves.gained = names_of(&moves.patterns);
@@ -141,6 +143,7 @@ impl Moves {
     }
 }
 
+/// Returns the names of `tables`, without the partitions whose partitioned table is among them.
 fn roots(tables: &BTreeSet<TableName>, all: &[Listed]) -> Vec<String> {
     let is_root = |table: &&Listed| {
         tables.contains(&table.name) && !table.ancestors.iter().any(|name| tables.contains(name))
@@ -164,13 +167,19 @@ impl Effects {
             Ok(changes.captured(config, all)?.into_iter().map(|table| table.name).collect())
         };
         let source = &changes.source;
-        let before = source.before.as_ref().map(captured).transpose()?.unwrap_or_default();
-        let after = captured(&source.after)?;
-        let mut planner =
-            Planner { name, changes, catalog, before, after, effects: Self::default() };
-        planner.source();
+        let captured_before = source.before.as_ref().map(captured).transpose()?.unwrap_or_default();
+        let captured_after = captured(&source.after)?;
+        let mut planner = EffectPlanner {
+            name,
+            changes,
+            catalog,
+            captured_before,
+            captured_after,
+            effects: Self::default(),
+        };
+        planner.describe_source();
         for destination in &changes.destinations {
-            planner.destination(destination)?;
+            planner.describe_destination(destination)?;
 
             let DestinationChange { wanted, change, .. } = destination;
             let shaping = ShapeDifference::of(change).steps(&wanted.part.name, &wanted.spec.key);
@@ -181,19 +190,20 @@ impl Effects {
     }
 }
 
-struct Planner<'a> {
+/// Collects the effects of one change, part by part.
+struct EffectPlanner<'a> {
     name: &'a str,
     changes: &'a Changes<'a>,
     catalog: Option<&'a Catalog>,
     /// The captured tables before and after the change, if the catalog is known.
-    before: BTreeSet<TableName>,
-    after: BTreeSet<TableName>,
+    captured_before: BTreeSet<TableName>,
+    captured_after: BTreeSet<TableName>,
     effects: Effects,
 }
 
-impl Planner<'_> {
+impl EffectPlanner<'_> {
     /// Adds a step if it concerns any names. `sentence` gets their list.
-    fn say(
+    fn add_step(
         &mut self,
         effect: Effect,
         part: &str,
@@ -206,7 +216,7 @@ impl Planner<'_> {
         }
     }
 
-    fn source(&mut self) {
+    fn describe_source(&mut self) {
         let name = self.name;
         let Changes { source, form, destinations, .. } = self.changes;
         let after = self.changes.present_lists(&source.after, *form);
@@ -214,14 +224,14 @@ impl Planner<'_> {
             let sentence = format!("Create the source connector {name}.");
             self.effects.steps.push(step(Effect::Create, name, Vec::new(), sentence));
             let tables = match (self.catalog, after.tables.is_empty()) {
-                (Some(catalog), _) => roots(&self.after, &catalog.tables),
+                (Some(catalog), _) => roots(&self.captured_after, &catalog.tables),
                 (None, true) => vec!["all tables".to_owned()],
                 (None, false) => names_of(&after.tables),
             };
-            self.say(Effect::Read, name, tables, |list| {
+            self.add_step(Effect::Read, name, tables, |list| {
                 format!("Read {list}, and follow the changes.")
             });
-            self.say(Effect::Hide, name, names_of(&after.columns), |list| {
+            self.add_step(Effect::Hide, name, names_of(&after.columns), |list| {
                 format!("Leave out {list} everywhere.")
             });
             return;
@@ -235,32 +245,36 @@ impl Planner<'_> {
             [] => "the trail".to_owned(),
             keys => format!("the trail and its destinations ({})", listed(keys)),
         };
-        self.say(Effect::Change, name, source.keys(), |list| {
+        self.add_step(Effect::Change, name, source.keys(), |list| {
             format!("Change {list} of the source, which restarts.")
         });
+
         let moves = match self.catalog {
-            Some(catalog) => {
-                Moves::of_tables(&before, [&self.before, &self.after], &catalog.tables)
-            }
-            None => Moves::of_entries(&before, &after),
+            Some(catalog) => TableMoves::of_tables(
+                &before,
+                [&self.captured_before, &self.captured_after],
+                &catalog.tables,
+            ),
+            None => TableMoves::of_entries(&before, &after),
         };
         // The source reads a table that joins by itself.
-        self.say(Effect::Read, name, moves.gained, |list| {
+        self.add_step(Effect::Read, name, moves.gained, |list| {
             format!("Read {list}, and follow the changes.")
         });
-        self.say(Effect::Reveal, name, moves.revealed, |list| {
+        self.add_step(Effect::Reveal, name, moves.revealed, |list| {
             format!("Send the excluded {list} to {readers}.")
         });
-        self.say(Effect::Stop, name, moves.lost, |list| {
+        self.add_step(Effect::Stop, name, moves.lost, |list| {
             format!("Stop updating {list} in {readers}. Copies keep their rows.")
         });
         let needs_rows = existing.iter().any(|it| keeps_rows(it));
-        self.columns(name, &readers, [&before, &after], needs_rows);
-        self.filters(name, &readers, source, needs_rows);
+        self.describe_columns(name, &readers, [&before, &after], needs_rows);
+        self.describe_filters(name, &readers, source, needs_rows);
         self.effects.hidden = missing_from(&before.columns, &after.columns);
     }
 
-    fn columns(
+    /// Describes the columns that a part newly hides or reveals. `readers` names those who are affected.
+    fn describe_columns(
         &mut self,
         part: &str,
         readers: &str,
@@ -269,14 +283,14 @@ impl Planner<'_> {
     ) {
         let mut hidden = missing_from(&before.columns, &after.columns);
         hidden.retain(|item| !is_covered(item, &before.columns));
-        self.say(Effect::Hide, part, names_of(&hidden), |list| {
+        self.add_step(Effect::Hide, part, names_of(&hidden), |list| {
             format!("Stop sending {list} to {readers}. Values that were sent stay there.")
         });
 
         let mut revealed = missing_from(&after.columns, &before.columns);
         revealed.retain(|item| !is_covered(item, &after.columns));
         let names = revealed.iter().flat_map(|item| revealed_names(item, &after.columns));
-        self.say(Effect::Reveal, part, names.collect(), |list| {
+        self.add_step(Effect::Reveal, part, names.collect(), |list| {
             format!("Send the hidden {list} to {readers}.")
         });
         if needs_rows && !revealed.is_empty() {
@@ -302,8 +316,11 @@ impl Planner<'_> {
         let has_column = |table: &&Listed| {
             table.ancestors.iter().chain([&table.name]).any(|it| tables.contains(&it.to_string()))
         };
-        let all =
-            catalog.tables.iter().filter(has_column).filter(|it| self.before.contains(&it.name));
+        let all = catalog
+            .tables
+            .iter()
+            .filter(has_column)
+            .filter(|it| self.captured_before.contains(&it.name));
         let all: BTreeSet<_> = all.map(|table| table.name.clone()).collect();
         let patterns = all.iter().map(|table| name_pattern(&table.to_string())).collect();
         self.read(part, roots(&all, &catalog.tables), patterns);
@@ -320,17 +337,18 @@ impl Planner<'_> {
 
     /// Returns true if both the source and a destination's lists select ServiceNow's journal.
     fn has_journal(&self, source: &Settings, lists: &Lists) -> bool {
-        let has = |list: &[String]| compiled(list).matches(JournalField::TABLE);
+        let lists_journal = |list: &[String]| compiled(list).matches(JournalField::TABLE);
         let captured = Lists::of(source, self.changes.form);
 
         source.keys().any(|key| key.starts_with("snow."))
-            && [&captured, lists]
-                .iter()
-                .all(|it| (it.tables.is_empty() || has(&it.tables)) && !has(&it.exclude_tables))
+            && [&captured, lists].iter().all(|it| {
+                (it.tables.is_empty() || lists_journal(&it.tables))
+                    && !lists_journal(&it.exclude_tables)
+            })
     }
 
     /// Announces that a destination with row conditions gets the journal entries of other rows too.
-    fn unfiltered_journal(&mut self, part: &str, key: &str, change: &Change) {
+    fn describe_unfiltered_journal(&mut self, part: &str, key: &str, change: &Change) {
         let is_unfiltered = |(source, config): (&Settings, &Settings)| {
             let parse = |name| Rules::from_json(&setting(config, name).parse().ok()?).ok();
             let mut rules = [WEBHOOK_KEYS[0], STREAM_KEYS[0]].into_iter().filter_map(parse);
@@ -342,7 +360,7 @@ impl Planner<'_> {
         let source = &self.changes.source;
         let before = source.before.as_ref().zip(change.before.as_ref());
         if is_unfiltered((&source.after, &change.after)) && !before.is_some_and(is_unfiltered) {
-            self.say(Effect::Reveal, part, vec![JournalField::TABLE.to_owned()], |list| {
+            self.add_step(Effect::Reveal, part, vec![JournalField::TABLE.to_owned()], |list| {
                 format!(
                     "Send {list} to {key}, including the notes of rows that its rules leave out."
                 )
@@ -366,7 +384,7 @@ impl Planner<'_> {
     }
 
     fn read_all(&mut self, part: &str) {
-        self.read(part, vec!["all tables".to_owned()], vec![ALL.to_owned()]);
+        self.read(part, vec!["all tables".to_owned()], vec![ALL_TABLES.to_owned()]);
     }
 
     fn read(&mut self, part: &str, names: Vec<String>, patterns: Vec<String>) {
@@ -374,13 +392,13 @@ impl Planner<'_> {
             return;
         }
         self.effects.reads.extend(patterns);
-        self.say(Effect::Read, part, names, |list| {
+        self.add_step(Effect::Read, part, names, |list| {
             format!("Read {list} again. Every reader that takes snapshots gets these rows.")
         });
     }
 
     /// Reports the other settings that filter, whose effect cannot be computed from the catalog.
-    fn filters(&mut self, part: &str, readers: &str, change: &Change, needs_rows: bool) {
+    fn describe_filters(&mut self, part: &str, readers: &str, change: &Change, needs_rows: bool) {
         let Some(before) = &change.before else { return };
         let is_filter = |key: &String| {
             VALUE_FILTERS.iter().chain(&TABLE_FILTERS).any(|start| key.starts_with(start))
@@ -388,6 +406,8 @@ impl Planner<'_> {
                 || is_opaque(&change.after, key)
         };
         let keys: Vec<_> = change.keys().into_iter().filter(is_filter).collect();
+
+        // A mask's list names its columns, so only those that leave it are revealed.
         let is_mask =
             |key: &&String| key.starts_with("column.mask.") || key.starts_with("column.truncate.");
         let entries = |config: &Settings, key: &str| patterns(setting(config, key));
@@ -396,14 +416,15 @@ impl Planner<'_> {
             .filter(is_mask)
             .flat_map(|key| missing_from(&entries(&change.after, key), &entries(before, key)));
         let unmasked: Vec<_> = unmasked.collect();
-        self.say(Effect::Reveal, part, names_of(&unmasked), |list| {
+        self.add_step(Effect::Reveal, part, names_of(&unmasked), |list| {
             format!("Change or lift the mask on {list} for {readers}.")
         });
+
         let others: Vec<_> = keys.iter().filter(|key| !is_mask(key)).cloned().collect();
         // The source reads a table that joins by itself, and a new topic is read from its start.
         let widens_rows =
             others.iter().any(|key| !TABLE_FILTERS.iter().any(|start| key.starts_with(start)));
-        self.say(Effect::Reveal, part, others, |list| {
+        self.add_step(Effect::Reveal, part, others, |list| {
             format!("Filter differently with {list}. This can reveal values to {readers}, or stop their updates.")
         });
         if needs_rows && widens_rows {
@@ -413,20 +434,23 @@ impl Planner<'_> {
         }
     }
 
-    fn destination(&mut self, destination: &DestinationChange<'_>) -> Result<(), CommandError> {
+    fn describe_destination(
+        &mut self,
+        destination: &DestinationChange<'_>,
+    ) -> Result<(), CommandError> {
         let DestinationChange { wanted, change, members, outdated } = destination;
         let key = &wanted.spec.key;
         let part = wanted.part.name.as_str();
         let kind = wanted.kind;
         let after = self.changes.present_lists(&change.after, None);
         self.refuse_lone_journal(key, &after)?;
-        self.unfiltered_journal(part, key, change);
+        self.describe_unfiltered_journal(part, key, change);
 
         let source = Lists::of(&self.changes.source.after, self.changes.form);
         let all_hidden = [&source.columns[..], &after.columns].concat();
         let Some(stored) = &change.before else {
-            self.creation(destination, &after)?;
-            self.defaults_of_hidden(destination, &all_hidden);
+            self.describe_creation(destination, &after)?;
+            self.describe_hidden_defaults(destination, &all_hidden);
             return Ok(());
         };
 
@@ -434,15 +458,16 @@ impl Planner<'_> {
         let own = members.iter().chain(outdated).map(|member| (*member).to_owned());
         let changed = change.keys();
         let keys: Vec<_> = own.filter(|key| !changed.contains(key)).chain(change.keys()).collect();
-        self.say(Effect::Change, part, keys.clone(), |list| {
+        self.add_step(Effect::Change, part, keys.clone(), |list| {
             format!("Change {list} of destination {key}.")
         });
+
         self.refuse_moved_exclusion(key, &missing_from(&after.columns, &before.columns))?;
         let moves = self.own_moves(kind, &before, &after)?;
-        self.say(Effect::Reveal, part, moves.revealed, |list| {
+        self.add_step(Effect::Reveal, part, moves.revealed, |list| {
             format!("Send {list} to {key}, which left that out.")
         });
-        self.say(Effect::Stop, part, moves.lost, |list| {
+        self.add_step(Effect::Stop, part, moves.lost, |list| {
             format!("Stop updating {list} in {key}. A copy keeps its rows.")
         });
         // A stream's clients start again, and choose their own beginning.
@@ -454,34 +479,36 @@ impl Planner<'_> {
             self.read(part, moves.gained, moves.patterns);
         }
 
-        self.columns(part, key, [&before, &after], needs_rows);
+        self.describe_columns(part, key, [&before, &after], needs_rows);
         if members.contains(&"schema") {
-            self.defaults_of_hidden(destination, &all_hidden);
+            self.describe_hidden_defaults(destination, &all_hidden);
         } else {
             let own = missing_from(&before.columns, &after.columns);
-            self.defaults_of_hidden(destination, &[&self.effects.hidden[..], &own].concat());
+            self.describe_hidden_defaults(destination, &[&self.effects.hidden[..], &own].concat());
         }
 
-        self.filters(part, key, change, needs_rows);
-        let has = |key: &str| keys.iter().any(|own| own == key);
+        self.describe_filters(part, key, change, needs_rows);
+
+        let is_changed = |key: &str| keys.iter().any(|own| own == key);
         let stop = |sentence| step(Effect::Stop, part, Vec::new(), sentence);
         if kind == Kind::Stream && keys.iter().any(|key| key != "description") {
             let sentence = format!(
                 "Disconnect the clients of {key}. If its content changes, they must begin again."
             );
             self.effects.steps.push(stop(sentence));
-        } else if has(WEBHOOK_URL) {
+        } else if is_changed(WEBHOOK_URL) {
             let sentence = format!(
                 "Stop sending to the present URL of {key}. The new URL continues from its position."
             );
             self.effects.steps.push(stop(sentence));
-        } else if has("write.mode") || has(WEBHOOK_MODE) && !needs_rows {
+        } else if is_changed("write.mode") || is_changed(WEBHOOK_MODE) && !needs_rows {
             self.effects.steps.push(stop(format!(
                 "Change the mode of {key}, so that it no longer keeps its rows as before."
             )));
         }
 
-        if setting(&change.after, WEBHOOK_MODE) == "copy" && (has(WEBHOOK_URL) || has(WEBHOOK_MODE))
+        if setting(&change.after, WEBHOOK_MODE) == "copy"
+            && (is_changed(WEBHOOK_URL) || is_changed(WEBHOOK_MODE))
         {
             self.read_all(part);
         }
@@ -490,11 +517,15 @@ impl Planner<'_> {
 
     /// Announces that a full copy fills excluded columns with values that look like the source's.
     /// It keeps their defaults, because the application needs them after a cut-over.
-    fn defaults_of_hidden(&mut self, destination: &DestinationChange<'_>, columns: &[String]) {
+    fn describe_hidden_defaults(
+        &mut self,
+        destination: &DestinationChange<'_>,
+        columns: &[String],
+    ) {
         let wanted = &destination.wanted;
         if wanted.spec.schema == Some(SchemaLevel::Full) {
             let key = &wanted.spec.key;
-            self.say(Effect::Hide, &wanted.part.name, names_of(columns), |list| {
+            self.add_step(Effect::Hide, &wanted.part.name, names_of(columns), |list| {
                 format!("New rows in {key} get the default, or else NULL, in the excluded {list}.")
             });
         }
@@ -522,20 +553,37 @@ impl Planner<'_> {
     }
 
     /// Returns the tables that a destination gains and loses by its own lists.
-    fn own_moves(&self, kind: Kind, before: &Lists, after: &Lists) -> Result<Moves, CommandError> {
+    fn own_moves(
+        &self,
+        kind: Kind,
+        before: &Lists,
+        after: &Lists,
+    ) -> Result<TableMoves, CommandError> {
         let Some(Catalog { tables: all, .. }) = self.catalog else {
-            return Ok(Moves::of_entries(before, after));
+            return Ok(TableMoves::of_entries(before, after));
         };
 
-        let old = before.choose(all)?;
-        let new = after.choose(all)?;
-        let kept = &self.before & &self.after;
-        let mut moves = Moves::of_tables(before, [&(&old & &kept), &(&new & &kept)], all);
+        // The tables that the destination's lists select, whether or not the source captures them. Among
+        // those that the source captures throughout, the lists alone decide what is gained and lost.
+        let selected_before = before.choose(all)?;
+        let selected_after = after.choose(all)?;
+        let captured_throughout = &self.captured_before & &self.captured_after;
+        let mut moves = TableMoves::of_tables(
+            before,
+            [&(&selected_before & &captured_throughout), &(&selected_after & &captured_throughout)],
+            all,
+        );
+
+        let gained = &selected_after - &selected_before;
         // The trail may still hold changes of a table that the source no longer captures.
-        let gained = &new - &old;
-        moves.revealed.extend(roots(&(&gained & &(&self.before - &self.after)), all));
+        moves
+            .revealed
+            .extend(roots(&(&gained & &(&self.captured_before - &self.captured_after)), all));
+        // A table that the source only now captures is revealed if the destination used to exclude it.
         if !before.exclude_tables.is_empty() {
-            moves.revealed.extend(roots(&(&gained & &(&self.after - &self.before)), all));
+            moves
+                .revealed
+                .extend(roots(&(&gained & &(&self.captured_after - &self.captured_before)), all));
         }
 
         // An entry that matches no table can still stand for one that was renamed.
@@ -546,13 +594,15 @@ impl Planner<'_> {
             names_of(&entries.into_iter().filter(|entry| !matches(entry)).collect::<Vec<_>>())
         };
         let lifted = missing_from(&after.exclude_tables, &before.exclude_tables);
-        // So can any other entry. A copy reports such a table itself, but a webhook does not.
+        // A lifted exclusion that does match a table can stand for a renamed one too. A copy reports such
+        // a table itself, but a webhook does not, so for a webhook every lifted exclusion counts.
         let unhidden = if kind == Kind::Webhook { names_of(&lifted) } else { vanished(lifted) };
         if !unhidden.is_empty() {
             moves.gained.push("all tables".to_owned());
-            moves.patterns.push(ALL.to_owned());
+            moves.patterns.push(ALL_TABLES.to_owned());
         }
 
+        // Add the names that are not listed yet.
         moves.revealed.extend(missing_from(&moves.revealed, &unhidden));
         if !after.tables.is_empty() {
             moves.lost.extend(vanished(missing_from(&after.tables, &before.tables)));
@@ -560,7 +610,7 @@ impl Planner<'_> {
         Ok(moves)
     }
 
-    fn creation(
+    fn describe_creation(
         &mut self,
         destination: &DestinationChange<'_>,
         lists: &Lists,
@@ -571,7 +621,7 @@ impl Planner<'_> {
         let tables = match self.catalog {
             _ if lists.tables.is_empty() && lists.exclude_tables.is_empty() => Vec::new(),
             Some(catalog) => {
-                roots(&(&lists.choose(&catalog.tables)? & &self.after), &catalog.tables)
+                roots(&(&lists.choose(&catalog.tables)? & &self.captured_after), &catalog.tables)
             }
             None => names_of(&lists.tables),
         };
@@ -601,7 +651,7 @@ impl Planner<'_> {
         if wanted.spec.overwrite {
             let source = Lists::of(&self.changes.source.after, self.changes.form);
             let hidden = names_of(&[&source.columns[..], &lists.columns].concat());
-            self.say(Effect::Hide, part, hidden, |list| {
+            self.add_step(Effect::Hide, part, hidden, |list| {
                 format!(
                     "Rows that {key} already has keep their values of {list}. Clear them there."
                 )

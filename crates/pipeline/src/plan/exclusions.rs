@@ -16,7 +16,7 @@ use super::shape::effects::ShapeDifference;
 use super::shape::settings::stored_shape;
 use super::shape::source_columns::unlisted_patterns;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
-use crate::model::pipeline::{Kind, Member, Pipeline, form_of};
+use crate::model::pipeline::{Kind, Pipeline, StoredDestination, form_of};
 use crate::model::record::Exclusion;
 use crate::model::selection::{
     Lists, MaskEntry, STREAM_KEYS, WEBHOOK_KEYS, names_of, to_lists, to_rules,
@@ -215,7 +215,7 @@ impl HiddenLists<'_> {
     fn destination_of<'s>(
         &self,
         spec: &'s PipelineSpec,
-        member: &Member,
+        member: &StoredDestination,
     ) -> Option<&'s DestinationSpec> {
         let is_stream = member.kind == Kind::Stream;
         let similar = || spec.destinations.iter().filter(|it| it.stream.is_some() == is_stream);
@@ -287,12 +287,13 @@ impl HiddenLists<'_> {
 
         for ((part, key), list) in by_list(wanted) {
             // A second mask on a column could win, and show more than the first.
-            let counts = |stored: &&String| {
+            let is_equivalent_key = |stored: &&String| {
                 *stored == key
                     || (key.starts_with(MASK_PREFIX) && stored.starts_with(MASK_PREFIX))
                     || (key.starts_with(TRUNCATION_PREFIX) && changes_values(stored))
             };
-            let keys = self.config(&part).into_iter().flat_map(Settings::keys).filter(counts);
+            let keys =
+                self.config(&part).into_iter().flat_map(Settings::keys).filter(is_equivalent_key);
             let stored = keys.flat_map(|key| self.entries(&part, key));
             let stored: BTreeSet<_> = stored.map(|entry| canonical(&entry)).collect();
 
@@ -309,14 +310,16 @@ impl HiddenLists<'_> {
         let mut patches = ListPatches::new();
 
         for (list, new) in by_list(&lacking) {
-            let own = ordered.get(&list).into_iter().flatten().map(|it| &it.entry);
+            let in_file_order = ordered.get(&list).into_iter().flatten().map(|it| &it.entry);
             let (part, key) = list;
             let stored = self.entries(&part, key);
             let all = stored.iter().chain(new.iter().map(|it| &it.entry));
             let mut due: BTreeSet<_> = all.map(|entry| canonical(entry)).collect();
 
             // In the file's order, so that its plan does not disconnect a stream's clients again.
-            let entries = own.chain(&stored).filter(|entry| due.remove(&canonical(entry)));
+            // `due.remove` lets each entry through only once.
+            let entries =
+                in_file_order.chain(&stored).filter(|entry| due.remove(&canonical(entry)));
             let entries: Vec<_> = entries.cloned().collect();
             patches.entry(part).or_default().insert(key.to_owned(), join(key, &entries));
         }
@@ -352,12 +355,15 @@ pub(crate) fn without(exclusions: &[Exclusion], others: &[Exclusion]) -> Vec<Exc
 /// Widens a part's new exclusions to every schema, because the URL that names the default one
 /// cannot be read.
 fn in_any_schema(part: &PartSpec, stored: &StoredConnector) -> Selection {
-    let known = names_of(&Lists::of(&stored.config, None).columns);
+    let stored_columns = names_of(&Lists::of(&stored.config, None).columns);
     let mut selection = Selection::default();
 
     for entry in &part.selection.exclude_columns {
         let ending = format!(".{}", entry.value.trim_end_matches('?')).to_lowercase();
-        if known.iter().any(|it| it.trim_end_matches('?').to_lowercase().ends_with(&ending)) {
+        if stored_columns
+            .iter()
+            .any(|it| it.trim_end_matches('?').to_lowercase().ends_with(&ending))
+        {
             continue;
         }
 

@@ -1,7 +1,8 @@
 //! Describes a stored pipeline as a file whose plan is empty. No I/O but for the resolution of paths.
 //!
 //! Only masked settings are written, so the file holds no secret. Whatever a file's own members cannot
-//! express exactly goes into `settings`.
+//! express exactly goes into `settings`. In this file, `rest` holds the settings that no member has
+//! taken yet.
 
 use highwater_api::build;
 use highwater_cdc::defaults;
@@ -25,7 +26,7 @@ use super::url_references::{
 };
 use super::wanted::{AUDIT, CLASS, WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL, Wanted};
 use crate::file::{DestinationSpec, MASK, PartSpec, PipelineSpec, Selection, Text};
-use crate::model::pipeline::{Kind, Member, Pipeline, definition, form_of, prefix_of};
+use crate::model::pipeline::{Kind, Pipeline, StoredDestination, definition, form_of, prefix_of};
 use crate::model::selection::{
     STREAM_KEYS, WEBHOOK_KEYS, list_keys, named_tables, removed_columns, to_rules,
 };
@@ -47,6 +48,7 @@ pub(crate) fn spec(
     let referenced = written.and_then(|url| with_reference(context, &spec, source, url));
     let (part, spelling) = referenced.or_else(|| with_url(context, &spec, source, None)).unzip();
     spec.source = part.unwrap_or_else(|| settings_only(source.shown.clone()));
+
     let trail = prefix_of(context.kinds, &source.shown);
     let exporter = Exporter { context, spelling: spelling.as_ref(), trail: trail.as_deref(), urls };
     for member in &pipeline.members {
@@ -58,6 +60,7 @@ pub(crate) fn spec(
         spec.destinations.push(destination);
     }
 
+    // Leave out the source's settings that follow from its destinations.
     let members = &pipeline.members;
     if spelling.is_some() && !members.is_empty() && members.iter().all(|it| it.kind == Kind::Copy) {
         spec.source.settings.retain(|key, text| key != COMPRESSION || text.value != CODEC);
@@ -126,6 +129,7 @@ fn with_reference(
 
     let mut spec = empty.clone();
     spec.source = PartSpec { password: None, ..part.clone() };
+    // If the URL alone yields the stored password setting, the file needs no `password`.
     let implied = Wanted::of(context, &spec, true).ok()?.source.keys.remove(key);
     if [&source.config, &source.shown].iter().any(|stored| stored.get(key) == implied.as_ref()) {
         return Some((spec.source, spelling));
@@ -148,6 +152,7 @@ fn with_url(
     spec.source.url =
         Some(written.map(str::to_owned).or_else(|| source_url(context, form, source))?.into());
     let spelling = Wanted::of(context, &spec, is_adopted).ok()?.spelling?;
+
     let mut rest = source.shown.clone();
     spec.source.password =
         rest.remove(form.key(PASSWORD)).filter(|it| !it.is_empty()).map(Text::from);
@@ -156,14 +161,15 @@ fn with_url(
     spec.source.selection = take_lists(&mut rest, Some(form), &spelling, true);
     let wanted = Wanted::of(context, &spec, is_adopted).ok()?.source;
     let port = form.key("database.port");
+    // Applying the file must not add a setting, apart from the default port.
     if wanted.keys.keys().any(|key| key != port && !source.shown.contains_key(key)) {
         return None;
     }
 
     let is_implied = |key: &String, value: &String| {
-        let own = wanted.keys.get(key).or_else(|| wanted.defaults.get(key));
+        let implied_value = wanted.keys.get(key).or_else(|| wanted.defaults.get(key));
         // The destinations decide whether the source follows ids, and omits unchanged values.
-        own == Some(value)
+        implied_value == Some(value)
             || key == highwater_cdc::direct::SINK_KEY && !value.is_empty()
             || key == FOLLOW_IDS_KEY
             || key == form.key(UNCHANGED_VALUES) && value == OMIT
@@ -175,14 +181,15 @@ fn with_url(
 }
 
 /// Moves each list out of `rest` whose patterns are all plain names. Exclusions stay unless their
-/// names can be `confirmed`.
+/// names can be confirmed.
 fn take_lists(
     rest: &mut Settings,
     form: Option<&dyn UrlForm>,
     spelling: &Spelling,
-    confirmed: bool,
+    can_confirm: bool,
 ) -> Selection {
     let mut take = |key: &str, pattern_of: &dyn Fn(&str) -> Option<String>| {
+        // Prefer the name without its schema. Either form must yield exactly the same pattern.
         let name = |pattern: &String| {
             let full = tables_of(pattern);
             let short = full.split_once('.').map(|(_, rest)| rest.to_owned());
@@ -203,10 +210,10 @@ fn take_lists(
     let [tables, exclude_tables, columns] = list_keys(form);
     let table = |name: &str| Some(spelling.table(name));
     let mut selection = Selection { tables: take(tables, &table), ..Selection::default() };
-    if confirmed && selection.tables.is_empty() {
+    if can_confirm && selection.tables.is_empty() {
         selection.exclude_tables = take(exclude_tables, &table);
     }
-    if confirmed {
+    if can_confirm {
         selection.exclude_columns = take(columns, &|name| spelling.column(name));
     }
     selection
@@ -221,7 +228,7 @@ struct Exporter<'a> {
 }
 
 impl Exporter<'_> {
-    fn destination(&self, member: &Member) -> DestinationSpec {
+    fn destination(&self, member: &StoredDestination) -> DestinationSpec {
         let mut rest = member.stored.shown.clone();
         if rest.get("topics").map(String::as_str) == self.trail {
             rest.remove("topics");
@@ -326,14 +333,14 @@ impl Exporter<'_> {
 
     fn stream(&self, mut rest: Settings) -> DestinationSpec {
         let complete = |definition: Value| self.context.platform.complete_stream(&definition).ok();
-        let plain = json!({ "source": { "trail": self.trail.unwrap_or("trail") } });
+        let minimal = json!({ "source": { "trail": self.trail.unwrap_or("trail") } });
         let selection = self.take_rules(&mut rest, STREAM_KEYS, &|list| {
             let key = if list[0]["column"].is_null() { "rules" } else { "masks" };
-            let mut definition = plain.clone();
+            let mut definition = minimal.clone();
             definition[key] = list;
             Some(complete(definition)?[key].take())
         });
-        let defaults = complete(plain).unwrap_or_default();
+        let defaults = complete(minimal).unwrap_or_default();
         let mut attributes: Map<String, Value> =
             serde_json::from_value(definition(&rest)).unwrap_or_default();
         attributes.retain(|name, value| defaults[name] != *value);
@@ -372,12 +379,14 @@ impl Exporter<'_> {
             "*" => Text::from(column),
             table => format!("{}.{column}", short(table)).into(),
         };
+
         let [tables, exclude_tables] =
             named_tables(setting(rest, rules)).unwrap_or_default().map(texts);
         let removed = removed_columns(setting(rest, masks)).unwrap_or_default().into_iter();
         let removed = removed.filter_map(|it| Some([written(&it.table)?, it.entry()]));
         let mut selection =
             Selection { tables, exclude_tables, exclude_columns: removed.map(column).collect() };
+
         let is_writable = |list: &[Text]| list.iter().all(|name| !name.value.contains(','));
         let is_plain = selection.lists().iter().all(|(_, list)| is_writable(list))
             && (selection.tables.is_empty() || selection.exclude_tables.is_empty());
@@ -388,11 +397,12 @@ impl Exporter<'_> {
                 && stored_form(list.into()) == stored
                 && rest.remove(key).is_some()
         };
-        let [own_rules, own_masks] = to_rules(spelling, &selection);
-        if !take(rules, own_rules) {
+        // A list stays in the selection only if converting it back yields the stored setting.
+        let [derived_rules, derived_masks] = to_rules(spelling, &selection);
+        if !take(rules, derived_rules) {
             (selection.tables, selection.exclude_tables) = (Vec::new(), Vec::new());
         }
-        if !take(masks, own_masks) {
+        if !take(masks, derived_masks) {
             selection.exclude_columns.clear();
         }
         selection

@@ -1,4 +1,5 @@
-//! Refuses changes that an existing trail or sink would ignore. A copy's target has its own. No I/O.
+//! Refuses changes that an existing trail or sink would ignore. A copy's target checks its own
+//! settings. No I/O.
 
 use highwater_control::error::CommandError;
 use highwater_control::kind::setting;

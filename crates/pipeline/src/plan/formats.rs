@@ -25,20 +25,20 @@ pub(crate) fn refuse_unreadable(
     changes: &Changes<'_>,
 ) -> Result<(), CommandError> {
     for DestinationChange { wanted, change, .. } in &changes.destinations {
-        let conflict = |source: &Settings, own: &Settings| match wanted.kind {
+        let conflict = |source: &Settings, destination: &Settings| match wanted.kind {
             Kind::Copy => {
                 let is_database = kinds.target(&wanted.url).is_ok_and(|it| it.form().is_database);
-                topic_conflict(source, own, changes.trail.as_deref())
-                    .or_else(|| value_conflict(source, own, is_database))
+                topic_conflict(source, destination, changes.trail.as_deref())
+                    .or_else(|| value_conflict(source, destination, is_database))
             }
-            Kind::Webhook if setting(own, WEBHOOK_MODE).is_empty() => None,
+            Kind::Webhook if setting(destination, WEBHOOK_MODE).is_empty() => None,
             Kind::Webhook | Kind::Stream => event_conflict(source),
             Kind::Sink => None,
         };
 
         let stored = changes.source.before.as_ref().zip(change.before.as_ref());
         if let Some((reason, remedy)) = conflict(&changes.source.after, &change.after)
-            && stored.is_none_or(|(source, own)| conflict(source, own).is_none())
+            && stored.is_none_or(|(source, destination)| conflict(source, destination).is_none())
         {
             let what = format!(
                 "destination {} cannot read this source, because {reason}",

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::exclusions::with_values;
 use super::wanted::{WEBHOOK_URL, Wanted};
 use crate::file::{DestinationSpec, PipelineSpec};
-use crate::model::pipeline::{Kind, Member, Observed, Pipeline};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestination};
 use crate::model::selection::{Lists, missing_from, to_lists};
 use crate::model::{Context, refused};
 use crate::source::spelling::Spelling;
@@ -51,16 +51,23 @@ impl FileSource {
     }
 
     fn shares_tables(&self, spec: &PipelineSpec, stored: &Settings) -> bool {
-        let [own, ..] = to_lists(&self.spelling, &spec.source.selection);
-        let own = patterns(&own);
+        let [listed_in_file, ..] = to_lists(&self.spelling, &spec.source.selection);
+        let listed_in_file = patterns(&listed_in_file);
         let stored = Lists::of(stored, Some(self.spelling.form)).tables;
 
-        own.is_empty() || stored.is_empty() || missing_from(&stored, &own).len() < own.len()
+        // An empty list selects all tables. Otherwise at least one entry must be in both lists.
+        listed_in_file.is_empty()
+            || stored.is_empty()
+            || missing_from(&stored, &listed_in_file).len() < listed_in_file.len()
     }
 }
 
 /// Returns true if a file's destination has the target or the receiver of a stored one.
-pub(super) fn has_same_url(context: Context<'_>, given: &DestinationSpec, member: &Member) -> bool {
+pub(super) fn has_same_url(
+    context: Context<'_>,
+    given: &DestinationSpec,
+    member: &StoredDestination,
+) -> bool {
     let Some(url) = &given.part.url else { return false };
     let url = with_values(context, &url.value);
     let stored = &member.stored.config;
@@ -100,7 +107,7 @@ impl<'a> FileIdentity<'a> {
     pub(crate) fn of(
         context: Context<'a>,
         spec: &'a PipelineSpec,
-        observed: &'a Observed,
+        observed: &'a ObservedPipelines,
         is_followed: bool,
     ) -> Self {
         let named = observed.pipelines.get(spec.name());
@@ -128,7 +135,8 @@ impl<'a> FileIdentity<'a> {
         let file = other.record.file.as_ref();
         let is_same_database = source.is_none_or(|it| it.is_database_of(context, stored));
         let has_url = |member| spec.destinations.iter().any(|it| has_same_url(context, it, member));
-        let has_key = |member: &Member| spec.destinations.iter().any(|it| it.key == member.key);
+        let has_key =
+            |member: &StoredDestination| spec.destinations.iter().any(|it| it.key == member.key);
 
         // A script can write one pipeline after another to the same path.
         if file == Some(&spec.path) {
@@ -157,8 +165,8 @@ impl<'a> FileIdentity<'a> {
     /// Fails if the file renames a pipeline. Otherwise returns the warnings about similar ones.
     pub(crate) fn refuse_rename(&self) -> Result<Vec<String>, CommandError> {
         let new = self.spec.name();
-        let at = url_flag(self.context.api);
-        let deletion = |name| format!("highwater pipeline delete {}{at}", shell_word(name));
+        let url_option = url_flag(self.context.api);
+        let deletion = |name| format!("highwater pipeline delete {}{url_option}", shell_word(name));
 
         if let Some(Pipeline { name, .. }) = self.renamed() {
             let what = format!(

@@ -84,6 +84,7 @@ fn take_lines(lines: &mut Vec<PlanStep>, part: &str) -> Vec<PlanStep> {
 /// Returns the patterns of the columns that an existing copy no longer gets.
 fn hidden_columns(copy: &Change, hidden_by_source: &[String]) -> Vec<String> {
     let Some(before) = &copy.before else { return Vec::new() };
-    let own = missing_from(&Lists::of(before, None).columns, &Lists::of(&copy.after, None).columns);
-    [hidden_by_source, &own].concat()
+    let hidden_by_copy =
+        missing_from(&Lists::of(before, None).columns, &Lists::of(&copy.after, None).columns);
+    [hidden_by_source, &hidden_by_copy].concat()
 }

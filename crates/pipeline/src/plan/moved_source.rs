@@ -11,7 +11,7 @@ use super::url_references::resolve_url;
 use crate::file::{PipelineSpec, Text};
 use crate::membership::reads;
 use crate::model::Context;
-use crate::model::pipeline::{Observed, Pipeline, form_of};
+use crate::model::pipeline::{ObservedPipelines, Pipeline, form_of};
 use crate::source::ADOPT;
 
 /// The setting that a cut-over turns off in each source that it moves.
@@ -42,7 +42,7 @@ pub(crate) fn is_tied_to_database(key: &str) -> bool {
 pub(crate) fn after_cutover(
     context: Context<'_>,
     spec: &PipelineSpec,
-    observed: &Observed,
+    observed: &ObservedPipelines,
 ) -> PipelineSpec {
     let mut adapted = spec.clone();
     let Some(pipeline) = observed.pipelines.get(spec.name()) else { return adapted };
@@ -101,6 +101,7 @@ pub(super) fn former_database(
     is_former.then_some(written)
 }
 
+/// Appends the schema parameter of the `written` URL, if it has one, to `url`.
 fn with_schemas_of(url: String, written: &Endpoint) -> String {
     let written = written.url(false);
     let mut parameters = written.split(['?', '&']);

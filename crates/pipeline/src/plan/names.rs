@@ -55,7 +55,7 @@ pub(crate) fn confirm(
     let before = |change: &Change, form| {
         change.before.as_ref().map(|config| Lists::of(config, form)).unwrap_or_default()
     };
-    let mut scope = Scope {
+    let mut scope = NameScope {
         spec: wanted.spec,
         spelling,
         catalog,
@@ -65,6 +65,8 @@ pub(crate) fn confirm(
     };
     let earlier = before(&changes.source, changes.form);
     scope.confirm_tables(&wanted.spec.source.selection, &earlier)?;
+
+    // All other names must be among the tables that the source captures.
     (scope.tables, scope.owner) = (&captured, "the pipeline");
     scope.confirm_columns(&wanted.spec.source.selection, &earlier)?;
     for destination in &changes.destinations {
@@ -77,7 +79,7 @@ pub(crate) fn confirm(
     Ok(())
 }
 
-struct Scope<'a> {
+struct NameScope<'a> {
     spec: &'a PipelineSpec,
     spelling: &'a Spelling,
     catalog: &'a Catalog,
@@ -88,7 +90,7 @@ struct Scope<'a> {
     has_rules: bool,
 }
 
-impl Scope<'_> {
+impl NameScope<'_> {
     fn spelled(&self, table: &TableName) -> String {
         if self.has_rules { qualified(table) } else { table.to_string() }
     }
@@ -129,12 +131,12 @@ impl Scope<'_> {
         for (entry, known) in
             lists.into_iter().flat_map(|(list, known)| list.iter().map(move |it| (it, known)))
         {
-            let own = patterns(&self.spelling.table(&entry.value));
-            if missing_from(known, &own).is_empty() {
+            let entry_patterns = patterns(&self.spelling.table(&entry.value));
+            if missing_from(known, &entry_patterns).is_empty() {
                 continue;
             }
-            let own = compiled(&own);
-            if !names.iter().any(|name| own.matches(name)) {
+            let matcher = compiled(&entry_patterns);
+            if !names.iter().any(|name| matcher.matches(name)) {
                 return Err(self.unknown_table(entry));
             }
         }
@@ -142,6 +144,7 @@ impl Scope<'_> {
     }
 
     fn confirm_columns(&self, selection: &Selection, earlier: &Lists) -> Result<(), CommandError> {
+        // A rule sees a name that needs quotes with those quotes, so such a table does not count for it.
         let is_spelled = |table: &&Listed| self.spelled(&table.name) == table.name.to_string();
         let tables: BTreeSet<_> =
             self.tables.iter().filter(is_spelled).map(|it| it.name.to_string()).collect();
@@ -149,14 +152,14 @@ impl Scope<'_> {
             self.catalog.columns.iter().filter(|it| tables.contains(&it.table)).collect();
         let listed: BTreeSet<_> = columns.iter().map(|column| &column.table).collect();
         for entry in &selection.exclude_columns {
-            let own = Vec::from_iter(self.spelling.column(&entry.value));
-            if unconfirmed(&earlier.columns, &own).is_empty() {
+            let pattern = Vec::from_iter(self.spelling.column(&entry.value));
+            if unconfirmed(&earlier.columns, &pattern).is_empty() {
                 continue;
             }
 
-            let own = compiled(&own);
+            let pattern = compiled(&pattern);
             let matched: Vec<_> =
-                columns.iter().filter(|it| own.matches(&it.full_name())).collect();
+                columns.iter().filter(|it| pattern.matches(&it.full_name())).collect();
             if let Some(key) = matched.iter().find(|column| column.is_key) {
                 let cause = format!(
                     "{} is part of its table's key, which identifies the rows",

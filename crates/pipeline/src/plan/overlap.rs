@@ -31,6 +31,8 @@ pub(crate) fn refuse_overlap(
     let copies: Vec<_> = copies.map(|it| (it, Lists::of(&it.change.after, None))).collect();
     let named = copies.iter().flat_map(|(_, lists)| names_of(&lists.tables));
     let named: Vec<_> = named.chain([ANY_TABLE.to_owned()]).collect();
+
+    // The index of the first copy that writes each table, by target and table name.
     let mut writers = BTreeMap::new();
     for (index, (copy, lists)) in copies.iter().enumerate() {
         let tables = match catalog {
@@ -46,6 +48,7 @@ pub(crate) fn refuse_overlap(
             None if lists.tables.is_empty() => named.clone(),
             None => names_of(&lists.tables),
         };
+
         let kind = kinds.target(&copy.wanted.url)?;
         let config = &copy.change.after;
         let mut place = kind.place(config);
@@ -56,6 +59,7 @@ pub(crate) fn refuse_overlap(
         } else {
             copy.wanted.url.clone()
         };
+
         let naming = Naming::new(setting(config, CLASS), config, config);
         let shape = stored_shape(config);
         for table in tables {

@@ -19,7 +19,7 @@ pub(crate) struct Picker<'a> {
 }
 
 /// A table or a column.
-struct Item<'a> {
+struct PickerItem<'a> {
     /// The name that patterns match.
     name: String,
     /// The entry of a list that selects it.
@@ -34,11 +34,11 @@ enum PickedList {
 
 impl Picker<'_> {
     fn matcher(&self, kind: PickedList, entries: &[Text]) -> Patterns {
-        let own = |entry: &Text| match kind {
+        let patterns_of = |entry: &Text| match kind {
             PickedList::Table => patterns(&self.spelling.table(&entry.value)),
             PickedList::Column => Vec::from_iter(self.spelling.column(&entry.value)),
         };
-        compiled(&entries.iter().flat_map(own).collect::<Vec<_>>())
+        compiled(&entries.iter().flat_map(patterns_of).collect::<Vec<_>>())
     }
 
     pub(crate) fn ticks(&self, selection: &Selection) -> Vec<SelectableTable> {
@@ -82,15 +82,15 @@ impl Picker<'_> {
         self.change(PickedList::Column, &mut lists.exclude_columns, &hidden, &revealed)
     }
 
-    fn items(&self, kind: PickedList) -> Vec<Item<'_>> {
+    fn items(&self, kind: PickedList) -> Vec<PickerItem<'_>> {
         let tables = self.tables.iter();
         match kind {
-            PickedList::Table => {
-                tables.map(|it| Item { name: it.name.clone(), argument: &it.argument }).collect()
-            }
+            PickedList::Table => tables
+                .map(|it| PickerItem { name: it.name.clone(), argument: &it.argument })
+                .collect(),
             PickedList::Column => tables
                 .flat_map(|table| table.columns.iter().map(move |column| (table, column)))
-                .map(|(table, it)| Item {
+                .map(|(table, it)| PickerItem {
                     name: format!("{}.{}", table.name, it.name),
                     argument: &it.argument,
                 })
@@ -111,17 +111,20 @@ impl Picker<'_> {
             let item = items.iter().find(|item| item.name == *name);
             item.ok_or_else(|| format!("the source no longer offers {name}"))
         };
+
+        // Remove the entries of the leaving names. An entry that also covers other names is an error.
         let mut kept = Vec::new();
         for entry in list.drain(..) {
-            let own = self.matcher(kind, std::slice::from_ref(&entry));
-            let Some(name) = leaving.iter().find(|name| own.matches(name)) else {
+            let matcher_of_entry = self.matcher(kind, std::slice::from_ref(&entry));
+            let Some(name) = leaving.iter().find(|name| matcher_of_entry.matches(name)) else {
                 kept.push(entry);
                 continue;
             };
             let is_general = entry.value.contains('*')
                 || kind == PickedList::Column && split_column(&entry.value).0.is_none();
-            let is_other =
-                |item: &Item<'_>| own.matches(&item.name) && !leaving.contains(&item.name);
+            let is_other = |item: &PickerItem<'_>| {
+                matcher_of_entry.matches(&item.name) && !leaving.contains(&item.name)
+            };
             if is_general && item(name)?.argument != entry.value || items.iter().any(is_other) {
                 return Err(format!("the entry {} stands for more than {name}", entry.value));
             }
@@ -133,15 +136,19 @@ impl Picker<'_> {
                 // Without a table, the entry applies to all of them.
                 let entry = name.trim_start_matches('.');
                 let pattern = self.spelling.column(entry);
-                kept.retain(|own| self.spelling.column(&own.value) != pattern);
+                kept.retain(|matcher_of_entry| {
+                    self.spelling.column(&matcher_of_entry.value) != pattern
+                });
                 kept.push(entry.into());
                 continue;
             }
 
             let entry = Text::from(item(name)?.argument);
-            let own = self.matcher(kind, std::slice::from_ref(&entry));
+            let matcher_of_entry = self.matcher(kind, std::slice::from_ref(&entry));
             // A connector ignores case, and an entry has `*` for a character that it cannot express.
-            let is_other = |it: &&Item<'_>| own.matches(&it.name) && !joining.contains(&it.name);
+            let is_other = |it: &&PickerItem<'_>| {
+                matcher_of_entry.matches(&it.name) && !joining.contains(&it.name)
+            };
             if let Some(other) = items.iter().find(is_other) {
                 return Err(format!("the connector cannot tell {name} from {}", other.name));
             }

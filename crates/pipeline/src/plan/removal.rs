@@ -7,7 +7,7 @@ use highwater_control::units::grouped;
 
 use super::effects::step;
 use crate::model::listed;
-use crate::model::pipeline::{Kind, Member};
+use crate::model::pipeline::{Kind, StoredDestination};
 use crate::model::removal::{
     RemovalPlan, RemovalStep, SourceRelease, Undelivered, UndeliveredBySink,
 };
@@ -16,7 +16,7 @@ use crate::model::removal::{
 /// their writer. The record goes last, because a repeated attempt needs it.
 pub(crate) fn plan_removal<'a>(
     name: &'a str,
-    members: &'a [Member],
+    members: &'a [StoredDestination],
     source: &'a SourceRelease<'a>,
     topics: &TopicVerdicts,
 ) -> RemovalPlan<'a> {
@@ -73,7 +73,7 @@ pub(crate) fn describe_removal(
 }
 
 /// Returns the line that removes a destination.
-pub(crate) fn removal(Member { key, kind, stored }: &Member) -> PlanStep {
+pub(crate) fn removal(StoredDestination { key, kind, stored }: &StoredDestination) -> PlanStep {
     let rest = match kind {
         Kind::Stream => "Its clients are disconnected",
         Kind::Webhook => "Its receiver gets nothing more",
@@ -87,7 +87,7 @@ pub(crate) fn removal(Member { key, kind, stored }: &Member) -> PlanStep {
 /// Returns that line with what the removal discards. `successor` is the key of a new destination in
 /// the same place. Only the sentence differs, so consent holds while the count changes.
 pub(crate) fn removal_with_losses(
-    member: &Member,
+    member: &StoredDestination,
     counts: &UndeliveredBySink,
     successor: Option<&str>,
 ) -> PlanStep {
@@ -117,8 +117,8 @@ fn discarded(count: Undelivered) -> Option<String> {
     Some(format!("This discards {amount} {noun} that it has not confirmed."))
 }
 
-/// Says what the destination `successor` repeats or misses, and how to rename `member` instead.
-pub(crate) fn rename_advice(member: &Member, successor: &str) -> String {
+/// Explains what the destination `successor` repeats or misses, and how to rename `member` instead.
+pub(crate) fn rename_advice(member: &StoredDestination, successor: &str) -> String {
     let difference = match member.kind {
         Kind::Stream => "is a new stream, on which the clients cannot resume",
         Kind::Webhook => {

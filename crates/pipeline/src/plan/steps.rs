@@ -29,7 +29,8 @@ pub(crate) fn plan_steps(intent: &PipelineIntent) -> StepPlan<'_> {
 
     let mut steps = planner.steps;
     if intent.policy.is_recorded && steps.iter().all(|it| it.consequences.is_empty()) {
-        // The target of an earlier release's pipeline may lack this mark.
+        // Nothing changes, but the target of an earlier release's pipeline may lack the record of
+        // `overwrite: true`.
         steps.retain(|it| matches!(it.step, PipelineStep::RememberOverwrites));
     }
     StepPlan { intent, steps }

@@ -1,4 +1,4 @@
-//! Lets a new pipeline into tables follow migrations, if its source would otherwise stop at them.
+//! Lets a new pipeline with a copy follow migrations, if its source would otherwise stop at them.
 
 use highwater_connector::UrlForm;
 use highwater_control::kind::Draft;

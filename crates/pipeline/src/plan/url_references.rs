@@ -52,13 +52,14 @@ pub(super) fn resolve_url(context: Context<'_>, written: &str) -> Result<String,
 /// Returns the reference that a connector stores instead of a URL's password. `has_password` is about
 /// the result of [`resolve_url`], and `start` is [`URL_LOGIN`] or [`URL_PASSWORD`].
 pub(super) fn password_reference(written: &str, has_password: bool, start: &str) -> Option<String> {
-    let (address, own) = split_password(written);
+    let (address, separate_reference) = split_password(written);
     if !has_reference(&address) {
-        return own;
+        return separate_reference;
     }
 
     let is_literal = url_passwords(written).iter().any(|password| !password.contains('}'));
-    (own.is_some() || has_password && !is_literal).then(|| format!("{start}{written}}}"))
+    (separate_reference.is_some() || has_password && !is_literal)
+        .then(|| format!("{start}{written}}}"))
 }
 
 /// Updates the record of the URLs that have references, by the names of their connectors.
@@ -93,7 +94,9 @@ pub(super) fn moved_keys(
         let [wanted, stored] = [of_url, config].map(|settings| setting(settings, key));
         if *key == form.database_key() {
             // The tables can add databases to the URL's, and a task can have only some of them.
-            !stored.split(',').any(|own| wanted.split(',').any(|name| name.trim() == own.trim()))
+            !stored
+                .split(',')
+                .any(|stored_name| wanted.split(',').any(|name| name.trim() == stored_name.trim()))
         } else if *key == port && stored.is_empty() {
             !wanted.is_empty() && default_port(form).is_none_or(|default| default != wanted)
         } else {
@@ -136,7 +139,9 @@ pub fn referenced_login(
     let Some(config) = config else { return Ok(settings) };
 
     match (form_of(kinds, config), &login.endpoint) {
-        (Some(own), _) if own.schemes() == form.schemes() && key == form.key(PASSWORD) => {
+        (Some(stored_form), _)
+            if stored_form.schemes() == form.schemes() && key == form.key(PASSWORD) =>
+        {
             let mut of_url = form.settings(&login.url, &|_| None)?.connection;
             let moved = moved_keys(form, &of_url, config);
             if !moved.is_empty() {

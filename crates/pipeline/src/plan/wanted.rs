@@ -112,7 +112,7 @@ impl<'a> Wanted<'a> {
 
         spec.require_providers()?;
 
-        let mut reader = Reader { context, spec, spelling: None };
+        let mut reader = SettingsDeriver { context, spec, spelling: None };
         let mut source = reader.source(exists)?;
         let mut destinations: Vec<WantedDestination<'a>> = Vec::new();
         for destination in &spec.destinations {
@@ -147,13 +147,13 @@ impl<'a> Wanted<'a> {
     }
 }
 
-struct Reader<'a, 'b> {
+struct SettingsDeriver<'a, 'b> {
     context: Context<'b>,
     spec: &'a PipelineSpec,
     spelling: Option<Spelling>,
 }
 
-impl<'a> Reader<'a, '_> {
+impl<'a> SettingsDeriver<'a, '_> {
     /// Sets a key that one of the file's own members stands for.
     fn set(&self, part: &mut WantedPart, key: &str, value: &str, line: usize) -> Result<()> {
         if part.keys.insert(key.to_owned(), value.to_owned()).is_some() {
@@ -200,8 +200,10 @@ impl<'a> Reader<'a, '_> {
         let form = context.kinds.source(&url).map_err(located)?;
         let login = Login::source(form, &url, "", context.allowed_paths).map_err(located)?;
         login.report_warnings(context.api.operator());
+
         let names = |list: &[Text]| list.iter().map(|name| name.value.clone()).collect();
         let keys = list_keys(Some(form));
+        // This reserves each list's key, which rejects a setting of the same name. The values follow below.
         for ((_, list), key) in given.selection.lists().into_iter().zip(keys) {
             if let Some(first) = list.first() {
                 self.set(&mut part, key, "", first.line)?;
@@ -227,8 +229,9 @@ impl<'a> Reader<'a, '_> {
         let plan = plan.map_err(|error| spec.locate(line, error))?;
         for (key, value) in plan.config(None)? {
             let is_list = keys.contains(&key.as_str()) || key == "schema.include.list";
-            let is_own = is_list || plan.given.contains_key(&key);
-            if is_own { &mut part.keys } else { &mut part.defaults }.insert(key, plain(&value));
+            let is_from_file = is_list || plan.given.contains_key(&key);
+            if is_from_file { &mut part.keys } else { &mut part.defaults }
+                .insert(key, plain(&value));
         }
 
         part.defaults.insert(RECOVERY_POLICY.to_owned(), DEFAULT_POLICY.to_owned());
@@ -350,33 +353,34 @@ impl<'a> Reader<'a, '_> {
     fn check_members(&self, spec: &DestinationSpec, kind: Kind) -> Result<()> {
         let DestinationSpec { part, .. } = spec;
         let line = |text: &Option<Text>| text.as_ref().map(|text| text.line);
-        let mut foreign = Vec::new();
+        // The members that this kind does not have, each with its line if the file gives it.
+        let mut inapplicable = Vec::new();
         if kind != Kind::Copy {
-            foreign.push(("password", line(&part.password)));
-            foreign.push(("schema", spec.schema.map(|_| part.line)));
-            foreign.push(("overwrite", spec.overwrite.then_some(part.line)));
-            foreign.extend(spec.of_kind.iter().map(|(key, text)| (*key, Some(text.line))));
-            foreign.push(("audit", spec.audit.map(|_| part.line)));
+            inapplicable.push(("password", line(&part.password)));
+            inapplicable.push(("schema", spec.schema.map(|_| part.line)));
+            inapplicable.push(("overwrite", spec.overwrite.then_some(part.line)));
+            inapplicable.extend(spec.of_kind.iter().map(|(key, text)| (*key, Some(text.line))));
+            inapplicable.push(("audit", spec.audit.map(|_| part.line)));
         }
 
         if kind != Kind::Webhook {
-            foreign.extend([("mode", line(&spec.mode)), ("secret", line(&spec.secret))]);
+            inapplicable.extend([("mode", line(&spec.mode)), ("secret", line(&spec.secret))]);
         }
 
         let lists = part.selection.lists().map(|(key, list)| (key, list.first().map(|it| it.line)));
         match kind {
             Kind::Stream => {
-                foreign.push(("settings", part.settings.values().next().map(|it| it.line)))
+                inapplicable.push(("settings", part.settings.values().next().map(|it| it.line)))
             }
-            Kind::Sink => foreign.extend(lists),
+            Kind::Sink => inapplicable.extend(lists),
             Kind::Copy | Kind::Webhook => {}
         }
 
         if kind == Kind::Sink {
-            foreign.extend(part.shape.members().chain([("mask_key", line(&part.mask_key))]));
+            inapplicable.extend(part.shape.members().chain([("mask_key", line(&part.mask_key))]));
         }
 
-        self.forbid(&format!("a {}", kind.name()), &foreign)?;
+        self.forbid(&format!("a {}", kind.name()), &inapplicable)?;
         let Some(spelling) = &self.spelling else {
             let url = ("url", line(&part.url).filter(|_| kind == Kind::Copy));
             return self
@@ -414,6 +418,7 @@ impl<'a> Reader<'a, '_> {
         let login = kind.admit(&request, self.context.allowed_paths).map_err(located)?;
         login.report_warnings(self.context.api.operator());
         *url = login.url;
+
         let in_url = login.variables.get(TARGET_PASSWORD).filter(|it| !it.is_empty());
         let is_overridden = SINK_LOGIN_KEYS.iter().any(|key| part.keys.contains_key(*key));
         let start = if is_overridden { URL_PASSWORD } else { URL_LOGIN };

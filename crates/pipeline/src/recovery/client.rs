@@ -51,7 +51,8 @@ pub async fn recover_and_wait(
     let path = route(name, "recover");
     let mut request = build!(RecoverRequest { retry: true });
     let mut plans = Vec::new();
-    let mut stop = None;
+    // The error that ended the last wait. It is returned unless the server has a recovery for it.
+    let mut wait_error = None;
     loop {
         let sent = std::mem::take(&mut request);
         let mut plan: PipelinePlan = through_outage(async || post(api, &path, &sent).await).await?;
@@ -65,21 +66,21 @@ pub async fn recover_and_wait(
                 plan.notes.extend(differences(api, &plan).await);
                 show(&plan)?;
                 require_consent(api, yes)?;
-                (request.approve, stop) = (Some(plan.hash.clone()), None);
+                (request.approve, wait_error) = (Some(plan.hash.clone()), None);
                 plans.push(plan);
             }
             PlanState::Applied => {
                 let mut progress = api.operator().progress();
                 plan.steps.iter().take(1).for_each(|step| progress.say(&step.sentence));
-                stop = None;
+                wait_error = None;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             // The server has no recovery for the error that ended the wait.
-            _ => match stop.take() {
+            _ => match wait_error.take() {
                 Some(error) => return Err(error),
                 None => match Box::pin(caught_up(api, &plan.name)).await {
                     Ok(has_copies) => return Ok(Recovered { name: plan.name, plans, has_copies }),
-                    Err(error) => stop = Some(error),
+                    Err(error) => wait_error = Some(error),
                 },
             },
         }
@@ -95,6 +96,7 @@ pub async fn wait_for_automatic(api: &dyn Server, name: &str, error: &CommandErr
 
     let path = route(name, "recover");
     let mut has_waited = false;
+    // Whether the previous poll needed no recovery. Two such polls in a row end the wait.
     let mut is_healthy = false;
     // A recovery restarts the source before it is stored, and the source has no error meanwhile.
     let watch = Watch::new(api, name);

@@ -21,7 +21,7 @@ use crate::model::task_report::{TaskDetails, TaskReport};
 use crate::waiting::catch_up::stored_offset;
 
 /// The longest wait for a restarted source to read changes or fail again.
-const FIRST_READ: Duration = Duration::from_secs(15);
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The lost positions of one pipeline. At least one member is set.
 #[derive(Clone, Default)]
@@ -110,7 +110,7 @@ async fn is_before_trail(api: &dyn Server, sink: &str) -> Result<bool> {
     let oldest = build!(MoveRequest { to: "1970-01-01T00:00:00Z".to_owned() });
     let plan: MovePlan = post(api, &own_path(sink, "/offsets/plan"), &oldest).await?;
     let offset = |side: MovePosition| number(side.offset?.get("kafka_offset")?);
-    Ok(offset(plan.from).zip(offset(plan.to)).is_some_and(|(own, oldest)| own < oldest))
+    Ok(offset(plan.from).zip(offset(plan.to)).is_some_and(|(stored, oldest)| stored < oldest))
 }
 
 /// Restarts the connectors that have an error. The source may have been restored since that error,
@@ -123,7 +123,10 @@ pub(super) async fn refresh(api: &dyn Server, pipeline: &Pipeline) -> Result<()>
             restart(api, name).await?;
             // Oracle's source runs until its first read shows that redo is missing.
             if *name == pipeline.name && !Client::new(api).status(name).await?.has_failing_task() {
-                drop(tokio::time::timeout(FIRST_READ, Box::pin(source_reached(api, name))).await);
+                drop(
+                    tokio::time::timeout(FIRST_READ_TIMEOUT, Box::pin(source_reached(api, name)))
+                        .await,
+                );
             }
         } else if status.task_state() == Some(ConnectorState::Unassigned) {
             Watch::new(api, name).settled().await?;

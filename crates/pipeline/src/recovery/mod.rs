@@ -29,7 +29,7 @@ use serde_json::json;
 use self::incident::Incident;
 use crate::audit::scope::doubted_tables;
 use crate::execute::reservation::reserve;
-use crate::model::pipeline::{Observed, Pipeline};
+use crate::model::pipeline::{ObservedPipelines, Pipeline};
 use crate::model::record::{BACKGROUND_UPDATE, Record, digest_of};
 use crate::model::recovery::{Failure, Recovery, Stage};
 use crate::model::{Context, refused};
@@ -75,7 +75,7 @@ pub async fn recover(
     let has_consent =
         |plan: &PipelinePlan| request.yes || request.approve == Some(plan.hash.clone());
     if let Some(mut plan) = plan::plan_for_inactive_source(&pipeline) {
-        plan.hash = identity(&plan);
+        plan.hash = consent_hash(&plan);
         if !has_consent(&plan) {
             return Ok(plan);
         }
@@ -88,7 +88,7 @@ pub async fn recover(
         recorder::update(context, &pipeline).await;
         let doubts = doubted_tables(&json!(Client::new(context.api).status(name).await?));
         let (mut plan, recovery) = plan::of_doubts(&pipeline, &doubts);
-        plan.hash = identity(&plan);
+        plan.hash = consent_hash(&plan);
         if doubts.is_empty() {
             plan.state = PlanState::Unchanged;
         } else if has_consent(&plan) {
@@ -100,7 +100,7 @@ pub async fn recover(
 
     let mut recovery = plan::recovery(context, &pipeline, &incident)?;
     let mut plan = planned(name, plan::steps(&pipeline, &incident, &recovery));
-    plan.hash = identity(&plan);
+    plan.hash = consent_hash(&plan);
     if has_consent(&plan) {
         if recovery.compares_first {
             recovery.tables = steps::digest_table_versions(context.api, name).await?;
@@ -122,15 +122,16 @@ pub async fn recover(
     Ok(plan)
 }
 
-/// Every step counts, because the cause decides what a destination loses.
-fn identity(plan: &PipelinePlan) -> String {
+/// Returns the hash to which the operator consents. It covers every step, because the cause decides what
+/// a destination loses.
+fn consent_hash(plan: &PipelinePlan) -> String {
     let steps: Vec<_> = plan.steps.iter().map(|it| json!([it.effect, it.part, it.names])).collect();
     digest_of(&json!([plan.name, steps]))
 }
 
-/// A sink's error knows only the sink's name, so that names the pipeline too.
+/// Finds a pipeline by its own name or by that of a sink, because a sink's error has only the latter.
 async fn find(context: Context<'_>, name: &str) -> Result<Pipeline> {
-    let observed = Observed::read(context).await?;
+    let observed = ObservedPipelines::read(context).await?;
     let of_sink = observed.pipelines.values().find(|it| it.member(name, false).is_some());
     let pipeline = observed.named(name).or_else(|error| of_sink.ok_or(error))?;
     let name = &pipeline.name;
@@ -144,6 +145,7 @@ async fn find(context: Context<'_>, name: &str) -> Result<Pipeline> {
     Ok(pipeline.clone())
 }
 
+/// Reports a running recovery. With `retry`, a failed step is retried at once instead of reported.
 async fn progress(
     context: Context<'_>,
     name: &str,

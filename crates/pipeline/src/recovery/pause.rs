@@ -59,13 +59,13 @@ pub(crate) async fn interrupt(context: Context<'_>, pipeline: &Pipeline) -> Resu
 }
 
 /// The server's API for the steps of a recovery. It changes nothing after a pause.
-pub(super) struct Guard<'a> {
+pub(super) struct PauseGuard<'a> {
     pub(super) context: Context<'a>,
     pub(super) name: &'a str,
 }
 
 #[async_trait(?Send)]
-impl Server for Guard<'_> {
+impl Server for PauseGuard<'_> {
     fn url(&self) -> &str {
         self.context.api.url()
     }

@@ -1,4 +1,4 @@
-//! Chooses the recovery for an incident, and says what it means for each destination. No I/O.
+//! Chooses the recovery for an incident, and describes what it means for each destination. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use serde_json::json;
 use super::incident::Incident;
 use super::policy::{self, Policy};
 use super::{PROOF_SECONDS, Recovery, Result};
-use crate::model::pipeline::{Kind, Member, Pipeline, form_of};
+use crate::model::pipeline::{Kind, Pipeline, StoredDestination, form_of};
 use crate::model::selection::Lists;
 use crate::model::{Context, listed, refused};
 use crate::plan::effects::planned;
@@ -41,7 +41,9 @@ pub(super) fn of_doubts(
 
     let sentence = format!("The source reports {reason}. Read {} again.", listed(&tables));
     let mut steps = vec![step(Effect::Read, name, tables.clone(), sentence)];
-    for Member { key, stored, .. } in pipeline.members.iter().filter(|it| it.kind == Kind::Copy) {
+    for StoredDestination { key, stored, .. } in
+        pipeline.members.iter().filter(|it| it.kind == Kind::Copy)
+    {
         let sentence = format!("Destination {key} {LOSS}");
         steps.push(step(Effect::Delete, &stored.name, Vec::new(), sentence));
     }
@@ -74,22 +76,22 @@ pub(super) fn recovery(
 ) -> Result<Recovery> {
     let config = pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default();
     let form = form_of(context.kinds, &config);
-    let first_set = |connector: &str, action: Action, what: String| {
+    let refuse_until_set = |connector: &str, action: Action, what: String| {
         refused(what, format!("{}{}; then {RETRY}", action.of(connector), url_flag(context.api)))
     };
     if !has_snapshot_rows(&json!(config)) {
         let key = form.map_or(SNAPSHOT_MODE, |form| form.key(SNAPSHOT_MODE));
         let what =
             format!("the source's {key} reads no rows, so nothing would replace the lost changes");
-        return Err(first_set(&pipeline.name, Action::set(key, "initial"), what));
+        return Err(refuse_until_set(&pipeline.name, Action::set(key, "initial"), what));
     }
 
     let sinks: Vec<_> = incident.sinks.iter().map(|sink| sink.name.clone()).collect();
     let Some(source) = &incident.source else {
         let mut members = sinks.iter().filter_map(|name| pipeline.member(name, false));
-        if let Some(Member { stored, .. }) = members.find(|it| !starts_with_rows(it)) {
+        if let Some(StoredDestination { stored, .. }) = members.find(|it| !starts_with_rows(it)) {
             let what = format!("connector {} would start without the current rows", stored.name);
-            return Err(first_set(&stored.name, Action::set("begin", "snapshot"), what));
+            return Err(refuse_until_set(&stored.name, Action::set("begin", "snapshot"), what));
         }
         let code = incident.sinks.first().map(|it| it.failure.code.clone()).unwrap_or_default();
         return Ok(Recovery { code, sinks, ..Recovery::default() });
@@ -97,15 +99,16 @@ pub(super) fn recovery(
 
     if !matches!(setting(&config, START_SCN).trim(), "" | "0") {
         let what = format!("with {START_SCN}, the source would start over in redo that is lost");
-        return Err(first_set(&pipeline.name, Action::set(START_SCN, "0"), what));
+        return Err(refuse_until_set(&pipeline.name, Action::set(START_SCN, "0"), what));
     }
 
     let is_other_server = source.cause == LostPosition::OtherServer;
     let compares_first = is_other_server
         && sinks.is_empty()
         && form.is_some_and(|form| form.kind().is_queryable())
-        && copies_speak_for_all(&pipeline.members);
+        && can_copies_prove_completeness(&pipeline.members);
     let replaces_slot = is_other_server && form.is_some_and(|form| form.needs_release());
+    // The settings that the recovery changes for one start. Their present values are saved.
     let changed = [(SNAPSHOT_MODE, compares_first), (ADOPT, replaces_slot)];
     let changed = changed.into_iter().filter(|(_, is_changed)| *is_changed);
     Ok(Recovery {
@@ -119,7 +122,7 @@ pub(super) fn recovery(
     })
 }
 
-fn starts_with_rows(Member { stored, .. }: &Member) -> bool {
+fn starts_with_rows(StoredDestination { stored, .. }: &StoredDestination) -> bool {
     let value = |key| setting(&stored.config, key).trim().to_ascii_lowercase();
     match value("begin").as_str() {
         "snapshot" => true,
@@ -129,12 +132,13 @@ fn starts_with_rows(Member { stored, .. }: &Member) -> bool {
 }
 
 /// Returns true if equal copies show that no destination lacks a row (rule R9).
-pub(super) fn copies_speak_for_all(members: &[Member]) -> bool {
+pub(super) fn can_copies_prove_completeness(members: &[StoredDestination]) -> bool {
     let mut copies = members.iter().filter(|member| member.kind == Kind::Copy);
-    let has_everything = |copy: &Member| Lists::of(&copy.stored.config, None) == Lists::default();
-    let are_all = !members.is_empty() && copies.clone().count() == members.len();
+    let has_everything =
+        |copy: &StoredDestination| Lists::of(&copy.stored.config, None) == Lists::default();
+    let has_only_copies = !members.is_empty() && copies.clone().count() == members.len();
     copies.clone().all(|copy| copy.stored.state == ConnectorState::Running.as_str())
-        && (are_all || copies.any(has_everything))
+        && (has_only_copies || copies.any(has_everything))
 }
 
 /// Returns the causes, the source's step and one step for each destination that is affected.
@@ -178,7 +182,7 @@ pub(super) fn steps(
         (false, false) => "The trail gets a snapshot of each table.",
         (_, true) => "If the copies are equal, it receives neither a snapshot nor a gap record.",
     };
-    for Member { key, kind, stored } in &pipeline.members {
+    for StoredDestination { key, kind, stored } in &pipeline.members {
         let (effect, sentence) = match kind {
             Kind::Copy if source.is_history_intact => {
                 (Effect::Read, "gets the source's current rows. The source has lost none.".into())

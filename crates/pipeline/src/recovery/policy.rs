@@ -13,7 +13,7 @@ const WINDOW: Duration = Duration::from_hours(24);
 
 /// The pauses before the second and the third recovery. There is no fourth, because a cause that
 /// returns so often would keep the source busy with snapshots (rule R8).
-const PAUSES: [Duration; 2] = [Duration::from_mins(5), Duration::from_hours(1)];
+const MIN_GAPS: [Duration; 2] = [Duration::from_mins(5), Duration::from_hours(1)];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Policy {
@@ -74,14 +74,14 @@ pub(super) fn count(earlier: &mut Vec<u64>, now: u64) {
 
 /// Returns true unless the `earlier` automatic recoveries have reached the limit of a day.
 pub(super) fn is_within_limit(earlier: &[u64], now: u64) -> bool {
-    earlier.iter().filter(|at| age(**at, now) < WINDOW).count() <= PAUSES.len()
+    earlier.iter().filter(|at| age(**at, now) < WINDOW).count() <= MIN_GAPS.len()
 }
 
 /// Returns true if a pipeline may recover again after its `earlier` automatic recoveries.
 pub(super) fn is_due(earlier: &[u64], now: u64) -> bool {
     let recent = earlier.iter().map(|at| age(*at, now)).filter(|age| *age < WINDOW);
     match recent.clone().min() {
-        Some(newest) => PAUSES.get(recent.count() - 1).is_some_and(|pause| newest >= *pause),
+        Some(newest) => MIN_GAPS.get(recent.count() - 1).is_some_and(|pause| newest >= *pause),
         None => true,
     }
 }

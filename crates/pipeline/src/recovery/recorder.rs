@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::Result;
 use super::rules::Rules;
-use crate::model::pipeline::{Kind, Member, Observed, Pipeline, form_of};
+use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestination, form_of};
 use crate::model::record::digest_of;
 use crate::model::task_report::TaskDetails;
 use crate::model::{Context, StoredConnector, refused};
@@ -34,7 +34,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 /// The average time after which a copy's record is read again, because its target may have been
 /// restored.
-const TRUST: Duration = Duration::from_mins(10);
+const REREAD_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The time after which a silent target no longer delays the others.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,12 +43,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The rules that a copy is not known to have yet.
-struct Pending {
+struct PendingRules {
     since: Instant,
     has_warned: bool,
 }
 
-impl Pending {
+impl PendingRules {
     /// Returns true once, when the rules have waited for too long at the time `now`.
     fn take_warning(&mut self, now: Instant) -> bool {
         let is_due = !self.has_warned && now.duration_since(self.since) >= GRACE;
@@ -59,12 +59,12 @@ impl Pending {
 
 /// The work on one copy's record.
 #[derive(Default)]
-struct Progress {
+struct RecordProgress {
     /// A digest of the pipeline's rules and of the sink's settings at the last attempt.
     inputs: String,
     /// The pipeline's rules when they were last read.
     rules: Option<Rules>,
-    pending: Option<Pending>,
+    pending: Option<PendingRules>,
     attempted_at: Option<Instant>,
     /// The record that this server last stored or found in the copy, with the time.
     stored: Option<(String, Instant)>,
@@ -75,12 +75,12 @@ struct Progress {
     is_rejected: bool,
 }
 
-/// Updates the records until the future is dropped, while `leads` returns true.
-pub(super) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infallible {
-    let mut attempts = BTreeMap::<String, Progress>::new();
+/// Updates the records until the future is dropped, while `is_leader` returns true.
+pub(super) async fn run(context: Context<'_>, is_leader: impl Fn() -> bool) -> Infallible {
+    let mut attempts = BTreeMap::<String, RecordProgress>::new();
     loop {
         tokio::time::sleep(TICK).await;
-        if !leads() {
+        if !is_leader() {
             attempts.clear();
             continue;
         }
@@ -88,13 +88,13 @@ pub(super) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infal
             continue;
         }
 
-        let Ok(observed) = Observed::read(context).await else { continue };
+        let Ok(observed) = ObservedPipelines::read(context).await else { continue };
         attempts.retain(|sink, _| observed.connectors.iter().any(|it| it.name == *sink));
         for pipeline in observed.pipelines.values() {
-            for Member { stored: sink, .. } in copies(pipeline) {
+            for StoredDestination { stored: sink, .. } in copies(pipeline) {
                 if attempts.contains_key(&sink.name) || pipeline.source.iter().any(has_policy) {
                     let progress = attempts.entry(sink.name.clone()).or_default();
-                    Box::pin(attend(context, pipeline, sink, progress)).await;
+                    Box::pin(update_if_due(context, pipeline, sink, progress)).await;
                 }
             }
         }
@@ -103,12 +103,13 @@ pub(super) async fn run(context: Context<'_>, leads: impl Fn() -> bool) -> Infal
 
 /// Updates one pipeline's records now, for a command whose own server is about to end.
 pub(crate) async fn update(context: Context<'_>, pipeline: &Pipeline) {
-    for Member { stored: sink, .. } in copies(pipeline) {
-        let mut progress = Progress::default();
+    for StoredDestination { stored: sink, .. } in copies(pipeline) {
+        let mut progress = RecordProgress::default();
         if pipeline.source.iter().any(has_policy) {
-            // The command has already seen the sink run.
+            // The command has already seen the sink run. `may_log_in` needs to see it twice, so this call
+            // is the first sighting.
             progress.may_log_in(context, sink).await;
-            Box::pin(attend(context, pipeline, sink, &mut progress)).await;
+            Box::pin(update_if_due(context, pipeline, sink, &mut progress)).await;
         }
     }
 }
@@ -128,7 +129,7 @@ pub(crate) async fn warn_of_unrecorded(
     if added.rules.is_empty() && added.unused.is_empty() {
         return;
     }
-    for Member { stored: sink, .. } in copies(pipeline) {
+    for StoredDestination { stored: sink, .. } in copies(pipeline) {
         let status = Client::new(context.api).status(&sink.name).await.unwrap_or_default();
         if status.has_failing_task() {
             warn_of_outdated(context, &sink.name);
@@ -144,26 +145,26 @@ fn warn_of_outdated(context: Context<'_>, sink: &str) {
     ));
 }
 
-/// Spreads [`TRUST`], so that the copies do not all log in at once.
-fn trust(sink: &str) -> Duration {
+/// Spreads [`REREAD_INTERVAL`], so that the copies do not all log in at once.
+fn reread_interval(sink: &str) -> Duration {
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(sink);
-    TRUST / 2 + Duration::from_secs(hash % TRUST.as_secs())
+    REREAD_INTERVAL / 2 + Duration::from_secs(hash % REREAD_INTERVAL.as_secs())
 }
 
 fn has_policy(source: &StoredConnector) -> bool {
     source.config.contains_key(RECOVERY_POLICY)
 }
 
-fn copies(pipeline: &Pipeline) -> impl Iterator<Item = &Member> {
+fn copies(pipeline: &Pipeline) -> impl Iterator<Item = &StoredDestination> {
     pipeline.members.iter().filter(|member| member.kind == Kind::Copy)
 }
 
 /// Updates one copy's record if that is due.
-async fn attend(
+async fn update_if_due(
     context: Context<'_>,
     pipeline: &Pipeline,
     sink: &StoredConnector,
-    progress: &mut Progress,
+    progress: &mut RecordProgress,
 ) {
     let Some(source) = pipeline.source.as_ref().filter(|_| pipeline.record.removal.is_none())
     else {
@@ -177,7 +178,7 @@ async fn attend(
     let inputs = digest_of(&json!([rules, sink.config]));
     if progress.rules != rules {
         progress.rules.clone_from(&rules);
-        progress.pending = Some(Pending { since: Instant::now(), has_warned: false });
+        progress.pending = Some(PendingRules { since: Instant::now(), has_warned: false });
     }
     if progress.pending.as_mut().is_some_and(|it| it.take_warning(Instant::now())) {
         warn_of_outdated(context, &sink.name);
@@ -190,20 +191,23 @@ async fn attend(
     }
 
     // The settings may name another target.
-    let known =
-        progress.stored.as_ref().filter(|(_, at)| !is_changed && at.elapsed() < trust(&sink.name));
+    let known = progress
+        .stored
+        .as_ref()
+        .filter(|(_, at)| !is_changed && at.elapsed() < reread_interval(&sink.name));
     let storing = store(context, &pipeline.name, sink, rules, known.map(|it| it.0.clone()));
     let silent = || refused("the target does not answer".to_owned(), RETRY);
     let stored = tokio::time::timeout(TIMEOUT, storing).await.unwrap_or_else(|_| Err(silent()));
     (progress.inputs, progress.attempted_at) = (inputs, Some(Instant::now()));
     match stored {
-        Ok(Stored::Record(record)) => {
+        Ok(StoreOutcome::Record(record)) => {
             progress.stored = Some((record, Instant::now()));
             progress.pending = None;
         }
-        Ok(Stored::Known) => progress.pending = None,
-        Ok(Stored::Unprepared) => progress.inputs.clear(),
+        Ok(StoreOutcome::Known) => progress.pending = None,
+        Ok(StoreOutcome::Unprepared) => progress.inputs.clear(),
         Err(error) => {
+            // The copy's record is now unknown. The entry stays, so that a paused sink may still log in.
             progress.stored.iter_mut().for_each(|(record, _)| "unknown".clone_into(record));
             progress.is_rejected = error.exit == Exit::Denied;
             context.api.operator().warn(&format!(
@@ -215,7 +219,7 @@ async fn attend(
     }
 }
 
-impl Progress {
+impl RecordProgress {
     /// Returns true if a sink has shown that its login works, and that it owns its target.
     async fn may_log_in(&mut self, context: Context<'_>, sink: &StoredConnector) -> bool {
         let status = Client::new(context.api).status(&sink.name).await.unwrap_or_default();
@@ -236,7 +240,7 @@ impl Progress {
     }
 }
 
-enum Stored {
+enum StoreOutcome {
     Record(String),
     /// The record is as before, so the target was not contacted.
     Known,
@@ -252,7 +256,7 @@ async fn store(
     sink: &StoredConnector,
     mut rules: Option<Rules>,
     known: Option<String>,
-) -> Result<Stored> {
+) -> Result<StoreOutcome> {
     if let Some(rules) = &mut rules {
         let path = own_path(name, "/tables?versions=true");
         let described: SourceTables = fetch(context.api, &path).await?;
@@ -262,7 +266,7 @@ async fn store(
     let record = rules.map(|rules| json!(rules).to_string()).unwrap_or_default();
     let kind = context.kinds.target_of_class(&sink.class);
     let Some(kind) = kind.filter(|_| known.as_ref() != Some(&record)) else {
-        return Ok(Stored::Known);
+        return Ok(StoreOutcome::Known);
     };
 
     let resolved = context.platform.resolve(&sink.config);
@@ -273,7 +277,7 @@ async fn store(
         trail => context.platform.topic_id(trail).await?,
     };
     let is_stored = kind.store_rules(&sink.name, &resolved, trail_id.as_deref(), &record).await?;
-    Ok(if is_stored { Stored::Record(record) } else { Stored::Unprepared })
+    Ok(if is_stored { StoreOutcome::Record(record) } else { StoreOutcome::Unprepared })
 }
 
 #[cfg(test)]
@@ -283,8 +287,9 @@ mod tests {
     #[test]
     fn rules_that_stay_unrecorded_cause_one_warning() {
         let since = Instant::now();
-        let mut pending = Pending { since, has_warned: false };
-        let warnings = [TICK, GRACE, TRUST].map(|later| pending.take_warning(since + later));
+        let mut pending = PendingRules { since, has_warned: false };
+        let warnings =
+            [TICK, GRACE, REREAD_INTERVAL].map(|later| pending.take_warning(since + later));
         assert_eq!(warnings, [false, true, false]);
     }
 }

@@ -30,15 +30,15 @@ const CHECKSUM_DIGITS: usize = 4;
 pub(crate) struct Rules {
     v: u32,
     pipeline: String,
-    source: Part,
+    source: PartRules,
     /// The rules of each sink and stream, by its name.
-    destinations: BTreeMap<String, Part>,
+    destinations: BTreeMap<String, PartRules>,
 }
 
 /// The rules of one connector or stream.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Part {
+struct PartRules {
     /// Empty means all.
     tables: Vec<String>,
     exclude_tables: Vec<String>,
@@ -64,20 +64,20 @@ pub(crate) struct Forgotten {
 
 /// The names that one table or column has had.
 #[derive(Default)]
-struct Lineage {
+struct NameHistory {
     newest: String,
     all: BTreeSet<String>,
 }
 
 /// The qualified names in the descriptions of a source's tables.
-struct Names {
-    tables: Vec<Lineage>,
-    columns: Vec<Lineage>,
+struct DescribedNames {
+    tables: Vec<NameHistory>,
+    columns: Vec<NameHistory>,
     /// The columns of the tables' newest descriptions.
     present: BTreeSet<String>,
 }
 
-impl Names {
+impl DescribedNames {
     fn of(versions: &[TableDescription]) -> Self {
         let mut versions = Vec::from_iter(versions);
         versions.sort_by_key(|it| (&it.from_position, it.from_index, it.version));
@@ -85,18 +85,22 @@ impl Names {
         let mut columns = BTreeMap::new();
         let mut newest = BTreeMap::new();
         let mut present = BTreeSet::new();
-        let note = |lineage: &mut Lineage, name: &String| {
+        let add_name = |lineage: &mut NameHistory, name: &String| {
             lineage.all.insert(name.clone());
             lineage.newest.clone_from(name);
         };
-        for TableDescription { table, columns: listed, identity, .. } in versions {
+        for TableDescription { table, columns: visible, identity, .. } in versions {
+            // An id survives a rename. Without one, the name identifies the table or the column.
             let id = identity.id.as_ref().unwrap_or(table);
-            note(tables.entry(id).or_default(), table);
+            add_name(tables.entry(id).or_default(), table);
             let hidden = identity.hidden.iter().map(|it| (&it.id, &it.name));
             let mut names = Vec::new();
-            for (own, name) in listed.iter().map(|it| (&it.id, &it.name)).chain(hidden) {
+            for (column_id, name) in visible.iter().map(|it| (&it.id, &it.name)).chain(hidden) {
                 let qualified = format!("{table}.{name}");
-                note(columns.entry((id, own.as_ref().unwrap_or(name))).or_default(), &qualified);
+                add_name(
+                    columns.entry((id, column_id.as_ref().unwrap_or(name))).or_default(),
+                    &qualified,
+                );
                 names.extend((!identity.is_dropped).then_some(qualified));
             }
             newest.insert(id, names);
@@ -109,9 +113,9 @@ impl Names {
     }
 }
 
-impl Lineage {
+impl NameHistory {
     /// Returns the newest name if `list` matches only an earlier one.
-    fn escaped(&self, list: &Patterns) -> Option<&String> {
+    fn unmatched_new_name(&self, list: &Patterns) -> Option<&String> {
         let was_matched = self.all.iter().any(|name| list.matches(name));
         (was_matched && !list.matches(&self.newest)).then_some(&self.newest)
     }
@@ -128,17 +132,16 @@ impl Rules {
             // A stream and a sink can have the same name.
             let is_stream = !config.contains_key("connector.class");
             let name = if is_stream { format!("stream {name}") } else { name.to_owned() };
-            parts.insert(name, Part::of(config, None));
+            parts.insert(name, PartRules::of(config, None));
         }
         let pipeline = pipeline.to_owned();
-        let source = Part::of(source, form);
+        let source = PartRules::of(source, form);
         Self { v: VERSION, pipeline, source, destinations: parts }
     }
 
-    /// Adds what is hidden under a name that the settings do not have, given all `versions` of the
-    /// source's tables.
+    /// Updates the rules for renamed and dropped tables and columns, given all `versions` of the source's tables.
     pub(super) fn follow(&mut self, versions: &[TableDescription]) {
-        let names = Names::of(versions);
+        let names = DescribedNames::of(versions);
         for part in self.destinations.values_mut().chain([&mut self.source]) {
             part.follow(&names);
         }
@@ -157,39 +160,41 @@ impl Rules {
     /// Compares these rules with the `records` that the copies have. Every record of this pipeline
     /// counts, because one that could not be updated may be the stricter one.
     pub(crate) fn compare(&self, records: &[String]) -> Forgotten {
-        let mut found = Forgotten::default();
+        let mut forgotten = Forgotten::default();
         let records = records.iter().filter_map(|text| serde_json::from_str::<Self>(text).ok());
         for earlier in records.filter(|it| it.v == VERSION && it.pipeline == self.pipeline) {
-            found.is_known = true;
-            let lost = earlier.source.lost_in(&self.source, &Part::default());
-            found.rules.extend(lost.iter().map(|rule| format!("{rule} in the source")));
+            forgotten.is_known = true;
+            let lost = earlier.source.lost_in(&self.source, &PartRules::default());
+            forgotten.rules.extend(lost.iter().map(|rule| format!("{rule} in the source")));
             let is_new = |name: &&String| !earlier.destinations.contains_key(*name);
             for (name, part) in &earlier.destinations {
                 // A destination may have been given another name.
-                let heirs: Vec<_> = match self.destinations.get_key_value(name) {
+                let successors: Vec<_> = match self.destinations.get_key_value(name) {
                     Some(same) => vec![same],
                     None => self.destinations.iter().filter(|(name, _)| is_new(name)).collect(),
                 };
-                for (heir, new) in &heirs {
+                for (successor, new) in &successors {
                     let lost = part.lost_in(new, &self.source);
-                    found.rules.extend(lost.iter().map(|rule| format!("{rule} in {heir}")));
+                    forgotten
+                        .rules
+                        .extend(lost.iter().map(|rule| format!("{rule} in {successor}")));
                 }
-                if heirs.is_empty() {
-                    let lost = part.lost_in(&Part::default(), &self.source);
-                    found.unused.extend(lost.iter().map(|rule| format!("{rule} in {name}")));
+                if successors.is_empty() {
+                    let lost = part.lost_in(&PartRules::default(), &self.source);
+                    forgotten.unused.extend(lost.iter().map(|rule| format!("{rule} in {name}")));
                 }
             }
         }
 
-        for list in [&mut found.rules, &mut found.unused] {
+        for list in [&mut forgotten.rules, &mut forgotten.unused] {
             list.sort();
             list.dedup();
         }
-        found
+        forgotten
     }
 }
 
-impl Part {
+impl PartRules {
     fn of(config: &Settings, form: Option<&dyn UrlForm>) -> Self {
         let Lists { tables, exclude_tables, columns } = Lists::of(config, form);
         let mut part = Self { tables, exclude_tables, exclude_columns: columns, ..Self::default() };
@@ -220,12 +225,12 @@ impl Part {
     }
 
     /// Adds the present names of the renamed tables and columns, which stay hidden (rule R10).
-    fn follow(&mut self, names: &Names) {
+    fn follow(&mut self, names: &DescribedNames) {
         let tables = compiled(&self.exclude_tables);
         let columns = compiled(&self.hidden_columns());
-        let renamed = names.tables.iter().filter_map(|it| it.escaped(&tables));
+        let renamed = names.tables.iter().filter_map(|it| it.unmatched_new_name(&tables));
         self.exclude_tables.extend(renamed.map(|name| name_pattern(name)));
-        let renamed = names.columns.iter().filter_map(|it| it.escaped(&columns));
+        let renamed = names.columns.iter().filter_map(|it| it.unmatched_new_name(&columns));
         self.followed.extend(renamed.filter(|name| names.present.contains(*name)).cloned());
     }
 
@@ -253,10 +258,11 @@ impl Part {
     fn lost_in(&self, new: &Self, source: &Self) -> Vec<String> {
         let both = |list: fn(&Self) -> &Vec<String>| [&list(new)[..], list(source)].concat();
         let mut lost = Vec::new();
-        let is_narrow = |part: &Self| {
+        // A list of tables keeps the earlier limit if it selects only tables that the earlier list had.
+        let keeps_limit = |part: &Self| {
             !part.tables.is_empty() && part.tables.iter().all(|it| covers(&self.tables, it))
         };
-        if !self.tables.is_empty() && !is_narrow(new) && !is_narrow(source) {
+        if !self.tables.is_empty() && !keeps_limit(new) && !keeps_limit(source) {
             lost.push(format!("the limit to {}", tables_of(&self.tables.join(","))));
         }
 
@@ -288,9 +294,9 @@ impl Part {
 /// Returns true for a setting that leaves out data in a way that no list of names describes. `common`
 /// is the key without its source's prefix.
 fn is_filter(config: &Settings, key: &str, common: &str) -> bool {
-    let mut starts = VALUE_FILTERS.iter().chain(&TABLE_FILTERS).chain(&["database.include."]);
+    let mut prefixes = VALUE_FILTERS.iter().chain(&TABLE_FILTERS).chain(&["database.include."]);
     // Every sink of a pipeline reads its trail, whose name hides nothing.
-    let is_listed = starts.any(|start| key.starts_with(start) || common.starts_with(start));
+    let is_listed = prefixes.any(|prefix| key.starts_with(prefix) || common.starts_with(prefix));
     key == shape::SETTING
         || is_listed && key != "topics"
         || is_opaque(config, key) && !setting(config, key).is_empty()
@@ -304,7 +310,7 @@ fn is_literal(pattern: &str) -> bool {
 /// Returns true if `list` has `pattern`, or matches the one name that `pattern` stands for.
 fn covers(list: &[String], pattern: &str) -> bool {
     let pattern = &as_required(pattern);
-    list.iter().any(|own| as_required(own).eq_ignore_ascii_case(pattern))
+    list.iter().any(|entry| as_required(entry).eq_ignore_ascii_case(pattern))
         || is_literal(pattern) && compiled(list).matches(&tables_of(pattern))
 }
 

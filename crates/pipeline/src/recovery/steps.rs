@@ -24,7 +24,7 @@ use crate::waiting::{POLL_INTERVAL, halted};
 
 const FROM_SNAPSHOT: &str = "snapshot";
 
-/// Runs the remaining stages. `recovery` follows the stored one.
+/// Runs the remaining stages. `recovery` is kept equal to the stored recovery.
 pub(super) async fn run(context: Context<'_>, name: &str, recovery: &mut Recovery) -> Result<()> {
     loop {
         let next = Box::pin(advance(context, name, recovery)).await?;
@@ -67,7 +67,7 @@ async fn advance(
             // Until a sink has chosen its start, an empty trail would count as confirmed.
             for sink in &recovery.sinks {
                 tokio::select! {
-                    started = has_started(api, sink) => started?,
+                    started = wait_for_first_offset(api, sink) => started?,
                     _ = halted(api, sink) => {}
                     _ = halted(api, name) => {}
                 }
@@ -91,7 +91,7 @@ async fn advance(
                 let incident = Incident::read(context, &find(context, name).await?).await?;
                 return incident.and_then(|it| it.source).map_or(Err(error), |_| Ok(None));
             }
-            let Some(cause) = need_to_read(api, name, recovery).await? else { return Ok(None) };
+            let Some(cause) = snapshot_reason(api, name, recovery).await? else { return Ok(None) };
             api.operator().warn(&format!("pipeline {name} reads every table again: {cause}"));
             (next.stage, next.compares_first) = (Stage::Reset, false);
             next.settings.remove(SNAPSHOT_MODE);
@@ -101,7 +101,11 @@ async fn advance(
 }
 
 /// Returns the reason why the copies need a snapshot after all. Fails if that is not known yet.
-async fn need_to_read(api: &dyn Server, name: &str, recovery: &Recovery) -> Result<Option<String>> {
+async fn snapshot_reason(
+    api: &dyn Server,
+    name: &str,
+    recovery: &Recovery,
+) -> Result<Option<String>> {
     // A sink trusts the rows of a table with a new id only after a snapshot.
     if digest_table_versions(api, name).await? != recovery.tables {
         return Ok(Some("the tables have new ids or definitions".to_owned()));
@@ -144,7 +148,7 @@ async fn restart_source(api: &dyn Server, name: &str, recovery: &mut Recovery) -
     resume(api, name).await
 }
 
-/// Passes over a sink that was deleted since the plan.
+/// Moves a sink's position and resumes the sink. Skips a sink that was deleted since the plan.
 async fn move_sink(api: &dyn Server, sink: &str, to: &str, recovery: &Recovery) -> Result<()> {
     if if_found(Client::new(api).stop(sink).await)?.is_none() {
         return Ok(());
@@ -179,12 +183,14 @@ pub(crate) async fn resume(api: &dyn Server, name: &str) -> Result<()> {
     watch::resume(api, name, true).await?.settled().await.map(drop)
 }
 
+/// Changes some settings of a connector, and waits for a while until it runs or fails.
 pub(crate) async fn patch(api: &dyn Server, name: &str, settings: Value) -> Result<()> {
     let (_, watch) = configs::reconfigure(api, Method::PATCH, name, &settings, true).await?;
     watch.settled().await.map(drop)
 }
 
-async fn has_started(api: &dyn Server, sink: &str) -> Result<()> {
+/// Waits until a sink has stored an offset, or has been deleted.
+async fn wait_for_first_offset(api: &dyn Server, sink: &str) -> Result<()> {
     loop {
         match sink_offset(api, sink).await {
             Ok(None) => tokio::time::sleep(POLL_INTERVAL).await,

@@ -12,12 +12,12 @@ use serde_json::Value;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::incident::{self, Incident};
-use super::pause::{Guard, is_paused};
+use super::pause::{PauseGuard, is_paused};
 use super::policy::{self, Policy, policy_of};
 use super::{Failure, Recovery, Result, Stage, plan, recorder, steps, store};
 use crate::execute::{cutover_state, schema_supervisor, standby};
 use crate::model::Context;
-use crate::model::pipeline::{Observed, Pipeline};
+use crate::model::pipeline::{ObservedPipelines, Pipeline};
 use crate::model::record::Record;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -26,8 +26,8 @@ const TICK: Duration = Duration::from_secs(1);
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 
 /// The first and the longest pause before a step that has failed is retried.
-const FIRST_RETRY: Duration = Duration::from_secs(30);
-const LAST_RETRY: Duration = Duration::from_mins(30);
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(30);
+const MAX_RETRY_PAUSE: Duration = Duration::from_mins(30);
 
 /// Returns true if a pipeline's record has an unfinished recovery, or counts the recoveries of a
 /// source connector that no longer exists.
@@ -36,8 +36,8 @@ pub fn has_work(record: &Value, has_source: bool) -> bool {
     record.recovery.is_some() || !has_source && !record.recovered_at.is_empty()
 }
 
-/// The work on one pipeline.
-struct Attempt {
+/// The schedule of the attempts to recover one pipeline.
+struct RecoverySchedule {
     is_running: bool,
     /// The time at which the pipeline was noticed, or at which the last attempt ended.
     since: Instant,
@@ -60,7 +60,7 @@ pub async fn supervise(context: Context<'_>, is_needed: impl Fn() -> Option<bool
 
 async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>) -> Infallible {
     let mut running = FuturesUnordered::new();
-    let mut attempts = BTreeMap::<String, Attempt>::new();
+    let mut attempts = BTreeMap::<String, RecoverySchedule>::new();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -71,17 +71,18 @@ async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>)
                 continue;
             }
         }
-        let work = is_needed();
-        if work.is_none() {
+        let has_work_as_leader = is_needed();
+        // Only the leader recovers pipelines, so another server cancels its attempts.
+        if has_work_as_leader.is_none() {
             running.clear();
             attempts.clear();
         }
-        if work != Some(true) {
+        if has_work_as_leader != Some(true) {
             attempts.retain(|_, attempt| attempt.is_running);
             continue;
         }
 
-        let Ok(observed) = Observed::read(context).await else { continue };
+        let Ok(observed) = ObservedPipelines::read(context).await else { continue };
         attempts.retain(|name, it| it.is_running || observed.pipelines.contains_key(name));
         for (name, pipeline) in observed.pipelines {
             // The failed connector reports the feature, and a build that has it recovers the pipeline.
@@ -89,10 +90,10 @@ async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>)
                 continue;
             }
 
-            let attempt = attempts.entry(name.clone()).or_insert_with(Attempt::new);
+            let attempt = attempts.entry(name.clone()).or_insert_with(RecoverySchedule::new);
             if attempt.begin(&pipeline) {
                 running.push(async move {
-                    let error = Box::pin(attend(context, &pipeline)).await.err();
+                    let error = Box::pin(recover_pipeline(context, &pipeline)).await.err();
                     if let Some(error) = &error {
                         let warning = format!("pipeline {name} has not recovered: {}", error.what);
                         context.api.operator().warn(&warning);
@@ -104,7 +105,7 @@ async fn recover_all(context: Context<'_>, is_needed: impl Fn() -> Option<bool>)
     }
 }
 
-impl Attempt {
+impl RecoverySchedule {
     fn new() -> Self {
         Self { is_running: false, since: Instant::now(), retry_pause: Duration::ZERO }
     }
@@ -114,8 +115,10 @@ impl Attempt {
         let earlier = &pipeline.record.recovered_at;
         let pause = match &pipeline.record.recovery {
             _ if pipeline.source.as_ref().is_some_and(is_paused) => return false,
+            // A stored recovery continues at once, unless its last step has failed.
             Some(Recovery { failure: None, .. }) => Duration::ZERO,
             Some(_) => self.retry_pause,
+            // The record still counts the recoveries of a deleted source.
             None if pipeline.source.is_none() && !earlier.is_empty() => Duration::ZERO,
             None if policy_of(pipeline) == Policy::Manual => return false,
             None if !policy::is_due(earlier, policy::now()) => return false,
@@ -127,16 +130,17 @@ impl Attempt {
     }
 
     fn end(&mut self, has_failed: bool) {
-        let longer = (self.retry_pause * 2).clamp(FIRST_RETRY, LAST_RETRY);
+        let longer = (self.retry_pause * 2).clamp(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
         *self =
             Self { retry_pause: if has_failed { longer } else { Duration::ZERO }, ..Self::new() };
     }
 }
 
-async fn attend(context: Context<'_>, pipeline: &Pipeline) -> Result<()> {
+/// Continues the stored recovery, or begins one. Stores the error of a step that fails.
+async fn recover_pipeline(context: Context<'_>, pipeline: &Pipeline) -> Result<()> {
     let name = &pipeline.name;
     let is_deleted = pipeline.source.is_none() || pipeline.record.phase == Phase::Deleting;
-    let guard = Guard { context, name };
+    let guard = PauseGuard { context, name };
     let guarded = Context { api: &guard, ..context };
     let mut recovery = match &pipeline.record.recovery {
         stored if is_deleted => return store(context, name, stored.as_ref(), None).await,
@@ -147,6 +151,7 @@ async fn attend(context: Context<'_>, pipeline: &Pipeline) -> Result<()> {
             None => return Ok(()),
         },
     };
+
     let Err(error) = steps::run(guarded, name, &mut recovery).await else { return Ok(()) };
     let code = error.code.clone();
     let what = error.what.clone();
@@ -161,7 +166,8 @@ async fn attend(context: Context<'_>, pipeline: &Pipeline) -> Result<()> {
     Err(error)
 }
 
-/// The source may have been restored since a recovery that relies on its history was interrupted.
+/// Returns true if a recovery must be decided again before its first stage. It relies on the source's history, and
+/// the source may have been restored since the recovery was interrupted.
 fn has_outdated_proof(recovery: &Recovery) -> bool {
     let has_expired = recovery.proof_expires_at.is_some_and(|at| at < policy::now());
     (recovery.is_automatic || has_expired) && recovery.stage == Stage::Reset
@@ -179,11 +185,11 @@ async fn abandon(context: Context<'_>, name: &str, recovery: &Recovery) -> Resul
 /// Stores an automatic recovery, if the pipeline needs one and may have it.
 async fn begin(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Recovery>> {
     let name = &pipeline.name;
-    let mut recovery = permitted(context, pipeline).await?;
+    let mut recovery = permitted_recovery(context, pipeline).await?;
     if recovery.as_ref().is_some_and(|it| it.restarts_source) {
         // Only a start checks the source's history, and the error may be old.
         incident::restart(context.api, name).await?;
-        recovery = permitted(context, pipeline).await?;
+        recovery = permitted_recovery(context, pipeline).await?;
     }
     if let Some(recovery) = &recovery {
         store(context, name, None, Some(recovery)).await?;
@@ -194,7 +200,8 @@ async fn begin(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Recov
     Ok(recovery)
 }
 
-async fn permitted(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Recovery>> {
+/// Plans the recovery from the pipeline's incident, if there is one and the policy permits it.
+async fn permitted_recovery(context: Context<'_>, pipeline: &Pipeline) -> Result<Option<Recovery>> {
     let incident = Incident::read(context, pipeline).await?;
     let incident = incident.filter(|incident| policy_of(pipeline).permits(incident));
     let recovery = incident.and_then(|it| plan::recovery(context, pipeline, &it).ok());

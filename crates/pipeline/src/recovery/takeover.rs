@@ -21,7 +21,7 @@ use super::steps::{patch, source_reached};
 use crate::file::{DestinationSpec, PipelineSpec};
 use crate::model::pipeline::Kind;
 use crate::model::{Context, PIPELINES, listed, settings_of};
-use crate::observe::checks::Checked;
+use crate::observe::checks::CheckResults;
 use crate::plan::changes::Changes;
 use crate::plan::effects::step;
 use crate::plan::wanted::WEBHOOK_MODE;
@@ -136,6 +136,7 @@ pub async fn compare_rules(
     warn_of_unused(api, &forgotten);
     match consent {
         Some(consent) => consent.admit_rules(api, &forgotten),
+        // With `reveals_missing`, a forgotten rule is only a warning.
         None if forgotten.is_known => Consent::new(false, true).admit_rules(api, &forgotten),
         None => Ok(()),
     }
@@ -155,7 +156,7 @@ pub(crate) fn steps_for_earlier_rules(
     context: Context<'_>,
     name: &str,
     changes: &Changes<'_>,
-    checked: &Checked,
+    checked: &CheckResults,
 ) -> Vec<PlanStep> {
     let records = checked.copies.iter().flat_map(|copy| copy.earlier_rules.clone());
     let parts = changes.destinations.iter().map(|it| (&*it.wanted.part.name, &it.change.after));
@@ -205,21 +206,22 @@ pub async fn finish_takeover(api: &dyn Server, name: &str) -> Result<()> {
         patch(api, name, json!({ ADOPT: null })).await?;
     }
     if config[RECOVERY_GAP] == "true" {
-        first_snapshots(api, name).await?;
+        wait_for_first_snapshots(api, name).await?;
         patch(api, name, json!({ RECOVERY_GAP: null })).await?;
     }
     Ok(())
 }
 
-async fn first_snapshots(api: &dyn Server, name: &str) -> Result<()> {
+/// Waits until the source has written its snapshots. Returns at once if it has no barriers.
+async fn wait_for_first_snapshots(api: &dyn Server, name: &str) -> Result<()> {
     match source_reached(api, name).await {
         Err(error) if error.code != UNSUPPORTED => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Does what [`confirm_takeover`] does. Then creates a file's pipeline over its remains. The file
-/// itself is applied last, which removes the settings that this needs.
+/// Does what [`confirm_takeover`] does. Then creates a file's pipeline over the earlier slot and rows. The unchanged
+/// file is applied last, which removes the temporary settings of the takeover.
 pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Consent) -> Result<()> {
     let mut spec = PipelineSpec::read(&file.text, &file.path)?;
     for destination in spec.destinations.iter_mut().filter(|it| is_copy(it)) {
@@ -241,10 +243,11 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
     }
 
     let plan = planned?;
-    // A new pipeline has no other steps that reveal.
-    let revealed = |is_of_rules: bool| -> Vec<String> {
+    // A revealing step of the source names forgotten rules, and one of a destination names the tables and columns
+    // that its copy lacks. A new pipeline has no other steps that reveal.
+    let revealed = |is_of_source: bool| -> Vec<String> {
         let steps = plan.steps.iter().filter(|step| step.effect == Effect::Reveal);
-        let steps = steps.filter(|step| (step.part == plan.name) == is_of_rules);
+        let steps = steps.filter(|step| (step.part == plan.name) == is_of_source);
         steps.flat_map(|step| step.names.clone()).collect()
     };
     let is_known = plan.steps.iter().any(|it| it.effect == Effect::Change && it.names == [RECORD]);
@@ -254,11 +257,12 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
     consent.ask(api)?;
     send("apply", &spec).await?;
     if has_slot {
+        // The permission to replace the slot is for one start only.
         spec.source.settings.remove(ADOPT);
         send("apply", &spec).await?;
     }
 
-    first_snapshots(api, spec.name()).await?;
+    wait_for_first_snapshots(api, spec.name()).await?;
     send("apply", &PipelineSpec::read(&file.text, &file.path)?).await?;
     let is_events = |it: &&DestinationSpec| it.mode.as_ref().is_some_and(|it| it.value == "events");
     for webhook in spec.destinations.iter().filter(is_events) {
@@ -272,6 +276,7 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
     Ok(())
 }
 
+/// Returns true for a destination that has a URL and is not a webhook.
 fn is_copy(DestinationSpec { part, mode, secret, .. }: &DestinationSpec) -> bool {
     let is_webhook = |url: &str| url.trim_start().to_ascii_lowercase().starts_with("http");
     mode.is_none() && secret.is_none() && part.url.as_ref().is_some_and(|it| !is_webhook(&it.value))
@@ -280,9 +285,9 @@ fn is_copy(DestinationSpec { part, mode, secret, .. }: &DestinationSpec) -> bool
 /// Adds the flag `--recover` to the remedy for a lost position. The command's own server ends with
 /// the error, so `highwater pipeline recover` would find none.
 pub fn offer_takeover(kinds: &Kinds, source_url: &str, error: CommandError) -> CommandError {
-    let of_source =
+    let lost_position =
         kinds.source(source_url).ok().and_then(|it| LostPosition::of(it.kind(), &error.code));
-    if of_source.is_none() && !is_lost_checkpoint(&error.code) {
+    if lost_position.is_none() && !is_lost_checkpoint(&error.code) {
         return error;
     }
     let earlier = error.details.remedy.clone();

@@ -4,11 +4,11 @@ use highwater_connector::LostPosition;
 use serde_json::json;
 
 use super::incident::{Incident, LostSink, LostSource};
-use super::plan::copies_speak_for_all;
+use super::plan::can_copies_prove_completeness;
 use super::policy::{Policy, is_due, is_within_limit};
 use super::{Consent, Failure, Recovery};
 use crate::model::StoredConnector;
-use crate::model::pipeline::{Kind, Member};
+use crate::model::pipeline::{Kind, StoredDestination};
 
 fn of_source(cause: LostPosition, is_history_intact: bool) -> Incident {
     let source =
@@ -73,16 +73,16 @@ fn a_comparison_replaces_the_snapshot_only_if_it_covers_every_reader() {
     let member = |kind, state: &str, tables: &str| {
         let config = [("table.include.list".to_owned(), tables.to_owned())].into();
         let stored = StoredConnector { state: state.to_owned(), config, ..Default::default() };
-        Member { key: String::new(), kind, stored }
+        StoredDestination { key: String::new(), kind, stored }
     };
     let whole = member(Kind::Copy, "RUNNING", "");
     let narrow = member(Kind::Copy, "RUNNING", "a");
     let hook = member(Kind::Webhook, "RUNNING", "");
-    assert!(copies_speak_for_all(std::slice::from_ref(&narrow)));
-    assert!(copies_speak_for_all(&[whole.clone(), hook.clone()]));
-    assert!(!copies_speak_for_all(&[narrow, hook.clone()]));
-    assert!(!copies_speak_for_all(&[whole, member(Kind::Copy, "PAUSED", "")]));
-    assert!(!copies_speak_for_all(&[hook]) && !copies_speak_for_all(&[]));
+    assert!(can_copies_prove_completeness(std::slice::from_ref(&narrow)));
+    assert!(can_copies_prove_completeness(&[whole.clone(), hook.clone()]));
+    assert!(!can_copies_prove_completeness(&[narrow, hook.clone()]));
+    assert!(!can_copies_prove_completeness(&[whole, member(Kind::Copy, "PAUSED", "")]));
+    assert!(!can_copies_prove_completeness(&[hook]) && !can_copies_prove_completeness(&[]));
 }
 
 #[test]

@@ -69,8 +69,8 @@ impl ListedRows {
 
     /// Keeps the `absent` keys as extra rows, and makes the other extra rows wrong ones.
     pub(super) fn keep_extra(&mut self, absent: Vec<Key>) {
-        let kept = BTreeSet::from_iter(&absent);
-        self.wrong.extend(self.extra.drain(..).filter(|key| !kept.contains(key)));
+        let absent_keys = BTreeSet::from_iter(&absent);
+        self.wrong.extend(self.extra.drain(..).filter(|key| !absent_keys.contains(key)));
         self.extra = absent;
     }
 }
@@ -127,23 +127,24 @@ impl RowReads {
 
 /// The facts about a table besides its comparison.
 #[derive(Default)]
-pub(super) struct Circumstances {
+pub(super) struct TableCircumstances {
     /// The reason why no read would make the table equal.
     pub(super) obstacle: Option<String>,
     /// The reason why extra rows must stay.
-    pub(super) kept: Option<&'static str>,
+    pub(super) reason_to_keep_extra: Option<&'static str>,
     /// Whether the sink finds the table's rows by a key.
     pub(super) has_key: bool,
     /// Whether the copy has a unique index besides its key.
     pub(super) has_unique_index: bool,
     /// Whether the sink reports the copy as incomplete, which only a whole snapshot ends.
     pub(super) is_stale: bool,
+    /// The reads of single rows, if every difference can be addressed by its key.
     pub(super) rows: Option<RowReads>,
 }
 
 enum RepairRead {
     Rows(RowReads),
-    /// Every row, without marks, so that nothing is removed.
+    /// Every row, without the marks of a whole snapshot, so that the sink removes nothing.
     AllRows,
     /// Every row, between the marks that make the sink remove all others.
     Table,
@@ -151,29 +152,37 @@ enum RepairRead {
 }
 
 /// The repair of one table.
-pub(super) struct Choice {
+pub(super) struct RepairChoice {
     read: RepairRead,
     /// The reason why the table's extra rows stay, if it has some.
-    kept: Option<&'static str>,
+    reason_to_keep_extra: Option<&'static str>,
     has_key: bool,
 }
 
-pub(super) fn choose(report: &TableReport, circumstances: Circumstances) -> Choice {
-    let Circumstances { obstacle, kept, has_key, has_unique_index, is_stale, rows } = circumstances;
+/// Chooses the smallest read that makes a table equal, or the reason why the table is not repaired.
+pub(super) fn choose(report: &TableReport, circumstances: TableCircumstances) -> RepairChoice {
+    let TableCircumstances {
+        obstacle,
+        reason_to_keep_extra,
+        has_key,
+        has_unique_index,
+        is_stale,
+        rows,
+    } = circumstances;
 
     // Outside a whole snapshot, the sink lets a row wait for a unique value only briefly. The row that
     // holds the value must therefore be repaired by the same read.
     let rows = rows.filter(|rows| !has_unique_index || rows.reads.len() <= 1);
 
     // A stale copy needs a whole snapshot, unless that would remove rows which must stay.
-    let rows = if is_stale && kept.is_none() { None } else { rows };
+    let rows = if is_stale && reason_to_keep_extra.is_none() { None } else { rows };
 
     let [missing, extra, different, unsettled] = report.counts;
     let has_only_extra = missing + different + unsettled == 0
         && !report.is_abandoned
         && !report.is_missing
         && report.missing_columns.is_empty();
-    let read = match (obstacle, kept, rows) {
+    let read = match (obstacle, reason_to_keep_extra, rows) {
         (Some(obstacle), ..) => RepairRead::Nothing(obstacle),
         (_, Some(reason), _) if has_only_extra => RepairRead::Nothing(format!(
             "its extra rows stay, because {reason}; delete them in the target if you do not need them"
@@ -195,27 +204,29 @@ pub(super) fn choose(report: &TableReport, circumstances: Circumstances) -> Choi
         )),
     };
 
-    let kept = if extra > 0 { kept } else { None };
-    Choice { read, kept, has_key }
+    let reason_to_keep_extra = if extra > 0 { reason_to_keep_extra } else { None };
+    RepairChoice { read, reason_to_keep_extra, has_key }
 }
 
-fn rows(count: usize) -> String {
+fn row_count_text(count: usize) -> String {
     format!("{} row{}", grouped(&count.to_string()), if count == 1 { "" } else { "s" })
 }
 
-impl Choice {
+impl RepairChoice {
     /// Describes the repair.
     pub(super) fn step(&self, table: String) -> TableRepair {
         let (method, removes, mut sentence) = match &self.read {
             RepairRead::Rows(reads) => {
                 let removed = reads.removals.iter().map(|(_, keys)| keys.len()).sum();
                 let sentence = match (reads.read_rows, removed) {
-                    (read, 0) => format!("Read {} again.", rows(read)),
-                    (0, _) => format!("Remove {} that only the target has.", rows(removed)),
+                    (read, 0) => format!("Read {} again.", row_count_text(read)),
+                    (0, _) => {
+                        format!("Remove {} that only the target has.", row_count_text(removed))
+                    }
                     (read, _) => format!(
                         "Read {} again, and remove {} that only the target has.",
-                        rows(read),
-                        rows(removed)
+                        row_count_text(read),
+                        row_count_text(removed)
                     ),
                 };
                 (RepairMethod::Rows, removed > 0, sentence)
@@ -236,7 +247,7 @@ impl Choice {
             }
         };
 
-        if let Some(reason) = self.kept
+        if let Some(reason) = self.reason_to_keep_extra
             && method != RepairMethod::None
         {
             sentence += &format!(" Its extra rows stay, because {reason}.");

@@ -26,8 +26,8 @@ use highwater_control::text::{safe, shell_word};
 use highwater_verify::internal::shaped_key;
 use highwater_verify::{Database, TableReport};
 
-use self::choice::{Choice, Circumstances, ListedRows, RowReads, choose, needs_repair};
-use self::target::Hazards;
+use self::choice::{ListedRows, RepairChoice, RowReads, TableCircumstances, choose, needs_repair};
+use self::target::TargetHazards;
 use crate::audit::{AuditServer, Hindrance, Observation, scope};
 use crate::verify::Findings;
 use crate::verify::advice::{advice, may_hide_rows, obstacle};
@@ -44,7 +44,8 @@ pub mod internal {
 /// The error code for a repair that the pipeline's state or settings do not allow.
 pub const REFUSED: &str = "REPAIR_REFUSED";
 
-const SHARED: &str = "other tables or connectors write to the same table";
+const SHARED_TABLE_REASON: &str = "other tables or connectors write to the same table";
+/// The setting that makes a sink suspend the foreign keys of its target.
 const SUSPENSION: &str = "foreign.key.suspend.enabled=true";
 
 const HIDDEN_ROWS: &str = " Rows that an access rule hides from the source's user are removed too.";
@@ -65,12 +66,12 @@ pub fn refused(what: impl Into<String>, remedy: String) -> CommandError {
     CommandError::unchanged(Exit::Refused, REFUSED, what).remedy(remedy)
 }
 
-fn cut_over() -> CommandError {
+fn cut_over_error() -> CommandError {
     let what = "the target has been cut over, so its own rows may be the right ones";
     refused(what, "correct the rows in the target, if they are wrong".to_owned())
 }
 
-fn failure(hindrance: Hindrance) -> CommandError {
+fn repair_failed(hindrance: Hindrance) -> CommandError {
     let (Hindrance::Waiting(what)
     | Hindrance::Obstacle(what)
     | Hindrance::Failed(what)
@@ -82,27 +83,27 @@ fn failure(hindrance: Hindrance) -> CommandError {
 
 /// Plans the repair of a comparison's differences. Changes nothing.
 pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan, CommandError> {
-    let seen = server.observe().await.map_err(failure)?;
-    let pipeline = seen.connectors();
+    let observation = server.observe().await.map_err(repair_failed)?;
+    let pipeline = observation.connectors();
     let Findings { comparison, all } = findings;
     let different: Vec<_> = comparison.reports.iter().filter(|it| needs_repair(it)).collect();
-    let Some(all_rows) = seen.pipeline.repair_condition else {
+    let Some(all_rows) = observation.pipeline.repair_condition else {
         let what = "this source cannot read a table again for only one destination";
         let remedy = safe(advice(&pipeline, all, &different).text);
         return if different.is_empty() { Ok(Plan::default()) } else { Err(refused(what, remedy)) };
     };
 
     // A MySQL session can read every captured database.
-    let mut source = match seen.pipeline.addresses(&seen.settings[0])?.first() {
+    let mut source = match observation.pipeline.addresses(&observation.settings[0])?.first() {
         Some(address) => Some(Database::connect(address, "source", STATEMENT_TIMEOUT).await?),
-        None if seen.pipeline.reads_rows() => None,
+        None if observation.pipeline.reads_rows() => None,
         None => return Ok(Plan::default()),
     };
     let database = source.as_ref().map(|source| source.name.as_str());
-    let hazards = Hazards::read(server, &seen, database, &different).await?;
+    let hazards = TargetHazards::read(server, &observation, database, &different).await?;
     if comparison.is_cut_over || hazards.is_cut_over {
-        return Err(cut_over());
-    } else if let Some(reason) = scope::obstacle(&pipeline, &seen.captured) {
+        return Err(cut_over_error());
+    } else if let Some(reason) = scope::obstacle(&pipeline, &observation.captured) {
         let source = shell_word(&pipeline.source.name);
         let what = format!("the copy may differ on purpose, because {reason}");
         let remedy =
@@ -114,35 +115,38 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         Narrowing::load(server.api(), &pipeline.source.name, &pipeline.sink.config).await?;
     let mut plan = Plan::default();
     for report in different {
-        let names = scope::captured_names(&report.source, all, &seen.captured);
+        let names = scope::captured_names(&report.source, all, &observation.captured);
         let writers = comparison.reports.iter().filter(|other| other.target == report.target);
         let is_shared = writers.count() > 1 || hazards.shared.contains(&report.target);
-        let linked = hazards.linked.contains(&report.target).then(|| {
+        let foreign_key_obstacle = hazards.linked.contains(&report.target).then(|| {
             format!(
                 "a foreign key of the target could stop the sink; first run highwater connector patch {} {SUSPENSION}",
                 shell_word(&pipeline.sink.name)
             )
         });
-        let mut circumstances = Circumstances {
-            obstacle: obstacle(&pipeline, report, !names.is_empty()).or(linked),
-            kept: is_shared.then_some(SHARED).or_else(|| scope::kept_rows(&pipeline)),
-            has_key: names.iter().all(|name| seen.pipeline.record_key(name).is_some()),
+        let mut circumstances = TableCircumstances {
+            obstacle: obstacle(&pipeline, report, !names.is_empty()).or(foreign_key_obstacle),
+            reason_to_keep_extra: is_shared
+                .then_some(SHARED_TABLE_REASON)
+                .or_else(|| scope::kept_rows(&pipeline)),
+            has_key: names.iter().all(|name| observation.pipeline.record_key(name).is_some()),
             has_unique_index: hazards.unique.contains(&report.target),
             is_stale: names.iter().any(|name| hazards.stale.contains(name)),
             rows: None,
         };
+        // Single rows are read only if the report lists every difference, by a key that is not masked.
         if circumstances.obstacle.is_none()
             && circumstances.has_key
             && let Some(mut listed) = ListedRows::of(report)
             && !narrowing.shapes().masks_any(&report.source, &listed.columns)
         {
-            let may_remove = circumstances.kept.is_none();
+            let may_remove = circumstances.reason_to_keep_extra.is_none();
             if let Some(source) = &mut source {
                 listed.settle(may_remove);
                 circumstances.rows =
-                    row_reads(source, &seen, &narrowing, &names, report, listed).await?;
-            } else if let Some(form) = seen.pipeline.form
-                && seen.has_source_values
+                    row_reads(source, &observation, &narrowing, &names, report, listed).await?;
+            } else if let Some(form) = observation.pipeline.form
+                && observation.has_source_values
             {
                 circumstances.rows = RowReads::of_kind(form.kind(), listed, may_remove);
             }
@@ -152,7 +156,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         let mut step = choice.step(qualified(&report.source));
         step.sentence.extend((step.removes && may_hide_rows(&pipeline)).then_some(HIDDEN_ROWS));
         plan.tables.push(step);
-        plan.add(&seen, &names, &choice, all_rows);
+        plan.add(&observation, &names, &choice, all_rows);
     }
     Ok(plan)
 }
@@ -160,7 +164,7 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
 /// Returns the conditions for the listed rows, or `None` if they cannot be addressed by their keys.
 async fn row_reads(
     source: &mut Database,
-    seen: &Observation,
+    observation: &Observation,
     narrowing: &Narrowing,
     names: &[String],
     report: &TableReport,
@@ -176,11 +180,13 @@ async fn row_reads(
     let absent = key.absent(source, &listed.extra).await?;
     listed.keep_extra(absent);
     let is_record_key = |name: &String| {
-        seen.pipeline.record_key(name).is_some_and(|own| {
-            own.len() == listed.columns.len() && listed.columns.iter().all(|it| own.contains(it))
+        observation.pipeline.record_key(name).is_some_and(|record_key| {
+            record_key.len() == listed.columns.len()
+                && listed.columns.iter().all(|it| record_key.contains(it))
         })
     };
-    let can_remove = seen.has_source_values && names.iter().all(is_record_key);
+    // The sink removes a row by its record key, so the compared key must have the same columns.
+    let can_remove = observation.has_source_values && names.iter().all(is_record_key);
     if !can_remove && !listed.extra.is_empty() {
         return Ok(None);
     }
@@ -188,9 +194,17 @@ async fn row_reads(
 }
 
 impl Plan {
-    fn add(&mut self, seen: &Observation, names: &[String], choice: &Choice, all_rows: &str) {
+    /// Queues the requests for the captured tables `names`, which share one copy.
+    fn add(
+        &mut self,
+        observation: &Observation,
+        names: &[String],
+        choice: &RepairChoice,
+        all_rows: &str,
+    ) {
         for name in names {
-            let requests = choice.requests(names.len() > 1, all_rows, || seen.repair_of(name));
+            let requests =
+                choice.requests(names.len() > 1, all_rows, || observation.repair_of(name));
             let queue = self.requests.entry(name.clone()).or_default();
             // The partitions of a table that is captured as one can ask for the same read.
             let is_new = |new: &Repair| {
@@ -214,41 +228,40 @@ impl Plan {
 /// Sends the plan's requests, and waits until the source has written their rows to the trail. Fails
 /// if a connector stops meanwhile.
 pub async fn run(server: &impl AuditServer, plan: Plan) -> Result<(), CommandError> {
-    let seen = server.observe().await.map_err(failure)?;
-    let names = seen.pipeline.names();
+    let observation = server.observe().await.map_err(repair_failed)?;
+    let names = observation.pipeline.names();
     tokio::select! {
         biased;
         error = halted(server.api(), names.source) => Err(error),
         error = halted(server.api(), names.sink) => Err(error),
-        sent = send(server, plan, &seen) => sent.map_err(failure),
+        sent = send(server, plan, &observation) => sent.map_err(repair_failed),
     }
 }
 
-/// A source queues one such read for each of a limited number of tables, so the requests are sent
-/// in rounds.
+/// Sends the plan's requests in rounds, because a source queues only one read for each of a limited number of tables.
 async fn send(
     server: &impl AuditServer,
     mut plan: Plan,
-    first: &Observation,
+    initial: &Observation,
 ) -> Result<(), Hindrance> {
     let mut progress = server.api().operator().progress();
-    let batches = plan.batches(first.captured.request_limit);
+    let batches = plan.batches(initial.captured.request_limit);
     let rounds = batches.len();
     // The last round only waits.
     for (round, batch) in (1..).zip(batches.into_iter().chain([Vec::new()])) {
-        let seen = loop {
+        let observation = loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let seen = server.observe().await?;
-            if scope::is_idle(&seen.captured, |table| plan.requests.contains_key(table)) {
-                break seen;
+            let observation = server.observe().await?;
+            if scope::is_idle(&observation.captured, |table| plan.requests.contains_key(table)) {
+                break observation;
             }
         };
-        if seen.settings != first.settings {
+        if observation.settings != initial.settings {
             return Err(Hindrance::Obstacle("the connectors' settings have changed".to_owned()));
         }
 
         // A sink that a cut-over has stopped would apply the records whenever it is resumed.
-        let sink = seen.pipeline.names().sink;
+        let sink = observation.pipeline.names().sink;
         if Client::new(server.api()).status(sink).await?.connector.state != ConnectorState::Running
         {
             return Err(Hindrance::Obstacle(format!("connector {sink} is not running")));
@@ -256,7 +269,7 @@ async fn send(
 
         for repair in batch {
             progress.say(&format!("repairing {}, part {round} of {rounds}", safe(&repair.table)));
-            server.request_repair(&seen.captured, &repair).await?;
+            server.request_repair(&observation.captured, &repair).await?;
         }
     }
     Ok(())

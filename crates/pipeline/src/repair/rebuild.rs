@@ -5,21 +5,21 @@ use highwater_control::error::CommandError;
 use highwater_control::text::{safe, shell_word};
 use highwater_verify::Database;
 
-use super::target::Hazards;
-use super::{cut_over, failure, refused};
+use super::target::TargetHazards;
+use super::{cut_over_error, refused, repair_failed};
 use crate::audit::{AuditServer, scope};
 
 /// Fails unless a read of whole tables is right for the sink's copy.
 pub async fn check_rebuild(server: &impl AuditServer) -> Result<(), CommandError> {
-    let seen = server.observe().await.map_err(failure)?;
-    let pipeline = seen.connectors();
+    let observation = server.observe().await.map_err(repair_failed)?;
+    let pipeline = observation.connectors();
 
-    let obstacle = if seen.pipeline.repair_condition.is_none() {
+    let obstacle = if observation.pipeline.repair_condition.is_none() {
         Some("this source cannot read a table again for only one destination")
     } else if scope::keeps_rows(&pipeline) {
         Some("the settings skip deletes")
     } else {
-        scope::obstacle(&pipeline, &seen.captured)
+        scope::obstacle(&pipeline, &observation.captured)
     };
     if let Some(reason) = obstacle {
         let sink = &pipeline.sink.name;
@@ -32,10 +32,10 @@ pub async fn check_rebuild(server: &impl AuditServer) -> Result<(), CommandError
         return Err(refused(what, remedy));
     }
 
-    if let Some(address) = seen.pipeline.addresses(&seen.settings[0])?.first() {
+    if let Some(address) = observation.pipeline.addresses(&observation.settings[0])?.first() {
         let source = Database::connect(address, "source", STATEMENT_TIMEOUT).await?;
-        if Hazards::read(server, &seen, Some(&source.name), &[]).await?.is_cut_over {
-            return Err(cut_over());
+        if TargetHazards::read(server, &observation, Some(&source.name), &[]).await?.is_cut_over {
+            return Err(cut_over_error());
         }
     }
     Ok(())

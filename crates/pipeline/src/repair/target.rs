@@ -1,4 +1,4 @@
-//! Asks the target for what would make a repair harmful.
+//! Reads the facts about the target that would make a repair harmful.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::audit::{AuditServer, Observation, scope};
 
 /// The facts about the copies that differ. Each set has names in the target.
 #[derive(Default)]
-pub(super) struct Hazards {
+pub(super) struct TargetHazards {
     pub(super) is_cut_over: bool,
     /// The tables that another connector writes too.
     pub(super) shared: BTreeSet<TableName>,
@@ -25,21 +25,21 @@ pub(super) struct Hazards {
     pub(super) stale: BTreeSet<String>,
 }
 
-impl Hazards {
+impl TargetHazards {
     /// `database` is the name of the source's database, if it can be cut over.
     pub(super) async fn read(
         server: &impl AuditServer,
-        seen: &Observation,
+        observation: &Observation,
         database: Option<&str>,
         different: &[&TableReport],
     ) -> Result<Self, CommandError> {
-        let sink = seen.pipeline.names().sink;
+        let sink = observation.pipeline.names().sink;
         let report: SinkTarget = fetch(server.api(), &own_path(sink, "/target")).await?;
         let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);
         let stale = tables.filter(|it| it.state == TableState::Stale).map(|it| it.table).collect();
         let mut hazards = Self { stale, ..Self::default() };
 
-        let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
+        let verifier = observation.pipeline.verifier(server.host(), &observation.settings[1])?;
         let Some(address) = verifier.address() else { return Ok(hazards) };
         let mut target = Database::connect(address, "target", STATEMENT_TIMEOUT).await?;
         // The comparison may be older than the cut-over.
@@ -57,7 +57,7 @@ impl Hazards {
             }
         }
 
-        if !names.is_empty() && scope::enforces_foreign_keys(&seen.connectors()) {
+        if !names.is_empty() && scope::enforces_foreign_keys(&observation.connectors()) {
             for link in target.foreign_keys(&names).await? {
                 if names.contains(&link.table) && names.contains(&link.parent) {
                     hazards.linked.extend([link.table, link.parent]);

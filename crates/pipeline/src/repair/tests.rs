@@ -42,18 +42,29 @@ fn only_a_complete_list_of_keys_is_repaired_by_rows() {
 
 #[test]
 fn a_target_that_keeps_rows_gets_neither_marks_nor_repeated_rows() {
-    let kept = Some("the settings skip deletes");
-    for (rows, kept, has_key, method, conditions) in [
+    let reason_to_keep_extra = Some("the settings skip deletes");
+    for (rows, reason_to_keep_extra, has_key, method, conditions) in [
         (&[(Extra, "1")][..], None, false, RepairMethod::Table, vec![None]),
-        (&[(Extra, "1")], kept, true, RepairMethod::None, vec![]),
-        (&[(Extra, "1"), (Different, "2")], kept, true, RepairMethod::Table, vec![Some("TRUE")]),
-        (&[(Missing, "1")], kept, false, RepairMethod::None, vec![]),
+        (&[(Extra, "1")], reason_to_keep_extra, true, RepairMethod::None, vec![]),
+        (
+            &[(Extra, "1"), (Different, "2")],
+            reason_to_keep_extra,
+            true,
+            RepairMethod::Table,
+            vec![Some("TRUE")],
+        ),
+        (&[(Missing, "1")], reason_to_keep_extra, false, RepairMethod::None, vec![]),
     ] {
-        let circumstances = Circumstances { kept, has_key, ..Circumstances::default() };
+        let circumstances =
+            TableCircumstances { reason_to_keep_extra, has_key, ..TableCircumstances::default() };
         let choice = choose(&report(rows), circumstances);
         let step = choice.step(String::new());
         let requests = choice.requests(false, "TRUE", Repair::default);
-        assert_eq!((step.method, step.removes), (method, kept.is_none()), "{rows:?}");
+        assert_eq!(
+            (step.method, step.removes),
+            (method, reason_to_keep_extra.is_none()),
+            "{rows:?}"
+        );
         assert_eq!(Vec::from_iter(requests.iter().map(|it| it.condition.as_deref())), conditions);
     }
 }
@@ -66,7 +77,8 @@ fn removals_precede_reads_and_a_partition_reads_their_keys_again() {
         reads: vec!["wrong".to_owned()],
         read_rows: 1,
     };
-    let circumstances = Circumstances { has_key: true, rows: Some(rows), ..Default::default() };
+    let circumstances =
+        TableCircumstances { has_key: true, rows: Some(rows), ..Default::default() };
     let choice = choose(&report(&[(Missing, "1"), (Extra, "2")]), circumstances);
     let order = |is_partition| {
         let text = |it: Repair| format!("{}:{}", it.condition.unwrap(), it.removals.len());
@@ -84,10 +96,10 @@ fn removals_precede_reads_and_a_partition_reads_their_keys_again() {
 
 #[test]
 fn rows_that_could_wait_for_a_unique_value_are_read_in_one_snapshot() {
-    let method = |reads: usize, kept, is_stale| {
+    let method = |reads: usize, reason_to_keep_extra, is_stale| {
         let rows = Some(RowReads { reads: vec![String::new(); reads], ..RowReads::default() });
-        let circumstances = Circumstances {
-            kept,
+        let circumstances = TableCircumstances {
+            reason_to_keep_extra,
             is_stale,
             rows,
             has_key: true,
@@ -104,6 +116,6 @@ fn rows_that_could_wait_for_a_unique_value_are_read_in_one_snapshot() {
 
 #[test]
 fn a_table_that_may_only_be_lagging_is_not_read_whole() {
-    let choice = choose(&report(&[(Unsettled, "1")]), Circumstances::default());
+    let choice = choose(&report(&[(Unsettled, "1")]), TableCircumstances::default());
     assert_eq!(choice.step(String::new()).method, RepairMethod::None);
 }

@@ -85,7 +85,8 @@ pub struct FirstCopy {
     /// The tables whose snapshot is running or queued.
     pending: Vec<String>,
     finished: usize,
-    reported: Option<Instant>,
+    /// The time of the last request for the snapshot progress report.
+    last_request: Option<Instant>,
     /// Whether a snapshot has started and the target database does not have all its rows yet.
     is_active: bool,
     rate: WriteRate,
@@ -100,7 +101,7 @@ impl FirstCopy {
             sizes: BTreeMap::new(),
             pending: Vec::new(),
             finished: 0,
-            reported: None,
+            last_request: None,
             is_active: false,
             rate: WriteRate::default(),
         }
@@ -117,7 +118,7 @@ impl FirstCopy {
         let counts: ProgressCounts = decode_members(state);
         let table = counts.snapshot_table;
         let mut lines = Vec::new();
-        let is_due = self.reported.is_none_or(|time| time.elapsed() >= REPORT_INTERVAL);
+        let is_due = self.last_request.is_none_or(|time| time.elapsed() >= REPORT_INTERVAL);
         if is_due && (table.is_some() || !self.pending.is_empty()) {
             self.read_sizes().await;
             if let Ok(report) =
@@ -125,25 +126,28 @@ impl FirstCopy {
             {
                 lines = self.observe(&report.tables);
             }
-            self.reported = Some(Instant::now());
+            self.last_request = Some(Instant::now());
         }
 
         self.rate.add(Instant::now(), counts.rows_written.unwrap_or(0));
-        let mut unread = Some(0);
+        let mut unread_rows = Some(0);
         let lag = counts.lag_records;
         if let Some(table) = &table {
             let read = counts.snapshot_rows.unwrap_or(0);
             let size = counts.snapshot_rows_estimate.or(self.sizes.get(table).copied());
             // The list is older than the state, so the tables before the current one are finished.
-            let later = self.pending.iter().position(|own| own == table).map_or(0, |at| at + 1);
-            let waiting = self.pending[later..].iter().map(|own| self.sizes.get(own).copied());
-            unread = waiting.chain([size.map(|size| size.saturating_sub(read))]).sum();
+            let first_waiting =
+                self.pending.iter().position(|name| name == table).map_or(0, |at| at + 1);
+            let waiting =
+                self.pending[first_waiting..].iter().map(|name| self.sizes.get(name).copied());
+            // The sum is `None` if the size of any table is unknown.
+            unread_rows = waiting.chain([size.map(|size| size.saturating_sub(read))]).sum();
             state["snapshot_rows_estimate"] = size.map(|size| size.max(read).to_string()).into();
-            state["snapshot_tables_left"] = (self.pending.len() - later + 1).into();
+            state["snapshot_tables_left"] = (self.pending.len() - first_waiting + 1).into();
         }
 
         // After the source has read the tables, the backlog only shrinks until the copy is complete.
-        let seconds = unread.and_then(|rows| self.rate.seconds_for(rows + lag.unwrap_or(0)));
+        let seconds = unread_rows.and_then(|rows| self.rate.seconds_for(rows + lag.unwrap_or(0)));
         self.is_active = table.is_some()
             || self.is_active && lag != Some(0) && seconds.is_none_or(|left| left > 1);
         state["seconds_left"] = if self.is_active { seconds.into() } else { Value::Null };
@@ -175,11 +179,11 @@ impl FirstCopy {
         let pending = in_state(SnapshotState::Reading)
             .chain(in_state(SnapshotState::Waiting))
             .map(|entry| entry.table.clone());
-        let mut ended = std::mem::replace(&mut self.pending, pending.collect());
-        ended.retain(|table| !self.pending.contains(table));
+        let mut newly_finished = std::mem::replace(&mut self.pending, pending.collect());
+        newly_finished.retain(|table| !self.pending.contains(table));
 
-        let total = self.finished + ended.len() + self.pending.len();
-        let line = |table: &String| {
+        let total = self.finished + newly_finished.len() + self.pending.len();
+        let count_and_describe = |table: &String| {
             self.finished += 1;
             let entry = entries.iter().find(|entry| entry.table == *table);
             let unfinished = entry.filter(|entry| entry.state != SnapshotState::Completed);
@@ -193,7 +197,7 @@ impl FirstCopy {
                 rows.unwrap_or_default()
             )
         };
-        ended.iter().map(line).collect()
+        newly_finished.iter().map(count_and_describe).collect()
     }
 }
 

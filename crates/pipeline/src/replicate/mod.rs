@@ -124,37 +124,41 @@ impl Replication {
         let mut executor =
             StepExecutor::for_command(api, std::slice::from_mut(&mut self.requested.copy));
         if let Err(error) = executor.run(&plan_steps(&intent)).await {
-            return Err(if executor.has_begun { self.with_removal(api, error) } else { error });
+            return Err(if executor.has_begun {
+                self.with_removal_commands(api, error)
+            } else {
+                error
+            });
         }
 
         let mut lines = vec![("Status", format!("highwater status{}", url_flag(api)))];
         lines.extend(self.target().summary(api, self.draft()).await);
         lines.extend(self.verify_command().map(|command| ("Verify", command)));
-        lines.push(("Remove", self.removal(api)));
+        lines.push(("Remove", self.removal_commands(api)));
         lines.extend(self.requested.plan.left_out.iter().map(|what| ("Left out", what.clone())));
         Ok(self.summary(&facts(&lines)))
     }
 
     /// Adds to an error that both connectors remain, and how to remove them.
-    fn with_removal(&self, api: &dyn Server, error: CommandError) -> CommandError {
+    fn with_removal_commands(&self, api: &dyn Server, error: CommandError) -> CommandError {
         let kept = match error.kept.as_str() {
             "" => "both connectors".to_owned(),
             earlier => format!("{earlier}; both connectors"),
         };
-        error.kept(kept).removable_by(self.removal(api))
+        error.kept(kept).removable_by(self.removal_commands(api))
     }
 
     /// Returns the commands that remove the pipeline.
-    fn removal(&self, api: &dyn Server) -> String {
+    fn removal_commands(&self, api: &dyn Server) -> String {
         let Draft { name, sink, sink_config, .. } = self.draft();
-        let at = url_flag(api);
+        let url_option = url_flag(api);
         // For a source without a slot, the flag deletes the offset, which is useless without the trail.
         let steps = [
             format!("connector delete {sink}"),
             format!("connector delete {name} --drop-slot"),
             format!("topic delete {} --yes", shell_word(&plain(&sink_config["topics"]))),
         ];
-        steps.map(|step| format!("highwater {step}{at}")).join(" && ")
+        steps.map(|step| format!("highwater {step}{url_option}")).join(" && ")
     }
 
     fn summary(&self, commands: &str) -> String {

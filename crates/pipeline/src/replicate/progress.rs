@@ -18,10 +18,10 @@ use crate::waiting::catch_up::through_outage;
 
 /// Returns the pipeline's progress. 64-bit numbers are strings (rule U1), and unknown ones are null.
 pub async fn progress_of(api: &dyn Server, names: Connectors<'_>) -> Result<Value, CommandError> {
-    through_outage(async || state(api, names).await).await
+    through_outage(async || read_progress(api, names).await).await
 }
 
-async fn state(
+async fn read_progress(
     api: &dyn Server,
     Connectors { source, sink, .. }: Connectors<'_>,
 ) -> Result<Value, CommandError> {
@@ -30,24 +30,24 @@ async fn state(
     let sink_status = client.status(sink).await?;
     let source_task = source_status.tasks.first();
     let source_state = source_task.map_or(&source_status.connector.state, |task| &task.state);
-    let read = |fact| source_task?.fact(fact);
-    let written = |fact| sink_status.tasks.first()?.fact(fact);
+    let source_fact = |fact| source_task?.fact(fact);
+    let sink_fact = |fact| sink_status.tasks.first()?.fact(fact);
 
     let overview = async |name| fetch::<ConnectorOverview>(api, &own_path(name, "/overview")).await;
-    let reading = overview(source).await?;
-    let writing = overview(sink).await?;
-    let lags = [&reading, &writing].map(|overview| overview.lag_seconds);
+    let source_overview = overview(source).await?;
+    let sink_overview = overview(sink).await?;
+    let lags = [&source_overview, &sink_overview].map(|overview| overview.lag_seconds);
     Ok(json!({
         "source": source,
         "sink": sink,
         "source_state": source_state,
-        "snapshot_table": read("snapshot_table"),
-        "snapshot_rows": read("snapshot_rows"),
-        "snapshot_rows_estimate": read("snapshot_rows_estimate"),
+        "snapshot_table": source_fact("snapshot_table"),
+        "snapshot_rows": source_fact("snapshot_rows"),
+        "snapshot_rows_estimate": source_fact("snapshot_rows_estimate"),
         "snapshot_tables_left": null,
         "seconds_left": null,
-        "rows_written": written("rows_written"),
-        "lag_records": writing.lag_records,
+        "rows_written": sink_fact("rows_written"),
+        "lag_records": sink_overview.lag_records,
         "lag_seconds": lags.into_iter().flatten().reduce(f64::max),
         "caught_up": false,
     }))

@@ -1,5 +1,4 @@
-//! Tells the operator what a changed source reveals, hides or stops updating, and for which
-//! destinations (rule U8).
+//! Reports the data that a changed source reveals, hides or stops updating, and the affected destinations (rule U8).
 
 use std::collections::BTreeSet;
 
@@ -60,8 +59,11 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
 
     let concealing = keys(after, MASK).chain([EXCLUDED_COLUMNS]);
     let concealed: Vec<_> = concealing.flat_map(|key| patterns(list(after, key))).collect();
-    let exposed = |entry: &String| !concealed.contains(entry);
-    describe("no longer masking", keys(before, MASK).flat_map(removed).filter(exposed).collect());
+    let is_exposed = |entry: &String| !concealed.contains(entry);
+    describe(
+        "no longer masking",
+        keys(before, MASK).flat_map(removed).filter(is_exposed).collect(),
+    );
 
     for key in keys(before, TRUNCATION) {
         // Only one truncation applies to a column, so a second, longer one can take its place.
@@ -73,7 +75,7 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
             shorter.any(|other| patterns(list(after, other)).contains(entry))
         };
         let mut entries = patterns(list(before, key));
-        entries.retain(|it| exposed(it) && (lengthened.contains(it) || !is_shortened(it)));
+        entries.retain(|it| is_exposed(it) && (lengthened.contains(it) || !is_shortened(it)));
         describe("revealing more of the truncated values of", entries);
     }
 
@@ -103,7 +105,7 @@ fn changes(before: &Value, after: &Value, tables_key: &str) -> Vec<String> {
 }
 
 /// Returns the statements that clear the `excluded` columns in a sink's target, if it is a database.
-fn clearing(
+fn clearing_statements(
     target: &SinkTarget,
     source: &str,
     tables: &[DescribedTable],
@@ -122,23 +124,24 @@ fn clearing(
 
     let statements = copies.iter().filter_map(|copy| {
         let table = tables.iter().find(|table| table.table == copy.table)?;
-        Some(clearing_table(engine, table, copy.target.as_deref()?, journal, excluded))
+        Some(table_clearing_statements(engine, table, copy.target.as_deref()?, journal, excluded))
     });
     statements.flatten().collect()
 }
 
 /// Returns the statements for one table's `copy`, and for the copy of ServiceNow's `journal`.
-fn clearing_table(
+fn table_clearing_statements(
     engine: Engine,
     table: &DescribedTable,
     copy: &str,
     journal: Option<&str>,
     excluded: &Patterns,
 ) -> Vec<String> {
+    // The patterns have only the last two parts of a table's name.
     let parts = name_parts(&table.table);
-    let plain = parts[parts.len().saturating_sub(2)..].join(".");
+    let short_name = parts[parts.len().saturating_sub(2)..].join(".");
     let columns = Vec::from_iter(table.column_names.iter().filter(|column| {
-        !table.key.contains(column) && excluded.matches(&format!("{plain}.{column}"))
+        !table.key.contains(column) && excluded.matches(&format!("{short_name}.{column}"))
     }));
     if columns.is_empty() {
         return Vec::new();
@@ -148,8 +151,9 @@ fn clearing_table(
         Vec::from_iter(name_parts(name).iter().map(|part| engine.quoted(part))).join(".")
     };
     let copy = quoted(copy);
-    let set: Vec<_> = columns.iter().map(|it| format!("{} = NULL", engine.quoted(it))).collect();
-    let mut statements = vec![format!("UPDATE {copy} SET {};", set.join(", "))];
+    let assignments: Vec<_> =
+        columns.iter().map(|it| format!("{} = NULL", engine.quoted(it))).collect();
+    let mut statements = vec![format!("UPDATE {copy} SET {};", assignments.join(", "))];
 
     if let (Some(journal), Some(class)) = (journal, parts.last())
         && table.table != JournalField::TABLE
@@ -215,7 +219,7 @@ pub(crate) async fn offer_clearing(
         let Ok(target) = fetch::<SinkTarget>(api, &own_path(sink, "/target")).await else {
             continue;
         };
-        let statements = clearing(&target, source, &tables, &excluded);
+        let statements = clearing_statements(&target, source, &tables, &excluded);
         if !statements.is_empty() {
             api.operator().note(&format!(
                 "To clear the old values, run in the target of {} when it has caught up: {}",

@@ -58,19 +58,19 @@ impl CheckFinding {
     /// Returns `None` for a finding without keys. Servers and plugins up to release 0.3.0 send none,
     /// so the caller must then recognize their wording, which can no longer change.
     fn is_about(&self, key: &str) -> Option<bool> {
-        Some(self.keys.as_ref()?.iter().any(|own| own == key))
+        Some(self.keys.as_ref()?.iter().any(|concerned| concerned == key))
     }
 }
 
 /// The findings as they count for a requested configuration.
-pub(super) struct Review {
+pub(super) struct FindingsReview {
     /// They stay JSON, because the operator receives all their members.
     pub(super) findings: Vec<Value>,
     /// Whether some checks did not finish.
     pub(super) is_busy: bool,
 }
 
-impl Review {
+impl FindingsReview {
     /// Turns the warnings that suggest a mistyped name into errors. `stored` is the configuration
     /// of an existing connector.
     pub(super) fn of(
@@ -92,9 +92,10 @@ impl Review {
         // A running connector only warns of these, but a mistyped list would stop capturing tables,
         // or capture one that it was meant to exclude.
         let [tables_key, excluded_key] = [TABLES, EXCLUDED_TABLES].map(|key| plan.key(key));
-        let excludes_others = plan.excludes_tables
+        let has_new_table_exclusions = plan.excludes_tables
             && stored.is_none_or(|stored| stored[excluded_key] != config[excluded_key]);
-        if excludes_others || stored.is_some_and(|stored| stored[tables_key] != config[tables_key])
+        if has_new_table_exclusions
+            || stored.is_some_and(|stored| stored[tables_key] != config[tables_key])
         {
             for json in &mut findings {
                 let finding = CheckFinding::of(json);
@@ -215,6 +216,8 @@ fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
     }
 }
 
+// The functions below recognize the findings of releases up to 0.3.0 by their wording.
+
 fn is_lock_timeout_in_0_3(finding: &CheckFinding) -> bool {
     or_dash(&finding.what).contains("(SQLSTATE 55P03)")
 }
@@ -252,7 +255,7 @@ mod tests {
             let finding =
                 json!({ "severity": "warning", "code": "PG_TABLE_MISSING", "keys": keys });
             let review =
-                Review::of(&plan, &json!({ TABLES: "a" }), Some(&json!({})), vec![finding]);
+                FindingsReview::of(&plan, &json!({ TABLES: "a" }), Some(&json!({})), vec![finding]);
             assert_eq!(review.unwrap().findings[0]["severity"], expected);
         }
     }
@@ -263,7 +266,7 @@ mod tests {
         let config = json!({ EXCLUDED_TABLES: "a" });
         for (stored, expected) in [(None, "error"), (Some(&config), "warning")] {
             let finding = json!({ "severity": "warning", "code": "PG_TABLE_MISSING" });
-            let review = Review::of(&plan, &config, stored, vec![finding]);
+            let review = FindingsReview::of(&plan, &config, stored, vec![finding]);
             assert_eq!(review.unwrap().findings[0]["severity"], expected);
         }
     }

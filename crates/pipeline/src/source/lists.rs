@@ -8,23 +8,27 @@ use super::plan::tables_of;
 
 /// Returns the patterns of `list` that `other` lacks.
 pub(crate) fn difference(list: &str, other: &str) -> Vec<String> {
-    let known: Vec<_> = patterns(other).iter().map(|pattern| as_required(pattern)).collect();
-    patterns(list).into_iter().filter(|pattern| !known.contains(&as_required(pattern))).collect()
+    let other_patterns: Vec<_> =
+        patterns(other).iter().map(|pattern| as_required(pattern)).collect();
+    patterns(list)
+        .into_iter()
+        .filter(|pattern| !other_patterns.contains(&as_required(pattern)))
+        .collect()
 }
 
 /// Appends the patterns that `stored` lacks. Its own text stays, so that a repeated command restarts nothing.
 pub(crate) fn union(stored: &str, requested: &str) -> String {
     // The request decides whether a column is optional.
     let wanted = patterns(requested);
-    let respell = |own: &String| {
-        wanted.iter().find(|it| as_required(it) == as_required(own)).unwrap_or(own).clone()
+    let respell = |entry: &String| {
+        wanted.iter().find(|it| as_required(it) == as_required(entry)).unwrap_or(entry).clone()
     };
     let earlier = patterns(stored);
     let respelled: Vec<_> = earlier.iter().map(respell).collect();
-    let own = if respelled == earlier { stored.to_owned() } else { respelled.join(",") };
+    let stored_part = if respelled == earlier { stored.to_owned() } else { respelled.join(",") };
 
-    let own = Some(own).filter(|list| !list.trim().is_empty());
-    own.into_iter().chain(difference(requested, stored)).collect::<Vec<_>>().join(",")
+    let stored_part = Some(stored_part).filter(|list| !list.trim().is_empty());
+    stored_part.into_iter().chain(difference(requested, stored)).collect::<Vec<_>>().join(",")
 }
 
 /// Formats patterns as the names that flags take.
@@ -41,7 +45,8 @@ pub(super) struct Revealed {
 }
 
 impl Revealed {
-    /// Only a whole entry can be removed, so a name never reveals more than it spells out.
+    /// Returns true if an `entry` of the exclude list is this column. Only a whole entry can be removed, so a name
+    /// never reveals more than it spells out.
     pub(super) fn is_entry(&self, entry: &str) -> bool {
         let entry = tables_of(&as_required(entry));
         entry.eq_ignore_ascii_case(&self.name)

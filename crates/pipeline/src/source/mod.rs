@@ -1,6 +1,6 @@
 //! Checks the source connector of a pipeline.
 //!
-//! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
+//! `plan` derives its configuration from a request, and `findings` interprets the server's checks of it.
 //! `lists` keeps what an earlier run has hidden, and `sharing` what other readers need.
 //! `consequences` reports what a change means for them. `replica_identity` prepares tables without a key.
 
@@ -30,7 +30,7 @@ use highwater_control::server::watch::Watch;
 use highwater_control::text::plain;
 use serde_json::Value;
 
-use self::findings::Review;
+use self::findings::FindingsReview;
 use self::plan::{EXCLUDED_COLUMNS, SourceConfigBuilder};
 
 pub(crate) use findings::is_login_refused;
@@ -81,7 +81,7 @@ pub(crate) async fn checked_config(
             Err(error) if lacks_password => return Err(error.remedy(with_password)),
             checked => checked?.unwrap_or_default(),
         };
-        let review = Review::of(plan, &proposed, stored, findings)?;
+        let review = FindingsReview::of(plan, &proposed, stored, findings)?;
         if review.is_busy {
             operator.report(Event::SourceBusy);
         }
@@ -137,7 +137,7 @@ pub(crate) async fn check_connector(
     }
 
     let findings = configs::check(api, &plan.name, &proposed, true).await?.unwrap_or_default();
-    let review = Review::of(plan, &proposed, stored, findings)?;
+    let review = FindingsReview::of(plan, &proposed, stored, findings)?;
     if review.is_busy {
         api.operator().report(Event::SourceBusy);
     }

@@ -112,14 +112,19 @@ impl SourceConfigBuilder {
         // The tables of the URL's schema are only a default.
         let schema_tables = request.tables.is_empty().then(|| lists.remove(tables_key)).flatten();
         keys.extend(lists);
-        let mut plain = table_lists(form, &database, &request.tables)?.into_iter();
-        let plain_tables = plain.find(|(key, _)| key == tables_key).map(|(_, list)| list.into());
+
+        let mut unqualified_lists = table_lists(form, &database, &request.tables)?.into_iter();
+        let plain_tables =
+            unqualified_lists.find(|(key, _)| key == tables_key).map(|(_, list)| list.into());
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
-        let set = request.settings.clone();
+        let extra_settings = request.settings.clone();
         let has_selection = !request.tables.is_empty()
-            || [tables_key, form.database_key()].iter().any(|key| set.contains_key(*key));
-        let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
+            || [tables_key, form.database_key()]
+                .iter()
+                .any(|key| extra_settings.contains_key(*key));
+        let plain_tables = plain_tables.filter(|_| !extra_settings.contains_key(tables_key));
+
         let table_pattern = |table: &str| spelling.table(table);
         let excludes_tables = !request.exclude_tables.is_empty();
         if excludes_tables {
@@ -135,7 +140,7 @@ impl SourceConfigBuilder {
             );
         }
 
-        given.extend(set);
+        given.extend(extra_settings);
         let revealed = revealed_columns(request, &given, table_pattern)?;
         if !writes_trail(&given) && !request.allows_table_topics {
             return Err(CommandError::usage(
@@ -215,10 +220,11 @@ impl SourceConfigBuilder {
     /// Returns the patterns of `--exclude-columns` that the `stored` configuration lacks.
     pub(super) fn new_exclusions(&self, stored: Option<&Value>) -> Vec<String> {
         let requested = if self.excludes_columns { exclusions(&self.given) } else { "" };
-        let known = patterns(stored.and_then(Value::as_object).map_or("", exclusions));
-        let is_known =
-            |pattern: &String| known.contains(pattern) || known.contains(&as_required(pattern));
-        patterns(requested).into_iter().filter(|pattern| !is_known(pattern)).collect()
+        let stored_patterns = patterns(stored.and_then(Value::as_object).map_or("", exclusions));
+        let is_stored = |pattern: &String| {
+            stored_patterns.contains(pattern) || stored_patterns.contains(&as_required(pattern))
+        };
+        patterns(requested).into_iter().filter(|pattern| !is_stored(pattern)).collect()
     }
 
     /// Returns the connector's complete configuration. `stored` is the configuration of an existing
@@ -235,23 +241,29 @@ impl SourceConfigBuilder {
             self.defaults.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
         let mut config =
             stored.and_then(Value::as_object).cloned().unwrap_or_else(|| defaults.collect());
-        let database = self.form.database_key();
-        let first = |it: &Value| {
+
+        // An existing connector must have the same address and identity. Only the first entry of a list counts
+        // for the address.
+        let database_key = self.form.database_key();
+        let first_entry = |it: &Value| {
             it.as_str().and_then(|it| it.split(',').next()).map_or_else(|| it.clone(), Value::from)
         };
         let differs = |key: &&str| {
-            config.get(*key).is_some_and(|it| Some(first(it)) != self.given.get(*key).map(first))
+            config
+                .get(*key)
+                .is_some_and(|it| Some(first_entry(it)) != self.given.get(*key).map(first_entry))
         };
         let is_changed = |key: &&str| {
             let [old, new] = [&config, &self.given]
                 .map(|settings| settings.get(*key).and_then(Value::as_str).unwrap_or_default());
             stored.is_some() && old != new
         };
-        let address = [self.key("database.hostname"), self.key("database.port"), database];
+        let address = [self.key("database.hostname"), self.key("database.port"), database_key];
         let key = address.into_iter().find(differs);
         let key = key.or_else(|| self.form.identity_keys().iter().copied().find(is_changed));
+        // A connector without this source's key for the database is of another class.
         if let Some(key) =
-            key.or((stored.is_some() && !config.contains_key(database)).then_some("class"))
+            key.or((stored.is_some() && !config.contains_key(database_key)).then_some("class"))
         {
             let name = &self.name;
             let what = format!("connector {name} already exists, with another {key}");
@@ -273,9 +285,10 @@ impl SourceConfigBuilder {
         let has_plain_tables =
             stored.is_some() && config.get(tables_key) == self.plain_tables.as_ref();
         let is_kept = |key: &str| {
-            key == database && stored.is_some() && !self.has_selection
+            key == database_key && stored.is_some() && !self.has_selection
                 || key == tables_key && has_plain_tables && self.plain_tables.is_some()
         };
+
         // Unlike --exclude-columns, --set states the whole list.
         let is_replaced = !self.excludes_columns && self.given.contains_key(EXCLUDED_COLUMNS);
         let mut hidden = match is_replaced {
@@ -286,12 +299,13 @@ impl SourceConfigBuilder {
             hidden = lists::without(&hidden, &self.revealed);
         }
 
-        let left_out = self.key(EXCLUDED_TABLES);
-        let lists = [&config, &self.given].map(|it| it.get(left_out).and_then(Value::as_str));
+        let excluded_tables_key = self.key(EXCLUDED_TABLES);
+        let lists =
+            [&config, &self.given].map(|it| it.get(excluded_tables_key).and_then(Value::as_str));
         let [earlier, requested] = lists.map(Option::unwrap_or_default);
         let tables = self.excludes_tables.then(|| lists::union(earlier, requested));
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
-        config.extend(tables.map(|list| (left_out.to_owned(), list.into())));
+        config.extend(tables.map(|list| (excluded_tables_key.to_owned(), list.into())));
         // Replacing the list would send out the columns that an earlier run has hidden.
         config.entry(EXCLUDED_COLUMNS).and_modify(|list| *list = hidden.into());
         Ok(config)
@@ -346,7 +360,7 @@ fn excluded_columns(
     column_list("--exclude-columns", &request.exclude_columns, table_pattern)
 }
 
-/// Some sources report a mistyped column only after their start, when the values are captured.
+/// Returns the error for a source that reports a mistyped column only after its start, when the values are captured.
 fn unconfirmable_columns(product: &str, catalog: &str) -> CommandError {
     CommandError::usage(format!(
         "the names of {product} columns cannot be confirmed before the start, so a mistyped one would be captured"
@@ -429,11 +443,13 @@ pub(crate) fn note_retention(operator: &dyn Operator, config: &Value) {
     }
 }
 
+/// Returns true if `topic.routing` is `trail`, which is the default unless `debezium.defaults` is true.
 pub(crate) fn writes_trail(config: &Map<String, Value>) -> bool {
-    let is = |key: &str, value: &str| {
+    let has_value = |key: &str, value: &str| {
         config.get(key).and_then(Value::as_str).map(|it| it.trim().eq_ignore_ascii_case(value))
     };
-    is("topic.routing", "trail").unwrap_or(is("debezium.defaults", "true") != Some(true))
+    has_value("topic.routing", "trail")
+        .unwrap_or(has_value("debezium.defaults", "true") != Some(true))
 }
 
 /// Returns a name that is valid for a connector, a topic and a stream.

@@ -24,6 +24,9 @@ const ATTEMPTS: usize = 3;
 /// Lists the tables whose updates would identify no row, each with the identity that fixes that and
 /// with the user's right to set it. A generated key is published only from release 18 on, and a
 /// virtual column rules out `FULL`.
+///
+/// `relreplident` is `f` for `FULL`, and `d` for `DEFAULT`, which needs a usable primary key. Any other identity needs
+/// a usable index that is marked for it. Only permanent tables, ordinary (`r`) or partitioned (`p`), are listed.
 const CANDIDATES: &str = "
     WITH usable AS (SELECT indrelid, indisprimary, indisreplident FROM pg_index
         WHERE indisvalid AND indimmediate AND (current_setting('server_version_num')::int >= 180000
@@ -65,6 +68,7 @@ pub(crate) fn after_setting(error: CommandError) -> CommandError {
 struct IdentityChange {
     table: TableName,
     statement: String,
+    /// Whether the source's user owns the table.
     is_allowed: bool,
 }
 

@@ -78,6 +78,7 @@ pub(crate) async fn share(
 
     keep_tables(plan, stored, &requested)?;
     let config = json!(plan.config(Some(stored))?);
+    // An empty list selects all tables.
     let is_wider = list(&config, key).is_empty()
         || !lists::difference(list(&config, key), list(&requested, key)).is_empty();
     if is_wider && webhook.is_some() {
@@ -87,7 +88,7 @@ pub(crate) async fn share(
         return Err(name_taken(what, "omit --tables"));
     }
 
-    let printed = filter_of(list(&requested, key))?;
+    let print_filter = filter_of(list(&requested, key))?;
     if stored[key] != config[key] {
         api.operator()
             .warn(&format!("the other readers of connector {name} will also get any added table"));
@@ -104,7 +105,7 @@ pub(crate) async fn share(
     if is_wider {
         api.operator().note(&format!("Connector {name} keeps its tables for its other readers, so --tables narrows only the printing."));
     }
-    Ok(is_wider.then_some(printed))
+    Ok(is_wider.then_some(print_filter))
 }
 
 /// Returns true if a list of tables has the table with this qualified name.
@@ -149,6 +150,7 @@ fn keep_tables(
         let captured = filter_of(tables)?;
         let mut added = patterns(list(requested, tables_key));
         added.retain(|pattern| {
+            // A pattern is needless if it is one plain name that is already captured.
             let table = tables_of(pattern);
             name_pattern(&table) != *pattern || !captured.accepts(&table)
         });

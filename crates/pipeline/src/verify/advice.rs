@@ -75,7 +75,8 @@ pub(crate) fn obstacle(
         || ["delete.enabled", "snapshot.delete.enabled"]
             .iter()
             .any(|key| sink.setting(key) == "false");
-    let transforming = [source, sink].into_iter().find(|own| !own.setting("transforms").is_empty());
+    let transforming =
+        [source, sink].into_iter().find(|connector| !connector.setting("transforms").is_empty());
 
     Some(if !is_captured {
         format!(
@@ -106,22 +107,24 @@ pub(crate) fn obstacle(
 pub(crate) fn obstacle_in_settings(pipeline: &Pipeline) -> Option<&'static str> {
     let Pipeline { source, sink, .. } = pipeline;
     let is_set = |connector: &Connector, key| !connector.setting(key).is_empty();
-    let is_other = |key, value| is_set(sink, key) && sink.setting(key) != value;
+    let sink_differs_from = |key, value| is_set(sink, key) && sink.setting(key) != value;
     let begins_at_end = sink.setting("begin") == "now"
         || sink.setting("consumer.override.auto.offset.reset") == "latest"
             && sink.setting("begin") != "snapshot";
-    let reads_some = ["snapshot.select.statement.overrides", "snapshot.include.collection.list"]
-        .into_iter()
-        .any(|key| is_set(source, key));
+    let snapshot_is_partial =
+        ["snapshot.select.statement.overrides", "snapshot.include.collection.list"]
+            .into_iter()
+            .any(|key| is_set(source, key));
     let mut keys = source.config.as_object().into_iter().flat_map(|config| config.keys());
-    let reads_some = reads_some || keys.any(|key| key.starts_with("cdc.snapshot.select.override."));
+    let snapshot_is_partial =
+        snapshot_is_partial || keys.any(|key| key.starts_with("cdc.snapshot.select.override."));
     let obstacles = [
         (is_set(source, "transforms") || is_set(sink, "transforms"), "transforms change the rows"),
         (skips(source, "c") || skips(source, "u"), "the source skips inserts or updates"),
         (is_set(source, "cdc.users.exclude"), "the source skips the changes of some users"),
-        (is_other("insert.mode", "upsert"), "the sink's insert.mode is not upsert"),
-        (is_other("primary.key.mode", "record_key"), "the sink chooses its own keys"),
-        (begins_at_end || reads_some, SKIPS_ROWS),
+        (sink_differs_from("insert.mode", "upsert"), "the sink's insert.mode is not upsert"),
+        (sink_differs_from("primary.key.mode", "record_key"), "the sink chooses its own keys"),
+        (begins_at_end || snapshot_is_partial, SKIPS_ROWS),
     ];
     obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
@@ -134,22 +137,22 @@ pub(crate) fn skips(source: &Connector, operation: &str) -> bool {
 /// Returns general advice for the user on repairing the tables that differ. Used when the pipeline
 /// that replicates them is unknown.
 pub(super) fn general_advice(different: &[&TableReport]) -> String {
-    let has_column = |report: &&TableReport| {
+    let has_column_difference = |report: &&TableReport| {
         !report.missing_columns.is_empty() || report.counts[DifferenceKind::Different as usize] > 0
     };
-    let has_rows = |report: &&TableReport| report.is_missing || report.counts != [0; 4];
+    let has_row_difference = |report: &&TableReport| report.is_missing || report.counts != [0; 4];
     let snapshot =
         format!("to repair other differences, {DISCARDS}, run highwater snapshot CONNECTOR TABLE");
 
     let mut sentences = Vec::new();
-    if different.iter().any(has_column) {
+    if different.iter().any(has_column_difference) {
         sentences.push(
             "if the pipeline excludes, masks or converts columns, pass its server with --url, or add \
              --ignore-columns or --sink-set",
         );
     }
     sentences.push("check with highwater status that the pipeline runs without lag");
-    if different.iter().any(has_rows) {
+    if different.iter().any(has_row_difference) {
         sentences.push(snapshot.as_str());
     }
     sentences.join("; ")

@@ -1,6 +1,6 @@
 //! Compares a source's tables with their copies in any kind of target.
 //!
-//! `verdict` judges a comparison, `advice` says how to repair it, and `report` formats it. `stored`
+//! `verdict` evaluates a comparison, `advice` says how to repair it, and `report` formats it. `stored`
 //! compares inside the server, with the logins of a pipeline's connectors. `rows` opens a source whose
 //! connector reads the rows. `pipeline` compares all copies of one pipeline.
 
@@ -77,7 +77,9 @@ impl Verification {
         let named = source.tables(&options.tables);
         let mut tables = named_tables(kinds.source(source_url)?, &database.name, &all, &named)?;
         require_columns(&mut database, &options.copy.base.ignored_columns).await?;
-        let listed = tables.len();
+        let named_count = tables.len();
+
+        // If a server has the pipeline, its settings decide which tables and columns are compared.
         let mut pipeline = None;
         if may_have_sink
             && let Ok(api) = server()
@@ -95,13 +97,14 @@ impl Verification {
                 narrow_comparison(&api, &found, &mut tables, &mut options.copy).await?;
                 match ignore_hidden_columns(&api, &found.source.name, &all, &mut options.copy).await
                 {
+                    // An error counts only if the operator has named the connector.
                     Err(error) if options.connector.is_some() => return Err(error),
                     ignored => pipeline = ignored.ok().map(|()| found),
                 }
             }
         }
 
-        let is_whole = named.is_empty() && tables.len() == listed;
+        let is_whole = named.is_empty() && tables.len() == named_count;
         if options.tables.is_empty() {
             omit_extension_tables(operator, &mut database, pipeline.as_ref(), &mut tables).await?;
         }
@@ -152,7 +155,8 @@ impl Verification {
     }
 }
 
-/// Returns the pipeline whose settings apply, unless several remain possible.
+/// Returns the pipeline whose settings apply, unless several remain possible. `source` is the name of its source
+/// connector, if the operator gave one.
 fn only_pipeline(mut candidates: Vec<Pipeline>, source: Option<&str>) -> Option<Pipeline> {
     candidates.retain(|pipeline| source.is_none_or(|name| name == pipeline.source.name));
     if candidates.len() > 1 {
@@ -174,7 +178,7 @@ fn named_tables(
     };
     for name in named {
         if select(std::slice::from_ref(name))?.is_empty() {
-            return Err(unknown("table", name).remedy("correct --tables"));
+            return Err(not_in_source("table", name).remedy("correct --tables"));
         }
     }
     select(named)
@@ -187,8 +191,8 @@ async fn omit_extension_tables(
     pipeline: Option<&Pipeline>,
     tables: &mut Vec<Listed>,
 ) -> Result<(), CommandError> {
-    let usual = serde_json::json!({ EXTENSION_TABLES: "false" });
-    let config = pipeline.map_or(&usual, |it| &it.source.config);
+    let default_config = serde_json::json!({ EXTENSION_TABLES: "false" });
+    let config = pipeline.map_or(&default_config, |it| &it.source.config);
     let omitted = omitted_extension_tables(source, config).await?;
 
     let removed = tables.extract_if(.., |table| omitted.contains(&table.name));
@@ -204,13 +208,13 @@ async fn omit_extension_tables(
 async fn require_columns(source: &mut Database, columns: &[String]) -> Result<(), CommandError> {
     for column in columns.iter().filter(|column| !column.is_empty()) {
         if !source.has_column(column).await? {
-            return Err(unknown("column", column).remedy("correct --ignore-columns"));
+            return Err(not_in_source("column", column).remedy("correct --ignore-columns"));
         }
     }
     Ok(())
 }
 
-fn unknown(kind: &str, name: &str) -> CommandError {
+fn not_in_source(kind: &str, name: &str) -> CommandError {
     let what = format!("the source has no {kind} {}, or the user cannot see it", safe(name));
     CommandError::unchanged(Exit::NotFound, INCOMPLETE, what)
 }
@@ -226,6 +230,7 @@ pub(crate) async fn ignore_hidden_columns(
     for entry in described.tables.iter().flatten() {
         let hidden = &entry.hidden_columns;
         let is_entry = |table: &&Listed| entry.table == qualified(&table.name);
+        // The search is skipped if the table has no hidden column.
         let table = tables.iter().take_while(|_| !hidden.is_empty()).find(is_entry);
         // A partition may be compared as a part of its partitioned table.
         for name in table.iter().flat_map(|table| table.ancestors.iter().chain([&table.name])) {

@@ -112,7 +112,7 @@ async fn compare(
     Ok(Verified(results))
 }
 
-/// Has `source` read tables again for one sink, which builds them under its current settings.
+/// Makes `source` read tables again for one sink, which builds them under its current settings.
 ///
 /// The request is an operator's consent to remove the rows that only the copy has. It outlives the
 /// server, and may be repeated. This does not wait for the rows.
@@ -173,7 +173,8 @@ impl CopyComparisons {
         post(api, &own_path(&self.sink, "/verify"), &request).await
     }
 
-    /// Under constant writes, a damaged row can stay unsettled for ever.
+    /// Returns true if the copy differs or has unsettled rows. Under constant writes, a damaged row can stay
+    /// unsettled for ever.
     fn needs_repair(&self) -> bool {
         matches!(&self.status.stage, VerifyStage::Finished(it) if it.state == VerifyState::Different
             || it.report.tables.iter().any(|table| table.unsettled != "0"))
@@ -220,9 +221,9 @@ impl Verified {
         let mut plans = Vec::new();
         for copy in self.0.iter().filter(|copy| copy.needs_repair()) {
             let plan = fetch(api, &own_path(&copy.sink, "/repair")).await;
-            let named =
+            let with_destination =
                 |error: CommandError| error.after(&format!("destination {}: ", safe(&copy.name)));
-            plans.push((copy.name.clone(), plan.map_err(named)?));
+            plans.push((copy.name.clone(), plan.map_err(with_destination)?));
         }
         Ok(plans)
     }
@@ -269,9 +270,13 @@ impl Verified {
     pub fn text(&self) -> String {
         let section = |CopyComparisons { name, status, .. }: &CopyComparisons| match &status.stage {
             VerifyStage::Finished(result) => {
-                format!("{}: {}\n{}", safe(name), result.state, tables(result))
+                format!("{}: {}\n{}", safe(name), result.state, format_tables(result))
             }
-            _ => format!("{}: not compared, because {}", safe(name), safe(cause(status))),
+            _ => format!(
+                "{}: not compared, because {}",
+                safe(name),
+                safe(reason_not_compared(status))
+            ),
         };
         self.0.iter().map(section).collect::<Vec<_>>().join("\n\n")
     }
@@ -283,7 +288,8 @@ impl Verified {
             false => "both sides; they were only read",
         };
         let failed = |code, what: String| CommandError::new(Exit::Failed, code, what).kept(kept);
-        let unequal = |CopyComparisons { name, status, .. }: &CopyComparisons| match &status.stage {
+        let error_of = |CopyComparisons { name, status, .. }: &CopyComparisons| match &status.stage
+        {
             VerifyStage::Finished(result) if result.state == VerifyState::Equal => None,
             VerifyStage::Finished(result) => {
                 let details =
@@ -294,7 +300,10 @@ impl Verified {
                 Some(error.remedy(details.remedy.unwrap_or_default()))
             }
             stage => {
-                let what = safe(format!("destination {name} was not compared: {}", cause(status)));
+                let what = safe(format!(
+                    "destination {name} was not compared: {}",
+                    reason_not_compared(status)
+                ));
                 let remedy = match stage {
                     VerifyStage::Unfinished(it) => {
                         it.error.as_ref().and_then(|it| it.details().remedy)
@@ -313,13 +322,15 @@ impl Verified {
 
         self.0
             .iter()
-            .filter_map(unequal)
+            .filter_map(error_of)
+            // A difference is reported before any other error.
             .min_by_key(|error| error.code != DIFFERENT)
             .map_or(Ok(()), Err)
     }
 }
 
-fn cause(status: &VerifyStatus) -> String {
+/// Returns the reason why a comparison has not finished.
+fn reason_not_compared(status: &VerifyStatus) -> String {
     match (&status.stage, status.obstacle.clone().flatten()) {
         (_, Some(obstacle)) => obstacle,
         (VerifyStage::Unfinished(stage), None) => match &stage.error {
@@ -330,7 +341,7 @@ fn cause(status: &VerifyStatus) -> String {
     }
 }
 
-fn tables(result: &FinishedComparison) -> String {
+fn format_tables(result: &FinishedComparison) -> String {
     let row = |table: &ComparedTable| {
         let counts = [
             ("missing", &table.missing),
@@ -339,19 +350,19 @@ fn tables(result: &FinishedComparison) -> String {
             ("unsettled", &table.unsettled),
         ];
         let counts = counts.into_iter().filter(|(_, count)| *count != "0");
-        let mut found: Vec<_> =
+        let mut differences: Vec<_> =
             counts.map(|(kind, count)| format!("{} {kind}", grouped(count))).collect();
-        found.extend(table.missing_table.then(|| "the table is missing".to_owned()));
-        found.extend(
+        differences.extend(table.missing_table.then(|| "the table is missing".to_owned()));
+        differences.extend(
             table.missing_columns.iter().map(|column| format!("column {column} is missing")),
         );
-        found.extend(table.keys.iter().take(MAX_KEYS).map(|row| json!(row.key).to_string()));
-        found.extend(table.error.as_ref().map(|error| error.details().what));
+        differences.extend(table.keys.iter().take(MAX_KEYS).map(|row| json!(row.key).to_string()));
+        differences.extend(table.error.as_ref().map(|error| error.details().what));
         vec![
             safe(&table.source),
             grouped(&table.rows),
             table.result.to_string(),
-            safe(found.join(", ")),
+            safe(differences.join(", ")),
         ]
     };
     let rows: Vec<_> = result.report.tables.iter().map(row).collect();

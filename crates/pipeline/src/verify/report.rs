@@ -44,8 +44,9 @@ pub(crate) fn text(comparison: &Comparison, has_notes: bool) -> String {
 
 /// Lists the kind and the text of each difference that the rows do not show.
 fn notes(comparison: &Comparison) -> impl Iterator<Item = (&'static str, String)> {
-    let definitions = comparison.definitions.iter().map(|own| ("definition", own.text()));
-    let access = comparison.access.iter().map(|own| ("access", own.text()));
+    let definitions =
+        comparison.definitions.iter().map(|difference| ("definition", difference.text()));
+    let access = comparison.access.iter().map(|difference| ("access", difference.text()));
     let remarks = comparison.remarks.iter().map(|text| ("remark", text.clone()));
     let notes = comparison.notes.iter().map(|note| (note.kind.name(), note.what.clone()));
     notes.chain(definitions).chain(access).chain(remarks)
@@ -57,7 +58,7 @@ fn table_row(report: &TableReport) -> Vec<String> {
         .map(|(kind, count)| format!("{} {}", grouped(&count.to_string()), kind.name()))
         .collect();
     let rows = if report.is_missing { "-".to_owned() } else { grouped(&report.rows.to_string()) };
-    vec![safe(&report.source), rows, result(report).to_string(), counts.join(", ")]
+    vec![safe(&report.source), rows, state_of(report).to_string(), counts.join(", ")]
 }
 
 /// Formats the details of one table's comparison, such as missing columns and differing keys.
@@ -75,7 +76,7 @@ fn details(report: &TableReport) -> Option<String> {
     );
 
     for Difference { verdict, key, columns } in &report.differences {
-        let part = |(name, value): &(String, Option<String>)| {
+        let format_key_column = |(name, value): &(String, Option<String>)| {
             let value = match value.as_deref() {
                 None => "NULL".to_owned(),
                 Some(text) if text.is_empty() || text == "NULL" || text.contains(' ') => {
@@ -85,7 +86,7 @@ fn details(report: &TableReport) -> Option<String> {
             };
             format!("{}={}", safe(name), cut(safe(value), MAX_VALUE_WIDTH))
         };
-        let mut parts: Vec<_> = key.iter().map(part).collect();
+        let mut parts: Vec<_> = key.iter().map(format_key_column).collect();
         if !columns.is_empty() {
             parts.push(format!("in {}", safe(columns.join(", "))));
         }
@@ -111,6 +112,7 @@ fn details(report: &TableReport) -> Option<String> {
     Some(format!("{}\n  {lines}", safe(&report.source)))
 }
 
+/// Converts a comparison to the report of the API.
 pub(super) fn body(comparison: &Comparison) -> ComparisonReport {
     let unchecked = comparison.unchecked.iter().map(|what| (UNCHECKED, what.clone()));
     let notes = notes(comparison)
@@ -123,7 +125,7 @@ pub(super) fn body(comparison: &Comparison) -> ComparisonReport {
     })
 }
 
-fn result(report: &TableReport) -> VerifyState {
+fn state_of(report: &TableReport) -> VerifyState {
     if report.is_equal() {
         VerifyState::Equal
     } else if report.is_different() {
@@ -147,7 +149,7 @@ fn compared_table(report: &TableReport) -> ComparedTable {
     build!(ComparedTable {
         source: report.source.to_string(),
         target: report.target.to_string(),
-        result: result(report),
+        result: state_of(report),
         rows: report.rows.to_string(),
         fetched: report.fetched.to_string(),
         missing_table: report.is_missing,

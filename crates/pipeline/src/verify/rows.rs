@@ -20,7 +20,7 @@ use highwater_control::text::{printable, safe};
 use highwater_verify::{Cause, Error, RowSource};
 use serde_json::{Value, json};
 
-use super::{Verification, ignore_hidden_columns, only_pipeline, unknown};
+use super::{Verification, ignore_hidden_columns, not_in_source, only_pipeline};
 use crate::membership::{feeding, writes_to};
 use crate::model::selection::list_keys;
 use crate::source::plan::TABLES;
@@ -55,6 +55,7 @@ impl RowLogin<'_> {
         let given = settings.iter().fold(Config::default(), |all, (key, it)| all.with(key, it));
         let tables_key = self.connector.url_form().map_or(TABLES, |form| form.key(TABLES));
         let given = given.with(TABLES, settings.get(tables_key).map_or("", String::as_str));
+        // The listed tables may have been renamed since.
         if let Some(list) = ListedTables::read(&given).updated_list(self.descriptions.to_vec()) {
             settings.insert(tables_key.to_owned(), list);
         }
@@ -159,16 +160,17 @@ impl<'a> UrlSource<'a> {
                 RowLogin { connector, settings: &settings, descriptions, lists: &self.lists };
             let key = self.form.key("database.password");
             // Some connectors reject a missing password before they try to log in.
-            let is_login = |error: &Error| {
+            let is_login_error = |error: &Error| {
                 error.cause == Cause::Login
                     || error.cause == Cause::Statement && !settings.contains_key(key)
             };
             match login.open(timeout).await {
-                Err(error) if is_login(&error) && std::mem::take(&mut may_ask) => {
+                // The operator is asked only once.
+                Err(error) if is_login_error(&error) && std::mem::take(&mut may_ask) => {
                     let password = operator.ask_password("Password for the source:")?;
                     self.connection.insert(key.to_owned(), password);
                 }
-                Err(error) if is_login(&error) => {
+                Err(error) if is_login_error(&error) => {
                     let remedy = Remedy::password(self.form.password_variable(), "the password");
                     let what = printable(error.what.as_bytes());
                     return Err(
@@ -188,16 +190,16 @@ impl<'a> UrlSource<'a> {
         source: &RowSource,
         options: &VerifyOptions,
     ) -> Result<(), CommandError> {
-        let found: Vec<_> =
+        let dotted_names: Vec<_> =
             source.tables().iter().map(|it| format!(".{}", it.name).to_lowercase()).collect();
         for name in &options.tables {
             let ending = format!(".{}", name.trim().to_lowercase());
             let only = std::slice::from_ref(name);
             let timeout = options.copy.base.statement_timeout;
-            if !found.iter().any(|table| table.ends_with(&ending))
+            if !dotted_names.iter().any(|table| table.ends_with(&ending))
                 && self.open(operator, only, timeout).await?.tables().is_empty()
             {
-                return Err(unknown("table", name).remedy("correct --tables"));
+                return Err(not_in_source("table", name).remedy("correct --tables"));
             }
         }
         Ok(())
@@ -212,7 +214,7 @@ pub(super) async fn verify<S: Server>(
     [source_url, target_url]: [&str; 2],
     mut options: VerifyOptions,
 ) -> Result<Verification, CommandError> {
-    let mut url = UrlSource::new(kinds, source_url, operator)?;
+    let mut url_source = UrlSource::new(kinds, source_url, operator)?;
     let target = kinds.target(target_url)?.target(target_url, operator)?;
     let mut verifier = target.row_verifier(&options)?;
     if let Some(connector) = &options.connector {
@@ -222,34 +224,39 @@ pub(super) async fn verify<S: Server>(
 
     let timeout = options.copy.base.statement_timeout;
     let recheck = options.copy.base.recheck;
-    let mut known: Option<(S, Pipeline)> = None;
+
+    // If a server has the pipeline, its settings decide which tables and columns are compared.
+    let mut server_and_pipeline: Option<(S, Pipeline)> = None;
     if verifier.connect(operator, timeout).await?
         && let Ok(api) = server()
         && let Ok(connectors) = Client::new(&api).connectors_now().await
     {
-        let mut candidates = feeding(&connectors, url.form, &url.connection, &*target);
+        let mut candidates =
+            feeding(&connectors, url_source.form, &url_source.connection, &*target);
         candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
         if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
-            url.lists = prefixed_lists(JournalField::COPY_PREFIX, &found.sink.config);
-            url.lists.extend(prefixed_lists(JournalField::SOURCE_PREFIX, &found.source.config));
-            match url.adopt(&api, &found.source).await {
+            url_source.lists = prefixed_lists(JournalField::COPY_PREFIX, &found.sink.config);
+            url_source
+                .lists
+                .extend(prefixed_lists(JournalField::SOURCE_PREFIX, &found.source.config));
+            match url_source.adopt(&api, &found.source).await {
                 Err(error) if options.connector.is_some() => return Err(error),
-                adopted => known = adopted.ok().map(|()| (api, found)),
+                adopted => server_and_pipeline = adopted.ok().map(|()| (api, found)),
             }
         }
     }
 
-    let mut source = url.open(operator, &options.tables, timeout).await?;
-    url.require_tables(operator, &source, &options).await?;
+    let mut source = url_source.open(operator, &options.tables, timeout).await?;
+    url_source.require_tables(operator, &source, &options).await?;
     for column in options.copy.base.ignored_columns.iter().filter(|column| !column.is_empty()) {
         if !source.has_column(column).await? {
-            return Err(unknown("column", column).remedy("correct --ignore-columns"));
+            return Err(not_in_source("column", column).remedy("correct --ignore-columns"));
         }
     }
 
     let all = source.tables();
     let mut tables = all.clone();
-    if let Some((api, pipeline)) = &known {
+    if let Some((api, pipeline)) = &server_and_pipeline {
         if options.tables.is_empty() {
             let name = safe(&pipeline.source.name);
             operator.note(&format!("Comparing the tables that connector {name} selects."));
@@ -259,7 +266,7 @@ pub(super) async fn verify<S: Server>(
         ignore_hidden_columns(api, &pipeline.source.name, &all, &mut options.copy).await?;
     }
 
-    let pipeline = known.map(|(_, pipeline)| pipeline);
+    let pipeline = server_and_pipeline.map(|(_, pipeline)| pipeline);
     let side = SourceRows::new(source, &tables, options.copy);
     let sink = pipeline.as_ref().map(|it| &it.sink);
     let comparison = verifier.compare_rows(operator, side, sink).await?;

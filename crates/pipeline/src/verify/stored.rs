@@ -56,7 +56,7 @@ pub struct Findings {
 
 impl Findings {
     pub(crate) fn result(&self, pipeline: &Pipeline) -> FinishedComparison {
-        result(&self.comparison, pipeline, &self.all, false)
+        finished_comparison(&self.comparison, pipeline, &self.all, false)
     }
 }
 
@@ -74,8 +74,8 @@ pub struct SourceFeed<'a> {
     pub descriptions: &'a [TableDescription],
 }
 
-/// The way to a source's rows.
-enum Access {
+/// The method by which a source's rows are read.
+enum RowAccess {
     Sql(Engine),
     /// The connector of this class reads them.
     Rows {
@@ -90,7 +90,7 @@ pub struct StoredPipeline {
     source: String,
     sink: String,
     kind: Arc<dyn TargetKind>,
-    access: Access,
+    access: RowAccess,
     /// A condition that every row meets, if the source can read a table again for one sink.
     pub(crate) repair_condition: Option<&'static str>,
     pub(crate) form: Option<&'static dyn UrlForm>,
@@ -103,7 +103,7 @@ pub struct StoredPipeline {
     /// The number of table descriptions, which changes with each migration.
     pub(crate) table_versions: usize,
     /// Whether a comparison first waits until the target has caught up.
-    waits: bool,
+    waits_for_catch_up: bool,
 }
 
 impl StoredPipeline {
@@ -129,9 +129,9 @@ impl StoredPipeline {
 
         let form = kinds.source_of_class(feed.class).and_then(|source| source.url_form());
         let access = match kinds.engine_of_class(feed.class) {
-            Some(engine) => Access::Sql(engine),
+            Some(engine) => RowAccess::Sql(engine),
             None if form.map(UrlForm::kind).is_some_and(|kind| kind.is_comparable()) => {
-                Access::Rows {
+                RowAccess::Rows {
                     kinds: kinds.clone(),
                     class: feed.class.to_owned(),
                     descriptions: feed.descriptions.to_vec(),
@@ -157,14 +157,14 @@ impl StoredPipeline {
             namespaces: namespaces.collect(),
             record_keys,
             table_versions: feed.descriptions.len(),
-            waits: true,
+            waits_for_catch_up: true,
         })
     }
 
     /// Makes comparisons begin at once, so that they work while a connector has failed.
     #[must_use]
     pub fn as_is(self) -> Self {
-        Self { waits: false, ..self }
+        Self { waits_for_catch_up: false, ..self }
     }
 
     /// Returns the names of the connectors.
@@ -211,7 +211,10 @@ impl StoredPipeline {
             with_present_names(api, &self.source, &pipeline.source.config).await?;
         let can_repair =
             self.repair_condition.is_some() && obstacle_in_settings(&pipeline).is_none();
-        Ok((result(&comparison, &pipeline, &all, can_repair), Findings { comparison, all }))
+        Ok((
+            finished_comparison(&comparison, &pipeline, &all, can_repair),
+            Findings { comparison, all },
+        ))
     }
 
     /// Returns the columns by which the sink finds a row of a captured table, if there are any.
@@ -237,7 +240,7 @@ impl StoredPipeline {
 
     /// Returns the address of each captured database. A source whose connector reads the rows has none.
     pub(crate) fn addresses(&self, source: &Settings) -> Result<Vec<Address>, CommandError> {
-        let Access::Sql(engine) = self.access else { return Ok(Vec::new()) };
+        let RowAccess::Sql(engine) = self.access else { return Ok(Vec::new()) };
         let databases: Vec<_> = match engine {
             Engine::Postgres => source.get("database.dbname").into_iter().collect(),
             Engine::MySql => self.namespaces.iter().collect(),
@@ -247,7 +250,7 @@ impl StoredPipeline {
 
     /// Returns true if the source's connector reads the rows.
     pub(crate) const fn reads_rows(&self) -> bool {
-        matches!(self.access, Access::Rows { .. })
+        matches!(self.access, RowAccess::Rows { .. })
     }
 
     /// Opens a session on a source whose connector reads the rows. Returns `None` for any other.
@@ -256,7 +259,7 @@ impl StoredPipeline {
         settings: &Settings,
         timeout: Duration,
     ) -> Result<Option<RowSource>, Error> {
-        let Access::Rows { kinds, class, descriptions } = &self.access else { return Ok(None) };
+        let RowAccess::Rows { kinds, class, descriptions } = &self.access else { return Ok(None) };
         let Some(connector) = kinds.source_of_class(class) else { return Ok(None) };
         RowLogin { connector, settings, descriptions, lists: &self.lists }
             .open(timeout)
@@ -314,21 +317,24 @@ impl StoredPipeline {
         [source, sink]: [&Settings; 2],
         recheck: Option<Duration>,
     ) -> Result<(Comparison, Vec<Listed>), CommandError> {
-        if self.waits {
+        if self.waits_for_catch_up {
             self.finish_rebuilds(api).await?;
             self.catch_up(api).await?;
         }
 
         let mut verifier = self.verifier(host, sink)?;
-        let mut whole = Comparison::default();
-        let mut listed = Vec::new();
+        let mut combined = Comparison::default();
+        let mut all_tables = Vec::new();
         let mut progress = api.operator().progress();
         let mut options = CopyOptions::default();
         options.base.recheck = recheck.unwrap_or(options.base.recheck);
+
+        // A source whose connector reads the rows is compared in one session.
         if let Some(rows) = self.open_rows(source, options.base.statement_timeout).await? {
             verifier.connect(api.operator(), options.base.statement_timeout).await?;
             let all = rows.tables();
             let mut tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
+            // A table that the source cannot capture is reported as unchecked.
             let mut uncaptured = Vec::new();
             tables.retain(|Listed { name, .. }| {
                 let reason = rows.uncaptured(name);
@@ -340,9 +346,9 @@ impl StoredPipeline {
                 (MAX_KEYS / tables.len().max(1)).clamp(options.base.max_keys, MAX_TABLE_KEYS);
             let mut side = SourceRows::new(rows, &tables, options);
             side.has_default_recheck = recheck.is_none();
-            whole = verifier.compare_rows(api.operator(), side, Some(&pipeline.sink)).await?;
-            whole.unchecked.extend(uncaptured);
-            return Ok((whole, all));
+            combined = verifier.compare_rows(api.operator(), side, Some(&pipeline.sink)).await?;
+            combined.unchecked.extend(uncaptured);
+            return Ok((combined, all));
         }
 
         for address in self.addresses(source)? {
@@ -359,16 +365,16 @@ impl StoredPipeline {
             side.is_whole = tables.len() == all.len();
             side.has_default_recheck = recheck.is_none();
             let part = verifier.compare(api.operator(), side, Some(&pipeline.sink)).await?;
-            whole.reports.extend(part.reports);
-            whole.notes.extend(part.notes);
-            whole.definitions.extend(part.definitions);
-            whole.access.extend(part.access);
-            whole.remarks.extend(part.remarks);
-            whole.unchecked.extend(part.unchecked);
-            whole.is_cut_over |= part.is_cut_over;
-            listed.extend(all);
+            combined.reports.extend(part.reports);
+            combined.notes.extend(part.notes);
+            combined.definitions.extend(part.definitions);
+            combined.access.extend(part.access);
+            combined.remarks.extend(part.remarks);
+            combined.unchecked.extend(part.unchecked);
+            combined.is_cut_over |= part.is_cut_over;
+            all_tables.extend(all);
         }
-        Ok((whole, listed))
+        Ok((combined, all_tables))
     }
 }
 
@@ -379,7 +385,7 @@ fn refused(what: impl Into<String>) -> CommandError {
 
 /// Returns the report of `highwater verify`, with the verdict and each table's remedy.
 /// `can_repair` is true if a repair of this one copy is worth trying.
-fn result(
+fn finished_comparison(
     comparison: &Comparison,
     pipeline: &Pipeline,
     all: &[Listed],
@@ -390,7 +396,8 @@ fn result(
         entry.keys.truncate(Options::default().max_keys);
         entry.keys.shrink_to_fit();
         entry.table = Some(qualified(&report.source));
-        entry.remedy = report.is_different().then(|| remedy(comparison, pipeline, all, report));
+        entry.remedy =
+            report.is_different().then(|| table_remedy(comparison, pipeline, all, report));
     }
 
     let mut error = verdict::outcome(comparison, Some(pipeline), all, false).err();
@@ -415,7 +422,7 @@ fn result(
     build!(FinishedComparison { report: result, state, error: error.map(ErrorObject::of) })
 }
 
-fn remedy(
+fn table_remedy(
     comparison: &Comparison,
     pipeline: &Pipeline,
     all: &[Listed],

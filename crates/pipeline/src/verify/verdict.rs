@@ -36,7 +36,7 @@ pub(crate) fn outcome(
         return Err(CommandError::unchanged(Exit::Failed, DIFFERENT, what).remedy(advice));
     }
 
-    completeness(&comparison.reports)?;
+    require_complete(&comparison.reports)?;
     if is_strict && !comparison.unchecked.is_empty() {
         let what = "the compared values are equal, but --strict rejects unchecked ones";
         return Err(CommandError::unchanged(Exit::Failed, INCOMPLETE, what)
@@ -56,22 +56,23 @@ pub(crate) fn outcome(
 
 /// Fails if no table was compared, or if any table was not confirmed to be equal in the source and
 /// target databases.
-fn completeness(reports: &[TableReport]) -> Result<(), CommandError> {
+fn require_complete(reports: &[TableReport]) -> Result<(), CommandError> {
     if reports.is_empty() {
         let what = "the source has no tables to compare";
         return Err(CommandError::unchanged(Exit::NotFound, INCOMPLETE, what)
             .remedy("check the source URL and the user's privileges"));
     }
 
-    let unknown = reports.iter().filter(|report| !report.is_equal()).count();
-    if unknown == 0 {
+    let unconfirmed = reports.iter().filter(|report| !report.is_equal()).count();
+    if unconfirmed == 0 {
         return Ok(());
     }
 
     let mut errors = reports.iter().flat_map(|report| &report.error);
     let exit =
         if errors.any(|error| error.cause == Cause::Denied) { Exit::Denied } else { Exit::Failed };
-    let what = format!("{unknown} of {} tables could not be compared completely", reports.len());
+    let what =
+        format!("{unconfirmed} of {} tables could not be compared completely", reports.len());
     Err(CommandError::unchanged(exit, INCOMPLETE, what).remedy(
         "fix the errors above, or add a longer --recheck for unsettled rows; then run this command again",
     ))

@@ -32,7 +32,7 @@ const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Error codes that are retried, because the server is starting or its worker group is rebalancing.
-const TRANSIENT: [&str; 3] = ["SERVER_STARTING", "WORKERS_REBALANCING", "REQUEST_NOT_DONE"];
+const TRANSIENT_CODES: [&str; 3] = ["SERVER_STARTING", "WORKERS_REBALANCING", "REQUEST_NOT_DONE"];
 
 pub(crate) const UNSUPPORTED: &str = "BARRIER_UNSUPPORTED";
 
@@ -46,12 +46,12 @@ pub(crate) async fn pause_since(began: Instant, limit: Duration) {
 pub(crate) async fn through_outage<T>(
     mut request: impl AsyncFnMut() -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    let mut since = None;
+    let mut outage_start = None;
     loop {
         match request().await {
             Err(error)
-                if (error.exit == Exit::Unreachable || TRANSIENT.contains(&&*error.code))
-                    && since.get_or_insert_with(Instant::now).elapsed() < OUTAGE_TIMEOUT =>
+                if (error.exit == Exit::Unreachable || TRANSIENT_CODES.contains(&&*error.code))
+                    && outage_start.get_or_insert_with(Instant::now).elapsed() < OUTAGE_TIMEOUT =>
             {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -90,14 +90,18 @@ pub(crate) async fn barrier(api: &dyn Server, source: &str) -> Result<Reached, C
             Err(error) => return Err(error),
         };
         if answer.state == BarrierState::Reached {
-            return reached(answer);
+            return decode_reached(answer);
         }
+        // The next request continues to wait for the same barrier.
         body.barrier = answer.barrier.flatten();
     }
 }
 
-/// Rejects an incomplete answer, because offset 0 or an empty list would mean "caught up".
-fn reached(Barrier { trail, offset, stale_tables, .. }: Barrier) -> Result<Reached, CommandError> {
+/// Decodes a barrier that was reached. Rejects an incomplete answer, because offset 0 or an empty list would mean
+/// "caught up".
+fn decode_reached(
+    Barrier { trail, offset, stale_tables, .. }: Barrier,
+) -> Result<Reached, CommandError> {
     let offset = if trail.is_some() { offset.and_then(|text| text.parse().ok()) } else { Some(0) };
     let (offset, stale_tables) = offset.zip(stale_tables).ok_or_else(|| {
         let what = "the server's barrier lacks its offset or its stale tables";
@@ -133,18 +137,21 @@ pub(super) async fn confirmed_offset(
             ControlFlow::Continue(limit) => limit,
             ControlFlow::Break(offset) => break offset,
         };
-        through_outage(async || no_stopped_table(api, sink).await).await?;
+        through_outage(async || require_no_stopped_table(api, sink).await).await?;
         pause_since(began, limit).await;
     };
     while through_outage(async || is_filling(api, sink).await).await? {
-        through_outage(async || no_stopped_table(api, sink).await).await?;
+        through_outage(async || require_no_stopped_table(api, sink).await).await?;
         pause_since(began, POLL_INTERVAL).await;
     }
     Ok(offset)
 }
 
 /// Fails if a table needs an operator. The sink runs on for its other tables, but confirms nothing.
-pub(crate) async fn no_stopped_table(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
+pub(crate) async fn require_no_stopped_table(
+    api: &dyn Server,
+    sink: &str,
+) -> Result<(), CommandError> {
     let status = Client::new(api).status(sink).await?;
     let Some(task) = status.tasks.first() else { return Ok(()) };
     match task.fact("table_failure").zip(task.fact("table_remedy")) {
@@ -201,6 +208,7 @@ pub(crate) struct TrailEnd {
     sink_offset: u64,
 }
 
+/// Reads the end of a sink's trail, from the plan for a move of the sink to the far future.
 pub(crate) async fn trail_end(api: &dyn Server, sink: &str) -> Result<TrailEnd, CommandError> {
     // Planning a move changes nothing, and no record is later than this time.
     let target = build!(MoveRequest { to: "9000-01-01T00:00:00Z".to_owned() });
@@ -215,6 +223,7 @@ pub(crate) async fn trail_end(api: &dyn Server, sink: &str) -> Result<TrailEnd, 
     })
 }
 
+/// Returns a connector's first stored offset, or null if it has none.
 pub(crate) async fn stored_offset(
     api: &dyn Server,
     connector: &str,

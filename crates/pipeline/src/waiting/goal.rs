@@ -24,6 +24,7 @@ pub(crate) struct Goal<'a> {
     /// The source database, if it can be queried.
     source: Option<Endpoint>,
     copies: Box<dyn TargetCheck + 'a>,
+    /// False once a barrier request has been refused as unsupported. The source's log position is used instead.
     has_barriers: bool,
 }
 
@@ -46,6 +47,7 @@ impl<'a> Goal<'a> {
         }
 
         loop {
+            // Each round waits for a new end of the trail, until the target's own check finds it complete.
             let end = self.trail_end(api, names).await?;
             let confirmed = catch_up::confirmed_offset(api, names.sink, end).await?;
             let state = loop {
@@ -56,7 +58,7 @@ impl<'a> Goal<'a> {
                 }
             };
             if state == TargetState::Complete {
-                through_outage(async || no_stale_table(api, names).await).await?;
+                through_outage(async || require_no_stale_table(api, names).await).await?;
                 return Ok(end);
             }
         }
@@ -74,7 +76,7 @@ impl<'a> Goal<'a> {
                 Ok(reached) => {
                     let tables = reached.stale_tables;
                     return match first_selected(api, names, tables, |it| &it.table).await? {
-                        Some(table) => Err(stale(names.source, &table)),
+                        Some(table) => Err(stale_table_error(names.source, &table)),
                         None => Ok(reached.offset),
                     };
                 }
@@ -158,26 +160,29 @@ async fn first_selected<T>(
 
 /// Fails if the source connector reports a selected table as stale, or reports that its last
 /// snapshot failed.
-async fn no_stale_table(api: &dyn Server, names: Connectors<'_>) -> Result<(), CommandError> {
+async fn require_no_stale_table(
+    api: &dyn Server,
+    names: Connectors<'_>,
+) -> Result<(), CommandError> {
     let source = names.source;
     let status = Client::new(api).status(source).await?;
     let entries =
         status.tasks.iter().flat_map(|task| TaskDetails::of(&task.highwater).stale_tables);
     let tables = entries.map(|entry| decode(&entry)).collect::<Result<Vec<StaleTable>, _>>()?;
     if let Some(table) = first_selected(api, names, tables, |it| &it.table).await? {
-        return Err(stale(source, &table));
+        return Err(stale_table_error(source, &table));
     }
     let report: SnapshotProgress = fetch(api, &own_path(source, "/snapshots")).await?;
-    let is_bad =
+    let is_failed_or_stale =
         |entry: &TableSnapshot| matches!(entry.state, SnapshotState::Failed | SnapshotState::Stale);
-    let bad: Vec<_> = report.tables.into_iter().filter(is_bad).collect();
-    match first_selected(api, names, bad, |it| &it.table).await? {
+    let incomplete_tables: Vec<_> = report.tables.into_iter().filter(is_failed_or_stale).collect();
+    match first_selected(api, names, incomplete_tables, |it| &it.table).await? {
         Some(entry) => Err(incomplete(source, &entry.table, &entry.state, &or_dash(&entry.reason))),
         None => Ok(()),
     }
 }
 
-fn stale(source: &str, entry: &StaleTable) -> CommandError {
+fn stale_table_error(source: &str, entry: &StaleTable) -> CommandError {
     incomplete(source, &entry.table, &SnapshotState::Stale, &entry.reason)
 }
 

@@ -19,15 +19,16 @@ pub(super) async fn wait(
     name: &str,
     source: &mut Endpoint,
 ) -> Result<(), CommandError> {
-    let stored = async || Ok(stored_position(&stored_offset(api, name).await?));
-    while through_outage(stored).await?.is_none()
+    let read_position = async || Ok(stored_position(&stored_offset(api, name).await?));
+    while through_outage(read_position).await?.is_none()
         || through_outage(async || has_snapshot(api, name).await).await?
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     let end = log_end(&mut source.connect(api.operator(), STATEMENT_TIMEOUT).await?).await?;
-    while through_outage(stored).await? < Some(end) {
+    // A position is the two halves of a PostgreSQL LSN, or a binary log's number and an offset in that file.
+    while through_outage(read_position).await? < Some(end) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -66,8 +66,8 @@ impl DatabaseCoverage {
         let mut gaps = Vec::new();
         for column in old.iter().filter(is_needed) {
             let name = &column.described.name;
-            let cause = match namesake(new, column) {
-                Some(copy) if !lacking.contains(name) && is_alike(column, copy) => continue,
+            let cause = match find_same_name(new, column) {
+                Some(copy) if !lacking.contains(name) && is_compatible(column, copy) => continue,
                 Some(_) if !lacking.contains(name) => {
                     format!("{table}.{name} has another type or key in the new database")
                 }
@@ -76,13 +76,14 @@ impl DatabaseCoverage {
             gaps.push(gap(Some(name), cause));
         }
 
-        for extra in new.iter().filter(is_needed).filter(|it| namesake(old, it).is_none()) {
+        for extra in new.iter().filter(is_needed).filter(|it| find_same_name(old, it).is_none()) {
             let name = &extra.described.name;
             gaps.push(gap(Some(name), format!("only the new database has {table}.{name}")));
         }
         gaps
     }
 
+    /// Returns a cause if the new database does not log a table's old rows, although the old one does.
     fn lacking_old_rows(&self, table: &str) -> Option<String> {
         let unlogged = self.new.old_values.iter().find(|it| it.table == table)?;
         if self.old.old_values.iter().any(|it| it.table == table) {
@@ -93,12 +94,17 @@ impl DatabaseCoverage {
     }
 }
 
-fn namesake<'a>(columns: &'a [SourceColumn], column: &SourceColumn) -> Option<&'a SourceColumn> {
+fn find_same_name<'a>(
+    columns: &'a [SourceColumn],
+    column: &SourceColumn,
+) -> Option<&'a SourceColumn> {
     columns.iter().find(|other| other.described.name == column.described.name)
 }
 
-fn is_alike(old: &SourceColumn, new: &SourceColumn) -> bool {
+/// Returns true if two columns have the same or related types, and both or neither belong to the key.
+fn is_compatible(old: &SourceColumn, new: &SourceColumn) -> bool {
     let types = [old, new].map(|it| it.base_type.as_ref().unwrap_or(&it.described.source_type));
+    // Compare the families without the length and the sign, as in `int(11) unsigned`.
     let names = types.map(|text| text.split('(').next().unwrap_or_default());
     let names = names.map(|name| name.trim_end_matches(" unsigned"));
     let are_related = TYPE_FAMILIES.iter().any(|all| names.iter().all(|name| all.contains(name)));

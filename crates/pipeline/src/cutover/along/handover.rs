@@ -78,6 +78,7 @@ impl SourceHandover<'_> {
             settings.insert(PASSWORD.to_owned(), reference.to_owned());
         }
 
+        // The three branches: the old address; a finished handover; a handover that was interrupted.
         if !reads(&source, self.target) {
             self.leave(&source, old).await?;
 
@@ -111,7 +112,7 @@ impl SourceHandover<'_> {
             end = Some(reached.offset);
         }
 
-        match self.record(name, end.is_some()).await {
+        match self.record_staying_sinks(name, end.is_some()).await {
             Err(error) if is_unavailable(&error) => {}
             recorded => recorded?,
         }
@@ -122,12 +123,12 @@ impl SourceHandover<'_> {
 
         let settings = settings_of(&source.config);
         let database = local_source(self.kinds, &settings, old.unwrap_or(self.target))?;
-        let mut kept = database.objects.clone();
-        if old.is_some() && !kept.is_empty() && !adopts_position(&source.config) {
-            kept = self.drop_objects(name, &database).await?;
+        let mut remaining_objects = database.objects.clone();
+        if old.is_some() && !remaining_objects.is_empty() && !adopts_position(&source.config) {
+            remaining_objects = self.drop_objects(name, &database).await?;
         }
 
-        for SourceObject { label, sql, .. } in kept {
+        for SourceObject { label, sql, .. } in remaining_objects {
             self.log.warn(&format!(
                 "{label} stays in the database that {name} has left. If nothing else uses it, run there: {sql};"
             ));
@@ -137,7 +138,7 @@ impl SourceHandover<'_> {
 
     /// Stores in the pipeline's state which sinks stay behind. If the trail `is_complete`, it also
     /// stores the generation that ends, so that webhooks do not report missed changes.
-    async fn record(&self, name: &str, is_complete: bool) -> Result<()> {
+    async fn record_staying_sinks(&self, name: &str, is_complete: bool) -> Result<()> {
         let pipeline: PipelineStatus = fetch(self.api, &route(name, "status")).await?;
         let Some(mut state) = pipeline.cutover else { return Ok(()) };
 
@@ -209,7 +210,9 @@ impl SourceHandover<'_> {
             copy.settings.insert(DEFINITIONS_URL.to_owned(), self.target.url(true));
             match self.password_reference.unwrap_or(self.target.part("password")) {
                 "" => copy.settings.remove(DEFINITIONS_PASSWORD),
-                own => copy.settings.insert(DEFINITIONS_PASSWORD.to_owned(), own.to_owned()),
+                password => {
+                    copy.settings.insert(DEFINITIONS_PASSWORD.to_owned(), password.to_owned())
+                }
             };
             client.put_config(&copy.name, &json!(copy.settings)).await?;
         }
@@ -223,12 +226,16 @@ pub(super) async fn is_active(api: &dyn Server, name: &str) -> Result<bool> {
 }
 
 /// Returns a source's settings with the address and the login of another database.
-pub(super) fn settings_at(kinds: &Kinds, stored: &Settings, at: &Endpoint) -> Result<Settings> {
-    let url = at.login_url();
+pub(super) fn settings_at(
+    kinds: &Kinds,
+    stored: &Settings,
+    database: &Endpoint,
+) -> Result<Settings> {
+    let url = database.login_url();
     let form = kinds.source(&url)?;
     let parsed = form.settings(&url, &|_| None).map_err(|cause| invalid_url("target", &cause))?;
     let mut connection = parsed.connection;
-    if at.engine == Engine::MySql {
+    if database.engine == Engine::MySql {
         // This list selects tables, and can have more databases than the URL.
         connection.remove(form.database_key());
     }
@@ -246,14 +253,14 @@ pub(super) fn settings_at(kinds: &Kinds, stored: &Settings, at: &Endpoint) -> Re
 pub(super) fn local_source<'a>(
     kinds: &'a Kinds,
     stored: &Settings,
-    at: &Endpoint,
+    login: &Endpoint,
 ) -> Result<SourceDatabase<'a>> {
     let class = setting(stored, CLASS);
     let connector = kinds.source_of_class(class);
     let connector =
         connector.ok_or_else(|| CommandError::usage(format!("{class} is no source")))?;
 
-    let config = connector.config().parse_known(&settings_at(kinds, stored, at)?);
+    let config = connector.config().parse_known(&settings_at(kinds, stored, login)?);
     let config = config.map_err(|problems| CommandError::usage(listed(&problems)))?;
     Ok(SourceDatabase::new(connector, config))
 }

@@ -39,7 +39,7 @@ use crate::source::plan::TRAIL;
 type Result<T> = std::result::Result<T, CommandError>;
 
 /// The most bytes of a stored plan. The marker must fit MySQL's `text`.
-const STORED_BYTES: usize = 20_000;
+const MAX_STORED_BYTES: usize = 20_000;
 
 impl CutoverRun<'_> {
     /// Decides whether the other destinations move, and names each one that stays. Changes nothing.
@@ -66,7 +66,7 @@ impl CutoverRun<'_> {
                 continue;
             }
             if self.options.destination.is_none() {
-                self.warn_of_released_command(&readers);
+                self.warn_of_unmoved_readers(&readers);
                 continue;
             }
 
@@ -89,7 +89,8 @@ impl CutoverRun<'_> {
         Ok(Some(relocation))
     }
 
-    fn warn_of_released_command(&self, readers: &[TrailReader]) {
+    /// Warns that `highwater cutover`, unlike `highwater pipeline cutover`, moves no other destination.
+    fn warn_of_unmoved_readers(&self, readers: &[TrailReader]) {
         for TrailReader { name, .. } in readers {
             self.log.warn(&format!(
                 "destination {name} stays with the old database, because only highwater pipeline \
@@ -117,7 +118,7 @@ impl CutoverRun<'_> {
                 password_reference: relocation.password_reference.as_deref(),
                 staying: relocation.staying.get(source).map(Vec::as_slice).unwrap_or_default(),
             };
-            Box::pin(handover.run(source, Some(&old))).await.map_err(unfinished)?;
+            Box::pin(handover.run(source, Some(&old))).await.map_err(unfinished_move_error)?;
         }
         Ok(())
     }
@@ -131,7 +132,7 @@ impl CutoverRun<'_> {
         Ok([Endpoint::parse("target", &new, &())?, Endpoint::parse("source", &old, &())?])
     }
 
-    /// After an interruption, the old database may have been written, and no sink can apply that.
+    /// Warns if the old database was written after an interruption, because no sink can apply that.
     async fn warn_of_late_changes(&mut self, marker: &Marker) -> Result<()> {
         let source = Client::new(self.api).connector(&marker.connector).await?;
         if !reads(&source, &self.source) || !handover::is_active(self.api, &source.name).await? {
@@ -141,7 +142,7 @@ impl CutoverRun<'_> {
         let sink = Connector::new(&marker.sink, json!({ "topics": source.config[TRAIL] }));
         match self.refuse_later_records(&Pipeline::new(source, sink), marker).await {
             Err(error) if error.code == CHANGED => {
-                let listing = self.listing(marker);
+                let listing = self.list_changes_command(marker);
                 self.log.warn(&format!("{}, unlike the other destinations: {listing}", error.what));
                 Ok(())
             }
@@ -199,7 +200,7 @@ pub(super) async fn return_without_source(
     }
 
     for (source, names) in sources {
-        Box::pin(handover.run(source, None)).await.map_err(unfinished)?;
+        Box::pin(handover.run(source, None)).await.map_err(unfinished_move_error)?;
 
         let arguments = shell_word(source) + &url_flag(api);
         log.warn(&format!(
@@ -234,8 +235,8 @@ async fn revealing_rename(
     readers: &[TrailReader],
     way_back: &str,
 ) -> Result<Option<String>> {
-    let own = versions(api, &source.name).await?;
-    let hides_values = own.iter().any(|table| !table.identity.hidden.is_empty())
+    let source_versions = versions(api, &source.name).await?;
+    let hides_values = source_versions.iter().any(|table| !table.identity.hidden.is_empty())
         || readers.iter().any(TrailReader::is_selective);
     if !hides_values || reads(source, target) {
         return Ok(None);
@@ -247,10 +248,10 @@ async fn revealing_rename(
     for (table, columns) in catalog.tables {
         in_database.insert(table, columns.into_iter().map(|it| it.described.name).collect());
     }
-    Ok(doubtful_rename(&own, &versions(api, way_back).await?, &in_database))
+    Ok(doubtful_rename(&source_versions, &versions(api, way_back).await?, &in_database))
 }
 
-fn unfinished(error: CommandError) -> CommandError {
+fn unfinished_move_error(error: CommandError) -> CommandError {
     let error = if error.remedy.is_empty() { error.remedy(RETRY) } else { error };
     error.kept(
         "the cut-over; start no application until this command has succeeded, because the other \
@@ -268,7 +269,7 @@ fn add_source(relocation: &mut Relocation, source: &str, readers: &[TrailReader]
     for TrailReader { name, obstacle, lacking, .. } in readers {
         let Some(cause) = obstacle.clone() else { continue };
         let mut staying = build!(StayingDestination { name: name.clone(), cause });
-        if json!([&*relocation, lacking]).to_string().len() <= STORED_BYTES {
+        if json!([&*relocation, lacking]).to_string().len() <= MAX_STORED_BYTES {
             staying.lacking.clone_from(lacking);
         }
         relocation.staying.entry(source.to_owned()).or_default().push(staying);
@@ -278,13 +279,13 @@ fn add_source(relocation: &mut Relocation, source: &str, readers: &[TrailReader]
 /// Describes each reader of one source that cannot move.
 fn staying_behind(readers: &[TrailReader]) -> Vec<Difference> {
     let stream = readers.iter().find(|reader| reader.is_stream && reader.obstacle.is_some());
-    let shared = stream.map(|TrailReader { name, .. }| {
+    let blocked_by_stream = stream.map(|TrailReader { name, .. }| {
         format!("it can move only together with {name}, which is a stream; narrow or remove that")
     });
     let effect = if can_move(readers) { " and is stopped" } else { "" };
 
     let describe = |reader: &TrailReader| {
-        let cause = reader.obstacle.as_ref().or(shared.as_ref())?;
+        let cause = reader.obstacle.as_ref().or(blocked_by_stream.as_ref())?;
         let what = format!("stays with the old database{effect}, because {cause}");
         Some(Difference::new(&format!("destination {}", reader.name), what, Impact::Minor))
     };

@@ -112,6 +112,7 @@ pub(super) async fn moved_sources<'a>(
     Ok(moved)
 }
 
+/// Removes the number from the name of a way back: `shop-back2` becomes `shop-back`.
 fn series_of(name: &str) -> &str {
     name.trim_end_matches(|letter: char| letter.is_ascii_digit())
 }

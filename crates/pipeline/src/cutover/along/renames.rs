@@ -20,39 +20,42 @@ struct DescribedRename {
 }
 
 /// Describes a rename after which a name could give one table or column the rules of another.
-/// `own` and `way_back` are the descriptions of the two sources, and `old` is the old database.
+/// `source_versions` and `way_back` are the descriptions of the two sources, and `old` is the old database.
 ///
 /// A column that has merely vanished is safe, because every column that could be it is withheld.
 pub(super) fn doubtful_rename(
-    own: &[TableDescription],
+    source_versions: &[TableDescription],
     way_back: &[TableDescription],
     old: &ColumnNames,
 ) -> Option<String> {
-    let mut known = ColumnNames::new();
-    for table in SchemaHistory::new(own.to_vec()).current() {
+    let mut source_columns = ColumnNames::new();
+    for table in SchemaHistory::new(source_versions.to_vec()).current() {
         let names = columns_of(&table).into_iter().map(|(_, name)| name.to_owned());
-        known.insert(table.table.clone(), names.collect());
+        source_columns.insert(table.table.clone(), names.collect());
     }
-    let has = |names: &ColumnNames, table: &str, column: &str| {
+    let has_column = |names: &ColumnNames, table: &str, column: &str| {
         names.get(table).is_some_and(|columns| columns.contains(column))
     };
-    let is_in_both =
-        |table: &str, column: &str| has(&known, table, column) && has(old, table, column);
+    let is_in_both = |table: &str, column: &str| {
+        has_column(&source_columns, table, column) && has_column(old, table, column)
+    };
 
+    // The old database is ahead if only the way back has seen the rename, and behind if it still has
+    // the former name. A column's rename matters only if both sides use one of its two names.
     let is_ahead = |DescribedRename { table, former, present }: &&DescribedRename| match table {
         Some(table) => is_in_both(table, former) || is_in_both(table, present),
         None => true,
     };
     let is_behind = |DescribedRename { table, former, present }: &&DescribedRename| match table {
         Some(table) => {
-            has(old, table, former)
-                && known.get(table) != old.get(table)
+            has_column(old, table, former)
+                && source_columns.get(table) != old.get(table)
                 && (is_in_both(table, former) || is_in_both(table, present))
         }
         None => old.contains_key(former) && !old.contains_key(present),
     };
 
-    let followed = renames_in(own);
+    let followed = renames_in(source_versions);
     let applied = renames_in(way_back);
     let ahead = applied.difference(&followed).find(is_ahead);
     let DescribedRename { table, former, present } =

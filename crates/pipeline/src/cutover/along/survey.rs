@@ -33,10 +33,10 @@ use crate::observe::row_rules::NoTopics;
 use crate::source::plan::TRAIL;
 
 /// The name under which the server checks the new database as a source. Nothing is created.
-const TRIAL: &str = "highwater_cutover_check";
+const TRIAL_NAME: &str = "highwater_cutover_check";
 
 /// The name with which `--accept` cuts over although the new database cannot be read.
-const STAYING: &str = "destinations stay";
+const ACCEPT_STAYING: &str = "destinations stay";
 
 const TABLE_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
 
@@ -62,6 +62,7 @@ impl CutoverRun<'_> {
         Ok(())
     }
 
+    /// Returns an obstacle for all readers that the server's settings and state show.
     async fn obstacle_in_server(
         &mut self,
         pipeline: &Pipeline,
@@ -137,15 +138,16 @@ impl CutoverRun<'_> {
         }
 
         let mut trial = settings_at(&self.kinds, &present, &new)?;
-        trial.extend(["name", TRAIL].map(|key| (key.to_owned(), TRIAL.to_owned())));
+        trial.extend(["name", TRAIL].map(|key| (key.to_owned(), TRIAL_NAME.to_owned())));
         trial.extend(sink_reference(&pipeline.sink, &new).map(|it| (PASSWORD.to_owned(), it)));
         // The handover drops the old slot first, which frees its name.
         if old_session.server == new_session.server && !adopts_position(&source.config) {
-            trial.entry(SLOT.to_owned()).and_modify(|name| TRIAL.clone_into(name));
+            trial.entry(SLOT.to_owned()).and_modify(|name| TRIAL_NAME.clone_into(name));
         }
         self.unmet_prerequisites(&trial, readers).await
     }
 
+    /// Records the tables that `pipeline` has copied with all their rows, and under their own names.
     async fn add_copies(
         &mut self,
         coverage: &mut DatabaseCoverage,
@@ -168,23 +170,24 @@ impl CutoverRun<'_> {
         Ok(())
     }
 
-    /// These can be fixed or may pass, so the readers stay behind only if the operator accepts that.
+    /// Checks the new database as a source. Unmet prerequisites can be fixed or may be temporary, so
+    /// they are an error unless the operator accepts that the readers stay behind.
     async fn unmet_prerequisites(
         &self,
         trial: &Settings,
         readers: &[TrailReader],
     ) -> Result<Option<String>> {
-        let checked = configs::check(self.api, TRIAL, &json!(trial), true).await;
+        let checked = configs::check(self.api, TRIAL_NAME, &json!(trial), true).await;
         let ready = checked
             .and_then(|all| prerequisites_of("new database", &all.unwrap_or_default(), RETRY));
         let Err(error) = ready else { return Ok(None) };
 
-        if self.log.accepts(STAYING) {
+        if self.log.accepts(ACCEPT_STAYING) {
             return Ok(Some(format!("the new database is not ready as a source: {}", error.code)));
         }
 
         let names = names_of(readers).join(", ");
-        let accept = format!("to leave them there, add --accept '{STAYING}'. Otherwise ");
+        let accept = format!("to leave them there, add --accept '{ACCEPT_STAYING}'. Otherwise ");
         let steps = remedy![accept, error.details.remedy.clone()];
         Err(error.after(&format!("{names} would stay with the old database: ")).remedy(steps))
     }

@@ -63,6 +63,7 @@ impl KnownTables {
         let is_masked = |name: &String| {
             shape.columns().iter().any(|it| it.source == *name && it.mask.is_some())
         };
+        // For a generated column, `constraint` is its name and `column` is one of its inputs.
         let inputs = self
             .constraints
             .iter()
@@ -134,6 +135,7 @@ impl<'a> DestinationView<'a> {
         }
     }
 
+    /// Returns the columns of a table that the destination receives.
     pub(super) fn columns<'s>(
         &'s self,
         table: &str,
@@ -146,19 +148,23 @@ impl<'a> DestinationView<'a> {
 
         let mut sent = Vec::new();
         for source in self.tables.catalog.tables.get(table).into_iter().flatten() {
-            let own = &source.described.name;
+            let source_name = &source.described.name;
             if source.is_excluded
-                || hidden.contains(own)
-                || self.narrowing.selection().excludes_column(&names, own)
+                || hidden.contains(source_name)
+                || self.narrowing.selection().excludes_column(&names, source_name)
             {
                 continue;
             }
 
-            let shaped = shape.and_then(|it| it.columns().iter().find(|it| it.source == *own));
-            let name =
-                if shape.is_some() { shaped.and_then(|it| it.target.as_ref()) } else { Some(own) };
+            let shaped =
+                shape.and_then(|it| it.columns().iter().find(|it| it.source == *source_name));
+            let name = if shape.is_some() {
+                shaped.and_then(|it| it.target.as_ref())
+            } else {
+                Some(source_name)
+            };
             let is_masked_by_source =
-                source.is_masked || by_source.iter().any(|it| it.name == *own);
+                source.is_masked || by_source.iter().any(|it| it.name == *source_name);
             if let Some(name) = name {
                 sent.push(SentColumn { source, shaped, name, is_masked_by_source });
             }

@@ -217,6 +217,7 @@ impl Checks<'_> {
     ) -> Result<()> {
         for ShapeFinding { error, is_warning, .. } in shape.check(catalog) {
             let mistake = self.shape_mistake(part, &error);
+            // Only an error in a new rule is fatal. A stored rule's error is a warning, and its warning is dropped.
             match (is_stored_rule(&error, before, shape.spec()), is_warning) {
                 (false, false) => return Err(mistake),
                 (true, true) => {}
@@ -307,12 +308,12 @@ impl Checks<'_> {
             return Ok(Vec::new());
         };
 
-        let without_key = |config: &Settings| {
+        let view_with_any_key = |config: &Settings| {
             let shape = DestinationShape::new(stored_shape(config), Some(ANY_KEY));
             DestinationView::new(view.tables, config, shape.unwrap_or_default())
         };
-        let earlier = without_key(before)?;
-        let later = without_key(&change.after)?;
+        let earlier = view_with_any_key(before)?;
+        let later = view_with_any_key(&change.after)?;
         let is_rekeyed = has_other_mask_key(before, &change.after);
 
         let mut tables = view.selected();

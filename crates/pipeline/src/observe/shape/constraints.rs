@@ -8,6 +8,8 @@ use highwater_verify::{Database, Engine};
 use crate::plan::shape::constraints::{ConstrainedColumn, ConstraintKind};
 
 // Each row has the kind, the constraint, its schema, table and column, and those of a parent.
+// `parse_row` explains the kinds. The four parts of this union select the NOT NULL columns, the declared
+// constraints, the inputs of generated columns, and the columns on which unique indexes depend.
 const POSTGRES_CONSTRAINTS: &str = "\
     SELECT kind, name, n.nspname, c.relname, a.attname, pn.nspname, p.relname, pa.attname FROM (
         SELECT 'n' AS kind, attname AS name, attrelid AS own, attnum::int AS number, 0::oid AS parent, 0 AS referred
@@ -55,18 +57,20 @@ pub(super) async fn of_database(
             .rows(POSTGRES_CONSTRAINTS)
             .await?
             .into_iter()
-            .filter_map(parsed)
+            .filter_map(parse_row)
             .collect());
     }
 
     let mut found = Vec::new();
     for sql in MYSQL_CONSTRAINTS {
-        found.extend(source.rows(sql).await?.into_iter().filter_map(parsed));
+        found.extend(source.rows(sql).await?.into_iter().filter_map(parse_row));
     }
 
     // Before MySQL 8.0.16 the view does not exist, and neither do such constraints.
     let checks = source.rows(MYSQL_CHECKS).await.unwrap_or_default();
-    for check in checks.into_iter().chain(source.rows(MYSQL_GENERATED).await?).filter_map(parsed) {
+    for check in checks.into_iter().chain(source.rows(MYSQL_GENERATED).await?).filter_map(parse_row)
+    {
+        // The expression's column names are between backticks.
         for column in check.column.split('`').skip(1).step_by(2) {
             found.push(ConstrainedColumn { column: column.to_owned(), ..check.clone() });
         }
@@ -74,7 +78,7 @@ pub(super) async fn of_database(
     Ok(found)
 }
 
-fn parsed(row: Vec<String>) -> Option<ConstrainedColumn> {
+fn parse_row(row: Vec<String>) -> Option<ConstrainedColumn> {
     let [kind, constraint, schema, table, column, parent_schema, parent, parent_column] =
         <[String; 8]>::try_from(row).ok()?;
     let kind = match kind.as_str() {
@@ -90,7 +94,7 @@ fn parsed(row: Vec<String>) -> Option<ConstrainedColumn> {
     Some(ConstrainedColumn { kind, constraint, table, column, parent_table, parent_column })
 }
 
-/// Does the same for a source whose connector reads its definitions. No copy gets its check
+/// Lists the constraints of a source whose connector reads its definitions. No copy gets its check
 /// constraints, and its descriptions do not show the inputs of computed columns.
 pub(super) fn of_definitions(definitions: &Definitions) -> Vec<ConstrainedColumn> {
     let mut found = Vec::new();
@@ -109,6 +113,7 @@ pub(super) fn of_definitions(definitions: &Definitions) -> Vec<ConstrainedColumn
             if !column.is_nullable {
                 found.push(part(ConstraintKind::NotNull, "", &column.name));
             }
+            // The expression's column names are between double quotes or brackets.
             for input in column.computed.split(['"', '[', ']']).skip(1).step_by(2) {
                 found.push(part(ConstraintKind::Generated, &column.name, input));
             }

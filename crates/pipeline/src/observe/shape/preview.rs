@@ -107,13 +107,14 @@ async fn sample(
     let mut expressions = Vec::new();
     for column in view.tables.catalog.tables.get(table).into_iter().flatten() {
         let name = column.described.name.as_str();
-        let own =
+        let sent_column =
             sent.iter().find(|it| it.source.described.name == name && !it.is_masked_by_source);
-        let mask = own.and_then(|it| it.shaped?.mask.as_ref());
+        let mask = sent_column.and_then(|it| it.shaped?.mask.as_ref());
+        // A condition and a hash need the whole value. Any other value is only shown, and so is truncated.
         let is_whole =
             tested.contains(&name) || mask.is_some_and(|it| *it.spec() == MaskSpec::Hash);
 
-        if is_whole || own.is_some() {
+        if is_whole || sent_column.is_some() {
             names.push(name);
             expressions.push(marked_text(engine, column, is_whole));
         }

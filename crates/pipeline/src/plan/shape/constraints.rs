@@ -106,14 +106,15 @@ impl SentTables {
     }
 
     fn conflict_of_reference<'a>(&self, key: &'a ConstrainedColumn) -> Option<MaskConflict<'a>> {
-        let own = self.column(&key.table, &key.column)?;
+        let referring = self.column(&key.table, &key.column)?;
         let parent = self.column(&key.parent_table, &key.parent_column)?;
 
-        let (table, column) = match (own, parent) {
+        // The masks of the two columns. The result is the column whose mask is reported.
+        let (table, column) = match (referring, parent) {
             (None, None) | (Some(AppliedMask { spec: MaskSpec::Null, .. }), _) => return None,
             // The referring column would show the parent's original values, in any destination.
             (None, Some(_)) => (&key.parent_table, &key.parent_column),
-            _ if own == parent || self.level == SchemaLevel::None => return None,
+            _ if referring == parent || self.level == SchemaLevel::None => return None,
             _ => (&key.table, &key.column),
         };
 

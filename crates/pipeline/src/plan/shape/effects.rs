@@ -1,4 +1,4 @@
-//! Says what a change of `where`, `columns`, `mask` or `rename` hides and reveals.
+//! Describes what a change of `where`, `columns`, `mask` or `rename` hides and reveals.
 
 use std::collections::BTreeSet;
 
@@ -37,10 +37,10 @@ impl ShapeDifference {
 
     pub(crate) fn between(before: &ShapeSpec, after: &ShapeSpec, is_rekeyed: bool) -> Self {
         let mut difference = Self::default();
-        let plain = TableShapeSpec::default();
+        let no_rules = TableShapeSpec::default();
 
         for table in before.0.keys().chain(after.0.keys()).collect::<BTreeSet<_>>() {
-            let [old, new] = [before, after].map(|it| it.0.get(table).unwrap_or(&plain));
+            let [old, new] = [before, after].map(|it| it.0.get(table).unwrap_or(&no_rules));
             difference.compare_conditions(table, old, new);
             difference.compare_columns(table, old, new);
             difference.compare_masks(table, old, new, is_rekeyed);
@@ -54,7 +54,7 @@ impl ShapeDifference {
         !self.hidden.is_empty() || !self.masked.is_empty()
     }
 
-    /// Does the same for values and rows.
+    /// Returns true if the next rules hide values or rows that the stored ones send.
     pub(crate) const fn hides_anything(&self) -> bool {
         self.hides_values() || !self.filtered.is_empty()
     }
@@ -68,12 +68,12 @@ impl ShapeDifference {
     }
 
     fn compare_columns(&mut self, table: &str, old: &TableShapeSpec, new: &TableShapeSpec) {
-        let only_in = |own: &TableShapeSpec, other: &TableShapeSpec| -> Vec<String> {
-            match (&own.columns, &other.columns) {
+        let only_in = |rules: &TableShapeSpec, other: &TableShapeSpec| -> Vec<String> {
+            match (&rules.columns, &other.columns) {
                 (_, None) => Vec::new(),
                 (None, Some(_)) => vec![format!("the unlisted columns of {table}")],
                 (Some(list), Some(_)) => {
-                    let extra = list.iter().filter(|column| !lists(other, column));
+                    let extra = list.iter().filter(|column| !includes_column(other, column));
                     extra.map(|column| format!("{table}.{column}")).collect()
                 }
             }
@@ -92,7 +92,7 @@ impl ShapeDifference {
     ) {
         for column in old.mask.keys().chain(new.mask.keys()).collect::<BTreeSet<_>>() {
             let list = match (old.mask.get(column), new.mask.get(column)) {
-                _ if !lists(new, column) => continue,
+                _ if !includes_column(new, column) => continue,
                 (None, _) => &mut self.masked,
                 (_, None) => &mut self.unmasked,
                 (_, Some(MaskSpec::Hash)) if is_rekeyed => &mut self.remasked,
@@ -147,7 +147,7 @@ pub(crate) fn shape_sentences(config: &Settings, readers: &str) -> Vec<String> {
     difference.steps("", readers).into_iter().map(|step| step.sentence).collect()
 }
 
-fn lists(rules: &TableShapeSpec, column: &str) -> bool {
+fn includes_column(rules: &TableShapeSpec, column: &str) -> bool {
     rules.columns.as_ref().is_none_or(|list| list.iter().any(|it| it == column))
 }
 

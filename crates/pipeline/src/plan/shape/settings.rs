@@ -25,6 +25,7 @@ pub(crate) fn has_other_mask_key(before: &Settings, after: &Settings) -> bool {
     let id = |config: &Settings| {
         config.get(MASK_KEY_ID).cloned().or_else(|| Some(mask_key_id(&stored_mask_key(config)?)))
     };
+    // The same reference can stand for another key, which only two stored ids can show.
     let is_unchanged = stored_mask_key(before) == stored_mask_key(after)
         && !(before.contains_key(MASK_KEY_ID) && after.contains_key(MASK_KEY_ID));
 

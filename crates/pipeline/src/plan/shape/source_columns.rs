@@ -1,4 +1,6 @@
 //! Converts between a source's `columns` and the items of its list of excluded columns.
+//!
+//! A "list" here is a [`ColumnList`]: one such item, which excludes all but the named columns of a table.
 
 use highwater_cdc::filter::internal::ColumnList;
 use highwater_cdc::rules::shape::ShapeSpec;
