@@ -18,14 +18,14 @@ pub fn line(topic: &str, partition: i32, record: &ReadRecord) -> String {
     // Writing to a `String` cannot fail.
     let _ = write!(line, "  {}", time_text(record.timestamp));
     for (name, value) in &record.headers {
-        let words = (name == HW_HEADER).then(|| Hw::decode(value).ok()).flatten();
-        let _ = match words {
-            Some(hw) => write!(line, "  [{}]", source(&hw)),
+        let decoded = (name == HW_HEADER).then(|| Hw::decode(value).ok()).flatten();
+        let _ = match decoded {
+            Some(hw) => write!(line, "  [{}]", source_position(&hw)),
             None => write!(line, "  {}={}", printable(name.as_bytes()), printable(value)),
         };
     }
-    let _ = write!(line, "  key {}", optional(record.key.as_deref()));
-    let _ = write!(line, "  value {}", optional(record.value.as_deref()));
+    let _ = write!(line, "  key {}", text_or_null(record.key.as_deref()));
+    let _ = write!(line, "  value {}", text_or_null(record.value.as_deref()));
     line
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn body(topic: &str, partition: i32, record: &ReadRecord) -> Record {
         value,
         value_hex,
         headers: headers.collect(),
-        source: hw_header(&record.headers).map(|hw| source(&hw))
+        source: hw_header(&record.headers).map(|hw| source_position(&hw))
     })
 }
 
@@ -65,7 +65,7 @@ fn text_or_hex(bytes: Option<&[u8]>) -> (Option<Option<String>>, Option<String>)
 }
 
 /// Formats the source database position that a record's `hw` header contains (rule P6).
-fn source(hw: &Hw) -> String {
+fn source_position(hw: &Hw) -> String {
     let mut words = Vec::new();
     match &hw.lane {
         Some(lane) => words.push(format!("{lane} {} event {}", hw.position, hw.index)),
@@ -91,7 +91,7 @@ fn source(hw: &Hw) -> String {
     printable(words.join(", ").as_bytes())
 }
 
-fn optional(bytes: Option<&[u8]>) -> String {
+fn text_or_null(bytes: Option<&[u8]>) -> String {
     bytes.map_or_else(|| "null".to_owned(), printable)
 }
 

@@ -82,10 +82,10 @@ pub(super) fn failed(error: impl Into<CommandError>) -> Response {
 
 async fn list(
     State(topics): State<Arc<Topics>>,
-    Extension(pass): Extension<Session>,
+    Extension(session): Extension<Session>,
 ) -> Result<Json<TopicList>, Response> {
     let mut all = topics.cluster.admin.topics().await.map_err(failed)?;
-    all.retain(|topic| pass.allows(Operation::Describe, Resource::Topic(&topic.name)));
+    all.retain(|topic| session.allows(Operation::Describe, Resource::Topic(&topic.name)));
     all.sort_by(|a, b| a.name.cmp(&b.name));
     // Not every cluster reports sizes to every client.
     let sizes = topics.cluster.admin.topic_sizes().await.unwrap_or_default();
@@ -157,14 +157,16 @@ async fn read(
             .remedy(format!("highwater topic show {topic}")));
     }
 
-    let edge = async |spec| {
+    let offset_at = async |spec| {
         let found = cluster.reader.list_offset(topic, *partition, spec).await;
         found.map(|found| found.map_or(0, |it| it.offset))
     };
-    let start = edge(OffsetSpec::Earliest).await?;
-    let end = edge(OffsetSpec::Latest).await?.max(start);
-    let newest = end - i64::try_from(limit).unwrap_or(0);
-    let first = from.unwrap_or(if q.is_empty() { newest } else { start }).clamp(start, end);
+    let start = offset_at(OffsetSpec::Earliest).await?;
+    let end = offset_at(OffsetSpec::Latest).await?.max(start);
+    // By default, a page shows the newest records, and a search begins at the oldest one.
+    let last_page_start = end - i64::try_from(limit).unwrap_or(0);
+    let first =
+        from.unwrap_or(if q.is_empty() { last_page_start } else { start }).clamp(start, end);
 
     let finder = memchr::memmem::Finder::new(q);
     let matches = |record: &ReadRecord| {
@@ -227,6 +229,7 @@ async fn filled_partitions(cluster: &Cluster, topic: &str) -> Vec<i32> {
 fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: usize) -> Record {
     let row = row_of(topic, &record);
     let mut omitted = 0;
+    // The headers' names are paid for first. A header whose name does not fit is omitted.
     record.headers.retain(|(name, value)| {
         let left = budget.checked_sub(name.len() + HEADER_OVERHEAD);
         omitted += if left.is_some() { 0 } else { name.len() + value.len() };
@@ -264,7 +267,7 @@ fn row_of(topic: &str, record: &ReadRecord) -> Option<ChangedRow> {
 async fn tables(
     State(topics): State<Arc<Topics>>,
     Path(name): Path<String>,
-    choice: Result<Query<TableQuery>, QueryRejection>,
+    query: Result<Query<TableQuery>, QueryRejection>,
 ) -> Result<Json<SourceTables>, Response> {
     let connector = topics.worker.summary(&name).ok_or_else(|| connector_not_found(&name))?;
     let Some(schema_topic) = &connector.schema_topic else {
@@ -272,7 +275,7 @@ async fn tables(
     };
 
     let all = row_history::descriptions(&topics.cluster, schema_topic).await.map_err(failed)?;
-    let TableQuery { table: wanted, versions, .. } = choice.map(|it| it.0).unwrap_or_default();
+    let TableQuery { table: wanted, versions, .. } = query.map(|it| it.0).unwrap_or_default();
     let versions = (versions == Some(true)).then(|| all.iter().map(without_data).collect());
     let topic = match topics.worker.record_layout(&name) {
         Some(layout) => {
@@ -298,10 +301,11 @@ fn without_data(original: &TableDescription) -> serde_json::Value {
         other => *other = None,
     }
 
-    let known = DescribedTypes::of(original);
+    // The labels of an enum or a set are removed from its logical type, and from a type name such as `enum('a','b')`.
+    let original_types = DescribedTypes::of(original);
     let mut types = None;
     for column in &mut table.columns {
-        let mut described = known.column(column);
+        let mut described = original_types.column(column);
         if let LogicalType::Enum(labels) | LogicalType::EnumSet(labels) = &mut described.logical {
             labels.clear();
         }

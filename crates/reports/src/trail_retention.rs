@@ -24,16 +24,16 @@ const CHECK_PAUSE: Duration = Duration::from_millis(200);
 /// offset only keeps more.
 const READ_PAUSE: Duration = Duration::from_secs(2);
 
-/// The time without a deletion after which a log that is short of space is checked at that pace.
+/// The time without a deletion after which the offsets are read only every [`READ_PAUSE`], although space is short.
 const FREEING_TIME: Duration = Duration::from_secs(30);
 
 /// The time after which a log that was short of space is again expected to hold a whole baseline.
 const CROWDED_TIME: Duration = Duration::from_hours(1);
 
-/// A smaller trail is not worth its history.
-const LEAST_BYTES: u64 = 1 << 20;
+/// The size up to which a trail is never freed early, because its history is worth more than its space.
+const MIN_TRAIL_BYTES: u64 = 1 << 20;
 
-/// A use of the log's limit and of its volume.
+/// A level of disk use: a share of the log's size limit, or an amount of free space on its volume.
 struct Threshold {
     percent: u64,
     free_bytes: u64,
@@ -87,6 +87,7 @@ impl TrailRetention {
         }
     }
 
+    /// Keeps the records that sinks still need, and frees confirmed ones while space is short.
     pub(crate) async fn follow(self) {
         let mut read_at = None::<Instant>;
         let mut crowded_at = None::<Instant>;
@@ -94,21 +95,24 @@ impl TrailRetention {
         loop {
             tokio::time::sleep(CHECK_PAUSE).await;
             let log = self.log.clone();
-            let Ok(is_short) = spawn_blocking(move || START.is_exceeded(&log.usage())).await else {
+            let Ok(is_short_of_space) =
+                spawn_blocking(move || START.is_exceeded(&log.usage())).await
+            else {
                 return;
             };
 
-            crowded_at = is_short.then(Instant::now).or(crowded_at);
+            crowded_at = is_short_of_space.then(Instant::now).or(crowded_at);
             self.worker.set_log_crowded(crowded_at.is_some_and(|at| at.elapsed() < CROWDED_TIME));
-            let is_freeing = is_short && freed_at.is_none_or(|at| at.elapsed() < FREEING_TIME);
+            let is_freeing =
+                is_short_of_space && freed_at.is_none_or(|at| at.elapsed() < FREEING_TIME);
             if !is_freeing && read_at.is_some_and(|at| at.elapsed() < READ_PAUSE) {
                 continue;
             }
 
             read_at = Some(Instant::now());
             let Ok(trails) = self.worker.trail_readers().await else { continue };
-            self.extend(&trails);
-            if !is_short {
+            self.protect_unconfirmed(&trails);
+            if !is_short_of_space {
                 freed_at = None;
             } else if Box::pin(self.free(trails)).await || freed_at.is_none() {
                 freed_at = Some(Instant::now());
@@ -116,7 +120,8 @@ impl TrailRetention {
         }
     }
 
-    fn extend(&self, trails: &[TrailReaders]) {
+    /// Protects each trail's unconfirmed records from expiry, and lifts that protection from all other topics.
+    fn protect_unconfirmed(&self, trails: &[TrailReaders]) {
         for topic in self.log.topics() {
             let trail = trails.iter().find(|trail| trail.topic == topic.name);
             if let Some(partition) = self.log.partition(&topic.name, 0) {
@@ -145,7 +150,8 @@ impl TrailRetention {
         let mut freeable = Vec::new();
         for trail in trails {
             let has_confirmed = self.log.partition(&trail.topic, 0).is_some_and(|it| {
-                it.size() > LEAST_BYTES && trail.needed_from > Some(it.watermarks_now().log_start)
+                it.size() > MIN_TRAIL_BYTES
+                    && trail.needed_from > Some(it.watermarks_now().log_start)
             });
             if has_confirmed && matches!(self.has_other_reader(&trail).await, Ok(false)) {
                 freeable.push(trail);
@@ -210,6 +216,7 @@ fn delete_confirmed(log: &Log, trails: &[TrailReaders]) -> bool {
     has_freed
 }
 
+/// Deletes the oldest of `parts` equal parts of the records before `confirmed`. Returns true if the start has advanced.
 fn delete_part(partition: &Partition, confirmed: i64, parts: i64) -> Result<bool, LogError> {
     let bounds = partition.watermarks_now();
     // An offset after the end belongs to an earlier topic of this name.

@@ -32,14 +32,16 @@ pub(super) struct ChangeCounts {
 pub(super) struct TrailCounts {
     topic_id: String,
     next: i64,
+    /// The trail's end offset at the last update.
     end: i64,
+    /// The times of the first and the last counted record.
     first_at: Option<i64>,
     last_at: Option<i64>,
     tables: HashMap<String, ChangeCounts>,
 }
 
 impl TrailCounts {
-    /// Returns `None` if no record has been counted, so that zero would be a guess.
+    /// Returns a table's counts, or `None` if no record has been counted, because zero would then be a guess.
     pub(super) fn of(&self, table: &str) -> Option<ChangeCounts> {
         self.first_at?;
         Some(self.tables.get(table).copied().unwrap_or_default())
@@ -67,7 +69,7 @@ impl TrailCounts {
         let start = reader.list_offset(trail, 0, OffsetSpec::Earliest).await?;
         let end = reader.list_offset(trail, 0, OffsetSpec::Latest).await?;
         let [start, end] = [start, end].map(|listed| listed.map_or(0, |it| it.offset));
-        self.follow(topic.id.to_string(), start, end);
+        self.restart_after_gap(topic.id.to_string(), start, end);
 
         let began = Instant::now();
         while self.next < end && began.elapsed() < READ_BUDGET {
@@ -79,7 +81,7 @@ impl TrailCounts {
     }
 
     /// Begins a new count unless this one can reach the trail's end without a gap.
-    fn follow(&mut self, topic_id: String, start: i64, end: i64) {
+    fn restart_after_gap(&mut self, topic_id: String, start: i64, end: i64) {
         let reachable = start.max(end - MAX_BACKLOG_RECORDS)..=end;
         if topic_id != self.topic_id || !reachable.contains(&self.next) {
             *self = Self { topic_id, next: start.max(end - LOOKBACK_RECORDS), ..Self::default() };
@@ -87,6 +89,7 @@ impl TrailCounts {
         self.end = end;
     }
 
+    /// Counts one record. A record that is not a change event is ignored.
     fn observe(&mut self, ReadRecord { offset, timestamp, key, value, headers, .. }: &ReadRecord) {
         let Ok(event) = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
         else {
@@ -96,7 +99,7 @@ impl TrailCounts {
         if event.operation == Operation::Ddl
             && let Ok(Some(change)) = event.schema_change()
         {
-            change.actions.iter().for_each(|action| self.alter(&change.table, action));
+            change.actions.iter().for_each(|action| self.apply_rename(&change.table, action));
         } else if let Some(table) = event.qualified_table() {
             self.add(table, event.operation, *timestamp);
         }
@@ -117,7 +120,8 @@ impl TrailCounts {
         counts.changed_at = Some(at);
     }
 
-    fn alter(&mut self, table: &str, action: &SchemaAction) {
+    /// Moves the counts of a renamed table to its new name.
+    fn apply_rename(&mut self, table: &str, action: &SchemaAction) {
         if let SchemaAction::TableRenamed { from } = action {
             let counts = self.tables.remove(from).unwrap_or_default();
             self.tables.insert(table.to_owned(), counts);
@@ -139,7 +143,7 @@ mod tests {
     #[test]
     fn changes_follow_a_rename_and_exclude_snapshot_rows() {
         let mut counts = counted();
-        counts.alter("s.b", &SchemaAction::TableRenamed { from: "s.a".to_owned() });
+        counts.apply_rename("s.b", &SchemaAction::TableRenamed { from: "s.a".to_owned() });
 
         assert_eq!(counts.of("s.a").unwrap().inserts, 0);
         assert_eq!(counts.of("s.b").unwrap().inserts, 1);
@@ -156,7 +160,7 @@ mod tests {
             ("recreated", 0, 90, 0),
         ] {
             let mut counts = counted();
-            counts.follow(topic.to_owned(), start, end);
+            counts.restart_after_gap(topic.to_owned(), start, end);
 
             assert_eq!(counts.next, next);
             assert_eq!(counts.of("s.a").is_some(), next == 50);

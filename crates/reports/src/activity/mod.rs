@@ -68,7 +68,7 @@ async fn activity(
 
 impl Activities {
     async fn report(&self, source: &ConnectorSummary) -> Result<SourceActivity, CommandError> {
-        let captured = self.captured(source).await?;
+        let captured_tables = self.captured_tables(source).await?;
         let status = ConnectorStatus::deserialize(&source.status).ok();
         let fact = |name| status.as_ref()?.tasks.first()?.fact(name);
 
@@ -105,12 +105,13 @@ impl Activities {
         Ok(build!(SourceActivity {
             counted_since: counts.since().map(time_text),
             counted_until: counts.until().map(time_text),
-            tables: captured.into_iter().map(entry).collect(),
+            tables: captured_tables.into_iter().map(entry).collect(),
         }))
     }
 
-    /// Prefers the source's own list, because a table is described only when it is first read.
-    async fn captured(
+    /// Lists the captured tables. Prefers the source's own list, because a table is described only when it is first
+    /// read.
+    async fn captured_tables(
         &self,
         source: &ConnectorSummary,
     ) -> Result<BTreeMap<String, ReadState>, CommandError> {
@@ -124,6 +125,7 @@ impl Activities {
         Ok(described.iter().map(|it| (it.table.clone(), ReadState::Idle)).collect())
     }
 
+    /// Returns the cached counts and sizes of a source. A new source evicts those of deleted connectors.
     fn watched(&self, name: &str) -> Arc<WatchedSource> {
         let mut sources = self.sources.lock();
         if !sources.contains_key(name) {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 const MAX_AGE: Duration = Duration::from_mins(5);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time for which a request waits for the statistics. A later request gets slower ones.
+/// The time for which a request waits for the statistics. If they take longer, a later request gets them.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ struct CachedSizes {
 
 impl CachedSizes {
     /// Returns true if the caller should read the statistics now.
-    fn begin(&mut self, revision: u64, now: Instant) -> bool {
+    fn try_begin_refresh(&mut self, revision: u64, now: Instant) -> bool {
         if revision != self.revision {
             *self = Self { revision, ..Self::default() };
         }
@@ -42,6 +42,7 @@ impl CachedSizes {
         }
 
         self.asked_at = Some(now);
+        // The login counts as failed until the query reports otherwise.
         self.lacks_login = true;
         true
     }
@@ -55,7 +56,7 @@ impl TableSizes {
     /// Reads the statistics if they are due. After a failure, the sizes are unknown.
     pub(super) async fn refresh(self: &Arc<Self>, worker: &Worker, kinds: &Kinds, source: &str) {
         let revision = worker.revision(source);
-        if !self.0.lock().begin(revision, Instant::now()) {
+        if !self.0.lock().try_begin_refresh(revision, Instant::now()) {
             return;
         }
 
@@ -73,7 +74,7 @@ impl TableSizes {
     }
 }
 
-/// Returns `None` if no session could be opened.
+/// Reads each table's estimated number of rows. Returns `None` if no session could be opened.
 async fn read_sizes(worker: Worker, kinds: Kinds, source: String) -> Option<HashMap<String, u64>> {
     let settings = worker.current_settings(&source).await.ok()?;
     let engine = kinds.engine_of_class(settings.class)?;
@@ -96,12 +97,12 @@ mod tests {
     fn a_failed_login_is_repeated_only_with_another_configuration() {
         let now = Instant::now();
         let mut cached = CachedSizes::default();
-        assert!(cached.begin(1, now));
-        assert!(!cached.begin(1, now + 9 * MAX_AGE));
-        assert!(cached.begin(2, now));
+        assert!(cached.try_begin_refresh(1, now));
+        assert!(!cached.try_begin_refresh(1, now + 9 * MAX_AGE));
+        assert!(cached.try_begin_refresh(2, now));
 
         cached.lacks_login = false;
-        assert!(!cached.begin(2, now + MAX_AGE / 2));
-        assert!(cached.begin(2, now + MAX_AGE));
+        assert!(!cached.try_begin_refresh(2, now + MAX_AGE / 2));
+        assert!(cached.try_begin_refresh(2, now + MAX_AGE));
     }
 }

@@ -3,6 +3,8 @@
 use highwater_connector::remedy::Setting;
 use serde_json::Value;
 
+/// One line for each setting that a file does not take under `settings`: the key, and the name of its member.
+/// The name ends with `[]` for a list of names, and is `-` if a file cannot change the setting.
 const MEMBERS: &str = include_str!("members.txt");
 
 /// The place of a setting in a file.
@@ -35,7 +37,7 @@ pub(super) fn name_in_file(key: &str) -> Option<&str> {
 /// Returns the lines of a source or a destination, if a file can make all of these changes.
 pub(super) fn of_settings(settings: &[Setting]) -> Option<Vec<String>> {
     let mut lines = Vec::new();
-    let mut others = Vec::new();
+    let mut under_settings = Vec::new();
     for Setting { key, value, .. } in settings {
         match member_of(key) {
             FileMember::Fixed => return None,
@@ -43,17 +45,17 @@ pub(super) fn of_settings(settings: &[Setting]) -> Option<Vec<String>> {
             FileMember::Names(name) if let Some(names) = names(value) => {
                 lines.push(format!("{name}: [{}]", names.join(", ")));
             }
-            _ => others.push(format!("  {}: {}", scalar(key), scalar(value))),
+            _ => under_settings.push(format!("  {}: {}", scalar(key), scalar(value))),
         }
     }
 
-    if !others.is_empty() {
+    if !under_settings.is_empty() {
         lines.push("settings:".to_owned());
     }
-    Some([lines, others].concat())
+    Some([lines, under_settings].concat())
 }
 
-/// Converts regular expressions to a file's names. Returns `None` if one says more than a name can.
+/// Converts regular expressions to a file's names. Returns `None` if one cannot be written as a name.
 fn names(patterns: &str) -> Option<Vec<String>> {
     let name = |pattern: &str| {
         let parts: Vec<_> = pattern.trim().split(r"\.").map(|it| it.replace(".*", "*")).collect();
@@ -63,7 +65,7 @@ fn names(patterns: &str) -> Option<Vec<String>> {
     patterns.split(',').filter(|pattern| !pattern.is_empty()).map(name).collect()
 }
 
-/// Returns a text as YAML. A JSON string is one, and has no line break.
+/// Formats a text as a YAML scalar. One that needs quotes becomes a JSON string, which is YAML on one line.
 pub(super) fn scalar(text: &str) -> String {
     let is_plain = text.starts_with(|it: char| it.is_ascii_alphanumeric())
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))

@@ -1,4 +1,4 @@
-//! Words remedies for a pipeline that has a file. No I/O.
+//! Rewrites remedies for a pipeline that has a file. No I/O.
 //!
 //! A connector advises an [`Action`], and does not know where its settings come from. The same
 //! action is written here as lines for the file, because the file's next version could undo a patch.
@@ -43,17 +43,17 @@ impl FileTerms {
         Self { pipeline: pipeline.to_owned(), path: path.to_owned(), connectors }
     }
 
-    /// Words the remedy or the warning of a running pipeline.
+    /// Rewrites the remedy or the warning of a running pipeline.
     pub fn remedy(&self, text: &str) -> String {
-        self.with_lines(text, Occasion::Running)
+        self.replace_commands(text, Occasion::Running)
     }
 
-    /// Words an error or a note of the file's plan.
+    /// Rewrites an error or a note of the file's plan.
     pub fn plan_advice(&self, text: &str) -> String {
-        self.with_lines(&flags::as_members(text), Occasion::Planning)
+        self.replace_commands(&flags::as_members(text), Occasion::Planning)
     }
 
-    /// Words the remedy of a finding about the pipeline's file or connectors.
+    /// Rewrites the remedy of a finding about the pipeline's file or connectors.
     pub fn reword_finding(&self, finding: &mut Finding) {
         finding.remedy = match finding.subject.split_once(' ') {
             Some(("file", path)) if path == self.path => self.plan_advice(&finding.remedy),
@@ -65,7 +65,7 @@ impl FileTerms {
         format!("then run highwater pipeline apply {}", shell_word(&self.path))
     }
 
-    /// Words all remedies of a connector, if the file has it.
+    /// Rewrites all remedies of a connector, if the file has it.
     pub(crate) fn reword(&self, entry: &mut ConnectorOverview) {
         if !self.connectors.contains_key(&entry.name) {
             return;
@@ -81,7 +81,7 @@ impl FileTerms {
         }
     }
 
-    /// Words the member `do` of an object whose other members are not known.
+    /// Rewrites the member `do` of an object whose other members are not known.
     fn reword_object<T: Serialize + DeserializeOwned>(&self, object: &mut T) {
         let mut members = json!(object);
         let Some(Value::String(remedy)) = members.get_mut("do") else { return };
@@ -92,7 +92,8 @@ impl FileTerms {
         }
     }
 
-    fn with_lines(&self, text: &str, occasion: Occasion) -> String {
+    /// Returns `text` with edits of the file in place of the commands that change its connectors.
+    fn replace_commands(&self, text: &str, occasion: Occasion) -> String {
         let mut result = String::new();
         let mut rest = text;
 
@@ -120,7 +121,7 @@ impl FileTerms {
         commands: &[Command<'_>],
         occasion: Occasion,
     ) {
-        // A quoted value contains the separator.
+        // The counts differ if a quoted value contains the separator of the steps. The text then stays as it is.
         if steps(text).count() != commands.len() {
             return result.push_str(text);
         }
@@ -141,15 +142,16 @@ impl FileTerms {
         occasion: Occasion,
     ) {
         let is_planning = occasion == Occasion::Planning;
+        // The advice of a check has a placeholder for the connector's name.
         let is_unnamed = is_planning && command.name == CONNECTOR_NAME;
         let connector = if is_unnamed { &self.pipeline } else { &command.name };
         // A plan advises a patch of a destination only if it refuses to make that change itself.
-        let is_own = if is_planning {
+        let is_in_file = if is_planning {
             *connector == self.pipeline
         } else {
             self.connectors.contains_key(connector)
         };
-        let action = if is_own { command.action() } else { None };
+        let action = if is_in_file { command.action() } else { None };
 
         let Some(edit) = action.as_ref().and_then(|action| self.edit(connector, action)) else {
             result.push_str(text);
@@ -168,7 +170,7 @@ impl FileTerms {
         result.push_str(&(edit + &self.apply_step()));
     }
 
-    /// Returns the instruction that takes an action in the file, up to the step that follows it.
+    /// Returns the edit of the file that has the effect of `action`. The caller appends the step that applies it.
     fn edit(&self, connector: &str, action: &Action) -> Option<String> {
         let path = &self.path;
         let part = if connector == self.pipeline {
@@ -193,6 +195,7 @@ impl FileTerms {
     }
 
     fn lines(&self, connector: &str, settings: &[Setting]) -> Option<Vec<String>> {
+        // `KEY` is a placeholder, so there are no lines to show.
         if settings.iter().any(|setting| setting.key == "KEY") {
             return None;
         }
@@ -206,6 +209,7 @@ impl FileTerms {
             vec!["destinations:".to_owned(), format!("  {name}:  # the one with name: {name}")]
         };
 
+        // Each of the lines above opens one level of the YAML.
         let indent = "  ".repeat(lines.len());
         lines.extend(lines::of_settings(settings)?.iter().map(|line| format!("{indent}{line}")));
         Some(lines)

@@ -59,16 +59,16 @@ pub(super) fn loss(status: &DetailedStatus) -> Option<String> {
 /// Returns the time at which a sink last skipped a record, in Unix milliseconds. Returns `None` if
 /// the sink wrote a record after that time, or within the last [`RECENT_MS`] milliseconds.
 fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64> {
-    let is_followed = |skipped: &i64| {
+    let has_later_write = |skipped: &i64| {
         let from = (*skipped).min(now.as_millisecond() - RECENT_MS);
         connector.last_written_ms.is_some_and(|written| written >= from)
     };
-    connector.last_skipped_ms.filter(|skipped| !is_followed(skipped))
+    connector.last_skipped_ms.filter(|skipped| !has_later_write(skipped))
 }
 
 /// Returns the assessment of a sink that skips bad records and delivers none. Skipping does not
 /// count as progress (rule U7).
-fn skipping(
+fn assess_skipping(
     connector: &ConnectorSummary,
     task: &ConnectorPart,
     now: Timestamp,
@@ -77,7 +77,7 @@ fn skipping(
     let sentence =
         format!("Skipping bad records and delivering none; {} skipped so far", connector.skipped);
     let state = if is_recent { State::Waiting } else { State::Idle };
-    Some(ConnectorAssessment { sentence, ..of_part(state, task) })
+    Some(ConnectorAssessment { sentence, ..assess_part(state, task) })
 }
 
 fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -> bool {
@@ -92,57 +92,59 @@ pub(super) fn decide(
     trend: Trend,
     now: Timestamp,
 ) -> ConnectorAssessment {
-    let DetailedStatus { connector: own, tasks, .. } = status;
-    // A task's verdict wins a tie, because it has the details.
-    let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
+    let DetailedStatus { connector: own_part, tasks, .. } = status;
+    // The smallest state is the worst. A task wins a tie with the connector, because it has the details.
+    let troubled =
+        tasks.iter().chain([own_part]).filter_map(|part| Some((abnormal_state(part)?, part)));
     if let Some((state, part)) = troubled.min_by_key(|(state, _)| state.clone()) {
-        let mut verdict = of_part(state, part);
+        let mut assessment = assess_part(state, part);
         if let Some(id) = part.id
             && tasks.len() > 1
         {
-            verdict.sentence = format!("Task {id}: {}", verdict.sentence);
+            assessment.sentence = format!("Task {id}: {}", assessment.sentence);
         }
-        return verdict;
+        return assessment;
     }
 
-    let Some(first_task) = tasks.first() else { return of_part(State::Waiting, own) };
+    let Some(first_task) = tasks.first() else { return assess_part(State::Waiting, own_part) };
 
     if let Some(task) = tasks.iter().find(|task| task.fact("filling").is_some()) {
         let sentence = "Copying the existing rows as the source reads them".to_owned();
-        return ConnectorAssessment { sentence, ..of_part(State::Snapshot, task) };
+        return ConnectorAssessment { sentence, ..assess_part(State::Snapshot, task) };
     }
 
     if let Some(task) = tasks.iter().find(|task| has_snapshot(task)) {
-        return of_part(State::Snapshot, task);
+        return assess_part(State::Snapshot, task);
     }
 
+    // There is no count while the state of a part is unknown.
     if connector.records.is_none() {
-        return of_part(State::Remote, first_task);
+        return assess_part(State::Remote, first_task);
     }
 
-    if let Some(skipping) = skipping(connector, first_task, now) {
+    if let Some(skipping) = assess_skipping(connector, first_task, now) {
         return skipping;
     }
 
-    if let Some(since) = own.fact("silent_since") {
-        let verdict = of_part(State::Waiting, first_task);
+    if let Some(since) = own_part.fact("silent_since") {
+        let assessment = assess_part(State::Waiting, first_task);
         let sentence = format!(
             "The source has sent nothing since {since}, and has not proved that it has nothing to send. {}",
-            verdict.sentence
+            assessment.sentence
         );
-        return ConnectorAssessment { sentence, since: Some(since.to_owned()), ..verdict };
+        return ConnectorAssessment { sentence, since: Some(since.to_owned()), ..assessment };
     }
 
     if !has_delivered(connector, RECENT_MS, now) {
         let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
-        let mut verdict = of_part(State::Idle, first_task);
+        let mut assessment = assess_part(State::Idle, first_task);
         if let Some(last) = last {
-            verdict.since = Some(last.to_string());
+            assessment.since = Some(last.to_string());
         }
-        return verdict;
+        return assessment;
     }
 
-    moving(trend, lag_seconds(connector, status, now), lag_limit(status))
+    assess_delivery(trend, lag_seconds(connector, status, now), lag_limit(status))
 }
 
 fn has_snapshot(task: &ConnectorPart) -> bool {
@@ -151,7 +153,7 @@ fn has_snapshot(task: &ConnectorPart) -> bool {
 
 /// Returns the state of a connector or task that is failed, stopped, paused, blocked or waiting.
 /// Returns `None` if it runs normally.
-fn trouble(part: &ConnectorPart) -> Option<State> {
+fn abnormal_state(part: &ConnectorPart) -> Option<State> {
     let details = &part.details;
     let code = details.error.as_ref().and_then(|error| error.body.code.as_deref());
 
@@ -166,7 +168,8 @@ fn trouble(part: &ConnectorPart) -> Option<State> {
     }
 }
 
-fn of_part(state: State, part: &ConnectorPart) -> ConnectorAssessment {
+/// Explains a `state` with the error or the activity of a connector or task.
+fn assess_part(state: State, part: &ConnectorPart) -> ConnectorAssessment {
     let details = &part.details;
     let activity = details.activity.as_deref();
     let error = details.blocked.as_ref().or(details.error.as_ref());
@@ -196,7 +199,8 @@ fn lag_limit(status: &DetailedStatus) -> f64 {
     BEHIND_SECONDS + expected.fold(0.0, f64::max)
 }
 
-fn moving(trend: Trend, lag: Option<f64>, limit: f64) -> ConnectorAssessment {
+/// Assesses a connector that delivers records. It is behind if its `lag` has reached `limit`, both in seconds.
+fn assess_delivery(trend: Trend, lag: Option<f64>, limit: f64) -> ConnectorAssessment {
     let pace =
         trend.rate.filter(|rate| *rate > 0.0).map(|rate| format!(" at {}", units::rate(rate)));
     let behind = lag.map(|lag| format!(", {} behind", units::duration(lag)));

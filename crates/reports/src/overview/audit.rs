@@ -26,7 +26,7 @@ pub fn audit_overview(stored: &Value, now: Timestamp) -> Option<AuditOverview> {
     Some(audit)
 }
 
-/// The part of a ledger's table that is shown.
+/// The shown part of a table's entry in the ledger, which is an audit's stored state.
 #[derive(Deserialize)]
 struct LedgerTable {
     outcome: LedgerOutcome,
@@ -87,8 +87,8 @@ fn sentence(audit: &AuditOverview, now: Timestamp) -> String {
     let since = parse_time(audit.matched_since.as_deref());
     let age = since.map(|since| period(now.as_second().abs_diff(since.as_second())));
     let within = age.map(|age| format!(" within the last {age}")).unwrap_or_default();
-    let first = audit.tables.iter().find(|table| table.state == AuditState::Different);
-    let result = match (first.map(|it| &it.table), different, matched) {
+    let first_different = audit.tables.iter().find(|table| table.state == AuditState::Different);
+    let result = match (first_different.map(|it| &it.table), different, matched) {
         (Some(table), 1, _) => format!("table {table} differs from its source"),
         (Some(table), ..) => {
             format!("{different} tables differ from their source, such as {table}")
@@ -115,6 +115,7 @@ fn sentence(audit: &AuditOverview, now: Timestamp) -> String {
     parts.join("; ")
 }
 
+/// Describes the running pass, if it has not covered all rows yet.
 fn progress(audit: &AuditOverview, now: Timestamp) -> Option<String> {
     let percent = (audit.coverage.filter(|share| *share < 1.0)? * 100.0).floor();
     let covered = format!("this pass has covered {percent} % of the rows");
@@ -125,7 +126,7 @@ fn progress(audit: &AuditOverview, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Rounds up, so that "within the last …" is true.
+/// Formats a duration. It rounds up, so that "within the last …" is true.
 fn period(seconds: u64) -> String {
     match seconds {
         ..=60 => "minute".to_owned(),

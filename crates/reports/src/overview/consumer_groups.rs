@@ -59,11 +59,11 @@ impl ConsumerGroups {
         self.latest.lock().clone()
     }
 
-    /// Measures every group except those of this server's sinks, which are steps of their own.
-    pub(super) async fn sample(&self, of_sinks: &HashSet<String>) {
+    /// Measures every group except those of this server's sinks, which the overview shows as connectors.
+    pub(super) async fn sample(&self, sink_groups: &HashSet<String>) {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         let mut sampled = Vec::new();
-        for mut group in self.list(of_sinks) {
+        for mut group in self.list(sink_groups) {
             let request = self.admin.group_offsets(&group.name);
             let Ok(answer) = tokio::time::timeout_at(deadline, request).await else { break };
             let Ok(offsets) = answer else { continue };
@@ -74,10 +74,10 @@ impl ConsumerGroups {
         *self.latest.lock() = sampled;
     }
 
-    fn list(&self, of_sinks: &HashSet<String>) -> Vec<Group> {
+    fn list(&self, sink_groups: &HashSet<String>) -> Vec<Group> {
         let registry = self.coordinator.groups();
         let listed = registry.list(&Default::default()).unwrap_or_default().into_iter();
-        let names = listed.map(|group| group.group_id).filter(|name| !of_sinks.contains(name));
+        let names = listed.map(|group| group.group_id).filter(|name| !sink_groups.contains(name));
         let group = |name: String| Group {
             members: registry.describe(0, name.clone()).members.len(),
             name,
@@ -92,13 +92,17 @@ impl ConsumerGroups {
 
     fn progress(&self, group: &str, offsets: &GroupOffsets) -> BTreeMap<String, GroupProgress> {
         let mut topics = BTreeMap::<&str, Totals>::new();
-        for (place, committed) in offsets {
-            let Some(partition) = self.log.partition(&place.topic, place.partition) else {
+        for (topic_partition, committed) in offsets {
+            let Some(partition) =
+                self.log.partition(&topic_partition.topic, topic_partition.partition)
+            else {
                 continue;
             };
-            let edges = partition.watermarks_now();
-            let lag = edges.last_stable_offset.saturating_sub(edges.log_start.max(*committed));
-            let totals = topics.entry(&*place.topic).or_default();
+            let watermarks = partition.watermarks_now();
+            // Records that retention has deleted do not count as lag.
+            let lag =
+                watermarks.last_stable_offset.saturating_sub(watermarks.log_start.max(*committed));
+            let totals = topics.entry(&*topic_partition.topic).or_default();
             totals.committed =
                 totals.committed.saturating_add(u64::try_from(*committed).unwrap_or(0));
             totals.lag = totals.lag.saturating_add(u64::try_from(lag).unwrap_or(0));

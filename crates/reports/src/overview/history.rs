@@ -85,15 +85,16 @@ impl History {
         self.changes.iter().cloned().collect()
     }
 
-    pub(super) fn trend(&self, now: &Sample) -> Trend {
+    pub(super) fn trend(&self, current: &Sample) -> Trend {
         // The newest sample can be so young that a rate from it would mostly be noise.
         let base =
-            self.samples.iter().find(|it| now.seconds_since(it).is_some_and(|age| age >= 2.0));
+            self.samples.iter().find(|it| current.seconds_since(it).is_some_and(|age| age >= 2.0));
         let slope = |earlier: &Sample| {
-            Some((now.lag_seconds? - earlier.lag_seconds?) / now.seconds_since(earlier)?)
+            Some((current.lag_seconds? - earlier.lag_seconds?) / current.seconds_since(earlier)?)
         };
         Trend {
-            rate: base.and_then(|base| now.rate_since(base)),
+            rate: base.and_then(|base| current.rate_since(base)),
+            // The slope is measured from the oldest of the recent samples that has a lag.
             lag_slope: self.samples.iter().take(TREND_SAMPLES).skip(1).rev().find_map(slope),
         }
     }

@@ -41,7 +41,7 @@ impl LogStatus {
             Self::Embedded(log) => {
                 let log = log.clone();
                 // A volume that hangs must not block the runtime.
-                blocking(move || embedded(&log)).await.ok()
+                blocking(move || embedded_overview(&log)).await.ok()
             }
             Self::Kafka(status) => Some(status.lock().clone()),
         }
@@ -72,7 +72,7 @@ fn stored_topics(log: &Log) -> BTreeMap<String, StoredTopic> {
     topics
 }
 
-fn embedded(log: &Log) -> LogOverview {
+fn embedded_overview(log: &Log) -> LogOverview {
     let text = |bytes: Option<u64>| Some(bytes.map(|bytes| bytes.to_string()));
     let usage = log.usage();
     let (error, since) = full_log::condition(&usage).unzip();
@@ -94,6 +94,7 @@ fn embedded(log: &Log) -> LogOverview {
     })
 }
 
+/// Queries Kafka periodically and records the outcome, until `status` is dropped.
 async fn probe(cluster: Cluster, topic: String, status: Weak<Mutex<LogOverview>>) {
     let mut failing_since = None;
     loop {

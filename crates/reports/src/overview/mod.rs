@@ -71,10 +71,10 @@ pub struct PipelineConditions(Arc<Overview>);
 
 impl PipelineConditions {
     /// Returns the pipelines that the user may describe. It makes no stream log in to a source.
-    pub async fn pipelines(&self, pass: &Session) -> Vec<PipelineOverview> {
+    pub async fn pipelines(&self, session: &Session) -> Vec<PipelineOverview> {
         let Overview { worker, streams, .. } = &*self.0;
         let streams = stream_clients::of_all_servers(worker, streams.known_statuses());
-        report(&self.0, None, streams, pass).await.pipelines
+        report(&self.0, None, streams, session).await.pipelines
     }
 }
 
@@ -100,44 +100,44 @@ pub(crate) fn router(
     });
     tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
     let routes = Router::new()
-        .route("/highwater/v1/overview", get(server))
-        .route("/highwater/v1/overview/granted", get(granted))
-        .route("/highwater/v1/connectors/{name}/overview", get(connector))
+        .route("/highwater/v1/overview", get(server_overview))
+        .route("/highwater/v1/overview/granted", get(granted_overview))
+        .route("/highwater/v1/connectors/{name}/overview", get(connector_overview))
         .with_state(Arc::clone(&overview));
     (routes, PipelineConditions(overview))
 }
 
 async fn keep_sampling(overview: Weak<Overview>) {
     while let Some(overview) = overview.upgrade() {
-        let next = tokio::time::sleep(history::INTERVAL);
+        let next_sample = tokio::time::sleep(history::INTERVAL);
         let connectors = overview.worker.summaries();
-        let of_sinks: HashSet<_> =
+        let sink_groups: HashSet<_> =
             connectors.iter().filter_map(|it| it.topics.group.clone()).collect();
         overview.sample(connectors);
         stream_clients::share(&overview.worker, &overview.streams);
         if let Some(groups) = &overview.groups {
-            groups.sample(&of_sinks).await;
+            groups.sample(&sink_groups).await;
         }
         drop(overview);
-        next.await;
+        next_sample.await;
     }
 }
 
-async fn server(
+async fn server_overview(
     State(overview): State<Arc<Overview>>,
-    Extension(pass): Extension<Session>,
+    Extension(session): Extension<Session>,
 ) -> Json<ServerOverview> {
     let log = overview.log.overview().await;
-    Json(report(&overview, log, overview.stream_entries(), &pass).await)
+    Json(report(&overview, log, overview.stream_entries(), &session).await)
 }
 
 /// Returns the server overview for a user who has grants only on individual resources. Omits the
 /// log's status, which requires a grant on the cluster.
-async fn granted(
+async fn granted_overview(
     State(overview): State<Arc<Overview>>,
-    Extension(pass): Extension<Session>,
+    Extension(session): Extension<Session>,
 ) -> Json<ServerOverview> {
-    Json(report(&overview, None, overview.stream_entries(), &pass).await)
+    Json(report(&overview, None, overview.stream_entries(), &session).await)
 }
 
 /// Reports the connectors, streams and pipelines that the user may describe.
@@ -145,13 +145,13 @@ async fn report(
     overview: &Overview,
     log: Option<LogOverview>,
     mut streams: Vec<StreamStatus>,
-    pass: &Session,
+    session: &Session,
 ) -> ServerOverview {
-    let stored = overview.log.topics().await;
-    let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
+    let stored_topics = overview.log.topics().await;
+    let is_shown = |resource: Resource<'_>| session.allows(Operation::Describe, resource);
     let now = Timestamp::now();
     let mut summaries = overview.worker.summaries();
-    let declared = records::declared(&overview.worker, &summaries, &streams, pass);
+    let declared = records::declared(&overview.worker, &summaries, &streams, session);
 
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
     let files: Vec<_> = declared.iter().filter_map(|(name, it)| it.terms(name)).collect();
@@ -165,18 +165,19 @@ async fn report(
     let steps = summaries.iter().zip(&connectors).map(|(summary, entry)| {
         Connector::of(entry, &summary.topics, summary.schema_topic.is_some())
     });
-    let is_complete = sees_whole_pipelines(pass);
+    let is_complete = sees_whole_pipelines(session);
     let pipelines = pipelines::assemble(Parts {
         connectors: steps.collect(),
         streams: streams.iter().map(Stream::of).collect(),
         groups,
-        stored: stored.as_ref(),
-        files: records::file_problems(&overview.worker, pass),
+        stored: stored_topics.as_ref(),
+        files: records::file_problems(&overview.worker, session),
         declared,
         is_log_silent: overview.log.is_silent(),
         shows_topic: &|topic| is_shown(Resource::Topic(topic)),
         is_complete,
     });
+
     // Sort all healthy states alike, so that a connector keeps its row as it alternates between
     // moving and idle.
     connectors.sort_by_key(|it| ConnectorHealth::Moving.min(it.state.clone()));
@@ -185,6 +186,7 @@ async fn report(
         *counts.entry(connector.state.clone()).or_default() += 1;
     }
 
+    // The states are ordered from the worst to the best.
     let blocked = counts.keys().any(|state| *state <= ConnectorHealth::Blocked)
         || streams.iter().any(|stream| stream.error.is_some())
         || log.as_ref().is_some_and(|log| matches!(log.error, Some(Some(_))));
@@ -201,13 +203,13 @@ async fn report(
     })
 }
 
-async fn connector(
+async fn connector_overview(
     State(overview): State<Arc<Overview>>,
     Path(name): Path<String>,
-    pass: Option<Extension<Session>>,
+    session: Option<Extension<Session>>,
 ) -> Response {
     let Some(summary) = overview.worker.summary(&name) else { return connector_not_found(&name) };
-    let files = pass.map(|pass| file_terms(&overview.worker, &pass)).unwrap_or_default();
+    let files = session.map(|session| file_terms(&overview.worker, &session)).unwrap_or_default();
     let mut entry = overview.entry(&summary, &files, Timestamp::now());
     let histories = overview.histories.lock();
     let history = histories.get(&name);
@@ -274,25 +276,26 @@ impl Overview {
         now: Timestamp,
     ) -> ConnectorOverview {
         let status = DetailedStatus::of(&connector.status);
-        let own = &status.connector;
+        let connector_part = &status.connector;
         let sample = sample_of(connector, &status, now);
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
-        let verdict = assessment::decide(connector, &status, trend.unwrap_or_default(), now);
+        let assessed = assessment::decide(connector, &status, trend.unwrap_or_default(), now);
 
         // The numbers of a source that cannot be reached are from before the error.
-        let is_retrying = verdict.state == ConnectorHealth::Waiting && verdict.error.is_some();
-        let hold = own.details.hold.as_ref().filter(|hold| hold.body.pressing || !is_retrying);
+        let is_retrying = assessed.state == ConnectorHealth::Waiting && assessed.error.is_some();
+        let hold =
+            connector_part.details.hold.as_ref().filter(|hold| hold.body.pressing || !is_retrying);
         let held_bytes = hold.and_then(|hold| hold.body.facts.get("behind_bytes")?.as_str());
 
         // A task that is not reading reports stale facts, whereas the source's retention is still
         // measured.
         let is_reading =
-            verdict.state == ConnectorHealth::Behind || verdict.state > ConnectorHealth::Paused;
+            assessed.state == ConnectorHealth::Behind || assessed.state > ConnectorHealth::Paused;
         let reported_bytes = if is_reading { status.task_fact("behind_bytes") } else { None };
 
         let warnings = status.task_facts("warnings").flat_map(str::lines);
         let stale: Vec<StaleTable> = status.stale_tables().cloned().collect();
-        let dead_letters = own.details.dead_letters.clone();
+        let dead_letters = connector_part.details.dead_letters.clone();
         let is_incomplete = has_incomplete_copy(&status);
         let loss = assessment::loss(&status);
         let lacks_records = loss.is_some()
@@ -302,29 +305,30 @@ impl Overview {
         let audit =
             self.worker.audit(&connector.name).and_then(|it| audit::audit_overview(&it, now));
 
-        // The time is measured at intervals, and perhaps by another server.
-        let differs = ["receiver_differs", "missed_changes", "history_incomplete"]
+        // The time up to which a destination is complete is measured at intervals, and perhaps by another server. A
+        // task's current report of a difference overrides it.
+        let reports_difference = ["receiver_differs", "missed_changes", "history_incomplete"]
             .iter()
             .any(|name| status.task_fact(name).is_some());
-        let time = |fact| if differs { None } else { own.fact(fact) };
+        let time = |fact| if reports_difference { None } else { connector_part.fact(fact) };
         let fresh_until = time("complete_until").or_else(|| time("delivered_until"));
         let sentence = match time("complete_until") {
-            Some(time) if verdict.state == ConnectorHealth::Idle && !lacks_records => {
-                format!("{}; has every change up to {time}", verdict.sentence)
+            Some(time) if assessed.state == ConnectorHealth::Idle && !lacks_records => {
+                format!("{}; has every change up to {time}", assessed.sentence)
             }
-            _ => verdict.sentence,
+            _ => assessed.sentence,
         };
 
         let mut entry = build!(ConnectorOverview {
             name: connector.name.clone(),
             kind: status.kind.clone().unwrap_or(ConnectorKind::Unknown),
             class: connector.class.clone(),
-            state: verdict.state,
+            state: assessed.state,
             sentence,
-            at_rest: own.state.as_ref().is_some_and(ConnectorState::is_inactive),
-            since: verdict.since,
+            at_rest: connector_part.state.as_ref().is_some_and(ConnectorState::is_inactive),
+            since: assessed.since,
             fresh_until: fresh_until.map(str::to_owned),
-            error: verdict.error.map(|error| ErrorObject::of(error.json)),
+            error: assessed.error.map(|error| ErrorObject::of(error.json)),
             warnings: warnings.map(str::to_owned).chain(loss).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),

@@ -1,4 +1,4 @@
-//! Reads what was asked for: the pipelines' records, and the problems of their files.
+//! Reads the declared state of the pipelines: their records, and the problems of their files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::file_terms::FileTerms;
 const CUTOVER_PREFIX: &str = "=cutover:";
 
 /// Returns the record of each pipeline, by name.
-fn stored(worker: &Worker) -> BTreeMap<String, DeclaredPipeline> {
+fn stored_records(worker: &Worker) -> BTreeMap<String, DeclaredPipeline> {
     let records = worker.pipeline_records().into_iter();
     let records = records.filter(|(name, _)| !name.starts_with(CUTOVER_PREFIX));
     records.map(|(name, record)| (name, DeclaredPipeline::read(&record))).collect()
@@ -25,11 +25,11 @@ pub(super) fn declared(
     worker: &Worker,
     connectors: &[ConnectorSummary],
     streams: &[StreamStatus],
-    pass: &Session,
+    session: &Session,
 ) -> BTreeMap<String, DeclaredPipeline> {
     let connectors: BTreeSet<_> = connectors.iter().map(|it| &it.name).collect();
     let streams: BTreeSet<_> = streams.iter().map(|it| &it.name).collect();
-    let mut pipelines = stored(worker);
+    let mut pipelines = stored_records(worker);
 
     // Only the worker knows the problem of a file that the leader does not follow.
     for name in &connectors {
@@ -39,10 +39,11 @@ pub(super) fn declared(
         }
     }
 
-    pipelines.retain(|name, _| pass.allows(Operation::Describe, Resource::Connector(name)));
+    pipelines.retain(|name, _| session.allows(Operation::Describe, Resource::Connector(name)));
     for (name, pipeline) in &mut pipelines {
-        if let Some(why) = &mut pipeline.unapplied {
-            why.remedy = FileTerms::new(name, &why.file, BTreeMap::new()).plan_advice(&why.remedy);
+        if let Some(unapplied) = &mut pipeline.unapplied {
+            unapplied.remedy = FileTerms::new(name, &unapplied.file, BTreeMap::new())
+                .plan_advice(&unapplied.remedy);
         }
         if pipeline.file.is_none() {
             continue;
@@ -57,8 +58,8 @@ pub(super) fn declared(
 
 /// Returns the problems of the followed files. A file can name any connector, so only a user who
 /// may describe all of them sees these.
-pub(super) fn file_problems(worker: &Worker, pass: &Session) -> Vec<FileProblem> {
-    if !pass.allows(Operation::Describe, Resource::Connector("*")) {
+pub(super) fn file_problems(worker: &Worker, session: &Session) -> Vec<FileProblem> {
+    if !session.allows(Operation::Describe, Resource::Connector("*")) {
         return Vec::new();
     }
 
@@ -71,8 +72,8 @@ pub(super) fn file_problems(worker: &Worker, pass: &Session) -> Vec<FileProblem>
 }
 
 /// Returns the wording of remedies for each pipeline that has a file, and that the user may describe.
-pub fn file_terms(worker: &Worker, pass: &Session) -> Vec<FileTerms> {
-    let mut pipelines = stored(worker);
-    pipelines.retain(|name, _| pass.allows(Operation::Describe, Resource::Connector(name)));
+pub fn file_terms(worker: &Worker, session: &Session) -> Vec<FileTerms> {
+    let mut pipelines = stored_records(worker);
+    pipelines.retain(|name, _| session.allows(Operation::Describe, Resource::Connector(name)));
     pipelines.iter().filter_map(|(name, pipeline)| pipeline.terms(name)).collect()
 }

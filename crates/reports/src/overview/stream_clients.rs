@@ -20,30 +20,32 @@ pub(super) fn share(worker: &Worker, streams: &Streams) {
 /// Adds the clients of the other servers to this server's statuses.
 pub(super) fn of_all_servers(worker: &Worker, mut streams: Vec<StreamStatus>) -> Vec<StreamStatus> {
     for remote in streams_of_peers(worker) {
-        if let Some(own) =
-            streams.iter_mut().find(|own| own.name == remote.name && own.topic == remote.topic)
+        if let Some(local) = streams
+            .iter_mut()
+            .find(|local| local.name == remote.name && local.topic == remote.topic)
         {
-            add_clients(own, remote);
+            add_clients(local, remote);
         }
     }
     streams
 }
 
-fn add_clients(own: &mut StreamStatus, remote: StreamStatus) {
+fn add_clients(local: &mut StreamStatus, remote: StreamStatus) {
     let number = |text: Option<&str>| text.and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
-    let sent =
-        number(own.records_sent.as_deref()).saturating_add(number(remote.records_sent.as_deref()));
-    let connections = own.connections.unwrap_or(0).saturating_add(remote.connections.unwrap_or(0));
+    let sent = number(local.records_sent.as_deref())
+        .saturating_add(number(remote.records_sent.as_deref()));
+    let connections =
+        local.connections.unwrap_or(0).saturating_add(remote.connections.unwrap_or(0));
 
-    own.activity = if own.connections > Some(0) {
+    local.activity = if local.connections > Some(0) {
         format!("{connections} connected to several servers")
     } else {
         remote.activity
     };
-    own.connections = Some(connections);
-    own.records_sent = Some(sent.to_string());
+    local.connections = Some(connections);
+    local.records_sent = Some(sent.to_string());
 
-    let slowest = own.slowest_clients.get_or_insert_default();
+    let slowest = local.slowest_clients.get_or_insert_default();
     slowest.extend(remote.slowest_clients.into_iter().flatten());
     slowest.sort_by_key(|client| Reverse(number(client.lag.as_deref())));
     slowest.truncate(SLOWEST_CLIENTS);

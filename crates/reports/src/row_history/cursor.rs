@@ -40,16 +40,19 @@ pub(super) struct PartitionCursor {
     pub(super) next: i64,
     /// The end of the partition when the search began.
     pub(super) end: i64,
+    /// The last source positions, by which repeated records are recognized.
     #[serde(serialize_with = "write_marks", deserialize_with = "read_marks")]
     pub(super) seen: DedupState,
 }
 
+/// The progress of a search in all partitions.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Cursor {
     /// The [`fingerprint`] of the search.
     pub(super) search: String,
     pub(super) partitions: Vec<PartitionCursor>,
     pub(super) row: RowState,
+    /// The places of the records from which the row's values are restored.
     pub(super) value_sources: Vec<RecordPlace>,
     /// The earliest and latest append times of the searched records, in Unix milliseconds.
     pub(super) first_ms: Option<i64>,

@@ -53,7 +53,7 @@ impl KeyType {
 
     /// Returns the form that all spellings of a value share, or `None` if `text` is not a value of
     /// this type.
-    fn normal(self, text: &str) -> Option<String> {
+    fn normalize(self, text: &str) -> Option<String> {
         let trimmed = text.trim();
         match self {
             Self::Number => number(trimmed),
@@ -73,12 +73,13 @@ impl KeyType {
             Self::Timestamp | Self::ZonedTimestamp => {
                 utc(trimmed, self == Self::ZonedTimestamp).map(|time| time.to_string())
             }
-            Self::Time => clock(trimmed),
+            Self::Time => normalize_time(trimmed),
             Self::PaddedText => Some(text.trim_end_matches(' ').to_owned()),
             Self::Text => Some(text.to_owned()),
         }
     }
 
+    /// Describes a valid value, for an error.
     const fn expected(self) -> &'static str {
         match self {
             Self::Number => "a number, such as 7 or 19.90",
@@ -144,7 +145,7 @@ pub(super) fn utc(text: &str, accepts_offset: bool) -> Option<DateTime> {
 }
 
 /// Normalises a time of day. MySQL's can be negative or longer than a day.
-fn clock(text: &str) -> Option<String> {
+fn normalize_time(text: &str) -> Option<String> {
     let sign = if text.starts_with('-') { "-" } else { "" };
     let mut parts = text.split(':').map(number).collect::<Option<Vec<_>>>()?;
     if parts.len() == 2 {
@@ -173,6 +174,7 @@ pub(super) struct KeyColumn {
 #[derive(Debug)]
 pub(super) struct KeyPart {
     pub(super) column: KeyColumn,
+    /// The text as the user typed it.
     pub(super) typed: String,
     normal: String,
 }
@@ -207,26 +209,26 @@ impl KeyDefinition {
             CommandError::unchanged(Exit::Refused, "ROW_KEY_INVALID", what)
                 .remedy(format!("give the key as {}", form.join(" ")))
         };
-        let known = format!("the key of {table} is {}", names.join(", "));
+        let hint = format!("the key of {table} is {}", names.join(", "));
         let mut values = vec![None; names.len()];
         for argument in arguments {
-            let (index, value) = match (self.named(argument), argument.split_once('=')) {
+            let (index, value) = match (self.split_named(argument), argument.split_once('=')) {
                 (Some(named), _) => named,
                 (None, None) if names.len() == 1 => (0, argument.as_str()),
-                (None, None) => return Err(invalid(format!("name each column, because {known}"))),
+                (None, None) => return Err(invalid(format!("name each column, because {hint}"))),
                 (None, Some((name, _))) => {
-                    return Err(invalid(format!("{name:?} is not a key column; {known}")));
+                    return Err(invalid(format!("{name:?} is not a key column; {hint}")));
                 }
             };
             if values[index].replace(value).is_some() {
-                return Err(invalid(format!("column {} has two values; {known}", names[index])));
+                return Err(invalid(format!("column {} has two values; {hint}", names[index])));
             }
         }
 
         let part = |(column, typed): (&KeyColumn, Option<&str>)| {
             let name = &column.name;
-            let typed = typed.ok_or_else(|| invalid(format!("{name} has no value; {known}")))?;
-            let normal = column.key_type.normal(typed).ok_or_else(|| {
+            let typed = typed.ok_or_else(|| invalid(format!("{name} has no value; {hint}")))?;
+            let normal = column.key_type.normalize(typed).ok_or_else(|| {
                 invalid(format!("{name} is {typed:?}, but must be {}", column.key_type.expected()))
                     .remedy("correct the value")
             })?;
@@ -237,7 +239,7 @@ impl KeyDefinition {
 
     /// Splits `COLUMN=VALUE` into the column's index and the value. Both parts can contain `=`, so
     /// the longest name wins.
-    fn named<'a>(&self, argument: &'a str) -> Option<(usize, &'a str)> {
+    fn split_named<'a>(&self, argument: &'a str) -> Option<(usize, &'a str)> {
         let find = |is_same: fn(&str, &str) -> bool| {
             let splits = self.names.iter().filter_map(|KeyName { name, index }| {
                 let (start, rest) = argument.split_at_checked(name.len())?;
@@ -245,6 +247,7 @@ impl KeyDefinition {
             });
             splits.min_by_key(|(_, value)| value.len())
         };
+        // An exact spelling wins over one in another case.
         find(|left, right| left == right).or_else(|| find(str::eq_ignore_ascii_case))
     }
 }
@@ -255,9 +258,9 @@ impl RowKey {
     pub(super) fn matches(&self, columns: &[KeyColumn], values: &[&str]) -> bool {
         self.0.iter().zip(columns).zip(values).all(|((part, column), json)| {
             let Value::String(stored) = cell(json) else { return false };
-            match column.key_type.normal(&stored) {
+            match column.key_type.normalize(&stored) {
                 Some(stored) if column.key_type == part.column.key_type => stored == part.normal,
-                Some(stored) => Some(stored) == column.key_type.normal(&part.typed),
+                Some(stored) => Some(stored) == column.key_type.normalize(&part.typed),
                 None => stored == part.typed,
             }
         })
@@ -291,7 +294,7 @@ mod tests {
             (KeyType::PaddedText, "ab  ", "ab", " ab"),
             (KeyType::Text, "ab", "ab", "ab "),
         ] {
-            let normal = |text| key_type.normal(text).unwrap();
+            let normal = |text| key_type.normalize(text).unwrap();
             assert_eq!(normal(stored), normal(same));
             assert_ne!(normal(stored), normal(other));
         }
@@ -308,7 +311,7 @@ mod tests {
             (KeyType::ZonedTimestamp, "2026-03-01T12:30[Europe/Berlin]"),
             (KeyType::ZonedTimestamp, "yesterday"),
         ] {
-            assert_eq!(key_type.normal(text), None, "{text}");
+            assert_eq!(key_type.normalize(text), None, "{text}");
         }
     }
 

@@ -34,8 +34,8 @@ use tokio::sync::Semaphore;
 use super::topics::failed;
 use crate::response::Verbatim;
 use cursor::Cursor;
-use report::Report;
-use scan::{Limits, Scan};
+use report::SearchReport;
+use scan::{Scan, ScanLimits};
 use source::ChangeTopic;
 use timeline::Timeline;
 
@@ -51,6 +51,7 @@ const PIECES_AT_ONCE: usize = 1;
 struct Searches {
     cluster: Cluster,
     worker: Worker,
+    /// Permits for reading a piece; see [`PIECES_AT_ONCE`].
     turns: Semaphore,
 }
 
@@ -77,22 +78,22 @@ fn invalid(what: impl Into<String>) -> CommandError {
 
 /// The query of a request.
 #[derive(Debug)]
-struct Query {
+struct HistoryQuery {
     table: String,
     key: Vec<String>,
     since_ms: Option<i64>,
     continuation: Option<String>,
-    limits: Limits,
+    limits: ScanLimits,
 }
 
-impl Query {
+impl HistoryQuery {
     fn parse(text: &str) -> Result<Self, CommandError> {
         let mut query = Self {
             table: String::new(),
             key: Vec::new(),
             since_ms: None,
             continuation: None,
-            limits: Limits { entries: DEFAULT_ENTRIES, records: u64::MAX },
+            limits: ScanLimits { entries: DEFAULT_ENTRIES, records: u64::MAX },
         };
         for (name, value) in form_urlencoded::parse(text.as_bytes()) {
             match &*name {
@@ -141,7 +142,7 @@ async fn history(
     Path(topic): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Result<(Extension<Verbatim>, Json<RowHistory>), Response> {
-    let query = Query::parse(&query.unwrap_or_default()).map_err(failed)?;
+    let query = HistoryQuery::parse(&query.unwrap_or_default()).map_err(failed)?;
     let _turn = searches.turns.acquire().await;
     let piece = search(&searches, &topic, &query).await.map_err(failed)?;
     Ok((Extension(Verbatim), Json(piece)))
@@ -150,7 +151,7 @@ async fn history(
 async fn search(
     searches: &Searches,
     name: &str,
-    query: &Query,
+    query: &HistoryQuery,
 ) -> Result<RowHistory, CommandError> {
     let Searches { cluster, worker, .. } = searches;
     let topic = ChangeTopic::open(cluster, worker, name).await?;
@@ -162,22 +163,25 @@ async fn search(
     }
 
     let scan = Scan { reader: &cluster.reader, topic: name };
-    // A description is written before its rows, so those read after the ends cover every record.
+    // A description is written before its rows. The descriptions are read after the partitions' end offsets, so they
+    // cover every searched record.
     let retained = scan.retained(partitions).await?;
     let table = topic.catalog(cluster).await?.table(&query.table)?;
     let key = table.key.parse(&table.name, &query.key)?;
-    let search = cursor::fingerprint(&format!("{:?}", topic.description.id), &table, &key);
+    let search_id = cursor::fingerprint(&format!("{:?}", topic.description.id), &table, &key);
     let mut cursor = match &query.continuation {
-        Some(text) => Cursor::decode(text, &search, &retained)?,
-        None => scan.begin(search, &retained, query.since_ms).await?,
+        Some(text) => Cursor::decode(text, &search_id, &retained)?,
+        None => scan.begin(search_id, &retained, query.since_ms).await?,
     };
     let is_compacted = topic.table_prefix().is_some() && {
         let config = cluster.admin.topic_config(name).await?;
         config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
     };
+
     let mut timeline = Timeline::new(&table, &key, cursor.row.clone());
     scan.advance(&mut cursor, &mut timeline, &retained, query.limits).await?;
-    let report = Report { topic: &topic, is_compacted, table: &table, key: &key, cursor: &cursor };
+    let report =
+        SearchReport { topic: &topic, is_compacted, table: &table, key: &key, cursor: &cursor };
     Ok(report.response(timeline.entries))
 }
 
@@ -187,13 +191,13 @@ mod tests {
 
     #[test]
     fn a_query_keeps_every_key_and_rejects_what_it_does_not_know() {
-        let query = Query::parse("table=t&key=a%3D1&key=b%3D&since=1970-01-02").unwrap();
+        let query = HistoryQuery::parse("table=t&key=a%3D1&key=b%3D&since=1970-01-02").unwrap();
         assert_eq!(query.key, ["a=1", "b="]);
         assert_eq!(query.since_ms, Some(86_400_000));
         for wrong in
             ["key=1", "table=t&limit=0", "table=t&scan=-1", "table=t&since=x", "table=t&q="]
         {
-            assert_eq!(Query::parse(wrong).unwrap_err().code, "REQUEST_INVALID", "{wrong}");
+            assert_eq!(HistoryQuery::parse(wrong).unwrap_err().code, "REQUEST_INVALID", "{wrong}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Says what a search covered, and what its result cannot show. No I/O.
+//! Builds the response of a search: its entries, the range that it covered, and the limits of its result. No I/O.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::source::ChangeTopic;
 use super::table::Table;
 
 /// A search, as far as it has come.
-pub(super) struct Report<'a> {
+pub(super) struct SearchReport<'a> {
     pub(super) topic: &'a ChangeTopic,
     pub(super) is_compacted: bool,
     pub(super) table: &'a Table,
@@ -30,7 +30,7 @@ fn counted(count: impl ToString, noun: &str) -> String {
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
-fn moment(milliseconds: i64) -> String {
+fn utc_text(milliseconds: i64) -> String {
     let time = Timestamp::from_millisecond(milliseconds);
     time.map_or_else(|_| milliseconds.to_string(), |time| time.strftime("%F %T").to_string())
 }
@@ -39,7 +39,7 @@ fn joined(names: &BTreeSet<String>) -> String {
     names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
-impl Report<'_> {
+impl SearchReport<'_> {
     /// Returns the response. `entries` are those that this request found.
     pub(super) fn response(&self, entries: Vec<HistoryEntry>) -> RowHistory {
         let cursor = self.cursor;
@@ -161,7 +161,7 @@ impl Report<'_> {
     }
 }
 
-/// Says how many changes were found, in which range, and whether older records were deleted.
+/// Describes the number of changes found, the searched range, and whether older records were deleted.
 fn summary(topic: &str, cursor: &Cursor, is_compacted: bool) -> String {
     let searched = cursor.searched();
     let partitions = &cursor.partitions[..];
@@ -176,7 +176,7 @@ fn summary(topic: &str, cursor: &Cursor, is_compacted: bool) -> String {
     };
     let mut text = format!("{found} in {range} of topic {topic}");
     if let Some((first, last)) = cursor.first_ms.zip(cursor.last_ms) {
-        text += &format!(", written from {} to {} UTC", moment(first), moment(last));
+        text += &format!(", written from {} to {} UTC", utc_text(first), utc_text(last));
     }
 
     text += ".";

@@ -23,28 +23,31 @@ const FETCH_BYTES: u32 = 1 << 20;
 
 /// The limits that a request can choose.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct ScanLimits {
     pub(super) entries: usize,
     pub(super) records: u64,
 }
 
 /// A fetched record. `hw` is parsed only if there are partitions to merge.
-struct Waiting {
+struct BufferedRecord {
     record: ReadRecord,
     hw: Option<Hw>,
 }
 
-impl Waiting {
+impl BufferedRecord {
     /// Orders the records of two partitions by their source position, if that is comparable, and
     /// otherwise by their append time.
     fn precedes(&self, other: &Self) -> bool {
+        // Positions are comparable within one generation and lane. Snapshot rows have no lane, so their positions
+        // only decide between equal append times.
         match (&self.hw, &other.hw) {
-            (Some(own), Some(theirs))
-                if own.generation == theirs.generation
-                    && own.lane == theirs.lane
-                    && (own.lane.is_some() || self.record.timestamp == other.record.timestamp) =>
+            (Some(ours), Some(theirs))
+                if ours.generation == theirs.generation
+                    && ours.lane == theirs.lane
+                    && (ours.lane.is_some() || self.record.timestamp == other.record.timestamp) =>
             {
-                (&own.position, own.index, own.part) < (&theirs.position, theirs.index, theirs.part)
+                (&ours.position, ours.index, ours.part)
+                    < (&theirs.position, theirs.index, theirs.part)
             }
             _ => self.record.timestamp < other.record.timestamp,
         }
@@ -53,8 +56,8 @@ impl Waiting {
 
 /// The fetched records of one partition that the timeline has yet to see.
 #[derive(Default)]
-struct Buffer {
-    records: VecDeque<Waiting>,
+struct PartitionBuffer {
+    records: VecDeque<BufferedRecord>,
     /// The offset at which to fetch when `records` is empty.
     next_fetch: i64,
 }
@@ -111,13 +114,14 @@ impl Scan<'_> {
         cursor: &mut Cursor,
         timeline: &mut Timeline<'_>,
         retained: &[Retained],
-        limits: Limits,
+        limits: ScanLimits,
     ) -> Result<(), CommandError> {
-        self.recall(&cursor.value_sources, timeline).await?;
-        for ((partition, progress), kept) in (0..).zip(&mut cursor.partitions).zip(retained) {
-            let start = kept.start.min(progress.end);
+        self.restore_values(&cursor.value_sources, timeline).await?;
+        // Retention may have deleted records since the previous request.
+        for ((partition, progress), bounds) in (0..).zip(&mut cursor.partitions).zip(retained) {
+            let start = bounds.start.min(progress.end);
             if progress.next < start {
-                timeline.overtaken(partition, progress.next, start);
+                timeline.report_retention_gap(partition, progress.next, start);
                 progress.next = start;
             }
         }
@@ -129,7 +133,7 @@ impl Scan<'_> {
     }
 
     /// Restores the row's values from the records that the previous request took them from.
-    async fn recall(
+    async fn restore_values(
         &self,
         sources: &[RecordPlace],
         timeline: &mut Timeline<'_>,
@@ -143,7 +147,7 @@ impl Scan<'_> {
                 };
             let record = records.iter().find(|record| record.offset == place.offset);
             match record.map(decode) {
-                Some(Ok(event)) => timeline.recall(place, &event),
+                Some(Ok(event)) => timeline.restore_values(place, &event),
                 // The deleted record may have replaced the values of older ones.
                 _ => timeline.forget_values(),
             }
@@ -151,17 +155,20 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Merges the partitions, because a TRUNCATE is in the first one whatever the row's key is.
+    /// Passes records to the timeline until a limit is reached. It merges all partitions, because a TRUNCATE is in the
+    /// first one whatever the row's key is.
     async fn read(
         &self,
         cursor: &mut Cursor,
         timeline: &mut Timeline<'_>,
-        limits: Limits,
+        limits: ScanLimits,
     ) -> Result<(), CommandError> {
         let began = Instant::now();
-        let mut buffers: Vec<_> = cursor.partitions.iter().map(|_| Buffer::default()).collect();
+        let mut buffers: Vec<_> =
+            cursor.partitions.iter().map(|_| PartitionBuffer::default()).collect();
         let count = u32::try_from(buffers.len()).unwrap_or(u32::MAX).max(1);
         for _ in 0..limits.records {
+            // The earliest record is known only when every unfinished partition has a fetched one.
             for (index, buffer) in buffers.iter_mut().enumerate() {
                 let progress = &mut cursor.partitions[index];
                 while buffer.records.is_empty() && progress.next < progress.end {
@@ -176,7 +183,7 @@ impl Scan<'_> {
             let Some(index) = earliest(&buffers) else { break };
             let buffer = &mut buffers[index];
             let progress = &mut cursor.partitions[index];
-            let Some(Waiting { record, .. }) = buffer.records.pop_front() else { break };
+            let Some(BufferedRecord { record, .. }) = buffer.records.pop_front() else { break };
             progress.next =
                 if buffer.records.is_empty() { buffer.next_fetch } else { record.offset + 1 };
             let place = RecordPlace { partition: index as i32, offset: record.offset };
@@ -207,7 +214,7 @@ impl Scan<'_> {
         &self,
         partition: i32,
         progress: &mut PartitionCursor,
-        buffer: &mut Buffer,
+        buffer: &mut PartitionBuffer,
         partitions: u32,
     ) -> Result<bool, CommandError> {
         let topic = self.topic;
@@ -231,12 +238,12 @@ impl Scan<'_> {
                     .remedy("check the broker's log, then retry"));
             }
         };
-        let waiting = |record: ReadRecord| {
+        let buffer_record = |record: ReadRecord| {
             let hw = if partitions > 1 { hw_header(&record.headers) } else { None };
-            Waiting { record, hw }
+            BufferedRecord { record, hw }
         };
         let records = fetched.records.into_iter().filter(|record| record.offset < end);
-        buffer.records = records.map(waiting).collect();
+        buffer.records = records.map(buffer_record).collect();
         if buffer.records.is_empty() {
             progress.next = buffer.next_fetch;
         }
@@ -245,7 +252,7 @@ impl Scan<'_> {
 }
 
 /// Returns the index of the partition whose next record comes first.
-fn earliest(buffers: &[Buffer]) -> Option<usize> {
+fn earliest(buffers: &[PartitionBuffer]) -> Option<usize> {
     let heads = buffers.iter().enumerate();
     let heads = heads.filter_map(|(index, buffer)| Some((index, buffer.records.front()?)));
     let first = heads.reduce(|(index, head), (other_index, other)| match other.precedes(head) {

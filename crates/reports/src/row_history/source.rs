@@ -34,12 +34,14 @@ pub(crate) async fn descriptions(
 /// the prefix and the table, and Oracle may leave out the container.
 fn is_topic_of(topic: &str, prefix: &str, table: &str) -> bool {
     let parts = name_parts(table);
-    let valid = |letter: char| match letter.is_ascii_alphanumeric() || ".-".contains(letter) {
-        true => std::iter::repeat_n(letter, 1),
-        false => std::iter::repeat_n('_', letter.len_utf16()),
-    };
+    // A topic's name has one underscore for each UTF-16 unit of any other character.
+    let to_topic_chars =
+        |letter: char| match letter.is_ascii_alphanumeric() || ".-".contains(letter) {
+            true => std::iter::repeat_n(letter, 1),
+            false => std::iter::repeat_n('_', letter.len_utf16()),
+        };
     let name = format!(".{}", parts[parts.len().saturating_sub(2)..].join("."));
-    let suffix: String = name.chars().flat_map(valid).collect();
+    let suffix: String = name.chars().flat_map(to_topic_chars).collect();
     topic.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.') && rest.ends_with(&suffix))
 }
 
@@ -114,16 +116,17 @@ impl ChangeTopic {
             CommandError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what)
                 .remedy("highwater topic list")
         })?;
-        let foreign = || {
+        let not_a_change_topic = || {
             unavailable(format!("topic {topic} does not hold the changes of a database source"))
                 .remedy("name a database source, its trail, or the topic of one of its tables")
         };
         let writer = worker.writer_of(topic).and_then(|(name, _)| worker.summary(&name));
         let Some(connector) = writer else {
+            // The trail of a deleted connector can be searched as long as its schema topic exists.
             let schema_topic = schema_topic(topic);
             let has_schemas = cluster.admin.describe_topic(&schema_topic).await?.is_some();
             let orphan = Self { description, writer: None, schema_topic };
-            return if has_schemas { Ok(orphan) } else { Err(foreign()) };
+            return if has_schemas { Ok(orphan) } else { Err(not_a_change_topic()) };
         };
 
         let layout = worker.record_layout(&connector.name).ok_or_else(|| {
@@ -133,9 +136,9 @@ impl ChangeTopic {
             ))
             .remedy("correct the configuration; highwater status shows the cause")
         })?;
-        let schema_topic = layout.schema_topic.clone().ok_or_else(foreign)?;
+        let schema_topic = layout.schema_topic.clone().ok_or_else(not_a_change_topic)?;
         if matches!(&layout.routing, Routing::Trail(trail) if trail != topic) {
-            return Err(foreign());
+            return Err(not_a_change_topic());
         }
 
         if layout.is_converted {

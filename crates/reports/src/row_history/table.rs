@@ -22,6 +22,7 @@ pub(super) fn find_name<'a>(
     place: &str,
 ) -> Result<&'a str, CommandError> {
     let suffix = format!(".{wanted}");
+    // The strictest rule that any table fits decides.
     let tests: [&dyn Fn(&str) -> bool; 4] = [
         &|name| name == wanted,
         &|name| name.ends_with(&suffix),
@@ -105,18 +106,18 @@ impl Table {
         all: &[TableDescription],
         layout: Option<&RecordLayout>,
     ) -> Result<Self, CommandError> {
-        let family = Family::new(newest, all);
-        let hidden = family.hidden(layout);
+        let lineage = TableLineage::new(newest, all);
+        let hidden = lineage.hidden(layout);
         let key_columns: Vec<_> = newest.columns.iter().filter(|column| column.key).collect();
         check_key(name, newest, &key_columns, layout)?;
         let key_identities: Vec<_> =
-            key_columns.iter().map(|column| family.identity(newest, column)).collect();
+            key_columns.iter().map(|column| lineage.identity(newest, column)).collect();
 
         let mut versions: HashMap<String, HashMap<u32, Option<Version>>> = HashMap::new();
         let mut key_names = Vec::new();
         let mut formerly_hidden = BTreeSet::new();
-        for description in family.members.iter().rev() {
-            let version = family.version(description, &key_identities, &hidden);
+        for description in lineage.members.iter().rev() {
+            let version = lineage.version(description, &key_identities, &hidden);
             let names = version.key.iter().flatten().map(|column| column.name.clone());
             key_names.extend((0..).zip(names).map(|(index, name)| KeyName { name, index }));
             formerly_hidden.extend(description.identity.hidden.iter().map(|it| it.name.clone()));
@@ -124,6 +125,7 @@ impl Table {
             named.insert(description.version, Some(version));
         }
 
+        // Any other description with one of these names belongs to another table, and is entered as `None`.
         let mut has_namesake = false;
         for description in all {
             let Some(named) = versions.get_mut(&description.table) else { continue };
@@ -224,36 +226,40 @@ fn is_left_out(layout: &RecordLayout, tables: &[String], column: &str) -> bool {
 }
 
 /// The descriptions whose records belong to the history.
-struct Family<'a> {
+struct TableLineage<'a> {
     newest: &'a TableDescription,
     /// Earlier tables of the same name, then the table's own versions from the oldest to the newest.
     members: Vec<&'a TableDescription>,
 }
 
-impl<'a> Family<'a> {
+impl<'a> TableLineage<'a> {
     fn new(newest: &'a TableDescription, all: &'a [TableDescription]) -> Self {
-        let mut family = Self { newest, members: Vec::new() };
+        let mut lineage = Self { newest, members: Vec::new() };
         // A table that was recreated, or replaced by a migration tool, continues the history of its
         // name. One that had another name before has a past of its own.
-        let was_renamed = all.iter().any(|it| family.is_own(it) && it.table != newest.table);
+        let was_renamed = all.iter().any(|it| lineage.is_own(it) && it.table != newest.table);
         let is_earlier = |description: &TableDescription| match description.identity.id {
             Some(_) => !was_renamed && description.table == newest.table,
             // Release 0.2.0 wrote no ids.
             None => {
                 description.table == newest.table
-                    || all.iter().any(|own| family.is_own(own) && own.table == description.table)
+                    || all.iter().any(|version| {
+                        lineage.is_own(version) && version.table == description.table
+                    })
             }
         };
         let mut members: Vec<_> =
-            all.iter().filter(|it| family.is_own(it) || is_earlier(it)).collect();
-        members.sort_by_key(|it| match family.is_own(it) {
+            all.iter().filter(|it| lineage.is_own(it) || is_earlier(it)).collect();
+        // The earlier tables sort before this one.
+        members.sort_by_key(|it| match lineage.is_own(it) {
             true => (true, it.identity.revision),
             false => (false, it.version),
         });
-        family.members = members;
-        family
+        lineage.members = members;
+        lineage
     }
 
+    /// Returns true for a version of the searched table itself, as opposed to an earlier table of its name.
     fn is_own(&self, description: &TableDescription) -> bool {
         description.identity.id.is_some() && description.identity.id == self.newest.identity.id
     }
@@ -261,13 +267,13 @@ impl<'a> Family<'a> {
     /// Identifies a column by its id. A column of an earlier table is the one that first had its
     /// name in this table.
     fn identity(&self, description: &TableDescription, column: &Column) -> String {
-        let own = column.id.as_ref().filter(|_| self.is_own(description));
+        let own_id = column.id.as_ref().filter(|_| self.is_own(description));
         let successor = || {
             let versions = self.members.iter().filter(|member| self.is_own(member));
             let mut columns = versions.flat_map(|version| &version.columns);
             columns.find(|other| other.name == column.name && other.id.is_some())?.id.as_ref()
         };
-        match own.or_else(successor) {
+        match own_id.or_else(successor) {
             Some(id) => format!("id {id}"),
             None => format!("name {}", column.name),
         }
@@ -279,12 +285,13 @@ impl<'a> Family<'a> {
     /// A description is written only with the table's next change, so the connector's current rules
     /// count too (rule R10).
     fn hidden(&self, layout: Option<&RecordLayout>) -> HashMap<String, String> {
+        // The names that each column has had, oldest first.
         let mut names: HashMap<String, Vec<&str>> = HashMap::new();
         for description in &self.members {
             for column in &description.columns {
-                let known = names.entry(self.identity(description, column)).or_default();
-                if known.last() != Some(&column.name.as_str()) {
-                    known.push(&column.name);
+                let column_names = names.entry(self.identity(description, column)).or_default();
+                if column_names.last() != Some(&column.name.as_str()) {
+                    column_names.push(&column.name);
                 }
             }
         }
@@ -296,7 +303,7 @@ impl<'a> Family<'a> {
         let current_tables = rule_names(self.newest);
 
         let is_hidden = |identity: &str, names: &[&str], latest: &str| {
-            let is_this = |hidden: &HiddenColumn| {
+            let is_same_column = |hidden: &HiddenColumn| {
                 hidden.name == latest
                     || hidden
                         .id
@@ -305,8 +312,8 @@ impl<'a> Family<'a> {
             };
             // The newest description says nothing about a column that was hidden and then dropped.
             let is_described = match delivered.contains(identity) {
-                true => self.newest.identity.hidden.iter().any(is_this),
-                false => self.members.iter().flat_map(|it| &it.identity.hidden).any(is_this),
+                true => self.newest.identity.hidden.iter().any(is_same_column),
+                false => self.members.iter().flat_map(|it| &it.identity.hidden).any(is_same_column),
             };
             is_described
                 || layout.is_some_and(|layout| {
@@ -321,6 +328,7 @@ impl<'a> Family<'a> {
         names.into_iter().filter_map(entry).collect()
     }
 
+    /// Lists the visible columns and the key of one description. `key_identities` are today's key columns.
     fn version(
         &self,
         description: &TableDescription,
@@ -349,6 +357,7 @@ impl<'a> Family<'a> {
         };
         Version {
             columns,
+            // The version has today's key only if it has all of its columns, and no others.
             key: key.filter(|_| keys.is_empty()),
             is_renamed_later: self.is_own(description) && self.members.iter().any(is_later_name),
         }

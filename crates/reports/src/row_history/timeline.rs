@@ -118,7 +118,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Returns the records from which the known values came, oldest first. [`Self::recall`] restores
+    /// Returns the records from which the known values came, oldest first. [`Self::restore_values`] restores
     /// the values from them.
     pub(super) fn value_sources(&self) -> Vec<RecordPlace> {
         let mut known: Vec<_> = self.values.values().collect();
@@ -129,7 +129,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Restores the values that came from one of [`Self::value_sources`].
-    pub(super) fn recall(&mut self, place: RecordPlace, event: &ChangeEvent<'_>) {
+    pub(super) fn restore_values(&mut self, place: RecordPlace, event: &ChangeEvent<'_>) {
         if let Membership::Searched(version) = self.membership(event) {
             self.remember(&RowEvent::new(event, version, place));
         }
@@ -140,7 +140,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Reports that retention deleted records which the search had yet to read.
-    pub(super) fn overtaken(&mut self, partition: i32, from: i64, start: i64) {
+    pub(super) fn report_retention_gap(&mut self, partition: i32, from: i64, start: i64) {
         let note = format!(
             "Retention deleted offsets {from} to {} before the search reached them.",
             start - 1
@@ -175,8 +175,8 @@ impl<'a> Timeline<'a> {
                 let entry = entry_of(EntryKind::Truncate, place, event);
                 self.remove_all(entry.note("The table was truncated."));
             }
-            (Operation::Gap, _) => self.skipped(place, event, version),
-            (_, Some(version)) => self.row(place, event, version),
+            (Operation::Gap, _) => self.add_skipped(place, event, version),
+            (_, Some(version)) => self.add_row_event(place, event, version),
             (_, None) => self.count_unreadable(),
         }
     }
@@ -217,6 +217,7 @@ impl<'a> Timeline<'a> {
         self.set_absent();
     }
 
+    /// Adds an entry after which changes may be missing, and forgets the row's values.
     fn gap(&mut self, entry: HistoryEntry) {
         if self.state.presence == Presence::Absent {
             self.state.presence = Presence::Unknown;
@@ -228,7 +229,12 @@ impl<'a> Timeline<'a> {
     }
 
     /// Adds a gap record, unless it names another row.
-    fn skipped(&mut self, place: RecordPlace, event: &ChangeEvent<'_>, version: Option<&Version>) {
+    fn add_skipped(
+        &mut self,
+        place: RecordPlace,
+        event: &ChangeEvent<'_>,
+        version: Option<&Version>,
+    ) {
         let columns = version.and_then(|version| version.key.as_deref());
         let is_this_row = columns
             .and_then(|columns| Some(self.key.matches(columns, &parse_key(columns, event.key)?)));
@@ -243,6 +249,7 @@ impl<'a> Timeline<'a> {
         self.gap(entry_of(EntryKind::Gap, place, event).note(note));
     }
 
+    /// Ends the open snapshot. If it did not have the row, the row no longer exists.
     fn snapshot_end(
         &mut self,
         place: RecordPlace,
@@ -254,12 +261,12 @@ impl<'a> Timeline<'a> {
         // A rename empties the old name with a snapshot without rows.
         let is_old_name = !snapshot.has_rows && version.is_some_and(|it| it.is_renamed_later);
         if !snapshot.has_searched_row && !is_old_name {
-            self.vanish(place, event);
+            self.add_missing_from_snapshot(place, event);
         }
     }
 
     /// Records that a snapshot of the whole table did not have the row.
-    fn vanish(&mut self, place: RecordPlace, event: &ChangeEvent<'_>) {
+    fn add_missing_from_snapshot(&mut self, place: RecordPlace, event: &ChangeEvent<'_>) {
         if self.state.presence == Presence::Present || event.operation == Operation::Tombstone {
             let note = "A snapshot of the table no longer has the row. It was removed before this \
                         time, without a delete record.";
@@ -271,15 +278,19 @@ impl<'a> Timeline<'a> {
     fn schema_change(&mut self, place: RecordPlace, event: &ChangeEvent<'_>) {
         let Ok(Some(change)) = event.schema_change() else { return };
         let entry = |kind| entry_of(kind, place, event);
-        let is_own = match self.table.membership(&change.table, Some(change.version)) {
+        let is_searched_table = match self.table.membership(&change.table, Some(change.version)) {
             Membership::Searched(_) => !change.is_displaced,
             // A DDL record may precede its description.
             _ => change.table_id.is_some() && change.table_id == self.table.id,
         };
-        if is_own && change.actions.contains(&SchemaAction::TableDropped) {
+        if is_searched_table && change.actions.contains(&SchemaAction::TableDropped) {
             self.remove_all(entry(EntryKind::Drop).note("The table was dropped."));
         } else if self.state.presence == Presence::Present {
-            let note = if is_own { schema_note(&change) } else { self.removed_partition(&change) };
+            let note = if is_searched_table {
+                schema_note(&change)
+            } else {
+                self.removed_partition(&change)
+            };
             if let Some(note) = note {
                 self.push(entry(EntryKind::Schema).note(note));
             }
@@ -288,18 +299,18 @@ impl<'a> Timeline<'a> {
 
     /// Describes the drop or detachment of one of the searched table's partitions.
     fn removed_partition(&self, change: &SchemaChange) -> Option<String> {
-        let mut left = change.actions.iter().flat_map(|action| match action {
+        let mut former_parents = change.actions.iter().flat_map(|action| match action {
             SchemaAction::TableDropped => change.parents.as_slice(),
             SchemaAction::PartitionDetached { parents } => parents.as_slice(),
             _ => &[],
         });
-        left.any(|parent| parent.id.is_some() && parent.id == self.table.id).then(|| {
+        former_parents.any(|parent| parent.id.is_some() && parent.id == self.table.id).then(|| {
             format!("Partition {} was removed. If the row was in it, it is gone.", change.table)
         })
     }
 
     /// Adds an insert, update, delete, snapshot row or tombstone, if it concerns the row.
-    fn row(&mut self, place: RecordPlace, event: &ChangeEvent<'_>, version: &Version) {
+    fn add_row_event(&mut self, place: RecordPlace, event: &ChangeEvent<'_>, version: &Version) {
         let Some(columns) = version.key.as_deref() else {
             self.state.differently_keyed = self.state.differently_keyed.saturating_add(1);
             self.state.snapshot = None;
@@ -310,10 +321,10 @@ impl<'a> Timeline<'a> {
         }
 
         let key_before = || key_in(columns, event.envelope.before.and_then(Image::parse));
-        let own = parse_key(columns, event.key)
+        let event_key = parse_key(columns, event.key)
             .or_else(|| key_in(columns, event.envelope.after.and_then(Image::parse)))
             .or_else(key_before);
-        let Some(own) = own else {
+        let Some(event_key) = event_key else {
             // After the rename of a key column, tombstones remove the keys with the old name.
             if event.operation != Operation::Tombstone {
                 self.count_unreadable();
@@ -321,28 +332,30 @@ impl<'a> Timeline<'a> {
             return;
         };
 
+        // A key change names a second key: an update has it in its old values, and another record in `other_key`.
         let is_update = event.operation == Operation::Update;
         let other = if is_update { key_before() } else { parse_key(columns, event.other_key) };
-        let is_own_searched = self.key.matches(columns, &own);
+        let is_key_searched = self.key.matches(columns, &event_key);
         let is_other_searched = other.as_ref().is_some_and(|key| self.key.matches(columns, key));
         // On per-table topics each key of a key change has its own record.
-        if !(is_own_searched || is_update && is_other_searched) {
+        if !(is_key_searched || is_update && is_other_searched) {
             return;
         }
 
-        let other = other.filter(|_| !(is_update && is_own_searched && is_other_searched));
+        // An update whose old and new keys are both the searched one is no key change.
+        let other = other.filter(|_| !(is_update && is_key_searched && is_other_searched));
         let row = RowEvent::new(event, version, place);
         match (event.operation, other) {
             (Operation::Tombstone, _) if self.state.presence == Presence::Absent => {}
-            (Operation::Tombstone, _) => self.vanish(place, event),
-            (Operation::Delete, None) => self.delete(&row),
-            (Operation::Delete, Some(new)) => self.key_change(&row, &own, &new, true),
-            (_, Some(old)) => self.key_change(&row, &old, &own, !is_own_searched),
-            (_, None) => self.write(&row, columns),
+            (Operation::Tombstone, _) => self.add_missing_from_snapshot(place, event),
+            (Operation::Delete, None) => self.add_delete(&row),
+            (Operation::Delete, Some(new)) => self.key_change(&row, &event_key, &new, true),
+            (_, Some(old)) => self.key_change(&row, &old, &event_key, !is_key_searched),
+            (_, None) => self.add_write(&row, columns),
         }
     }
 
-    fn delete(&mut self, row: &RowEvent<'_>) {
+    fn add_delete(&mut self, row: &RowEvent<'_>) {
         let mut entry = entry_of(EntryKind::Delete, row.place, row.event);
         for column in &row.version.columns {
             let sent = row.value(row.before.as_ref(), &column.name);
@@ -354,7 +367,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Adds an insert, an update that keeps the key, or a snapshot row.
-    fn write(&mut self, row: &RowEvent<'_>, key: &[KeyColumn]) {
+    fn add_write(&mut self, row: &RowEvent<'_>, key: &[KeyColumn]) {
         let kind = match row.event.operation {
             Operation::Insert => EntryKind::Insert,
             Operation::Update => EntryKind::Update,
@@ -426,6 +439,7 @@ impl<'a> Timeline<'a> {
             let known = self.values.get(&column.identity);
             let before = row.value(row.before.as_ref(), name).or_else(|| known?.value.clone());
             let after = row.value(row.after.as_ref(), name);
+            // The other columns are known, so this one was added to the table. Its NULL is no change.
             let is_added = before.is_none() && known.is_none() && !self.values.is_empty();
             let differs = match &after {
                 Some(Value::Null) if is_added => false,
@@ -452,6 +466,7 @@ impl<'a> Timeline<'a> {
         self.sequence += 1;
         for column in &row.version.columns {
             let value = row.value(row.after.as_ref(), &column.name);
+            // A value that was omitted as unchanged keeps the known one.
             let is_kept = value.is_none() && !row.is_unavailable(&column.name);
             if !(is_kept && self.values.contains_key(&column.identity)) {
                 let known = KnownValue { value, source: row.place, sequence: self.sequence };

@@ -20,12 +20,12 @@ const FETCH_BYTES: u32 = 1 << 20;
 const READ_BUDGET: Duration = Duration::from_secs(1);
 
 /// The number of snapshot rows that are counted together.
-const RUN_ROWS: u64 = 1_000;
+const BATCH_ROWS: u64 = 1_000;
 
 /// The part of one table's snapshot that the target has not confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct PendingCopy {
-    /// The number of rows. It can be too high by less than [`RUN_ROWS`].
+    /// The number of rows. It can be too high by less than [`BATCH_ROWS`].
     pub(super) rows: u64,
     /// Whether the sink has reached the snapshot's first record.
     pub(super) is_reached: bool,
@@ -39,8 +39,9 @@ pub(super) struct Unconfirmed {
     pub(super) doubt: Option<&'static str>,
 }
 
+/// Up to [`BATCH_ROWS`] consecutive snapshot rows of one table.
 #[derive(Debug)]
-struct Run {
+struct RowBatch {
     last_offset: i64,
     rows: u64,
 }
@@ -51,7 +52,7 @@ struct TableBacklog {
     begin: i64,
     /// The offset of the last record that the table's copy needs.
     last: i64,
-    runs: VecDeque<Run>,
+    batches: VecDeque<RowBatch>,
 }
 
 /// The index of the records from `confirmed` up to `next`.
@@ -77,6 +78,7 @@ impl Backlog {
         let end = reader.list_offset(trail, 0, OffsetSpec::Latest).await?;
         let end = end.map_or(0, |listed| listed.offset);
         let baselines_until = position.baselines_until;
+        // The index is rebuilt if the topic or the sink's baselines have changed, or an offset has moved back.
         if topic_id != self.topic_id
             || baselines_until != self.baselines_until
             || confirmed < self.confirmed
@@ -112,13 +114,13 @@ impl Backlog {
     fn confirm(&mut self, confirmed: i64) {
         (self.confirmed, self.next) = (confirmed, self.next.max(confirmed));
         self.tables.retain(|_, table| {
-            table.runs.retain(|run| run.last_offset >= confirmed);
+            table.batches.retain(|batch| batch.last_offset >= confirmed);
             table.last >= confirmed
         });
     }
 
     fn observe(&mut self, ReadRecord { offset, key, value, headers, .. }: &ReadRecord) {
-        // Other baselines were read for other consumers.
+        // A baseline is a snapshot for a new reader. Those from `baselines_until` on were read for other consumers.
         if *offset < self.next || is_baseline(headers) && *offset >= self.baselines_until {
             return;
         }
@@ -128,7 +130,10 @@ impl Backlog {
         };
         if event.operation == Operation::Ddl {
             if let Ok(Some(change)) = event.schema_change() {
-                change.actions.iter().for_each(|action| self.alter(*offset, &change.table, action));
+                change
+                    .actions
+                    .iter()
+                    .for_each(|action| self.add_schema_change(*offset, &change.table, action));
             }
         } else if let Some(table) = event.qualified_table() {
             // One record stands for all rows of a direct copy, which other sinks may have finished.
@@ -145,19 +150,19 @@ impl Backlog {
         }
         let table = self.tables.entry(table.to_owned()).or_default();
         table.last = offset;
-        match (operation, table.runs.back_mut()) {
-            (SnapshotBegin, _) => (table.begin, table.runs) = (offset, VecDeque::new()),
-            (SnapshotRow, Some(run)) if run.rows < RUN_ROWS => {
-                *run = Run { last_offset: offset, rows: run.rows + 1 };
+        match (operation, table.batches.back_mut()) {
+            (SnapshotBegin, _) => (table.begin, table.batches) = (offset, VecDeque::new()),
+            (SnapshotRow, Some(batch)) if batch.rows < BATCH_ROWS => {
+                *batch = RowBatch { last_offset: offset, rows: batch.rows + 1 };
             }
-            (SnapshotRow, _) => table.runs.push_back(Run { last_offset: offset, rows: 1 }),
+            (SnapshotRow, _) => table.batches.push_back(RowBatch { last_offset: offset, rows: 1 }),
             _ => {}
         }
     }
 
     /// Notes a schema change that gives a table its name. The target has no copy of that name until
     /// it confirms the change.
-    fn alter(&mut self, offset: i64, table: &str, action: &SchemaAction) {
+    fn add_schema_change(&mut self, offset: i64, table: &str, action: &SchemaAction) {
         let earlier = match action {
             SchemaAction::TableRenamed { from } => self.tables.remove(from),
             SchemaAction::TableCreated | SchemaAction::TableReplaced { .. } => None,
@@ -174,7 +179,7 @@ impl Backlog {
 
     fn unconfirmed(&self, doubt: Option<&'static str>) -> Unconfirmed {
         let pending = |(name, table): (&String, &TableBacklog)| {
-            let rows = table.runs.iter().map(|run| run.rows).sum();
+            let rows = table.batches.iter().map(|batch| batch.rows).sum();
             (name.clone(), PendingCopy { rows, is_reached: table.begin <= self.confirmed })
         };
         Unconfirmed { tables: self.tables.iter().map(pending).collect(), doubt }
@@ -214,7 +219,11 @@ mod tests {
     #[test]
     fn a_renamed_table_keeps_its_pending_rows() {
         let mut backlog = snapshot();
-        backlog.alter(3_000, "s.b", &SchemaAction::TableRenamed { from: "s.a".to_owned() });
+        backlog.add_schema_change(
+            3_000,
+            "s.b",
+            &SchemaAction::TableRenamed { from: "s.a".to_owned() },
+        );
         assert_eq!(pending(&backlog, "s.a"), None);
         assert_eq!(pending(&backlog, "s.b").unwrap().rows, 2_500);
         backlog.confirm(3_000);

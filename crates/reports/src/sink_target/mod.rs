@@ -43,13 +43,13 @@ use progress::Replication;
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Time after the last request for which a sink's backlog stays indexed.
-const BACKLOG_KEPT: Duration = Duration::from_mins(1);
+const BACKLOG_CACHE_TIME: Duration = Duration::from_mins(1);
 
 struct Targets {
     cluster: Cluster,
     worker: Worker,
     kinds: Kinds,
-    backlogs: parking_lot::Mutex<HashMap<BacklogKey, KeptBacklog>>,
+    backlogs: parking_lot::Mutex<HashMap<BacklogKey, CachedBacklog>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -58,7 +58,7 @@ struct BacklogKey {
     trail: String,
 }
 
-struct KeptBacklog {
+struct CachedBacklog {
     backlog: Arc<tokio::sync::Mutex<Backlog>>,
     used_at: Instant,
 }
@@ -73,11 +73,11 @@ pub(super) fn router(bootstrap: &Bootstrap, worker: Worker, kinds: Kinds) -> Rou
 
 async fn target(
     State(targets): State<Arc<Targets>>,
-    Extension(pass): Extension<Session>,
+    Extension(session): Extension<Session>,
     Path(name): Path<String>,
 ) -> Response {
     let Some(sink) = targets.worker.summary(&name) else { return connector_not_found(&name) };
-    match tokio::time::timeout(TIMEOUT, targets.report(&sink, &pass)).await {
+    match tokio::time::timeout(TIMEOUT, targets.report(&sink, &session)).await {
         Ok(Ok(Some(report))) => Json(report).into_response(),
         Ok(Ok(None)) => {
             let what = format!("connector {name} is a source, so it has no target");
@@ -102,16 +102,17 @@ impl Targets {
     async fn report(
         &self,
         sink: &ConnectorSummary,
-        pass: &Session,
+        session: &Session,
     ) -> Result<Option<SinkTarget>, ConnectorError> {
         let Some(inputs) = self.worker.sink_inputs(&sink.name).await? else { return Ok(None) };
         let kind = SinkKind::of(&self.kinds, inputs.settings.class);
         // The target's address and its names for tables are parts of the configuration.
-        let is_open = pass.allows(Operation::DescribeConfigs, Resource::Connector(&sink.name));
+        let may_see_config =
+            session.allows(Operation::DescribeConfigs, Resource::Connector(&sink.name));
         let mut feeds = Vec::new();
         for feed in &inputs.feeds {
-            let mut entry = self.feed(sink, &inputs, feed, pass).await;
-            if !is_open {
+            let mut entry = self.feed(sink, &inputs, feed, session).await;
+            if !may_see_config {
                 entry.tables.iter_mut().for_each(|table| table.target = None);
             }
             feeds.push(entry);
@@ -120,7 +121,7 @@ impl Targets {
         Ok(Some(build!(SinkTarget {
             name: sink.name.clone(),
             kind: kind.name().to_owned(),
-            target: is_open.then(|| kind.place(&inputs.settings.shown)),
+            target: may_see_config.then(|| kind.place(&inputs.settings.shown)),
             feeds,
         })))
     }
@@ -130,10 +131,10 @@ impl Targets {
         sink: &ConnectorSummary,
         inputs: &SinkInputs,
         feed: &Feed,
-        pass: &Session,
+        session: &Session,
     ) -> TargetFeed {
         let is_visible =
-            |source: &&str| pass.allows(Operation::Describe, Resource::Connector(source));
+            |source: &&str| session.allows(Operation::Describe, Resource::Connector(source));
         let source = feed.source.as_deref().filter(is_visible);
         let mut entry = build!(TargetFeed {
             source: source.map(str::to_owned),
@@ -200,11 +201,11 @@ impl Targets {
     fn backlog(&self, sink: &str, trail: &str) -> Arc<tokio::sync::Mutex<Backlog>> {
         let mut backlogs = self.backlogs.lock();
         let now = Instant::now();
-        backlogs.retain(|_, kept| now.duration_since(kept.used_at) < BACKLOG_KEPT);
-        let kept = backlogs
+        backlogs.retain(|_, cached| now.duration_since(cached.used_at) < BACKLOG_CACHE_TIME);
+        let cached = backlogs
             .entry(BacklogKey { sink: sink.to_owned(), trail: trail.to_owned() })
-            .or_insert_with(|| KeptBacklog { backlog: Arc::default(), used_at: now });
-        kept.used_at = now;
-        Arc::clone(&kept.backlog)
+            .or_insert_with(|| CachedBacklog { backlog: Arc::default(), used_at: now });
+        cached.used_at = now;
+        Arc::clone(&cached.backlog)
     }
 }

@@ -43,10 +43,11 @@ impl Progress {
 
 /// Returns true if a sink's settings make it skip the records from before its start.
 pub(super) fn begins_at_end(sink: &Settings) -> bool {
-    let is = |key, value| setting(sink, key).eq_ignore_ascii_case(value);
-    is("begin", "now")
-        || is("http.mode", "events")
-        || is("consumer.override.auto.offset.reset", "latest") && !is("begin", "snapshot")
+    let has_value = |key, value| setting(sink, key).eq_ignore_ascii_case(value);
+    has_value("begin", "now")
+        || has_value("http.mode", "events")
+        || has_value("consumer.override.auto.offset.reset", "latest")
+            && !has_value("begin", "snapshot")
 }
 
 /// The evidence about one trail and the sink that replicates it.
@@ -78,14 +79,14 @@ fn is_running(connector: &DetailedStatus) -> bool {
 
 /// The tables whose copies a sink reports as incomplete.
 #[derive(PartialEq, Eq, Debug, Default)]
-struct Defects<'a> {
+struct IncompleteCopies<'a> {
     /// The SQL sink uses the names in the target, and other sinks those in the source.
     names: Vec<&'a str>,
     /// Whether the sink knows further tables that it does not name.
     has_more: bool,
 }
 
-impl<'a> Defects<'a> {
+impl<'a> IncompleteCopies<'a> {
     fn of(sink: &'a DetailedStatus) -> Self {
         match sink.task_fact("tables_incomplete").or_else(|| sink.task_fact("copies_incomplete")) {
             Some(list) => Self { names: list.split(", ").collect(), has_more: false },
@@ -114,7 +115,7 @@ impl<'a> Defects<'a> {
 
 /// Returns true if a sink reports that its copy of a table differs from the source.
 pub(crate) fn has_incomplete_copy(sink: &DetailedStatus) -> bool {
-    Defects::of(sink) != Defects::default()
+    IncompleteCopies::of(sink) != IncompleteCopies::default()
 }
 
 /// A table's name in the source, and the name under which a SQL sink reports it.
@@ -138,7 +139,7 @@ impl Replication {
         let stale: BTreeMap<_, _> =
             self.source.stale_tables().map(|it| (it.table.as_str(), it)).collect();
 
-        let defects = Defects::of(&self.sink);
+        let defects = IncompleteCopies::of(&self.sink);
         let is_listed = |name: &&str| subjects.iter().any(|subject| subject.is_named(name));
         let settled = self.settled(defects.has_more || !defects.names.iter().all(is_listed));
 
@@ -161,7 +162,7 @@ impl Replication {
 
     /// Returns true if one of the sink's facts is a list that has this table.
     pub(super) fn lists(&self, name: &str, table: &str) -> bool {
-        self.sink.task_fact(name).is_some_and(|list| list.split(", ").any(|own| own == table))
+        self.sink.task_fact(name).is_some_and(|list| list.split(", ").any(|listed| listed == table))
     }
 
     /// Returns the progress of a table whose current rows have not all reached the target.
@@ -178,7 +179,7 @@ impl Replication {
             ));
         };
 
-        let Some(read) = captured.get(table) else {
+        let Some(read_state) = captured.get(table) else {
             return Some(Progress::because(
                 State::NoLongerUpdated,
                 "The source no longer captures it. A copy keeps its rows.",
@@ -188,11 +189,14 @@ impl Replication {
         let pending = self.unconfirmed.tables.get(table);
         let rows_unconfirmed = pending.filter(|it| it.rows > 0).map(|it| it.rows.to_string());
         let state = snapshot.map(|it| it.state.clone()).unwrap_or_default();
-        let is_read = self.source.task_fact("snapshot_table") == Some(table);
-        let is_queued = *read == ReadState::Snapshot || state.is_open();
+        let is_being_read = self.source.task_fact("snapshot_table") == Some(table);
+        let is_queued = *read_state == ReadState::Snapshot || state.is_open();
 
-        if is_queued && (is_read || state == SnapshotState::Reading) && is_running(&self.source) {
-            let number = |name| if is_read { self.source.task_fact(name) } else { None };
+        if is_queued
+            && (is_being_read || state == SnapshotState::Reading)
+            && is_running(&self.source)
+        {
+            let number = |name| if is_being_read { self.source.task_fact(name) } else { None };
             let reported_rows = snapshot.and_then(|it| it.rows.as_deref());
             return Some(Progress {
                 rows_read: number("snapshot_rows").or(reported_rows).map(str::to_owned),
@@ -209,7 +213,7 @@ impl Replication {
 
         let reason = stale.map(|it| it.reason.as_str()).or_else(|| snapshot?.reason.as_deref());
         if stale.is_some()
-            || *read == ReadState::Stale
+            || *read_state == ReadState::Stale
             || matches!(state, SnapshotState::Stale | SnapshotState::Failed)
             || state == SnapshotState::Cancelled && reason.is_some()
         {
@@ -219,6 +223,7 @@ impl Replication {
         pending.map(|pending| Progress { rows_unconfirmed, ..self.copying(pending.is_reached) })
     }
 
+    /// Returns the progress of a table whose snapshot is in the trail. `is_reached` is true if the sink has reached it.
     fn copying(&self, is_reached: bool) -> Progress {
         match (is_running(&self.sink), is_reached) {
             (true, true) => Progress::of(State::Copying),
@@ -255,7 +260,7 @@ impl Replication {
             return Progress::because(State::ChangesOnly, "The settings skip the existing rows.");
         }
 
-        let halt = if !self.position.captured.takes_requests {
+        let reason_not_following = if !self.position.captured.takes_requests {
             "The source reads no changes."
         } else if !is_running(&self.sink) {
             "The sink is not applying changes."
@@ -264,7 +269,7 @@ impl Replication {
         } else {
             return Progress::of(State::Following);
         };
-        Progress::because(State::Copied, halt)
+        Progress::because(State::Copied, reason_not_following)
     }
 }
 

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::place::SinkKind;
 use super::progress::{Progress, Replication, State, Subject};
 
-fn listed(table: String, target: Option<String>, progress: Progress) -> TargetTable {
+fn target_table(table: String, target: Option<String>, progress: Progress) -> TargetTable {
     let Progress { state, reason, rows_read, rows_estimate, rows_unconfirmed } = progress;
     build!(TargetTable { table, target, state, reason, rows_read, rows_estimate, rows_unconfirmed })
 }
@@ -58,7 +58,7 @@ pub(super) fn replicated(
 ) -> Vec<TargetTable> {
     let described = described(feed);
     let naming = naming(inputs, feed);
-    let captured = replication.and_then(|known| known.position.captured.tables.as_ref());
+    let captured = replication.and_then(|state| state.position.captured.tables.as_ref());
     let captured = captured.into_iter().flatten();
     // A partitioned table would look left out until one of its partitions is described.
     let is_starting = captured
@@ -74,9 +74,11 @@ pub(super) fn replicated(
         Some(replication) => replication.progress(&subjects),
         None => vec![Progress::of(State::Unknown); subjects.len()],
     };
+
     // The sink has validated its lists.
     let narrowing = Narrowing::new(&json!(inputs.settings.resolved), &feed.descriptions);
     let narrowing = narrowing.unwrap_or_default();
+
     let entry = |(Subject { table, copy }, progress): (Subject<'_>, Progress)| {
         let has_copy = || replication.is_some_and(|it| it.lists("tables_no_longer_updated", table));
         let progress = if narrowing.selects(table) {
@@ -87,8 +89,8 @@ pub(super) fn replicated(
         } else {
             Progress::because(State::LeftOut, "The sink does not select it.")
         };
-        let root = described.get(table).and_then(|own| merged_into(&naming, own));
-        listed(table.to_owned(), root.map_or(copy, copy_of), progress)
+        let root = described.get(table).and_then(|description| merged_into(&naming, description));
+        target_table(table.to_owned(), root.map_or(copy, copy_of), progress)
     };
     subjects.into_iter().zip(progress).map(entry).collect()
 }
@@ -114,7 +116,7 @@ pub(super) fn delivered(kind: &SinkKind, inputs: &SinkInputs, feed: &Feed) -> Ve
             Progress::of(State::Selected)
         };
         let target = kind.table_name(&naming, &table, topic).filter(|_| !inputs.reroutes);
-        Some(listed(table, target, progress))
+        Some(target_table(table, target, progress))
     };
     described(feed).into_iter().filter_map(entry).collect()
 }
@@ -129,12 +131,13 @@ fn topic_of<'a>(table: &str, topics: &'a [String]) -> Option<&'a str> {
 /// Returns the rules without their conditions on operations, so that they exclude a table only if
 /// they exclude all its changes.
 fn table_rules(rules: &Value) -> Rules {
-    let widened = |rule: &Value| {
+    let without_operations = |rule: &Value| {
         let mut rule = rule.clone();
         let is_exclusion = rule["action"] == "exclude";
         let filter = rule.get_mut("filter")?.as_object_mut()?;
         let operations = filter.remove("operationTypes").unwrap_or_default();
         let operations = items(&operations);
+        // An exclusion of only some operations leaves the table selected, so it is dropped.
         if is_exclusion && !operations.is_empty() && operations.iter().all(|it| it != "DML") {
             return None;
         }
@@ -143,7 +146,7 @@ fn table_rules(rules: &Value) -> Rules {
         }
         Some(rule)
     };
-    let rules = items(rules).iter().filter_map(widened).collect();
+    let rules = items(rules).iter().filter_map(without_operations).collect();
     // The sink has validated the list, so only an empty one is rejected.
     Rules::from_json(&rules).unwrap_or_default()
 }

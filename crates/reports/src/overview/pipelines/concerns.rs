@@ -1,4 +1,5 @@
-//! The concerns of one connector or stream, which `condition` combines. No I/O.
+//! The concerns of one connector or stream. A concern is one reason for a pipeline's condition, and the module
+//! `condition` combines them. No I/O.
 
 use highwater_api::audit::{AuditOverview, AuditState};
 use highwater_api::build;
@@ -9,7 +10,7 @@ use highwater_api::problem::ErrorObject;
 use highwater_api::streams::StreamStatus;
 use highwater_connector::remedy::Action;
 
-/// Returns a concern. It needs a person unless the pipeline runs, or rests on request.
+/// Creates a concern. It needs attention unless the pipeline runs, or was paused on request.
 pub(super) fn concern(kind: ConcernKind, condition: Condition, sentence: String) -> Concern {
     let needs_attention = !matches!(condition, Condition::Running | Condition::Paused);
     build!(Concern { kind, condition, needs_attention, sentence })
@@ -24,15 +25,16 @@ pub(in crate::overview) fn connector_concerns(entry: &ConnectorOverview) -> Vec<
     let kind = if entry.kind == ConnectorKind::Sink { "Sink" } else { "Source" };
     let subject = format!("{kind} {}", entry.name);
 
-    let mut concerns = Vec::from_iter(of_state(&subject, entry));
+    let mut concerns = Vec::from_iter(state_concern(&subject, entry));
     concerns.extend(defects(entry).map(|defect| defect.concern(&subject, entry)));
-    concerns.extend(entry.hold.as_ref().and_then(|hold| of_hold(&subject, hold)));
-    concerns.extend(of_warnings(&subject, &entry.warnings));
-    about(&entry.name, concerns)
+    concerns.extend(entry.hold.as_ref().and_then(|hold| hold_concern(&subject, hold)));
+    concerns.extend(warnings_concern(&subject, &entry.warnings));
+    with_part(&entry.name, concerns)
 }
 
 pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
     let subject = format!("Stream {}", entry.name);
+    // `behind` is `Some(None)` if the log did not answer.
     let state = match entry.behind {
         _ if entry.error.is_some() => Some((Condition::Broken, "has failed")),
         _ if entry.connections.unwrap_or(0) == 0 => None,
@@ -44,20 +46,22 @@ pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
     let mut concerns = Vec::new();
     if let Some((condition, predicate)) = state {
         let found = concern(ConcernKind::State, condition, format!("{subject} {predicate}"));
-        concerns.push(explained(found, &entry.activity, entry.error.as_ref()));
+        concerns.push(with_cause(found, &entry.activity, entry.error.as_ref()));
     }
-    concerns.extend(of_warnings(&subject, entry.warnings.as_deref().unwrap_or_default()));
-    about(&entry.name, concerns)
+    concerns.extend(warnings_concern(&subject, entry.warnings.as_deref().unwrap_or_default()));
+    with_part(&entry.name, concerns)
 }
 
-fn about(part: &str, mut concerns: Vec<Concern>) -> Vec<Concern> {
+/// Attributes the concerns to the connector or stream `part`.
+fn with_part(part: &str, mut concerns: Vec<Concern>) -> Vec<Concern> {
     for concern in &mut concerns {
         concern.part = Some(part.to_owned());
     }
     concerns
 }
 
-fn explained(mut concern: Concern, what: &str, error: Option<&ErrorObject>) -> Concern {
+/// Adds the cause to a concern, and the code and the remedy of its `error`.
+fn with_cause(mut concern: Concern, what: &str, error: Option<&ErrorObject>) -> Concern {
     concern.what = Some(what.to_owned());
     if let Some(error) = error.map(ErrorObject::details) {
         concern.code = Some(error.code);
@@ -66,7 +70,7 @@ fn explained(mut concern: Concern, what: &str, error: Option<&ErrorObject>) -> C
     concern
 }
 
-fn of_state(subject: &str, entry: &ConnectorOverview) -> Option<Concern> {
+fn state_concern(subject: &str, entry: &ConnectorOverview) -> Option<Concern> {
     use ConnectorHealth as State;
 
     let is_in_state = format!("{subject} is {}", entry.state);
@@ -80,7 +84,7 @@ fn of_state(subject: &str, entry: &ConnectorOverview) -> Option<Concern> {
     };
 
     let found = concern(ConcernKind::State, condition, sentence);
-    let mut found = explained(found, &entry.sentence, entry.error.as_ref());
+    let mut found = with_cause(found, &entry.sentence, entry.error.as_ref());
     if found.needs_attention {
         found.remedy.get_or_insert_with(|| state_remedy(entry));
     }
@@ -108,7 +112,7 @@ fn state_remedy(entry: &ConnectorOverview) -> String {
     format!("to see why the records are rejected, run {list}; {remedy}")
 }
 
-fn of_hold(subject: &str, hold: &Hold) -> Option<Concern> {
+fn hold_concern(subject: &str, hold: &Hold) -> Option<Concern> {
     let hold = hold.details();
     if hold.pressing != Some(true) {
         return None;
@@ -121,8 +125,9 @@ fn of_hold(subject: &str, hold: &Hold) -> Option<Concern> {
     Some(found)
 }
 
-/// Every warning counts, so that no source can leave out a selected table and look healthy.
-fn of_warnings(subject: &str, warnings: &[String]) -> Option<Concern> {
+/// Returns one concern for all warnings. Every warning counts, so that no source can leave out a selected table and
+/// look healthy.
+fn warnings_concern(subject: &str, warnings: &[String]) -> Option<Concern> {
     let sentence = match warnings.len() {
         0 => return None,
         1 => format!("{subject} has a warning"),
@@ -173,7 +178,7 @@ impl DataDefect {
     fn concern(self, subject: &str, entry: &ConnectorOverview) -> Concern {
         let sentence = format!("{subject} has {}", self.name());
         let mut found = concern(ConcernKind::Data, Condition::Degraded, sentence);
-        let mut name_first = |state: AuditState| {
+        let mut describe_first_table = |state: AuditState| {
             let mut tables = entry.audit.iter().flat_map(|audit| &audit.tables);
             if let Some(table) = tables.find(|table| table.state == state) {
                 found.what = Some(format!("{}: {}", table.table, table.what));
@@ -185,9 +190,9 @@ impl DataDefect {
             // The connector's warnings name these tables, with their remedies.
             Self::StaleTables | Self::IncompleteTables => {}
             Self::DeadLetters => found.remedy = Some(Action::DeadLetters.of(&entry.name)),
-            Self::UncopiedTables => name_first(AuditState::Unchecked),
+            Self::UncopiedTables => describe_first_table(AuditState::Unchecked),
             Self::DifferentTables => {
-                name_first(AuditState::Different);
+                describe_first_table(AuditState::Different);
                 found.kind = ConcernKind::Audit;
             }
             Self::StalledAudit => {

@@ -1,4 +1,4 @@
-//! Computes a pipeline's one condition from what was asked for and what is observed (rule U12).
+//! Computes a pipeline's one condition from its declared and its observed state (rule U12).
 //! Every view shows the result of [`judge`], and none has a judgement of its own. No I/O.
 
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use highwater_connector::remedy::Action;
 use highwater_control::text::shell_word;
 
 use super::concerns::{concern, worst};
-use super::cutover::{of_cutover, of_staying};
+use super::cutover::{cutover_concerns, staying_concerns};
 use super::declared::{DeclaredPipeline, RunningRecovery};
 
 /// The number of rejected objects that a concern names.
@@ -24,57 +24,57 @@ const GENERAL_REMEDY: &str =
 
 /// The observations from which a pipeline's condition is derived.
 pub(super) struct PipelineEvidence<'a> {
-    /// Its origin and its steps.
+    /// Its origin and its steps, which are its sources and its readers.
     pub(super) wiring: &'a PipelineOverview,
     /// The concerns of the sources, and then those of the readers.
-    pub(super) of_steps: Vec<Concern>,
+    pub(super) step_concerns: Vec<Concern>,
     /// Whether Apache Kafka does not answer, so that the steps' reports may be old.
     pub(super) is_log_silent: bool,
 }
 
 /// A pipeline's condition, with its reasons.
-pub(super) struct Judgement {
+pub(super) struct PipelineAssessment {
     pub(super) condition: Condition,
     pub(super) sentence: Option<String>,
     pub(super) needs_attention: bool,
     pub(super) concerns: Vec<Concern>,
 }
 
-/// Judges a pipeline. `asked` has the record of each of its sources, by name.
+/// Determines a pipeline's condition. `records` has the stored record of each of its sources, by name.
 pub(super) fn judge(
-    asked: &[(&str, &DeclaredPipeline)],
+    records: &[(&str, &DeclaredPipeline)],
     observed: PipelineEvidence<'_>,
-) -> Judgement {
-    let PipelineEvidence { wiring, mut of_steps, is_log_silent } = observed;
+) -> PipelineAssessment {
+    let PipelineEvidence { wiring, mut step_concerns, is_log_silent } = observed;
 
     // A recovery stops and starts the connectors itself.
-    if asked.iter().all(|(_, declared)| declared.recovery.is_none()) {
-        flag_partial_rest(wiring, &mut of_steps);
+    if records.iter().all(|(_, declared)| declared.recovery.is_none()) {
+        flag_partial_pause(wiring, &mut step_concerns);
     }
 
     let mut concerns = Vec::new();
-    for (name, declared) in asked {
+    for (name, declared) in records {
         for state in declared.earlier_moves.iter().chain(&declared.cutover) {
-            concerns.extend(of_staying(state, wiring, &mut of_steps));
+            concerns.extend(staying_concerns(state, wiring, &mut step_concerns));
         }
         if let Some(state) = &declared.cutover {
-            concerns.extend(of_cutover(name, state, wiring, &mut of_steps));
+            concerns.extend(cutover_concerns(name, state, wiring, &mut step_concerns));
         }
-        concerns.extend(of_file(declared));
-        concerns.extend(of_change(name, declared, wiring, &of_steps));
-        concerns.extend(declared.recovery.as_ref().map(of_recovery));
+        concerns.extend(file_concern(declared));
+        concerns.extend(change_concern(name, declared, wiring, &step_concerns));
+        concerns.extend(declared.recovery.as_ref().map(recovery_concern));
     }
-    if asked.is_empty() {
-        concerns.extend(of_origin(&wiring.origin));
+    if records.is_empty() {
+        concerns.extend(origin_concern(&wiring.origin));
     }
     if is_log_silent {
         let sentence = "The log does not answer".to_owned();
         concerns.push(concern(ConcernKind::State, Condition::Unknown, sentence));
     }
-    concerns.extend(of_steps);
-    for (_, declared) in asked {
+    concerns.extend(step_concerns);
+    for (_, declared) in records {
         let sinks = wiring.readers.iter().filter(|step| step.kind == StepKind::Sink);
-        concerns.extend(sinks.filter_map(|sink| of_schema(declared, &sink.name)));
+        concerns.extend(sinks.filter_map(|sink| schema_concern(declared, &sink.name)));
     }
 
     // Warnings contain their own remedies, also for stale and incomplete tables.
@@ -86,7 +86,7 @@ pub(super) fn judge(
 
     // The earlier concern wins a tie, because it may be the cause of the later one.
     concerns.sort_by(|a, b| a.condition.cmp(&b.condition));
-    Judgement {
+    PipelineAssessment {
         condition: worst(&concerns),
         sentence: summary(wiring, &concerns),
         needs_attention: concerns.iter().any(|it| it.needs_attention),
@@ -94,9 +94,9 @@ pub(super) fn judge(
     }
 }
 
-/// A pipeline that rests as a whole is what was asked for. One part that rests while the others run
-/// falls behind until somebody resumes it.
-fn flag_partial_rest(wiring: &PipelineOverview, of_steps: &mut [Concern]) {
+/// Marks the paused or stopped connectors as needing attention if another connector runs, because they fall behind
+/// until somebody resumes them. A pipeline that is paused as a whole needs none.
+fn flag_partial_pause(wiring: &PipelineOverview, step_concerns: &mut [Concern]) {
     let is_running_connector = |step: &Step| {
         let state = ConnectorHealth::from(step.state.as_str());
         matches!(step.kind, StepKind::Source | StepKind::Sink)
@@ -104,10 +104,10 @@ fn flag_partial_rest(wiring: &PipelineOverview, of_steps: &mut [Concern]) {
     };
 
     if wiring.sources.iter().chain(&wiring.readers).any(is_running_connector) {
-        for resting in of_steps.iter_mut().filter(|it| it.condition == Condition::Paused) {
-            resting.needs_attention = true;
-            if let Some(part) = &resting.part {
-                resting.remedy.get_or_insert_with(|| Action::Resume.of(part));
+        for paused in step_concerns.iter_mut().filter(|it| it.condition == Condition::Paused) {
+            paused.needs_attention = true;
+            if let Some(part) = &paused.part {
+                paused.remedy.get_or_insert_with(|| Action::Resume.of(part));
             }
         }
     }
@@ -117,29 +117,30 @@ fn apply_command(declared: &DeclaredPipeline) -> String {
     format!("highwater pipeline apply {}", shell_word(declared.file.as_deref().unwrap_or("FILE")))
 }
 
-fn of_file(declared: &DeclaredPipeline) -> Option<Concern> {
-    let why = declared.unapplied.as_ref();
+/// Returns a concern if the pipeline's file is not applied, or a change of it waits for consent.
+fn file_concern(declared: &DeclaredPipeline) -> Option<Concern> {
+    let problem = declared.unapplied.as_ref();
     let degraded = |sentence| concern(ConcernKind::File, Condition::Degraded, sentence);
 
     let mut found = if declared.held.is_empty() {
-        degraded(format!("Its file is not applied: {}", why?.what))
+        degraded(format!("Its file is not applied: {}", problem?.what))
     } else {
         let mut held = degraded("A change of its file waits for consent".to_owned());
         let steps: Vec<_> = declared.held.iter().map(|step| step.sentence.as_str()).collect();
         held.what = Some(steps.join("\n  "));
         held
     };
-    found.code = why.map(|it| it.code.clone());
-    found.remedy = Some(why.map_or_else(|| apply_command(declared), |it| it.remedy.clone()));
+    found.code = problem.map(|it| it.code.clone());
+    found.remedy = Some(problem.map_or_else(|| apply_command(declared), |it| it.remedy.clone()));
     Some(found)
 }
 
 /// Compares the last change with the parts that exist.
-fn of_change(
+fn change_concern(
     name: &str,
     declared: &DeclaredPipeline,
     wiring: &PipelineOverview,
-    of_steps: &[Concern],
+    step_concerns: &[Concern],
 ) -> Option<Concern> {
     let apply = apply_command(declared);
     let delete = format!("highwater pipeline delete {}", shell_word(name));
@@ -155,7 +156,12 @@ fn of_change(
         }
         Phase::Creating | Phase::Changing => {
             let remedy = format!("if no change is running, apply the file again: {apply}");
-            advise(ConcernKind::Change, Condition::Degraded, &unfinished(of_steps), remedy)
+            advise(
+                ConcernKind::Change,
+                Condition::Degraded,
+                &unfinished_change_sentence(step_concerns),
+                remedy,
+            )
         }
         // The cut-over removes parts itself.
         _ if declared.cutover.as_ref().is_some_and(|it| it.stage == CutoverStage::Moving) => None,
@@ -185,11 +191,12 @@ fn of_change(
     }
 }
 
-fn unfinished(of_steps: &[Concern]) -> String {
+/// Describes a change that has not finished, and names the step that it waits for.
+fn unfinished_change_sentence(step_concerns: &[Concern]) -> String {
     let is_waiting =
         |it: &&Concern| it.kind == ConcernKind::State && it.condition == Condition::Degraded;
 
-    match of_steps.iter().find(is_waiting) {
+    match step_concerns.iter().find(is_waiting) {
         Some(Concern { part: Some(part), what: Some(what), .. }) => {
             format!("A change has not finished, and waits for {part}: {what}")
         }
@@ -197,7 +204,7 @@ fn unfinished(of_steps: &[Concern]) -> String {
     }
 }
 
-fn of_recovery(RunningRecovery { code, failure }: &RunningRecovery) -> Concern {
+fn recovery_concern(RunningRecovery { code, failure }: &RunningRecovery) -> Concern {
     let sentence = format!("It is recovering from {code}");
     let mut found = concern(ConcernKind::Recovery, Condition::Degraded, sentence);
     found.needs_attention = failure.is_some();
@@ -209,7 +216,8 @@ fn of_recovery(RunningRecovery { code, failure }: &RunningRecovery) -> Concern {
     found
 }
 
-fn of_origin(origin: &Origin) -> Option<Concern> {
+/// Returns a concern for a pipeline that has no source connector.
+fn origin_concern(origin: &Origin) -> Option<Concern> {
     let (condition, sentence) = match origin {
         Origin::Source => return None,
         Origin::Gone => (Condition::Broken, "The source is gone, so nothing new arrives"),
@@ -224,9 +232,9 @@ fn of_origin(origin: &Origin) -> Option<Concern> {
     Some(found)
 }
 
-/// A rejected object does not degrade the pipeline, because it can follow from the operator's own
-/// choice, as does a view of a table that is not selected.
-fn of_schema(declared: &DeclaredPipeline, sink: &str) -> Option<Concern> {
+/// Returns a concern about the schema of a sink's target. A rejected object does not degrade the pipeline, because it
+/// can follow from the operator's own choice, as does a view of a table that is not selected.
+fn schema_concern(declared: &DeclaredPipeline, sink: &str) -> Option<Concern> {
     let outcome = declared.schemas.get(sink);
     let restart = Action::Restart.of(sink);
 

@@ -9,20 +9,20 @@ use highwater_control::text::shell_word;
 
 use super::concerns::concern;
 
-/// Returns the cut-over's concerns. Removes from `of_steps` the advice to resume what it has stopped.
-pub(super) fn of_cutover(
+/// Returns the cut-over's concerns. Removes from `step_concerns` the advice to resume what it has stopped.
+pub(super) fn cutover_concerns(
     name: &str,
     state: &CutoverState,
     wiring: &PipelineOverview,
-    of_steps: &mut Vec<Concern>,
+    step_concerns: &mut Vec<Concern>,
 ) -> Vec<Concern> {
     if state.stage == CutoverStage::Replicating {
         return Vec::new();
     }
 
-    remove_resume_advice(of_steps, &state.sink);
+    remove_resume_advice(step_concerns, &state.sink);
     if state.source_lost {
-        remove_resume_advice(of_steps, name);
+        remove_resume_advice(step_concerns, name);
     }
 
     let destination = &state.destination;
@@ -36,46 +36,53 @@ pub(super) fn of_cutover(
         };
         let sentence = format!("Its cut-over to {destination} has not finished");
         let remedy = format!("unless the command is running, repeat it: {command}{flag}");
-        return vec![advice(Condition::Degraded, sentence, remedy)];
+        return vec![change_concern(Condition::Degraded, sentence, remedy)];
     }
     if state.moves_source && !state.returned {
         return Vec::new();
     }
 
-    let is_own = |step: &&Step| step.kind == StepKind::Sink && step.name == state.sink;
-    let (own, others): (Vec<_>, Vec<_>) = wiring.readers.iter().partition(is_own);
-    let mut concerns: Vec<_> = others.into_iter().map(|it| left_behind(it, state)).collect();
-    if !own.is_empty() {
+    let is_cutover_sink = |step: &&Step| step.kind == StepKind::Sink && step.name == state.sink;
+    let (cutover_sinks, others): (Vec<_>, Vec<_>) =
+        wiring.readers.iter().partition(is_cutover_sink);
+    let mut concerns: Vec<_> =
+        others.into_iter().map(|it| left_behind_concern(it, state)).collect();
+    if !cutover_sinks.is_empty() {
         let removal = if state.source_lost {
             format!("highwater pipeline delete {name} --force")
         } else {
             command + " --finish"
         };
         let sentence = format!("It has been cut over to {destination}");
-        concerns.push(advice(Condition::Paused, sentence, format!("to remove it: {removal}")));
+        concerns.push(change_concern(
+            Condition::Paused,
+            sentence,
+            format!("to remove it: {removal}"),
+        ));
     }
     concerns
 }
 
 /// Returns a concern for each sink that a cut-over has stopped when the other destinations moved.
-pub(super) fn of_staying(
+pub(super) fn staying_concerns(
     state: &CutoverState,
     wiring: &PipelineOverview,
-    of_steps: &mut Vec<Concern>,
+    step_concerns: &mut Vec<Concern>,
 ) -> Vec<Concern> {
     let mut concerns = Vec::new();
     for staying in &state.staying {
-        let is_own = |step: &&Step| step.kind == StepKind::Sink && step.name == staying.name;
-        if let Some(sink) = wiring.readers.iter().find(is_own) {
-            remove_resume_advice(of_steps, &sink.name);
-            concerns.push(stopped_behind(sink, staying));
+        let is_staying_sink =
+            |step: &&Step| step.kind == StepKind::Sink && step.name == staying.name;
+        if let Some(sink) = wiring.readers.iter().find(is_staying_sink) {
+            remove_resume_advice(step_concerns, &sink.name);
+            concerns.push(staying_sink_concern(sink, staying));
         }
     }
     concerns
 }
 
-/// Gives each destination that stays behind the condition of that concern, because it can be idle
-/// and without lag.
+/// Lowers the condition of each destination that stays with the old database to that of its concern. Its own state
+/// does not show the problem, because it can be idle and without lag.
 pub(super) fn degrade_staying_steps(pipeline: &mut PipelineOverview) {
     for concern in pipeline.concerns.iter().filter(|it| it.kind == ConcernKind::Change) {
         for reader in &mut pipeline.readers {
@@ -86,11 +93,13 @@ pub(super) fn degrade_staying_steps(pipeline: &mut PipelineOverview) {
     }
 }
 
-fn remove_resume_advice(of_steps: &mut Vec<Concern>, part: &str) {
-    of_steps.retain(|it| it.condition != Condition::Paused || it.part.as_deref() != Some(part));
+fn remove_resume_advice(step_concerns: &mut Vec<Concern>, part: &str) {
+    step_concerns
+        .retain(|it| it.condition != Condition::Paused || it.part.as_deref() != Some(part));
 }
 
-fn stopped_behind(sink: &Step, staying: &StayingDestination) -> Concern {
+/// Returns the concern of a sink that did not move to the new database with the other destinations.
+fn staying_sink_concern(sink: &Step, staying: &StayingDestination) -> Concern {
     let StayingDestination { name, cause, lacking, .. } = staying;
     let is_stopped = ConnectorHealth::from(sink.state.as_str()) == ConnectorHealth::Stopped;
     let sentence = if is_stopped {
@@ -109,19 +118,20 @@ fn stopped_behind(sink: &Step, staying: &StayingDestination) -> Concern {
         }
     }
 
-    let mut found = advice(Condition::Degraded, sentence, remedy);
+    let mut found = change_concern(Condition::Degraded, sentence, remedy);
     found.part = Some(name.clone());
     found.what = Some(cause.clone());
     found
 }
 
-fn advice(condition: Condition, sentence: String, remedy: String) -> Concern {
+fn change_concern(condition: Condition, sentence: String, remedy: String) -> Concern {
     let mut found = concern(ConcernKind::Change, condition, sentence);
     found.remedy = Some(remedy);
     found
 }
 
-fn left_behind(reader: &Step, state: &CutoverState) -> Concern {
+/// Returns the concern of a reader that still follows the database that the applications have left.
+fn left_behind_concern(reader: &Step, state: &CutoverState) -> Concern {
     let database = if state.returned { "abandoned" } else { "old" };
     let sentence = format!(
         "Destination {} stays with the {database} database, and lacks the writes since the cut-over",
@@ -129,7 +139,7 @@ fn left_behind(reader: &Step, state: &CutoverState) -> Concern {
     );
     let remedy = "remove it here, and add it to a pipeline from the live database".to_owned();
 
-    let mut found = advice(Condition::Degraded, sentence, remedy);
+    let mut found = change_concern(Condition::Degraded, sentence, remedy);
     found.part = Some(reader.name.clone());
     found
 }

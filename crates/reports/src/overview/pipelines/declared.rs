@@ -20,6 +20,7 @@ pub(crate) struct DeclaredPipeline {
     v: u32,
     pub(super) phase: Phase,
     pub(super) trail: Option<String>,
+    /// The steps of a changed file that wait for consent.
     pub(super) held: Vec<PlanStep>,
     pub(super) recovery: Option<RunningRecovery>,
     pub(super) cutover: Option<CutoverState>,

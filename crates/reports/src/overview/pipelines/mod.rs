@@ -33,6 +33,7 @@ pub(super) use topics::StoredTopic;
 use topics::{Names, Stored};
 use wiring::Wired;
 
+/// A connector as a step of a pipeline, with its concerns and its topics.
 pub(super) struct Connector<'a> {
     step: Step,
     concerns: Vec<Concern>,
@@ -53,6 +54,7 @@ impl<'a> Connector<'a> {
     }
 }
 
+/// A stream as a step of a pipeline, with its concerns and its topic.
 pub(super) struct Stream<'a> {
     step: Step,
     concerns: Vec<Concern>,
@@ -102,16 +104,18 @@ pub(super) fn assemble(mut parts: Parts<'_>) -> Vec<PipelineOverview> {
 
     for pipeline in &mut pipelines {
         let names = pipeline_names(pipeline).into_iter();
-        let asked: Vec<_> = names.filter_map(|it| Some((it, parts.declared.get(it)?))).collect();
+        let records: Vec<_> = names.filter_map(|it| Some((it, parts.declared.get(it)?))).collect();
         let steps = pipeline.sources.iter().chain(&pipeline.readers);
-        let of_steps = steps.filter_map(|it| concerns.get(&key(it))).flatten().cloned().collect();
+        let step_concerns =
+            steps.filter_map(|it| concerns.get(&key(it))).flatten().cloned().collect();
         let is_log_silent = parts.is_log_silent;
 
-        let judged = judge(&asked, PipelineEvidence { wiring: pipeline, of_steps, is_log_silent });
-        pipeline.condition = judged.condition;
-        pipeline.sentence = judged.sentence;
-        pipeline.needs_attention = Some(judged.needs_attention);
-        pipeline.concerns = judged.concerns;
+        let assessment =
+            judge(&records, PipelineEvidence { wiring: pipeline, step_concerns, is_log_silent });
+        pipeline.condition = assessment.condition;
+        pipeline.sentence = assessment.sentence;
+        pipeline.needs_attention = Some(assessment.needs_attention);
+        pipeline.concerns = assessment.concerns;
         cutover::degrade_staying_steps(pipeline);
     }
 
@@ -139,7 +143,8 @@ fn add_sourceless(
         }
 
         let reads_trail = |it: &PipelineOverview| {
-            it.name.is_none() && record.trail.as_ref().is_some_and(|own| it.topics.contains(own))
+            it.name.is_none()
+                && record.trail.as_ref().is_some_and(|trail| it.topics.contains(trail))
         };
         let mut pipeline = match pipelines.iter().position(reads_trail) {
             Some(at) => pipelines.swap_remove(at),
@@ -184,6 +189,7 @@ fn describe(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
     let name = sources.first().map(|source| source.name.clone());
     sources.sort_by_key(|source| source.condition.clone());
     readers.sort_by(|a, b| (&a.condition, &a.kind, &a.name).cmp(&(&b.condition, &b.kind, &b.name)));
+
     let shown: Names<'_> = topics.into_iter().filter(|topic| (parts.shows_topic)(topic)).collect();
     let sizes = shown.iter().filter_map(|topic| Some(parts.stored?.get(*topic)?.bytes));
     let interrupted = match origin {
@@ -205,6 +211,7 @@ fn describe(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
     })
 }
 
+/// Determines where a pipeline's records come from.
 fn origin(wired: &Wired<'_>, parts: &Parts<'_>) -> Origin {
     if !wired.sources.is_empty() {
         return Origin::Source;
@@ -221,6 +228,7 @@ fn origin(wired: &Wired<'_>, parts: &Parts<'_>) -> Origin {
     if existing.peek().is_none() {
         Origin::Missing
     } else if existing.any(|topic| topic.has_owner) {
+        // A source created the topic, but no source writes it any more.
         Origin::Gone
     } else {
         Origin::External

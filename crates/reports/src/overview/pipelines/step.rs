@@ -27,6 +27,7 @@ pub(crate) struct GroupProgress {
 
 /// Converts an entry of the overview's `connectors`.
 pub(super) fn connector_step(entry: &ConnectorOverview, concerns: &[Concern]) -> Step {
+    // The states up to `Paused` are problems of their own, which are shown instead of a defect.
     let defect = if entry.state > ConnectorHealth::Paused { defects(entry).next() } else { None };
     build!(Step {
         kind: if entry.kind == ConnectorKind::Sink { StepKind::Sink } else { StepKind::Source },

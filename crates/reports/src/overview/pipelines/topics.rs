@@ -33,6 +33,7 @@ pub(super) const fn of_source(source: &ConnectorTopics) -> SourceTopics<'_> {
 
 /// Returns the topics of a source's records.
 pub(super) fn written<'a>(source: SourceTopics<'a>, stored: Stored<'a>) -> Names<'a> {
+    // The stored topics in name order, from the source's prefix on.
     let following = stored
         .zip(source.prefix())
         .into_iter()

@@ -57,6 +57,7 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
     }
 
     for (index, pipeline) in wiring.pipelines.iter().enumerate() {
+        // A pipeline without sources counts as the writer of its topics, so that groups can join it.
         if pipeline.sources.is_empty() {
             wiring.writers.add(index, pipeline.topics.iter().copied());
         }
@@ -104,8 +105,9 @@ impl<'a> Wiring<'a> {
         pipeline.sources.push(source.step);
     }
 
+    /// Adds a reader to each pipeline that writes one of its topics.
     fn add_reader(&mut self, reader: &Step, topics: Names<'a>) {
-        let mut shares = BTreeMap::<usize, Vec<&str>>::new();
+        let mut topics_by_pipeline = BTreeMap::<usize, Vec<&str>>::new();
         let mut sourceless = Names::new();
         for topic in topics {
             let pipelines = self.writers.of(topic);
@@ -113,39 +115,44 @@ impl<'a> Wiring<'a> {
                 sourceless.insert(topic);
             }
             for index in pipelines {
-                shares.entry(index).or_default().push(topic);
+                topics_by_pipeline.entry(index).or_default().push(topic);
             }
         }
 
-        if shares.is_empty() || !sourceless.is_empty() {
-            let share = sourceless.iter().copied().collect();
-            shares.insert(self.pipeline_of(sourceless), share);
+        if topics_by_pipeline.is_empty() || !sourceless.is_empty() {
+            let sourceless_topics = sourceless.iter().copied().collect();
+            topics_by_pipeline.insert(self.pipeline_of(sourceless), sourceless_topics);
         }
-        self.attach(&shares, |_| reader.clone());
+        self.attach(&topics_by_pipeline, |_| reader.clone());
     }
 
     /// Adds a group by the topics that the user may describe, as OffsetFetch would list them.
     fn add_group(&mut self, group: &Group) {
-        let mut shares = BTreeMap::<usize, Vec<&str>>::new();
+        let mut topics_by_pipeline = BTreeMap::<usize, Vec<&str>>::new();
         for topic in group.topics.keys().filter(|topic| (self.shows_topic)(topic)) {
             for index in self.writers.of(topic) {
-                shares.entry(index).or_default().push(topic);
+                topics_by_pipeline.entry(index).or_default().push(topic);
             }
         }
-        self.attach(&shares, |topics| group_step(group, topics));
+        self.attach(&topics_by_pipeline, |topics| group_step(group, topics));
     }
 
-    /// Adds one reader to each pipeline in `shares`, which has the reader's sorted topics there.
-    fn attach(&mut self, shares: &BTreeMap<usize, Vec<&str>>, reader: impl Fn(&[&str]) -> Step) {
+    /// Adds one reader to each pipeline in `topics_by_pipeline`, which has the reader's sorted topics there.
+    fn attach(
+        &mut self,
+        topics_by_pipeline: &BTreeMap<usize, Vec<&str>>,
+        reader: impl Fn(&[&str]) -> Step,
+    ) {
         let shows_topic = self.shows_topic;
-        for (index, share) in shares {
+        for (index, reader_topics) in topics_by_pipeline {
             let pipeline = &mut self.pipelines[*index];
             let mut shown = pipeline.topics.iter().filter(|topic| shows_topic(topic));
-            let reads_all = shown.all(|topic| share.binary_search(topic).is_ok());
-            let own = share.iter().filter(|topic| shows_topic(topic));
-            let mut step = reader(share);
-            step.topics = (!reads_all).then(|| own.map(|topic| (*topic).to_owned()).collect());
-            step.shared = shares.len() > 1;
+            let reads_all = shown.all(|topic| reader_topics.binary_search(topic).is_ok());
+            let visible_topics = reader_topics.iter().filter(|topic| shows_topic(topic));
+            let mut step = reader(reader_topics);
+            step.topics =
+                (!reads_all).then(|| visible_topics.map(|topic| (*topic).to_owned()).collect());
+            step.shared = topics_by_pipeline.len() > 1;
             pipeline.readers.push(step);
         }
     }
