@@ -59,7 +59,7 @@ const TOPIC_NAME: &str = "io.confluent.kafka.serializers.subject.TopicNameStrate
 
 /// Options of Confluent's converter that are accepted but have no effect. They configure its
 /// caches, Java classes, or features that Highwater does not support (see [`FIXED`]).
-const IDLE: &[&str] = &[
+const IGNORED_OPTIONS: &[&str] = &[
     "max.schemas.per.subject",
     "latest.cache.size",
     "latest.cache.ttl.sec",
@@ -75,7 +75,7 @@ const IDLE: &[&str] = &[
 /// Returns the names of all accepted options.
 pub(crate) fn options() -> impl Iterator<Item = &'static str> {
     let own = keys().into_iter().map(|key| key.name);
-    own.chain(FIXED.iter().map(|(name, _)| *name)).chain(IDLE.iter().copied())
+    own.chain(FIXED.iter().map(|(name, _)| *name)).chain(IGNORED_OPTIONS.iter().copied())
 }
 
 /// The magic byte that precedes the schema id.
@@ -177,14 +177,15 @@ pub struct AvroConverter {
     keep_null: bool,
     /// A cache of registered schemas, keyed by topic and the Connect schema's memory address. Each
     /// entry keeps its Connect schema alive, so that the address cannot be reused.
-    written: Mutex<Cache<(String, usize), Registered>>,
+    by_identity: Mutex<Cache<(String, usize), Registered>>,
     /// The schema last registered for each topic. This cache serves transforms that build a new but
     /// equal schema for every record.
     latest: Mutex<Cache<String, Registered>>,
     /// A cache of schema ids, keyed by topic and Avro schema text. It serves transforms that build
     /// a new schema for every record and alternate between several schemas.
     ids: Mutex<Cache<(String, Arc<str>), u32>>,
-    read: Mutex<Cache<u32, AvroSchema>>,
+    /// A cache of the schemas for deserialization, keyed by registry id.
+    by_id: Mutex<Cache<u32, AvroSchema>>,
 }
 
 #[derive(Clone, Debug)]
@@ -216,11 +217,11 @@ impl AvroConverter {
             registry,
             role,
             auto_register: config.flag(AUTO_REGISTER),
-            written: Mutex::new(Cache::new(size)),
+            by_identity: Mutex::new(Cache::new(size)),
             keep_null: config.flag(KEEP_NULL),
             latest: Mutex::new(Cache::new(size)),
             ids: Mutex::new(Cache::new(size)),
-            read: Mutex::new(Cache::new(size)),
+            by_id: Mutex::new(Cache::new(size)),
         })
     }
 
@@ -257,13 +258,13 @@ impl AvroConverter {
         value: &Value,
     ) -> Result<(u32, Bytes), DataError> {
         let key = (topic.to_owned(), schema.identity());
-        let known = self.written.lock().get(&key).cloned();
-        let Registered { avro, id, .. } = match known {
+        let cached = self.by_identity.lock().get(&key).cloned();
+        let Registered { avro, id, .. } = match cached {
             Some(registered) => registered,
             None => {
                 // Boxed, so that the futures of records that need no registry stay small.
                 let registered = Box::pin(self.register(topic, schema)).await?;
-                self.written.lock().put(key, registered.clone());
+                self.by_identity.lock().put(key, registered.clone());
                 registered
             }
         };
@@ -282,8 +283,8 @@ impl AvroConverter {
 
         let avro = AvroSchema::of(schema)?;
         let key = (topic.to_owned(), Arc::clone(avro.text()));
-        let known = self.ids.lock().get(&key).copied();
-        let id = match known {
+        let cached = self.ids.lock().get(&key).copied();
+        let id = match cached {
             Some(id) => id,
             None => {
                 let role = if self.role == Role::Key { "key" } else { "value" };
@@ -312,13 +313,13 @@ impl AvroConverter {
                 ));
             }
         };
-        let known = self.read.lock().get(&id).cloned();
-        let avro = match known {
+        let cached = self.by_id.lock().get(&id).cloned();
+        let avro = match cached {
             Some(avro) => avro,
             None => {
                 let text = Box::pin(self.registry.schema_of(id)).await?;
                 let avro = AvroSchema::parse(&text)?;
-                self.read.lock().put(id, avro.clone());
+                self.by_id.lock().put(id, avro.clone());
                 avro
             }
         };

@@ -48,20 +48,20 @@ impl<K: Hash + Eq, V> Cache<K, V> {
 
 /// The capacity of a [`SchemaMemo`]. It should exceed a source's number of tables. Otherwise
 /// schemas are rebuilt for every record, which also defeats the converter's cache.
-const REMEMBERED: usize = 1000;
+const MEMO_CAPACITY: usize = 1000;
 
 /// A cache entry: the original schema and the schema derived from it. The original is kept alive so
 /// that its address, the cache key, cannot be reused.
-type Made = (Schema, Schema);
+type MemoEntry = (Schema, Schema);
 
 /// A cache of derived schemas, so that all records of a topic share one schema instance instead of
 /// equal copies.
 #[derive(Debug)]
-pub struct SchemaMemo(Mutex<Cache<usize, Made>>);
+pub struct SchemaMemo(Mutex<Cache<usize, MemoEntry>>);
 
 impl Default for SchemaMemo {
     fn default() -> Self {
-        Self(Mutex::new(Cache::new(REMEMBERED)))
+        Self(Mutex::new(Cache::new(MEMO_CAPACITY)))
     }
 }
 
@@ -75,12 +75,12 @@ impl SchemaMemo {
         schema: &Schema,
         make: impl FnOnce() -> Result<Schema, DataError>,
     ) -> Result<Schema, DataError> {
-        if let Some((_, made)) = self.0.lock().get(&schema.identity()) {
-            return Ok(made.clone());
+        if let Some((_, derived)) = self.0.lock().get(&schema.identity()) {
+            return Ok(derived.clone());
         }
-        let made = make()?;
-        self.0.lock().put(schema.identity(), (schema.clone(), made.clone()));
-        Ok(made)
+        let derived = make()?;
+        self.0.lock().put(schema.identity(), (schema.clone(), derived.clone()));
+        Ok(derived)
     }
 }
 

@@ -31,11 +31,17 @@ pub enum Converter {
 
 /// Returns the class names of the converters available for a role.
 pub fn converters(role: Role) -> Vec<&'static str> {
-    let also = if role == Role::Header { SIMPLE_HEADER_CONVERTER } else { AVRO_CONVERTER };
-    let of_values = (role == Role::Value).then_some(CLOUD_EVENTS_CONVERTER);
+    let role_specific = if role == Role::Header { SIMPLE_HEADER_CONVERTER } else { AVRO_CONVERTER };
+    let value_only = (role == Role::Value).then_some(CLOUD_EVENTS_CONVERTER);
     let apicurio = [apicurio::AVRO_CLASS, apicurio::JSON_CLASS];
     let apicurio = apicurio.into_iter().filter(|_| role != Role::Header);
-    PLAIN_CONVERTERS.iter().copied().chain([also]).chain(of_values).chain(apicurio).collect()
+    PLAIN_CONVERTERS
+        .iter()
+        .copied()
+        .chain([role_specific])
+        .chain(value_only)
+        .chain(apicurio)
+        .collect()
 }
 
 /// Returns a converter's configuration keys, without a prefix such as `value.converter.`. Returns
@@ -61,11 +67,11 @@ fn is_avro(class: &str) -> bool {
 }
 
 /// Options that every Connect converter accepts. Their values are ignored.
-const OF_ALL: [&str; 2] = ["converter.type", "plugin.version"];
+const COMMON_OPTIONS: [&str; 2] = ["converter.type", "plugin.version"];
 
 /// Returns the options that a class accepts, including those without effect.
 fn options_of(class: &str) -> Vec<&'static str> {
-    let mut options = OF_ALL.to_vec();
+    let mut options = COMMON_OPTIONS.to_vec();
     if is_avro(class) {
         options.extend(avro_converter::options());
     } else if is_cloud_events(class) {
@@ -129,6 +135,7 @@ impl Converter {
                 .map(|converter| Self::Avro(Box::new(converter)));
         }
 
+        // The empty arms are classes that are unknown, or not valid for this role.
         match (avro, PlainConverter::new(class, options)) {
             (false, Ok(PlainConverter::SimpleHeader)) if role != Role::Header => {}
             (false, Ok(converter)) => return Ok(Self::Plain(converter)),

@@ -5,7 +5,7 @@ use jiff::civil::{Date, DateTime, Time, Weekday};
 use jiff::tz::TimeZone;
 
 /// The first full year of the Gregorian calendar. Java uses the Julian calendar for earlier dates.
-const GREGORIAN: i16 = 1583;
+const FIRST_GREGORIAN_YEAR: i16 = 1583;
 const MONTHS: [&str; 12] = [
     "January",
     "February",
@@ -23,7 +23,7 @@ const MONTHS: [&str; 12] = [
 const DAYS: [&str; 7] =
     ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 /// Maximum length of a pattern, in bytes.
-const LONGEST: usize = 256;
+const MAX_PATTERN_BYTES: usize = 256;
 
 /// A parsed `SimpleDateFormat` pattern.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +34,7 @@ pub struct DateFormat {
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Part {
     Text(String),
+    /// A field, and the number of times that its letter is repeated in the pattern.
     Field(Field, usize),
 }
 
@@ -89,23 +90,23 @@ impl DateFormat {
     /// # Errors
     /// Fails for an unsupported letter, an unterminated quote or an overlong pattern.
     pub fn new(pattern: &str) -> Result<Self, String> {
-        if pattern.len() > LONGEST {
-            return Err(format!("is longer than {LONGEST} bytes"));
+        if pattern.len() > MAX_PATTERN_BYTES {
+            return Err(format!("is longer than {MAX_PATTERN_BYTES} bytes"));
         }
 
         let mut parts = Vec::new();
         let mut rest = pattern;
         while let Some(first) = rest.chars().next() {
-            let (part, behind) = match first {
+            let (part, remainder) = match first {
                 '\'' => quoted(rest)?,
                 'A'..='Z' | 'a'..='z' => field(first, rest)?,
                 _ => {
-                    let (text, behind) = rest.split_at(first.len_utf8());
-                    (Part::Text(text.to_owned()), behind)
+                    let (text, remainder) = rest.split_at(first.len_utf8());
+                    (Part::Text(text.to_owned()), remainder)
                 }
             };
             parts.push(part);
-            rest = behind;
+            rest = remainder;
         }
         Ok(Self { parts })
     }
@@ -113,14 +114,14 @@ impl DateFormat {
     /// Formats a time given in Unix milliseconds. Returns `None` outside the years 1583 to 9999.
     pub fn format(&self, ms: i64) -> Option<String> {
         let at = Timestamp::from_millisecond(ms).ok()?.to_zoned_datetime(TimeZone::UTC).datetime();
-        if at.year() < GREGORIAN {
+        if at.year() < FIRST_GREGORIAN_YEAR {
             return None;
         }
         let mut text = String::new();
         for part in &self.parts {
             match part {
                 Part::Text(literal) => text.push_str(literal),
-                Part::Field(field, count) => text.push_str(&written(*field, *count, at)),
+                Part::Field(field, count) => text.push_str(&format_field(*field, *count, at)),
             }
         }
         Some(text)
@@ -129,42 +130,44 @@ impl DateFormat {
     /// Parses the whole text as a time in Unix milliseconds. Returns `None` if it does not match
     /// the pattern.
     pub fn parse(&self, text: &str) -> Option<i64> {
-        let mut read = Reading::default();
+        let mut fields = ParsedFields::default();
         let mut rest = text;
-        for (place, part) in self.parts.iter().enumerate() {
+        for (i, part) in self.parts.iter().enumerate() {
             rest = match part {
                 Part::Text(literal) => rest.strip_prefix(literal.as_str())?,
                 Part::Field(field, count) => {
-                    let adjacent = matches!(self.parts.get(place + 1), Some(Part::Field(next, _)) if is_number(*next));
-                    read.field(*field, *count, adjacent, rest)?
+                    let before_number = matches!(self.parts.get(i + 1), Some(Part::Field(next, _)) if is_number(*next));
+                    fields.field(*field, *count, before_number, rest)?
                 }
             };
         }
-        if rest.is_empty() { read.moment() } else { None }
+        if rest.is_empty() { fields.to_millis() } else { None }
     }
 }
 
+/// Parses the quoted literal at the start of `rest`, in which `''` is one quote. Also returns the text after it.
 fn quoted(rest: &str) -> Result<(Part, &str), String> {
-    if let Some(behind) = rest.strip_prefix("''") {
-        return Ok((Part::Text("'".to_owned()), behind));
+    if let Some(remainder) = rest.strip_prefix("''") {
+        return Ok((Part::Text("'".to_owned()), remainder));
     }
 
     let mut text = String::new();
-    let mut behind = rest.get(1..).unwrap_or_default();
+    let mut remainder = rest.get(1..).unwrap_or_default();
     loop {
-        let (before, after) = behind.split_once('\'').ok_or("has an unterminated quote")?;
+        let (before, after) = remainder.split_once('\'').ok_or("has an unterminated quote")?;
         text.push_str(before);
-        behind = after;
-        match behind.strip_prefix('\'') {
+        remainder = after;
+        match remainder.strip_prefix('\'') {
             Some(more) => {
                 text.push('\'');
-                behind = more;
+                remainder = more;
             }
-            None => return Ok((Part::Text(text), behind)),
+            None => return Ok((Part::Text(text), remainder)),
         }
     }
 }
 
+/// Parses the run of `letter` at the start of `rest`. Also returns the text after it.
 fn field(letter: char, rest: &str) -> Result<(Part, &str), String> {
     let field = Field::of(letter).ok_or_else(|| {
         format!("has the letter {letter}, which is not supported: use yMdDEuaHkKhmsSzZX")
@@ -187,7 +190,8 @@ const fn is_number(field: Field) -> bool {
     )
 }
 
-fn written(field: Field, count: usize, at: DateTime) -> String {
+/// Formats one field. `count`, the number of pattern letters, sets a number's width or a name's form.
+fn format_field(field: Field, count: usize, at: DateTime) -> String {
     let hour = i64::from(at.hour());
     let number = match field {
         Field::Year if count == 2 => i64::from(at.year()) % 100,
@@ -226,7 +230,7 @@ fn name(names: &[&str], number: i8, full: bool) -> String {
 
 /// The fields parsed so far.
 #[derive(Default)]
-struct Reading {
+struct ParsedFields {
     year: Option<i64>,
     month: Option<i64>,
     day: Option<i64>,
@@ -241,13 +245,13 @@ struct Reading {
     offset_seconds: i64,
 }
 
-impl Reading {
+impl ParsedFields {
     /// Parses a field at the start of `text`, and returns the rest.
     fn field<'a>(
         &mut self,
         field: Field,
         count: usize,
-        adjacent: bool,
+        precedes_number: bool,
         text: &'a str,
     ) -> Option<&'a str> {
         match field {
@@ -262,7 +266,8 @@ impl Reading {
             _ => {}
         }
 
-        let longest = if adjacent { count } else { 9 };
+        // Without a separator before the next number, only the pattern's width shows where this one ends.
+        let longest = if precedes_number { count } else { 9 };
         let digits = text.bytes().take(longest).take_while(u8::is_ascii_digit).count();
         let (number, rest) = text.split_at_checked(digits)?;
         self.number(field, count, number.len(), number.parse().ok()?);
@@ -308,15 +313,16 @@ impl Reading {
         }
     }
 
-    fn moment(&self) -> Option<i64> {
-        let small = |number: i64| i8::try_from(number).ok();
+    /// Combines the fields into Unix milliseconds. Returns `None` if they do not form a valid time.
+    fn to_millis(&self) -> Option<i64> {
+        let to_i8 = |number: i64| i8::try_from(number).ok();
         let year = i16::try_from(self.year.unwrap_or(1970)).ok()?;
-        if year < GREGORIAN {
+        if year < FIRST_GREGORIAN_YEAR {
             return None;
         }
 
-        let month = small(self.month.unwrap_or(1))?;
-        let day = small(self.day.unwrap_or(1))?;
+        let month = to_i8(self.month.unwrap_or(1))?;
+        let day = to_i8(self.day.unwrap_or(1))?;
         let date = match self.day_of_year {
             None => Date::new(year, month, day).ok()?,
             Some(number) => Date::new(year, 1, 1)
@@ -328,16 +334,16 @@ impl Reading {
         };
         // Reject a weekday that contradicts the date.
         if let Some(weekday) = self.weekday
-            && date.weekday() != Weekday::from_monday_one_offset(small(weekday)?).ok()?
+            && date.weekday() != Weekday::from_monday_one_offset(to_i8(weekday)?).ok()?
         {
             return None;
         }
 
         let half =
             self.hour_of_half.map(|hour| hour + if self.afternoon == Some(true) { 12 } else { 0 });
-        let hour = small(self.hour.or(half).unwrap_or(0))?;
+        let hour = to_i8(self.hour.or(half).unwrap_or(0))?;
         let nanoseconds = i32::try_from(self.millisecond).ok()?.checked_mul(1_000_000)?;
-        let time = Time::new(hour, small(self.minute)?, small(self.second)?, nanoseconds).ok()?;
+        let time = Time::new(hour, to_i8(self.minute)?, to_i8(self.second)?, nanoseconds).ok()?;
         let at = date.to_datetime(time).to_zoned_datetime(TimeZone::UTC).ok()?;
         Some(at.timestamp().as_millisecond() - self.offset_seconds * 1000)
     }
@@ -353,6 +359,8 @@ fn full_year(two_digits: i64) -> i64 {
 
 /// Parses a time zone, and returns its offset from UTC in seconds and the rest of the text.
 fn zone(field: Field, count: usize, text: &str) -> Option<(i64, &str)> {
+    // `z` and `Z` accept `UTC`, `GMT`, `Z`, `GMT+01:00` and `+0100`. The ISO 8601 field accepts `Z`, or else `+01`
+    // for `X`, `+0100` for `XX` and `+01:00` for `XXX`.
     let general = field != Field::ZoneIso;
     if general {
         for name in ["UTC", "GMT", "Z"] {
@@ -366,23 +374,23 @@ fn zone(field: Field, count: usize, text: &str) -> Option<(i64, &str)> {
         return Some((0, rest));
     }
 
-    let colon = if general { text.starts_with("GMT") } else { count == 3 };
+    let has_colon = if general { text.starts_with("GMT") } else { count == 3 };
     let text = if general { text.strip_prefix("GMT").unwrap_or(text) } else { text };
     let sign = match text.bytes().next()? {
         b'+' => 1,
         b'-' => -1,
         _ => return None,
     };
-    let two = |from: usize, most: i64| -> Option<i64> {
+    let two_digits = |start: usize, max: i64| -> Option<i64> {
         let digits = text
-            .get(from..from + 2)
+            .get(start..start + 2)
             .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
-        digits.parse().ok().filter(|number| *number <= most)
+        digits.parse().ok().filter(|number| *number <= max)
     };
-    let hours = two(1, 23)?;
+    let hours = two_digits(1, 23)?;
     if !general && count == 1 {
         return Some((sign * hours * 3600, text.get(3..)?));
     }
-    let from = if colon { text.get(3..4).filter(|mark| *mark == ":").map(|_| 4)? } else { 3 };
-    Some((sign * (hours * 3600 + two(from, 59)? * 60), text.get(from + 2..)?))
+    let start = if has_colon { text.get(3..4).filter(|mark| *mark == ":").map(|_| 4)? } else { 3 };
+    Some((sign * (hours * 3600 + two_digits(start, 59)? * 60), text.get(start + 2..)?))
 }

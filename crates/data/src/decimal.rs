@@ -15,7 +15,7 @@ pub struct Decimal {
 }
 
 /// Maximum length of a text that is parsed as a number, so that its expanded form stays small.
-const LONGEST: usize = 4096;
+const MAX_TEXT_BYTES: usize = 4096;
 
 impl Decimal {
     /// Returns the unscaled value as Connect encodes it: big-endian two's complement.
@@ -36,7 +36,6 @@ impl Decimal {
             return Some(0);
         }
 
-        // More than 20 digits always exceed 64 bits.
         let whole = match u32::try_from(self.scale) {
             Ok(scale) => {
                 if scale as usize > self.unscaled.to_string().len() {
@@ -48,6 +47,7 @@ impl Decimal {
                 }
                 &self.unscaled / divisor
             }
+            // More than 20 digits always exceed 64 bits.
             Err(_) if self.scale < -20 => return None,
             Err(_) => &self.unscaled * ten.pow(self.scale.unsigned_abs()),
         };
@@ -74,11 +74,13 @@ impl Decimal {
     /// assert_eq!(rounded("1e99999"), None);
     /// ```
     pub fn rescaled(&self, scale: i32) -> Option<Self> {
-        let places = Some(scale.abs_diff(self.scale)).filter(|it| *it as usize <= LONGEST)?;
+        let places =
+            Some(scale.abs_diff(self.scale)).filter(|it| *it as usize <= MAX_TEXT_BYTES)?;
         let unit = BigInt::from(10).pow(places);
         let unscaled = if scale >= self.scale {
             &self.unscaled * unit
         } else {
+            // Twice the remainder, divided by the unit, is 1 or -1 if at least half a unit was cut off.
             &self.unscaled / &unit + &self.unscaled % &unit * 2 / unit
         };
         Some(Self { unscaled, scale })
@@ -107,6 +109,8 @@ impl fmt::Display for Decimal {
             text.strip_prefix('-').map_or(("", text.as_str()), |digits| ("-", digits));
         let count = i64::try_from(digits.len()).unwrap_or(i64::MAX);
         let exponent = count - 1 - i64::from(self.scale);
+
+        // Java uses scientific notation if the scale is negative or the exponent is below -6.
         f.write_str(sign)?;
         if self.scale == 0 {
             f.write_str(digits)
@@ -135,7 +139,7 @@ impl FromStr for Decimal {
     type Err = NotANumber;
 
     fn from_str(text: &str) -> Result<Self, NotANumber> {
-        if text.len() > LONGEST {
+        if text.len() > MAX_TEXT_BYTES {
             return Err(NotANumber);
         }
 
@@ -149,16 +153,17 @@ impl FromStr for Decimal {
                 (mantissa, exponent.parse::<i32>().map_err(|_| NotANumber)?)
             }
         };
-        let (whole, behind) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let digits = whole.strip_prefix(['+', '-']).unwrap_or(whole);
-        let all = digits.bytes().chain(behind.bytes());
-        if digits.len() + behind.len() == 0 || !all.into_iter().all(|byte| byte.is_ascii_digit()) {
+        let all = digits.bytes().chain(fraction.bytes());
+        if digits.len() + fraction.len() == 0 || !all.into_iter().all(|byte| byte.is_ascii_digit())
+        {
             return Err(NotANumber);
         }
 
         let sign = if whole.starts_with('-') { "-" } else { "" };
-        let unscaled = format!("{sign}{digits}{behind}").parse().map_err(|_| NotANumber)?;
-        let scale = i64::try_from(behind.len()).unwrap_or(0) - i64::from(exponent);
+        let unscaled = format!("{sign}{digits}{fraction}").parse().map_err(|_| NotANumber)?;
+        let scale = i64::try_from(fraction.len()).unwrap_or(0) - i64::from(exponent);
         Ok(Self { unscaled, scale: i32::try_from(scale).map_err(|_| NotANumber)? })
     }
 }

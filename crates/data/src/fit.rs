@@ -17,14 +17,14 @@ pub fn check(schema: &Schema, value: &Value) -> Result<(), DataError> {
             Err(DataError::unfit("a required value is null"))
         };
     }
-    if !is_of(schema, value) {
+    if !matches_type(schema, value) {
         let wanted = schema.name().map_or(schema.kind().name(), AsRef::as_ref);
         return Err(DataError::unfit(format!("expected {wanted}, found {}", value.kind_name())));
     }
     check_parts(schema, value)
 }
 
-fn is_of(schema: &Schema, value: &Value) -> bool {
+fn matches_type(schema: &Schema, value: &Value) -> bool {
     match Logical::of(schema) {
         Some(Logical::Decimal) => return matches!(value, Value::Decimal(_)),
         Some(_) => return matches!(value, Value::Moment(_)),
@@ -60,10 +60,10 @@ fn check_parts(schema: &Schema, value: &Value) -> Result<(), DataError> {
         (Type::Array(Some(item)), Value::Array(items)) => {
             items.iter().try_for_each(|value| check(item, value))
         }
-        (Type::Map(key, of_values), Value::Map(entries)) => {
+        (Type::Map(key, value_schema), Value::Map(entries)) => {
             entries.iter().try_for_each(|(name, value)| {
                 key.as_ref().map_or(Ok(()), |key| check(key, name))?;
-                of_values.as_ref().map_or(Ok(()), |of_values| check(of_values, value))
+                value_schema.as_ref().map_or(Ok(()), |value_schema| check(value_schema, value))
             })
         }
         _ => Ok(()),

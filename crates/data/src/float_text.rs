@@ -25,6 +25,7 @@ fn java(nan: bool, infinite: bool, negative: bool, scientific: &str) -> String {
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
     let zero = digits.bytes().all(|digit| digit == b'0');
+    // Java omits the exponent from 10^-3 up to, but not including, 10^7.
     if zero || (-3..7).contains(&exponent) {
         let exponent = if zero { 0 } else { exponent };
         format!("{sign}{}", plain(&digits, exponent))
@@ -35,6 +36,7 @@ fn java(nan: bool, infinite: bool, negative: bool, scientific: &str) -> String {
     }
 }
 
+/// Writes `d.ddd` × 10^`exponent` without an exponent, with at least one digit on each side of the point.
 fn plain(digits: &str, exponent: i32) -> String {
     match usize::try_from(exponent) {
         Ok(exponent) => {

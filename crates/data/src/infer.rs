@@ -10,7 +10,7 @@ use crate::text::FORMS;
 use crate::value::{Map, SchemaAndValue, Value};
 
 /// Maximum nesting depth of lists and maps. Anything deeper is read as a string.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// The limit on parsing work, as a multiple of the input's length.
 ///
@@ -22,17 +22,17 @@ const MAX_READS_PER_CHAR: usize = 64;
 /// schema.
 pub fn parse(text: &str) -> SchemaAndValue {
     if text.is_empty() {
-        return a_text(text);
+        return string_value(text);
     }
-    let looks = text.len().saturating_mul(MAX_READS_PER_CHAR).saturating_add(1024);
-    let mut parser = Parser { text, at: 0, depth: 0, looks };
+    let scan_budget = text.len().saturating_mul(MAX_READS_PER_CHAR).saturating_add(1024);
+    let mut parser = Parser { text, at: 0, depth: 0, scan_budget };
     match parser.value(false) {
-        Ok(value) if parser.looks > 0 => value,
-        _ => a_text(text),
+        Ok(value) if parser.scan_budget > 0 => value,
+        _ => string_value(text),
     }
 }
 
-fn a_text(text: &str) -> SchemaAndValue {
+fn string_value(text: &str) -> SchemaAndValue {
     SchemaAndValue::of(Type::String, Value::text(text))
 }
 
@@ -46,7 +46,7 @@ struct Parser<'a> {
     at: usize,
     depth: usize,
     /// Remaining budget of characters to scan.
-    looks: usize,
+    scan_budget: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -72,7 +72,7 @@ impl<'a> Parser<'a> {
         }
 
         self.at += end;
-        self.looks = self.looks.saturating_sub(end);
+        self.scan_budget = self.scan_budget.saturating_sub(end);
         rest.get(..end).unwrap_or_default()
     }
 
@@ -90,7 +90,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes the token `wanted` if it comes next, ignoring whitespace.
-    fn pass(&mut self, wanted: &str) -> bool {
+    fn consume(&mut self, wanted: &str) -> bool {
         let begin = self.at;
         if !self.has_next() {
             return false;
@@ -107,7 +107,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips whitespace before a delimiter, unless only whitespace remains.
-    fn pass_space(&mut self) {
+    fn skip_space(&mut self) {
         let mut begin = self.at;
         while trimmed(self.next()).is_empty() && self.has_next() {
             begin = self.at;
@@ -116,44 +116,45 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes a keyword. Outside a list or map, it must be the whole text.
-    fn pass_word(&mut self, word: &str, embedded: bool) -> bool {
+    fn consume_keyword(&mut self, word: &str, embedded: bool) -> bool {
         let begin = self.at;
-        if self.pass(word) && (embedded || !self.has_next()) {
+        if self.consume(word) && (embedded || !self.has_next()) {
             return true;
         }
         self.at = begin;
         false
     }
 
+    /// Parses the next value. `embedded` is true inside a list or map.
     fn value(&mut self, embedded: bool) -> Parsed {
-        if self.looks == 0 {
+        if self.scan_budget == 0 {
             return Err(NoMatch);
         }
         if !self.has_next() {
             return if embedded { Err(NoMatch) } else { Ok(SchemaAndValue::default()) };
         }
-        if embedded && self.pass("\"") {
+        if embedded && self.consume("\"") {
             return Ok(self.quoted());
         }
-        if self.pass_word("null", embedded) {
+        if self.consume_keyword("null", embedded) {
             return Ok(SchemaAndValue::default());
         }
 
         for truth in [true, false] {
-            if self.pass_word(if truth { "true" } else { "false" }, embedded) {
+            if self.consume_keyword(if truth { "true" } else { "false" }, embedded) {
                 return Ok(SchemaAndValue::of(Type::Boolean, Value::Boolean(truth)));
             }
         }
 
         let begin = self.at;
-        let opened = self.pass("[") || self.pass("{");
+        let opened = self.consume("[") || self.consume("{");
         if !opened {
-            self.pass_space();
+            self.skip_space();
             return self.scalar(embedded);
         }
 
         let list = self.text.get(..self.at).is_some_and(|passed| trimmed(passed).ends_with('['));
-        if self.depth < DEEPEST {
+        if self.depth < MAX_DEPTH {
             self.depth += 1;
             let parsed = if list { self.list() } else { self.map() };
             self.depth -= 1;
@@ -170,38 +171,38 @@ impl<'a> Parser<'a> {
         let begin = self.at;
         let mut end = self.at;
         while self.has_next() {
-            if self.pass("\"") {
+            if self.consume("\"") {
                 break;
             }
             self.next();
             end = self.at;
         }
         let content = self.text.get(begin..end).unwrap_or_default();
-        moment(content).unwrap_or_else(|| a_text(content))
+        parse_time(content).unwrap_or_else(|| string_value(content))
     }
 
     fn list(&mut self) -> Parsed {
         let mut items = Vec::new();
-        let mut common = Common::default();
+        let mut common = CommonSchema::default();
         while self.has_next() {
-            if self.pass("]") {
+            if self.consume("]") {
                 let schema = common.schema();
-                let items = items.into_iter().map(|item| aligned(schema.as_ref(), item));
+                let items = items.into_iter().map(|item| coerce_item(schema.as_ref(), item));
                 let items = items.collect::<Result<_, _>>()?;
                 return Ok(SchemaAndValue::of(Type::Array(schema), Value::array(items)));
             }
 
-            if self.pass(",") {
+            if self.consume(",") {
                 return Err(NoMatch);
             }
 
             let item = self.value(true)?;
-            common.see(&item);
+            common.observe(&item);
             items.push(item.value);
-            let behind = self.at;
-            if self.pass("]") {
-                self.at = behind;
-            } else if !self.pass(",") {
+            let item_end = self.at;
+            if self.consume("]") {
+                self.at = item_end;
+            } else if !self.consume(",") {
                 return Err(NoMatch);
             }
         }
@@ -210,14 +211,14 @@ impl<'a> Parser<'a> {
 
     fn map(&mut self) -> Parsed {
         let mut entries = Map::new();
-        let mut keys = Common::default();
-        let mut values = Common::default();
+        let mut keys = CommonSchema::default();
+        let mut values = CommonSchema::default();
         while self.has_next() {
-            if self.pass("}") {
+            if self.consume("}") {
                 let keys = keys.schema();
                 let values = values.schema();
                 let entries = entries.into_iter().map(|(key, value)| {
-                    Ok((aligned(keys.as_ref(), key)?, aligned(values.as_ref(), value)?))
+                    Ok((coerce_item(keys.as_ref(), key)?, coerce_item(values.as_ref(), value)?))
                 });
                 let entries: Map = entries.collect::<Result<_, _>>()?;
                 return Ok(SchemaAndValue::of(
@@ -226,19 +227,19 @@ impl<'a> Parser<'a> {
                 ));
             }
 
-            if self.pass(",") {
+            if self.consume(",") {
                 return Err(NoMatch);
             }
 
             let key = self.value(true)?;
-            if key.value.is_null() || !self.pass(":") {
+            if key.value.is_null() || !self.consume(":") {
                 return Err(NoMatch);
             }
 
             let value = self.value(true)?;
-            self.pass(",");
-            keys.see(&key);
-            values.see(&value);
+            self.consume(",");
+            keys.observe(&key);
+            values.observe(&value);
             entries.insert(key.value, value.value);
         }
         Err(NoMatch)
@@ -247,31 +248,31 @@ impl<'a> Parser<'a> {
     fn scalar(&mut self, embedded: bool) -> Parsed {
         let token = self.next();
         if trimmed(token).is_empty() {
-            return Ok(a_text(token));
+            return Ok(string_value(token));
         }
 
         let token = trimmed(token);
-        let digit = token.starts_with(|letter: char| letter.is_ascii_digit());
-        if digit {
+        let starts_with_digit = token.starts_with(|letter: char| letter.is_ascii_digit());
+        if starts_with_digit {
             // The colons of a time split it into five tokens.
-            let behind = self.at;
+            let token_end = self.at;
             if let Some(rest) = self.take(4)
-                && let Some(moment) = moment(&format!("{token}{rest}"))
+                && let Some(parse_time) = parse_time(&format!("{token}{rest}"))
             {
-                return Ok(moment);
+                return Ok(parse_time);
             }
-            self.at = behind;
-            if let Some(moment) = moment(token) {
-                return Ok(moment);
+            self.at = token_end;
+            if let Some(parse_time) = parse_time(token) {
+                return Ok(parse_time);
             }
         }
 
-        if (digit || token.starts_with(['+', '-']))
+        if (starts_with_digit || token.starts_with(['+', '-']))
             && let Some(number) = number(token)
         {
             return Ok(number);
         }
-        if embedded { Err(NoMatch) } else { Ok(a_text(self.text)) }
+        if embedded { Err(NoMatch) } else { Ok(string_value(self.text)) }
     }
 }
 
@@ -280,7 +281,8 @@ fn trimmed(text: &str) -> &str {
     text.trim_matches(|letter| letter <= ' ')
 }
 
-fn moment(text: &str) -> Option<SchemaAndValue> {
+/// Parses an ISO 8601 date, time or timestamp. The length of the text selects the format.
+fn parse_time(text: &str) -> Option<SchemaAndValue> {
     let text = text.replace("\\:", ":");
     let forms = FORMS.as_ref()?;
     let (logical, form) = match text.len() {
@@ -320,7 +322,7 @@ fn number(text: &str) -> Option<SchemaAndValue> {
 
 /// The common schema of a list's items.
 #[derive(Default)]
-enum Common {
+enum CommonSchema {
     /// Only null items have been seen.
     #[default]
     Unknown,
@@ -329,8 +331,8 @@ enum Common {
     Mixed,
 }
 
-impl Common {
-    fn see(&mut self, item: &SchemaAndValue) {
+impl CommonSchema {
+    fn observe(&mut self, item: &SchemaAndValue) {
         let Some(new) = &item.schema else { return };
         *self = match std::mem::take(self) {
             Self::Unknown => Self::One(new.clone()),
@@ -357,6 +359,7 @@ fn wider(old: Schema, new: &Schema) -> Option<Schema> {
     Some(if width_of_old < width_of_new { new.clone() } else { old })
 }
 
+/// Returns the rank of a numeric type in Java's order of widening conversions.
 const fn width(kind: &Type) -> Option<u8> {
     Some(match kind {
         Type::Int8 => 0,
@@ -371,7 +374,7 @@ const fn width(kind: &Type) -> Option<u8> {
 
 /// Converts a list or map item to `schema`, the type common to all items. Fails for a null item,
 /// unless there is no common schema.
-fn aligned(schema: Option<&Schema>, value: Value) -> Result<Value, NoMatch> {
+fn coerce_item(schema: Option<&Schema>, value: Value) -> Result<Value, NoMatch> {
     let Some(schema) = schema else { return Ok(value) };
     if value.is_null() {
         return Err(NoMatch);
@@ -379,6 +382,7 @@ fn aligned(schema: Option<&Schema>, value: Value) -> Result<Value, NoMatch> {
     convert(schema.kind(), value).map_err(|_| NoMatch)
 }
 
+/// Converts a number to the numeric type `kind`. Other values are returned unchanged.
 fn convert(kind: &Type, value: Value) -> Result<Value, DataError> {
     let whole = match &value {
         Value::Int8(value) => i64::from(*value),
@@ -394,12 +398,12 @@ fn convert(kind: &Type, value: Value) -> Result<Value, DataError> {
         }
         _ => return Ok(value),
     };
-    let beyond = |_| DataError::unfit("the value is out of range for its type");
+    let out_of_range = |_| DataError::unfit("the value is out of range for its type");
     #[expect(clippy::cast_precision_loss, reason = "as Java widens")]
     Ok(match kind {
-        Type::Int8 => Value::Int8(i8::try_from(whole).map_err(beyond)?),
-        Type::Int16 => Value::Int16(i16::try_from(whole).map_err(beyond)?),
-        Type::Int32 => Value::Int32(i32::try_from(whole).map_err(beyond)?),
+        Type::Int8 => Value::Int8(i8::try_from(whole).map_err(out_of_range)?),
+        Type::Int16 => Value::Int16(i16::try_from(whole).map_err(out_of_range)?),
+        Type::Int32 => Value::Int32(i32::try_from(whole).map_err(out_of_range)?),
         Type::Int64 => Value::Int64(whole),
         Type::Float32 => Value::Float32(whole as f32),
         Type::Float64 => Value::Float64(whole as f64),

@@ -83,10 +83,11 @@ fn escape_first<'a>(out: &mut Vec<u8>, text: &'a str, escapes: Escapes) -> &'a s
 /// Finds the first byte to escape. With `PAIRS`, the start of a character above U+FFFF is one too.
 #[inline]
 fn find<const PAIRS: bool>(text: &[u8]) -> Option<usize> {
-    let found = |at: usize, word: &[u8; 8]| {
+    let find_in_word = |at: usize, word: &[u8; 8]| {
         let marks = special_bytes::<PAIRS>(u64::from_le_bytes(*word));
         (marks != 0).then(|| at + marks.trailing_zeros() as usize / 8)
     };
+    // A text shorter than one word of eight bytes is searched byte by byte.
     let Some(last) = text.last_chunk() else {
         let is_special =
             |byte: &u8| matches!(byte, ..0x20 | b'"' | b'\\') || PAIRS && *byte >= 0xF0;
@@ -94,7 +95,9 @@ fn find<const PAIRS: bool>(text: &[u8]) -> Option<usize> {
     };
     let mut words = text.as_chunks().0.iter().enumerate();
     // The last word overlaps the others, which saves a loop over the remaining bytes.
-    words.find_map(|(index, word)| found(8 * index, word)).or_else(|| found(text.len() - 8, last))
+    words
+        .find_map(|(index, word)| find_in_word(8 * index, word))
+        .or_else(|| find_in_word(text.len() - 8, last))
 }
 
 /// Tests the eight bytes of `word` at once, and sets the high bit of each byte to escape.

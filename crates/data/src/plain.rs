@@ -149,7 +149,7 @@ impl PlainConverter {
         let config = ConfigDef::new(keys).parse_known(options)?;
         Ok(match simple_name(class).unwrap_or_default() {
             "JsonConverter" => Self::Json(Box::new(json(&config)?)),
-            "StringConverter" => utf8(&config)?,
+            "StringConverter" => string_converter(&config)?,
             "ByteArrayConverter" => Self::ByteArray,
             "BooleanConverter" => Self::Primitive(Primitive::Boolean),
             "ShortConverter" => Self::Primitive(Primitive::Short),
@@ -202,12 +202,12 @@ impl PlainConverter {
                 Ok(SchemaAndValue::of(OPTIONAL_BYTES.clone(), value))
             }
             Self::String => {
-                let value = bytes.map(|bytes| utf8_of(bytes).map(Value::text)).transpose()?;
+                let value = bytes.map(|bytes| decode_utf8(bytes).map(Value::text)).transpose()?;
                 Ok(SchemaAndValue::of(OPTIONAL_STRING.clone(), value.unwrap_or_default()))
             }
             Self::SimpleHeader => match bytes {
                 None => Ok(SchemaAndValue::default()),
-                Some(bytes) => Ok(match utf8_of(bytes) {
+                Some(bytes) => Ok(match decode_utf8(bytes) {
                     Ok(text) => infer::parse(text),
                     // A binary header is meant for another consumer, and is no reason to reject the
                     // record.
@@ -219,7 +219,7 @@ impl PlainConverter {
 }
 
 /// Decodes UTF-8 strictly. Connect would substitute replacement characters instead.
-fn utf8_of(bytes: &[u8]) -> Result<&str, DataError> {
+fn decode_utf8(bytes: &[u8]) -> Result<&str, DataError> {
     std::str::from_utf8(bytes).map_err(|_| DataError::unfit("the data is not valid UTF-8"))
 }
 
@@ -240,7 +240,7 @@ pub(crate) fn json(config: &Config) -> Result<JsonConverter, Vec<Problem>> {
     .map_err(|error| vec![Problem::new(SCHEMA_CONTENT, format!("is not a valid schema: {error}"))])
 }
 
-fn utf8(config: &Config) -> Result<PlainConverter, Vec<Problem>> {
+fn string_converter(config: &Config) -> Result<PlainConverter, Vec<Problem>> {
     match config.text(ENCODING).to_ascii_uppercase().as_str() {
         "UTF-8" | "UTF8" => Ok(PlainConverter::String),
         _ => Err(vec![Problem::new(ENCODING, "must be UTF-8, the only supported encoding")]),

@@ -68,24 +68,24 @@ pub struct Field {
 #[derive(Clone, Default)]
 pub struct Fields {
     list: Vec<Field>,
-    places: HashMap<Arc<str>, usize>,
+    indexes: HashMap<Arc<str>, usize>,
 }
 
 impl Fields {
     /// Appends a field. Returns `false` if a field of that name already exists.
     pub fn add(&mut self, name: impl Into<Arc<str>>, schema: Schema) -> bool {
         let name = name.into();
-        if self.places.contains_key(&name) {
+        if self.indexes.contains_key(&name) {
             return false;
         }
-        self.places.insert(Arc::clone(&name), self.list.len());
+        self.indexes.insert(Arc::clone(&name), self.list.len());
         self.list.push(Field { name, schema });
         true
     }
 
     /// Returns the index of the named field.
     pub fn place(&self, name: &str) -> Option<usize> {
-        self.places.get(name).copied()
+        self.indexes.get(name).copied()
     }
 
     /// Returns the named field.
@@ -125,10 +125,10 @@ impl fmt::Debug for Fields {
 
 /// A Connect schema. It is reference-counted, so cloning is cheap.
 #[derive(Clone)]
-pub struct Schema(Arc<Body>);
+pub struct Schema(Arc<SchemaBody>);
 
 #[derive(Clone, PartialEq, Eq)]
-struct Body {
+struct SchemaBody {
     kind: Type,
     optional: bool,
     name: Option<Arc<str>>,
@@ -149,7 +149,7 @@ impl Eq for Schema {}
 impl Schema {
     /// Creates a required schema of the given type, without metadata or a default.
     pub fn new(kind: Type) -> Self {
-        Self(Arc::new(Body {
+        Self(Arc::new(SchemaBody {
             kind,
             optional: false,
             name: None,
@@ -169,7 +169,7 @@ impl Schema {
         Self::new(Type::Struct(all))
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Body)) -> Self {
+    fn with(mut self, change: impl FnOnce(&mut SchemaBody)) -> Self {
         change(Arc::make_mut(&mut self.0));
         self
     }

@@ -52,7 +52,7 @@ pub fn of(value: &Value) -> Result<String, DataError> {
 
 /// Appends a value to `out`. `embedded` is true for a value nested in another.
 fn append(out: &mut String, value: &Value, embedded: bool) -> Result<(), DataError> {
-    if scalar(out, value) {
+    if append_scalar(out, value) {
         return Ok(());
     }
 
@@ -64,16 +64,16 @@ fn append(out: &mut String, value: &Value, embedded: bool) -> Result<(), DataErr
         Value::String(text) => out.push_str(text),
         Value::Bytes(bytes) if embedded => quote(out, &STANDARD.encode(bytes)),
         Value::Bytes(bytes) => out.push_str(&STANDARD.encode(bytes)),
-        Value::Moment(ms) => out.push_str(&moment(*ms)?),
+        Value::Moment(ms) => out.push_str(&format_time(*ms)?),
         Value::Array(items) => {
-            listed(out, "[]", ",", items.iter(), |out, item| append(out, item, true))?
+            append_list(out, "[]", ",", items.iter(), |out, item| append(out, item, true))?
         }
-        Value::Map(entries) => listed(out, "{}", ",", entries.iter(), |out, (key, value)| {
+        Value::Map(entries) => append_list(out, "{}", ",", entries.iter(), |out, (key, value)| {
             append(out, key, true)?;
             out.push(':');
             append(out, value, true)
         })?,
-        Value::Struct(row) => listed(out, "{}", ",", row.entries(), |out, (field, value)| {
+        Value::Struct(row) => append_list(out, "{}", ",", row.entries(), |out, (field, value)| {
             append(out, &Value::String(field.name.clone()), true)?;
             out.push(':');
             let value = if value.is_null() { field.schema.default_value() } else { value };
@@ -90,7 +90,7 @@ fn quote(out: &mut String, text: &str) {
 
 /// Appends a number or boolean, whose text is the same in Connect's and Java's formats. Returns
 /// false for any other value.
-fn scalar(out: &mut String, value: &Value) -> bool {
+fn append_scalar(out: &mut String, value: &Value) -> bool {
     let _ = match value {
         Value::Boolean(value) => write!(out, "{value}"),
         Value::Int8(value) => write!(out, "{value}"),
@@ -107,7 +107,7 @@ fn scalar(out: &mut String, value: &Value) -> bool {
 
 /// Formats Unix milliseconds as Connect does: as a time of day if before 1970-01-02, as a date if
 /// exactly midnight, and otherwise as a timestamp.
-fn moment(ms: i64) -> Result<String, DataError> {
+fn format_time(ms: i64) -> Result<String, DataError> {
     let form = FORMS.as_ref().map(|forms| {
         if ms < DAY {
             &forms.time
@@ -117,10 +117,10 @@ fn moment(ms: i64) -> Result<String, DataError> {
             &forms.timestamp
         }
     });
-    form.and_then(|form| form.format(ms)).ok_or_else(unwritable)
+    form.and_then(|form| form.format(ms)).ok_or_else(out_of_range)
 }
 
-fn unwritable() -> DataError {
+fn out_of_range() -> DataError {
     DataError::unfit("the timestamp is outside the years 1583 to 9999")
 }
 
@@ -136,7 +136,7 @@ pub fn java(value: &Value) -> Result<String, DataError> {
 }
 
 fn append_java(out: &mut String, value: &Value) -> Result<(), DataError> {
-    if scalar(out, value) {
+    if append_scalar(out, value) {
         return Ok(());
     }
 
@@ -145,18 +145,20 @@ fn append_java(out: &mut String, value: &Value) -> Result<(), DataError> {
         Value::String(text) => out.push_str(text),
         Value::Moment(ms) => {
             let text = FORMS.as_ref().and_then(|forms| forms.java.format(*ms));
-            out.push_str(&text.ok_or_else(unwritable)?);
+            out.push_str(&text.ok_or_else(out_of_range)?);
         }
-        Value::Array(items) => listed(out, "[]", ", ", items.iter(), append_java)?,
-        Value::Map(entries) => listed(out, "{}", ", ", entries.iter(), |out, (key, value)| {
-            append_java(out, key)?;
-            out.push('=');
-            append_java(out, value)
-        })?,
+        Value::Array(items) => append_list(out, "[]", ", ", items.iter(), append_java)?,
+        Value::Map(entries) => {
+            append_list(out, "{}", ", ", entries.iter(), |out, (key, value)| {
+                append_java(out, key)?;
+                out.push('=');
+                append_java(out, value)
+            })?
+        }
         Value::Struct(row) => {
             out.push_str("Struct");
             let given = row.entries().filter(|(_, value)| !value.is_null());
-            listed(out, "{}", ",", given, |out, (field, value)| {
+            append_list(out, "{}", ",", given, |out, (field, value)| {
                 out.push_str(&field.name);
                 out.push('=');
                 append_java(out, value)
@@ -171,21 +173,21 @@ fn append_java(out: &mut String, value: &Value) -> Result<(), DataError> {
     Ok(())
 }
 
-/// Appends `items`, separated by `between` and enclosed in the two characters of `marks`.
-fn listed<T>(
+/// Appends `items`, separated by `separator` and enclosed in the two characters of `brackets`.
+fn append_list<T>(
     out: &mut String,
-    marks: &str,
-    between: &str,
+    brackets: &str,
+    separator: &str,
     items: impl Iterator<Item = T>,
-    mut item: impl FnMut(&mut String, T) -> Result<(), DataError>,
+    mut append_item: impl FnMut(&mut String, T) -> Result<(), DataError>,
 ) -> Result<(), DataError> {
-    let (open, close) = marks.split_at(1);
+    let (open, close) = brackets.split_at(1);
     out.push_str(open);
-    for (place, part) in items.enumerate() {
-        if place > 0 {
-            out.push_str(between);
+    for (index, part) in items.enumerate() {
+        if index > 0 {
+            out.push_str(separator);
         }
-        item(out, part)?;
+        append_item(out, part)?;
     }
     out.push_str(close);
     Ok(())

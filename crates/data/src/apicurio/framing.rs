@@ -60,18 +60,18 @@ impl Framing {
         headers: Option<&mut Vec<(Cow<'static, str>, Bytes)>>,
         data: &mut Vec<u8>,
     ) -> Result<(), DataError> {
-        let digits = id.number.to_be_bytes();
+        let id_bytes = id.number.to_be_bytes();
         if let Some(headers) = headers.filter(|_| self.uses_headers) {
-            headers.push((self.id_header(id.kind).into(), Bytes::copy_from_slice(&digits)));
+            headers.push((self.id_header(id.kind).into(), Bytes::copy_from_slice(&id_bytes)));
             headers.push((self.encoding_header().into(), BINARY.into()));
             return Ok(());
         }
-        if self.id_bytes < digits.len() && i32::try_from(id.number).is_err() {
+        if self.id_bytes < id_bytes.len() && i32::try_from(id.number).is_err() {
             let what = format!("the schema registry's id {} does not fit in 4 bytes", id.number);
             return Err(DataError::RegistryRefused(what));
         }
         data.push(MAGIC);
-        data.extend(digits.iter().skip(digits.len() - self.id_bytes));
+        data.extend(id_bytes.iter().skip(id_bytes.len() - self.id_bytes));
         Ok(())
     }
 
@@ -83,31 +83,32 @@ impl Framing {
         headers: &[(String, Bytes)],
         data: &'a [u8],
     ) -> Result<(SchemaId, &'a [u8]), DataError> {
-        let last = |name: &str| {
+        let last_header = |name: &str| {
             headers.iter().rfind(|(own, _)| own == name).map(|(_, value)| value.as_ref())
         };
-        if last(self.encoding_header()).is_some_and(|encoding| encoding != BINARY.as_bytes()) {
+        if last_header(self.encoding_header()).is_some_and(|encoding| encoding != BINARY.as_bytes())
+        {
             return Err(DataError::unfit("only Avro's binary encoding is supported"));
         }
 
         for kind in [IdKind::Content, IdKind::Global] {
             let name = self.id_header(kind);
-            let Some(value) = last(name) else { continue };
-            let digits = <[u8; 8]>::try_from(value)
+            let Some(value) = last_header(name) else { continue };
+            let id_bytes = <[u8; 8]>::try_from(value)
                 .map_err(|_| DataError::unfit(format!("header {name} does not have 8 bytes")))?;
-            return Ok((SchemaId { kind, number: u64::from_be_bytes(digits) }, data));
+            return Ok((SchemaId { kind, number: u64::from_be_bytes(id_bytes) }, data));
         }
 
         let parts =
             data.strip_prefix(&[MAGIC]).and_then(|rest| rest.split_at_checked(self.id_bytes));
-        let (digits, rest) = parts.ok_or_else(|| {
+        let (id_bytes, rest) = parts.ok_or_else(|| {
             DataError::unfit(format!(
                 "the record has no header {}, and its data does not start with magic byte 0 and a \
                  schema id",
                 self.id_header(self.kind)
             ))
         })?;
-        let number = digits.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+        let number = id_bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
         Ok((SchemaId { kind: self.kind, number }, rest))
     }
 }

@@ -55,12 +55,12 @@ impl Language {
 
 /// A schema in the form in which the registry stores it.
 #[derive(Clone, Debug)]
-enum Stored {
+enum StoredSchema {
     Avro(AvroSchema),
     Json(Arc<str>),
 }
 
-impl Stored {
+impl StoredSchema {
     fn text(&self) -> &Arc<str> {
         match self {
             Self::Avro(avro) => avro.text(),
@@ -69,7 +69,7 @@ impl Stored {
     }
 
     /// Returns the equivalent Connect schema, if there is one.
-    fn connect(&self) -> Option<Schema> {
+    fn to_connect_schema(&self) -> Option<Schema> {
         match self {
             Self::Avro(avro) => avro.schema().cloned(),
             Self::Json(text) => JsonConverter::parse_schema(text).ok()?,
@@ -81,7 +81,7 @@ impl Stored {
 #[derive(Clone, Debug)]
 struct Registered {
     id: SchemaId,
-    stored: Stored,
+    stored: StoredSchema,
 }
 
 /// A converter between Connect values and Avro or JSON, with schemas in Apicurio Registry.
@@ -98,7 +98,7 @@ pub struct ApicurioConverter {
     /// A cache of registered schemas, keyed by topic and schema text. It is needed because some
     /// transforms build a new schema instance for every record.
     by_text: Mutex<Cache<(String, Arc<str>), Registered>>,
-    by_id: Mutex<Cache<SchemaId, Stored>>,
+    by_id: Mutex<Cache<SchemaId, StoredSchema>>,
 }
 
 impl ApicurioConverter {
@@ -152,42 +152,44 @@ impl ApicurioConverter {
             (Some(schema), _) => schema,
         };
         let key = (topic.to_owned(), schema.identity());
-        let known = self.by_identity.lock().get(&key).map(|(_, registered)| registered.clone());
-        let Registered { id, stored } = match known {
+        let cached = self.by_identity.lock().get(&key).map(|(_, registered)| registered.clone());
+        let Registered { id, stored } = match cached {
             Some(registered) => registered,
             None => {
                 // Boxed, so that the futures of records that need no registry stay small.
-                let registered = Box::pin(self.registered(topic, schema)).await?;
+                let registered = Box::pin(self.resolve_schema(topic, schema)).await?;
                 self.by_identity.lock().put(key, (schema.clone(), registered.clone()));
                 registered
             }
         };
-        let Stored::Avro(avro) = stored else {
+        let StoredSchema::Avro(avro) = stored else {
             let payload = self.json_writer.from_connect(Some(schema), value)?.unwrap_or_default();
             return Ok(Some(JsonRecord::write(id, &payload).into()));
         };
 
         let mut data = Vec::new();
         self.options.framing.write(id, headers, &mut data)?;
+        // `true`: a null in an optional field stays null instead of becoming the field's default.
         avro.append(value, true, &mut data)?;
         Ok(Some(data.into()))
     }
 
-    async fn registered(&self, topic: &str, schema: &Schema) -> Result<Registered, DataError> {
-        let own = match self.language {
-            Language::Avro => Stored::Avro(AvroSchema::of(schema)?),
-            Language::Json => Stored::Json(JsonConverter::schema_json(schema)?.into()),
+    /// Returns the registry's schema and id for a Connect schema. Registers it if the options allow that.
+    async fn resolve_schema(&self, topic: &str, schema: &Schema) -> Result<Registered, DataError> {
+        let record_schema = match self.language {
+            Language::Avro => StoredSchema::Avro(AvroSchema::of(schema)?),
+            Language::Json => StoredSchema::Json(JsonConverter::schema_json(schema)?.into()),
         };
-        let key = (topic.to_owned(), Arc::clone(own.text()));
-        let known = self.by_text.lock().get(&key).cloned();
-        if let Some(registered) = known {
+        let key = (topic.to_owned(), Arc::clone(record_schema.text()));
+        let cached = self.by_text.lock().get(&key).cloned();
+        if let Some(registered) = cached {
             return Ok(registered);
         }
 
         let artifact = self.options.artifact(topic, schema);
-        let registered = match self.options.registers() {
-            true => self.register(&artifact, own).await?,
-            false => self.look_up(&artifact, &own).await?,
+        let registered = match self.options.auto_registers() {
+            true => self.register(&artifact, record_schema).await?,
+            false => self.look_up(&artifact, &record_schema).await?,
         };
         self.by_text.lock().put(key, registered.clone());
         Ok(registered)
@@ -198,35 +200,46 @@ impl ApicurioConverter {
     ///
     /// Apicurio's Java converter writes the same schema with different text. Registering it again
     /// would give a new id, which would change the bytes of record keys and thus their partitions.
-    async fn register(&self, artifact: &Artifact, own: Stored) -> Result<Registered, DataError> {
+    async fn register(
+        &self,
+        artifact: &Artifact,
+        record_schema: StoredSchema,
+    ) -> Result<Registered, DataError> {
         let kind = self.options.framing.kind;
         if let Some(id) = self.client.ids_of(artifact).await?.map(|ids| ids.of_kind(kind)) {
-            match self.stored(id).await {
-                Ok(stored) if stored.connect() == own.connect() => {
+            match self.fetch_schema(id).await {
+                Ok(stored) if stored.to_connect_schema() == record_schema.to_connect_schema() => {
                     return Ok(Registered { id, stored });
                 }
                 Ok(_) | Err(DataError::Unfit(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        let id = self.client.register(artifact, own.text()).await?.of_kind(kind);
-        Ok(Registered { id, stored: own })
+        let id = self.client.register(artifact, record_schema.text()).await?.of_kind(kind);
+        Ok(Registered { id, stored: record_schema })
     }
 
     /// Looks up an existing schema version in the registry instead of registering one, and checks
-    /// that it is compatible with the record's schema `own`.
-    async fn look_up(&self, artifact: &Artifact, own: &Stored) -> Result<Registered, DataError> {
-        let mut ids = match self.options.fixes_version() {
+    /// that it is compatible with the record's schema `record_schema`.
+    async fn look_up(
+        &self,
+        artifact: &Artifact,
+        record_schema: &StoredSchema,
+    ) -> Result<Registered, DataError> {
+        let mut ids = match self.options.pins_version() {
             true => None,
-            false => self.client.search(artifact, own.text()).await?,
+            false => self.client.search(artifact, record_schema.text()).await?,
         };
         if ids.is_none() {
             ids = self.client.ids_of(artifact).await?;
         }
 
         if let Some(id) = ids.map(|ids| ids.of_kind(self.options.framing.kind)) {
-            let stored = self.stored(id).await?;
-            if is_alike(stored.connect().as_ref(), own.connect().as_ref()) {
+            let stored = self.fetch_schema(id).await?;
+            if is_alike(
+                stored.to_connect_schema().as_ref(),
+                record_schema.to_connect_schema().as_ref(),
+            ) {
                 return Ok(Registered { id, stored });
             }
         }
@@ -238,16 +251,18 @@ impl ApicurioConverter {
         )))
     }
 
-    async fn stored(&self, id: SchemaId) -> Result<Stored, DataError> {
-        let known = self.by_id.lock().get(&id).cloned();
-        if let Some(stored) = known {
+    /// Returns the schema with this id, from the cache or else from the registry.
+    async fn fetch_schema(&self, id: SchemaId) -> Result<StoredSchema, DataError> {
+        let cached = self.by_id.lock().get(&id).cloned();
+        if let Some(stored) = cached {
             return Ok(stored);
         }
         let text = Box::pin(self.client.schema_of(id)).await?;
         let stored = match self.language {
-            Language::Json => Stored::Json(text.into()),
-            Language::Avro => Stored::Avro(match AvroSchema::parse(&text) {
+            Language::Json => StoredSchema::Json(text.into()),
+            Language::Avro => StoredSchema::Avro(match AvroSchema::parse(&text) {
                 Ok(avro) => avro,
+                // The schema may use named types that other artifacts define.
                 Err(_) => AvroSchema::linked(&text, Box::pin(self.client.references(id)).await?)?,
             }),
         };
@@ -270,9 +285,9 @@ impl ApicurioConverter {
                 (SchemaId { kind: framing.kind, number: schema_id }, payload.get().as_bytes())
             }
         };
-        match self.stored(id).await? {
-            Stored::Avro(avro) => avro.decode(payload),
-            Stored::Json(schema) => self.json_reader.with_schema(&schema, payload),
+        match self.fetch_schema(id).await? {
+            StoredSchema::Avro(avro) => avro.decode(payload),
+            StoredSchema::Json(schema) => self.json_reader.with_schema(&schema, payload),
         }
     }
 }

@@ -45,7 +45,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Options that are supported with only one value. An empty value means that the option must not be
 /// set.
-const FIXED: &[(&str, &str)] = &[
+const FIXED_OPTIONS: &[(&str, &str)] = &[
     ("apicurio.registry.avro.encoding", "BINARY"),
     ("apicurio.registry.request.ssl.truststore.type", "PEM"),
     ("apicurio.registry.tls.truststore.type", "PEM"),
@@ -58,7 +58,7 @@ const FIXED: &[(&str, &str)] = &[
 
 /// Options that are accepted but have no effect. They configure the Java client's caches, or how it
 /// splits a schema into artifacts.
-const IDLE: &[&str] = &[
+const IGNORED_OPTIONS: &[&str] = &[
     "apicurio.registry.check-period-ms",
     "apicurio.registry.cache-latest",
     "apicurio.registry.fault-tolerant-refresh",
@@ -91,7 +91,7 @@ const ID_HANDLERS: &[&str] = &[
 /// Returns the names of all accepted options.
 pub(crate) fn names(language: Language) -> impl Iterator<Item = &'static str> {
     let own = keys(language).into_iter().map(|key| key.name);
-    own.chain(FIXED.iter().map(|(name, _)| *name)).chain(IDLE.iter().copied())
+    own.chain(FIXED_OPTIONS.iter().map(|(name, _)| *name)).chain(IGNORED_OPTIONS.iter().copied())
 }
 
 /// Returns the definitions of the options that have an effect.
@@ -205,7 +205,7 @@ impl Options {
         language: Language,
         role: Role,
     ) -> Result<Self, Vec<Problem>> {
-        for (key, value) in FIXED {
+        for (key, value) in FIXED_OPTIONS {
             if given.get(*key).is_some_and(|text| !text.trim().eq_ignore_ascii_case(value)) {
                 let message = match *value {
                     "" => format!("is not supported; log in with {} and {}", USER[0], PASSWORD[0]),
@@ -231,25 +231,28 @@ impl Options {
                 return Err(vec![Problem::new(URL, message)]);
             }
         };
-        let is_old = config.given(CLIENT).map_or(api == Version::Two, |client| client == "2");
-        let is_global = config.given(USE_ID).map_or(is_old, |kind| kind == "globalId");
-        let is_long = config.given(ID_HANDLER).map_or(is_old, |class| !class.contains("4Byte"));
+
+        // The client version determines the default of each framing option.
+        let is_client_v2 = config.given(CLIENT).map_or(api == Version::Two, |client| client == "2");
+        let is_global = config.given(USE_ID).map_or(is_client_v2, |kind| kind == "globalId");
+        let has_8_byte_ids =
+            config.given(ID_HANDLER).map_or(is_client_v2, |class| !class.contains("4Byte"));
         let framing = Framing {
             role,
-            uses_headers: config.given(HEADERS).map_or(is_old, |flag| flag == "true"),
+            uses_headers: config.given(HEADERS).map_or(is_client_v2, |flag| flag == "true"),
             kind: if is_global { IdKind::Global } else { IdKind::Content },
-            id_bytes: if is_long && !config.flag(AS_CONFLUENT) { 8 } else { 4 },
+            id_bytes: if has_8_byte_ids && !config.flag(AS_CONFLUENT) { 8 } else { 4 },
         };
         Ok(Self { config, framing, api, language })
     }
 
-    pub(super) fn registers(&self) -> bool {
+    pub(super) fn auto_registers(&self) -> bool {
         self.config.flag(AUTO_REGISTER)
     }
 
     /// Returns true if the options select the latest or a specific artifact version, so that the
     /// registry is not searched by schema content.
-    pub(super) fn fixes_version(&self) -> bool {
+    pub(super) fn pins_version(&self) -> bool {
         self.config.flag(FIND_LATEST) || self.config.given(ARTIFACT_VERSION).is_some()
     }
 

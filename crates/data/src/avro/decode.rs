@@ -10,7 +10,7 @@ use crate::value::{Map, Struct, Value};
 
 /// The number of values that may be decoded beyond one per input byte and one per schema node. The
 /// allowance is for values that take no bytes, such as nulls.
-const FREE: usize = 1024;
+const EXTRA_VALUE_BUDGET: usize = 1024;
 
 /// Decodes one value, which must use all of `bytes`.
 pub(super) fn value(node: &Node, mut bytes: &[u8]) -> Result<Value, DataError> {
@@ -20,24 +20,25 @@ pub(super) fn value(node: &Node, mut bytes: &[u8]) -> Result<Value, DataError> {
 
 /// Decodes the first value of `bytes`, and advances `bytes` past it.
 pub(super) fn next(node: &Node, bytes: &mut &[u8]) -> Result<Value, DataError> {
-    let mut reader = Reader { rest: bytes, left: bytes.len() + node.size + FREE };
+    let mut reader =
+        AvroReader { rest: bytes, value_budget: bytes.len() + node.size + EXTRA_VALUE_BUDGET };
     let value = reader.value(node)?;
     *bytes = reader.rest;
     Ok(value)
 }
 
-struct Reader<'a> {
+struct AvroReader<'a> {
     rest: &'a [u8],
     /// The number of values that may still be decoded. The limit prevents a tiny input from
     /// expanding to a huge array of zero-byte items.
-    left: usize,
+    value_budget: usize,
 }
 
 fn unfit(what: &str) -> DataError {
     DataError::unfit(format!("the data is not valid Avro for its schema: {what}"))
 }
 
-impl<'a> Reader<'a> {
+impl<'a> AvroReader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], DataError> {
         let (taken, rest) =
             self.rest.split_at_checked(count).ok_or_else(|| unfit("the data is truncated"))?;
@@ -54,11 +55,12 @@ impl<'a> Reader<'a> {
         let mut bits = 0_u64;
         for shift in (0..70).step_by(7) {
             let [byte] = self.array()?;
-            let seven = u64::from(byte & 0x7f);
-            if shift == 63 && seven > 1 {
+            let payload = u64::from(byte & 0x7f);
+            // The tenth byte has room for only one bit.
+            if shift == 63 && payload > 1 {
                 break;
             }
-            bits |= seven << shift;
+            bits |= payload << shift;
             if byte & 0x80 == 0 {
                 return Ok((bits >> 1).cast_signed() ^ -(bits & 1).cast_signed());
             }
@@ -82,8 +84,8 @@ impl<'a> Reader<'a> {
     }
 
     fn value(&mut self, node: &Node) -> Result<Value, DataError> {
-        self.left = self
-            .left
+        self.value_budget = self
+            .value_budget
             .checked_sub(1)
             .ok_or_else(|| unfit("the data declares more values than it has bytes"))?;
         let Some(schema) = &node.schema else { return Ok(Value::Null) };
@@ -136,10 +138,10 @@ impl<'a> Reader<'a> {
                 Value::Map(map.into())
             }
             Shape::Record(parts) => return self.record(schema, parts),
-            Shape::Optional(other, null) => {
+            Shape::Optional(other, null_index) => {
                 let branch = self.length()?;
                 return match branch {
-                    branch if branch == *null => Ok(Value::Null),
+                    branch if branch == *null_index => Ok(Value::Null),
                     0 | 1 => self.optional(other, schema),
                     _ => Err(unfit("unknown union branch")),
                 };
@@ -197,6 +199,7 @@ impl<'a> Reader<'a> {
         if branch.schema.is_none() {
             return Ok(Value::Null);
         }
+        // The null branch has no field, so it does not count.
         let place = branches.iter().take(number).filter(|branch| branch.schema.is_some()).count();
         let field = schema.fields().and_then(|fields| fields.iter().nth(place));
         let field = field.ok_or_else(|| unfit("a union branch has no field"))?;
@@ -206,11 +209,12 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// Converts an Avro `int` to the integer width of the Connect schema.
 fn narrow(schema: &Schema, value: i32) -> Result<Value, DataError> {
-    let beyond = |_| unfit("a number is out of range for its type");
+    let out_of_range = |_| unfit("a number is out of range for its type");
     Ok(match schema.kind() {
-        Type::Int8 => Value::Int8(value.try_into().map_err(beyond)?),
-        Type::Int16 => Value::Int16(value.try_into().map_err(beyond)?),
+        Type::Int8 => Value::Int8(value.try_into().map_err(out_of_range)?),
+        Type::Int16 => Value::Int16(value.try_into().map_err(out_of_range)?),
         _ => Value::Int32(value),
     })
 }

@@ -22,13 +22,14 @@ pub(super) fn from_json(schema: &Schema, json: &Json) -> Result<Value, DataError
     }
 }
 
+/// Converts JSON to the schema's base type, ignoring a logical type. Returns `None` on a mismatch.
 fn plain(schema: &Schema, json: &Json) -> Option<Value> {
-    let whole = || json.as_i64();
+    let integer = || json.as_i64();
     Some(match schema.kind() {
-        Type::Int8 => Value::Int8(whole()?.try_into().ok()?),
-        Type::Int16 => Value::Int16(whole()?.try_into().ok()?),
-        Type::Int32 => Value::Int32(whole()?.try_into().ok()?),
-        Type::Int64 => Value::Int64(whole()?),
+        Type::Int8 => Value::Int8(integer()?.try_into().ok()?),
+        Type::Int16 => Value::Int16(integer()?.try_into().ok()?),
+        Type::Int32 => Value::Int32(integer()?.try_into().ok()?),
+        Type::Int64 => Value::Int64(integer()?),
         #[expect(clippy::cast_possible_truncation, reason = "a float's default is a float")]
         Type::Float32 => Value::Float32(json.as_f64()? as f32),
         Type::Float64 => Value::Float64(json.as_f64()?),

@@ -12,17 +12,17 @@ use crate::schema::{Field, Fields, Schema, Type};
 
 /// Returns the Avro schema for a Connect schema, as JSON.
 pub(super) fn of(schema: &Schema) -> Result<Json, DataError> {
-    Names::default().of(schema)
+    DefinedRecords::default().of(schema)
 }
 
 /// The records defined so far, by full name. A record is defined at its first use and referenced
 /// afterwards.
 #[derive(Default)]
-struct Names {
+struct DefinedRecords {
     defined: HashMap<String, Schema>,
 }
 
-impl Names {
+impl DefinedRecords {
     fn of(&mut self, schema: &Schema) -> Result<Json, DataError> {
         let base = self.required(schema)?;
         Ok(match (schema.is_optional(), schema.default_value().is_null()) {
@@ -33,6 +33,7 @@ impl Names {
         })
     }
 
+    /// Returns the Avro type without the union with null that an optional schema needs.
     fn required(&mut self, schema: &Schema) -> Result<Json, DataError> {
         let mut members = Members::new();
         match schema.kind() {
@@ -69,7 +70,7 @@ impl Names {
             }
         }
 
-        describe(&mut members, schema)?;
+        add_connect_attributes(&mut members, schema)?;
         // A type without attributes is written as just its name.
         if members.len() == 1 {
             return Ok(members.remove("type").unwrap_or_default());
@@ -77,6 +78,7 @@ impl Names {
         Ok(Json::Object(members))
     }
 
+    /// Returns the Avro type of an array's items or of a map's values.
     fn part(&mut self, schema: Option<&Schema>) -> Result<Json, DataError> {
         self.of(schema.ok_or_else(|| {
             DataError::unfit("Avro cannot represent a list or map that contains only null")
@@ -86,7 +88,7 @@ impl Names {
     fn fields(&mut self, fields: &Fields) -> Result<Json, DataError> {
         let mut list = Vec::new();
         for Field { name, schema } in fields.iter() {
-            checked(name, name, "field")?;
+            check_name(name, name, "field")?;
             let mut field = Members::new();
             field.insert("name".into(), json!(&**name));
             field.insert("type".into(), self.of(schema)?);
@@ -154,14 +156,14 @@ fn name_of(schema: &Schema, default: &str) -> Result<(String, String), DataError
     let Some(full) = schema.name() else {
         return Ok((NAMESPACE.to_owned(), default.to_owned()));
     };
-    full.split('.').try_for_each(|part| checked(part, full, "schema"))?;
+    full.split('.').try_for_each(|part| check_name(part, full, "schema"))?;
     let (namespace, name) = full.rsplit_once('.').unwrap_or(("", full));
     Ok((namespace.to_owned(), name.to_owned()))
 }
 
 /// Checks that `name`, one part of the full name `full`, is a valid Avro name. `what` is `field` or
 /// `schema`, for the error message.
-fn checked(name: &str, full: &str, what: &str) -> Result<(), DataError> {
+fn check_name(name: &str, full: &str, what: &str) -> Result<(), DataError> {
     let begins = name.starts_with(|letter: char| letter.is_ascii_alphabetic() || letter == '_');
     if begins && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
         Ok(())
@@ -187,7 +189,10 @@ const fn plain_name(kind: &Type) -> &'static str {
 
 /// Adds the logical type and the `connect.*` attributes, so that the Connect schema can be
 /// restored.
-fn describe(members: &mut Members<String, Json>, schema: &Schema) -> Result<(), DataError> {
+fn add_connect_attributes(
+    members: &mut Members<String, Json>,
+    schema: &Schema,
+) -> Result<(), DataError> {
     let mut put = |name: &str, value: Json| drop(members.insert(name.to_owned(), value));
     match schema.kind() {
         Type::Int8 => put("connect.type", json!("int8")),

@@ -12,8 +12,9 @@ pub(super) fn value(
     keep_null: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), DataError> {
-    if let Shape::Optional(other, null) = &node.shape {
-        let branch = if value.is_null() { *null } else { 1 - *null };
+    if let Shape::Optional(other, null_index) = &node.shape {
+        // The union has two branches, and the index of the chosen one precedes the value.
+        let branch = if value.is_null() { *null_index } else { 1 - *null_index };
         long(out, i64::from(branch == 1));
         return if value.is_null() { Ok(()) } else { self::value(other, value, keep_null, out) };
     }
@@ -24,6 +25,7 @@ pub(super) fn value(
     }
 }
 
+/// Appends a value whose logical type, if any, has been converted to its base type.
 fn plain(node: &Node, value: &Value, keep_null: bool, out: &mut Vec<u8>) -> Result<(), DataError> {
     match (&node.shape, value) {
         (Shape::Boolean, Value::Boolean(value)) => out.push(u8::from(*value)),
@@ -55,8 +57,8 @@ fn plain(node: &Node, value: &Value, keep_null: bool, out: &mut Vec<u8>) -> Resu
         }
         (Shape::Record(parts), Value::Struct(row)) => {
             for (part, (field, value)) in parts.iter().zip(row.entries()) {
-                let replace = value.is_null() && !(keep_null && field.schema.is_optional());
-                let value = if replace { field.schema.default_value() } else { value };
+                let uses_default = value.is_null() && !(keep_null && field.schema.is_optional());
+                let value = if uses_default { field.schema.default_value() } else { value };
                 self::value(part, value, keep_null, out).map_err(|error| {
                     DataError::unfit(format!("field {:?}: {error}", field.name))
                 })?;
@@ -77,13 +79,13 @@ fn plain(node: &Node, value: &Value, keep_null: bool, out: &mut Vec<u8>) -> Resu
 fn block<'a, T: 'a>(
     out: &mut Vec<u8>,
     items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
-    mut item: impl FnMut(&mut Vec<u8>, T) -> Result<(), DataError>,
+    mut write_item: impl FnMut(&mut Vec<u8>, T) -> Result<(), DataError>,
 ) -> Result<(), DataError> {
     let items = items.into_iter();
     if items.len() > 0 {
         long(out, i64::try_from(items.len()).unwrap_or(i64::MAX));
         for part in items {
-            item(out, part)?;
+            write_item(out, part)?;
         }
     }
     long(out, 0);
@@ -99,12 +101,12 @@ fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 fn long(out: &mut Vec<u8>, value: i64) {
     let mut bits = ((value << 1) ^ (value >> 63)).cast_unsigned();
     loop {
-        let seven = u8::try_from(bits & 0x7f).unwrap_or_default();
+        let payload = u8::try_from(bits & 0x7f).unwrap_or_default();
         bits >>= 7;
         if bits == 0 {
-            out.push(seven);
+            out.push(payload);
             return;
         }
-        out.push(seven | 0x80);
+        out.push(payload | 0x80);
     }
 }

@@ -27,7 +27,7 @@ pub(super) const DEFAULT_PRECISION: i64 = 64;
 /// a traversal.
 const MAX_SCHEMA_NODES: usize = 100_000;
 /// Maximum nesting depth of a schema.
-const DEEPEST: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 /// A node of an Avro schema.
 #[derive(Debug)]
@@ -82,9 +82,9 @@ impl Node {
             size = size.saturating_add(part.size);
             depth = depth.max(part.depth + 1);
         }
-        if size > MAX_SCHEMA_NODES || depth > DEEPEST {
+        if size > MAX_SCHEMA_NODES || depth > MAX_DEPTH {
             let bounds =
-                format!("{MAX_SCHEMA_NODES} parts or is nested deeper than {DEEPEST} levels");
+                format!("{MAX_SCHEMA_NODES} parts or is nested deeper than {MAX_DEPTH} levels");
             return Err(DataError::unfit(format!("the Avro schema has more than {bounds}")));
         }
         Ok(Arc::new(Self { shape, schema, size, depth }))
@@ -119,16 +119,16 @@ fn unfit(what: impl Into<String>) -> DataError {
 impl Parser {
     fn node(&mut self, json: &Json, namespace: &str) -> Parsed {
         // The JSON parser limits the depth of one text, but references chain several texts.
-        if self.nesting > 2 * DEEPEST {
-            return Err(unfit(format!("the Avro schema is nested deeper than {DEEPEST} levels")));
+        if self.nesting > 2 * MAX_DEPTH {
+            return Err(unfit(format!("the Avro schema is nested deeper than {MAX_DEPTH} levels")));
         }
         self.nesting += 1;
-        let parsed = self.nested(json, namespace);
+        let parsed = self.parse_type(json, namespace);
         self.nesting -= 1;
         parsed
     }
 
-    fn nested(&mut self, json: &Json, namespace: &str) -> Parsed {
+    fn parse_type(&mut self, json: &Json, namespace: &str) -> Parsed {
         match json {
             Json::String(name) => self.named(name, &Members::new(), namespace),
             Json::Array(branches) => self.union(branches, namespace),
@@ -177,6 +177,7 @@ impl Parser {
         }
     }
 
+    /// Parses the type in the attribute `name`, such as an array's `items`.
     fn part(&mut self, members: &Members<String, Json>, name: &str, namespace: &str) -> Parsed {
         let part =
             members.get(name).ok_or_else(|| unfit(format!("the Avro schema has no {name}")))?;
@@ -197,6 +198,7 @@ impl Parser {
         Node::new(Shape::Array(items), Some(schema))
     }
 
+    /// Parses a record, enum or fixed type, and stores it under its full name.
     fn definition(
         &mut self,
         kind: &str,
@@ -205,16 +207,18 @@ impl Parser {
     ) -> Parsed {
         let name = members.get("name").and_then(Json::as_str);
         let name = name.ok_or_else(|| unfit(format!("an Avro {kind} has no name")))?;
-        let own = members.get("namespace").and_then(Json::as_str).unwrap_or(namespace);
-        let full = full_name(name, own);
-        let within = full.rsplit_once('.').map_or("", |(namespace, _)| namespace).to_owned();
+        let declared_namespace =
+            members.get("namespace").and_then(Json::as_str).unwrap_or(namespace);
+        let full = full_name(name, declared_namespace);
+        let inner_namespace =
+            full.rsplit_once('.').map_or("", |(namespace, _)| namespace).to_owned();
         if self.names.insert(full.clone(), None).is_some() {
             return Err(unfit(format!("the Avro type {full:?} is defined twice")));
         }
         let node = match kind {
             "enum" => enumeration(&full, members),
             "fixed" => fixed(&full, members),
-            _ => self.record(&full, members, &within),
+            _ => self.record(&full, members, &inner_namespace),
         }?;
         self.names.insert(full, Some(Arc::clone(&node)));
         Ok(node)
@@ -267,12 +271,15 @@ impl Parser {
         let parts = parts.collect::<Result<Vec<_>, _>>()?;
         match parts.as_slice() {
             [null, other] | [other, null] if null.schema.is_none() && other.schema.is_some() => {
-                let at = usize::from(parts.first().is_some_and(|first| first.schema.is_some()));
+                // This is a nullable type. Null is the second branch if the first one has a schema.
+                let null_index =
+                    usize::from(parts.first().is_some_and(|first| first.schema.is_some()));
                 let schema = other.schema.clone().map(|schema| schema.optional(true));
-                Node::new(Shape::Optional(Arc::clone(other), at), schema)
+                Node::new(Shape::Optional(Arc::clone(other), null_index), schema)
             }
             _ => {
                 let mut fields = Fields::default();
+                // Any other union becomes a struct with one optional field for each non-null branch.
                 let mut optional = false;
                 for (json, part) in branches.iter().zip(&parts) {
                     match &part.schema {

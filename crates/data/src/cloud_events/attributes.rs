@@ -31,6 +31,7 @@ pub(super) fn id_fields(connector: &str) -> Result<&'static [&'static str], Data
     }
 }
 
+/// Builds the `id` attribute: `name:value` for each of `fields`, separated by semicolons.
 pub(super) fn id(source: &Struct, fields: &[&str]) -> Result<Value, DataError> {
     let mut id = String::new();
     for name in fields {
@@ -79,7 +80,7 @@ pub(super) fn extension_value(value: &Value) -> Value {
 }
 
 /// Applies a `schema.name.adjustment.mode` to a schema name.
-pub(super) fn adjusted(name: &str, mode: &str) -> String {
+pub(super) fn adjust_name(name: &str, mode: &str) -> String {
     if mode == "none" {
         return name.to_owned();
     }
@@ -87,16 +88,17 @@ pub(super) fn adjusted(name: &str, mode: &str) -> String {
     let unicode = mode == "avro_unicode";
     let mut out = String::new();
     // Debezium replaces each UTF-16 unit.
-    for (place, unit) in name.encode_utf16().enumerate() {
+    for (index, unit) in name.encode_utf16().enumerate() {
         let letter = char::from_u32(unit.into()).unwrap_or(char::REPLACEMENT_CHARACTER);
         let valid =
-            letter.is_ascii_alphabetic() || place > 0 && (letter.is_ascii_digit() || letter == '.');
+            letter.is_ascii_alphabetic() || index > 0 && (letter.is_ascii_digit() || letter == '.');
         if valid {
             out.push(letter);
         } else if unicode {
             let _ = write!(out, "_u{}{unit:x}", if unit < 0x100 { "00" } else { "" });
         } else {
             out.push('_');
+            // Only a leading digit gets here. It is kept after the underscore.
             out.extend(letter.is_ascii_digit().then_some(letter));
         }
     }

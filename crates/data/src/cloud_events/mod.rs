@@ -107,6 +107,8 @@ impl CloudEventsConverter {
                 Ok(DataFormat::Avro { converter, registry_urls })
             })?,
         };
+
+        // The event itself is always written without a schema envelope.
         let mut schemaless = given.clone();
         schemaless.insert(format!("{JSON_PREFIX}{}", plain::SCHEMAS_ENABLE), "false".to_owned());
         Ok(Self {
@@ -157,6 +159,7 @@ impl CloudEventsConverter {
         }
     }
 
+    /// Extracts the change metadata from the value or the headers. Returns `None` if the record is not a change event.
     fn change<'a>(
         &self,
         headers: &'a [Header],
@@ -230,7 +233,7 @@ impl CloudEventsConverter {
         })?;
         let fields = schema.fields().map(Fields::iter).unwrap_or_default();
         let values = fields.map(|field| row.get(&field.name).cloned().unwrap_or_default());
-        let data = filled(&schema, values)?;
+        let data = build_struct(&schema, values)?;
         Ok((schema, data))
     }
 
@@ -250,18 +253,18 @@ impl CloudEventsConverter {
         let schema = self
             .event_schemas
             .get(source.schema(), name, |name| self.event_schema(source, name))?;
-        let copied = |name: &str| text_header(headers, name).map(Value::text);
+        let from_header = |name: &str| text_header(headers, name).map(Value::text);
         let mut values = Vec::with_capacity(schema.fields().map_or(0, Fields::len));
         values.extend([
             if self.from_headers.id {
-                copied("id")?
+                from_header("id")?
             } else {
                 attributes::id(source, change.id_fields)?
             },
             Value::text(format!("/debezium/{connector}/{server}")),
             Value::text("1.0"),
             if self.from_headers.event_type {
-                copied("type")?
+                from_header("type")?
             } else {
                 Value::text(format!("io.debezium.connector.{connector}.DataChangeEvent"))
             },
@@ -271,7 +274,7 @@ impl CloudEventsConverter {
         let (url, data) = avro_data.unzip();
         values.extend(url.map(Value::text));
         if self.tracing {
-            values.push(copied("traceparent")?);
+            values.push(from_header("traceparent")?);
         }
 
         if self.extensions {
@@ -286,7 +289,7 @@ impl CloudEventsConverter {
         }
 
         values.extend(data.map(Value::Bytes));
-        let event = filled(&schema, values)?;
+        let event = build_struct(&schema, values)?;
         Ok((schema, event))
     }
 
@@ -320,12 +323,16 @@ impl CloudEventsConverter {
                 return Err(DataError::unfit(format!("two attributes are named {name:?}")));
             }
         }
-        let name = attributes::adjusted(name, &self.adjustment);
+        let name = attributes::adjust_name(name, &self.adjustment);
         Ok(Schema::new(Type::Struct(distinct)).named(Some(name.into())))
     }
 }
 
-fn filled(schema: &Schema, values: impl IntoIterator<Item = Value>) -> Result<Value, DataError> {
+/// Builds a struct from values in the order of the schema's fields.
+fn build_struct(
+    schema: &Schema,
+    values: impl IntoIterator<Item = Value>,
+) -> Result<Value, DataError> {
     let mut row =
         Struct::new(schema).ok_or_else(|| DataError::unfit("expected a struct schema"))?;
     for (place, value) in values.into_iter().enumerate() {

@@ -104,12 +104,15 @@ impl FromHeaders {
     pub(super) fn parse(config: &Config) -> Result<Self, Vec<Problem>> {
         let invalid = |message: &str| vec![Problem::new(METADATA, message)];
         let items = config.list(METADATA);
-        let is = |text: &str, word: &str| text.trim().eq_ignore_ascii_case(word);
+        let is_keyword = |text: &str, word: &str| text.trim().eq_ignore_ascii_case(word);
         let (envelope, overrides) = match items.split_first() {
-            Some((first, rest)) if is(first, "value") => (false, rest),
-            Some((first, rest)) if is(first, "header") => (true, rest),
+            Some((first, rest)) if is_keyword(first, "value") => (false, rest),
+            Some((first, rest)) if is_keyword(first, "header") => (true, rest),
             _ => return Err(invalid("must start with value or header")),
         };
+
+        // `Some(true)` means "from a header", `Some(false)` "generated", and `None` not set. A leading
+        // `header` sets all four.
         let [mut id, mut event_type, mut trace, mut data_name] = [envelope.then_some(true); 4];
         for item in overrides {
             let (name, origin) = item.split_once(':').unwrap_or((item, ""));
@@ -120,10 +123,10 @@ impl FromHeaders {
                 "dataSchemaName" => &mut data_name,
                 _ => return Err(invalid("can set only id, type, traceparent and dataSchemaName")),
             };
-            if !is(origin, "header") && !is(origin, "generate") {
+            if !is_keyword(origin, "header") && !is_keyword(origin, "generate") {
                 return Err(invalid(&format!("must have {name}:header or {name}:generate")));
             }
-            *from_header = Some(is(origin, "header"));
+            *from_header = Some(is_keyword(origin, "header"));
         }
 
         // Debezium accepts the next two cases, and then fails on every change event.

@@ -64,12 +64,12 @@ type Written = (Schema, Arc<[u8]>);
 pub struct JsonConverter {
     options: JsonOptions,
     /// The schema of `schema.content`.
-    fixed: Option<Schema>,
+    fixed_schema: Option<Schema>,
     /// Parsed schemas, by their JSON text.
     read: Mutex<Cache<Box<str>, Schema>>,
     /// A cache of serialized schemas, keyed by each schema's memory address. Each entry keeps its
     /// schema alive, so that the address cannot be reused.
-    written: Mutex<Cache<usize, Written>>,
+    serialized_schemas: Mutex<Cache<usize, Written>>,
 }
 
 impl JsonConverter {
@@ -78,7 +78,7 @@ impl JsonConverter {
     /// # Errors
     /// Fails if `schema.content` is not a valid schema.
     pub fn new(options: JsonOptions) -> Result<Self, DataError> {
-        let fixed = match &options.schema_content {
+        let fixed_schema = match &options.schema_content {
             Some(text) if options.schemas_enable => {
                 read_schema::schema(&parse(text.as_bytes())?, options.replace_null_with_default)?
             }
@@ -86,8 +86,8 @@ impl JsonConverter {
         };
         let size = options.schemas_cache_size;
         let read = Mutex::new(Cache::new(size));
-        let written = Mutex::new(Cache::new(size));
-        Ok(Self { options, fixed, read, written })
+        let serialized_schemas = Mutex::new(Cache::new(size));
+        Ok(Self { options, fixed_schema, read, serialized_schemas })
     }
 
     /// Serializes a value. Returns `None` for a null without a schema.
@@ -132,13 +132,13 @@ impl JsonConverter {
     }
 
     fn schema_text(&self, schema: &Schema) -> Result<Arc<[u8]>, DataError> {
-        if let Some((_, text)) = self.written.lock().get(&schema.identity()) {
+        if let Some((_, text)) = self.serialized_schemas.lock().get(&schema.identity()) {
             return Ok(Arc::clone(text));
         }
         let mut out = Vec::new();
         write_schema::schema(&write::Writer::new(&self.options), &mut out, schema, None)?;
         let text: Arc<[u8]> = out.into();
-        self.written.lock().put(schema.identity(), (schema.clone(), Arc::clone(&text)));
+        self.serialized_schemas.lock().put(schema.identity(), (schema.clone(), Arc::clone(&text)));
         Ok(text)
     }
 
@@ -150,8 +150,8 @@ impl JsonConverter {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::default()) };
         let (schema, payload) = if !self.options.schemas_enable {
             (None, parse(bytes)?)
-        } else if let Some(fixed) = &self.fixed {
-            (Some(fixed.clone()), parse(bytes)?)
+        } else if let Some(fixed_schema) = &self.fixed_schema {
+            (Some(fixed_schema.clone()), parse(bytes)?)
         } else {
             let (schema, payload) = envelope(bytes)?;
             (self.schema_of(schema.get())?, parse(payload.get().as_bytes())?)
@@ -203,14 +203,15 @@ const RESERVED: &str = "$serde_json::private::";
 
 /// Parses JSON. As in Connect, input that is only whitespace is null.
 fn parse(bytes: &[u8]) -> Result<Json, DataError> {
-    let text = checked(bytes)?;
+    let text = validate_text(bytes)?;
     if text.trim_matches([' ', '\t', '\r', '\n']).is_empty() {
         return Ok(Json::Null);
     }
     serde_json::from_str(text).map_err(|error| not_json(&error))
 }
 
-fn checked(bytes: &[u8]) -> Result<&str, DataError> {
+/// Decodes the bytes as UTF-8, rejects `serde_json`'s reserved keys, and removes a byte order mark.
+fn validate_text(bytes: &[u8]) -> Result<&str, DataError> {
     let text = std::str::from_utf8(bytes)
         .map_err(|_| DataError::unfit("the data is not valid JSON: invalid UTF-8"))?;
     if text.contains(RESERVED) {
@@ -229,13 +230,13 @@ const NO_ENVELOPE: &str = "schemas.enable=true requires JSON with only the field
 
 /// Returns the raw `schema` and `payload` members of an envelope.
 fn envelope(bytes: &[u8]) -> Result<(&RawValue, &RawValue), DataError> {
-    let text = checked(bytes)?;
+    let text = validate_text(bytes)?;
     let members: Vec<(Cow<'_, str>, &RawValue)> = members(text)?;
     let find =
         |name: &str| members.iter().rev().find(|(member, _)| member == name).map(|(_, raw)| *raw);
-    let strange = members.iter().any(|(name, _)| name != "schema" && name != "payload");
+    let has_other_member = members.iter().any(|(name, _)| name != "schema" && name != "payload");
     match (find("schema"), find("payload")) {
-        (Some(schema), Some(payload)) if !strange => Ok((schema, payload)),
+        (Some(schema), Some(payload)) if !has_other_member => Ok((schema, payload)),
         _ => Err(DataError::unfit(NO_ENVELOPE)),
     }
 }
@@ -244,7 +245,7 @@ fn members(text: &str) -> Result<Vec<(Cow<'_, str>, &RawValue)>, DataError> {
     use serde::de::{Deserializer, MapAccess, Visitor};
     /// The maximum number of object members to collect. An envelope has only two, so this many
     /// suffice to reject a larger object.
-    const ENOUGH: usize = 8;
+    const MAX_MEMBERS: usize = 8;
     struct Members;
     #[derive(serde::Deserialize)]
     struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
@@ -256,7 +257,7 @@ fn members(text: &str) -> Result<Vec<(Cow<'_, str>, &RawValue)>, DataError> {
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
             let mut members = Vec::new();
             while let Some((Name(name), value)) = map.next_entry::<Name<'de>, &RawValue>()? {
-                if members.len() < ENOUGH {
+                if members.len() < MAX_MEMBERS {
                     members.push((name, value));
                 }
             }

@@ -61,29 +61,30 @@ pub(super) fn is_whole(number: &Number) -> bool {
 }
 
 fn whole(number: &Number) -> Result<i64, DataError> {
-    number.as_str().parse().map_err(|_| beyond("64 bits"))
+    number.as_str().parse().map_err(|_| out_of_range("64 bits"))
 }
 
 fn double(number: &Number) -> Result<f64, DataError> {
-    let value: f64 = number.as_str().parse().map_err(|_| beyond("a double"))?;
-    if value.is_finite() { Ok(value) } else { Err(beyond("a double")) }
+    let value: f64 = number.as_str().parse().map_err(|_| out_of_range("a double"))?;
+    if value.is_finite() { Ok(value) } else { Err(out_of_range("a double")) }
 }
 
 /// Returns an out-of-range error. It omits the number, which is row data.
-fn beyond(what: &str) -> DataError {
+fn out_of_range(what: &str) -> DataError {
     DataError::unfit(format!("a number is out of range for {what}"))
 }
 
 fn logical_value(logical: Logical, schema: &Schema, json: &Json) -> Read {
     match (logical, json) {
         (Logical::Decimal, Json::Number(number)) => {
+            // Only checks that the schema has a scale. The number keeps its own scale.
             logical::scale(schema)?;
             let decimal: Result<Decimal, _> = number.as_str().parse();
-            decimal.map(Value::from).map_err(|_| beyond("a decimal"))
+            decimal.map(Value::from).map_err(|_| out_of_range("a decimal"))
         }
         (Logical::Decimal, Json::String(text)) => logical.from_plain(schema, &bytes(text)?),
         (Logical::Date | Logical::Time, Json::Number(number)) if is_whole(number) => {
-            let plain = i32::try_from(whole(number)?).map_err(|_| beyond("an int32"))?;
+            let plain = i32::try_from(whole(number)?).map_err(|_| out_of_range("an int32"))?;
             logical.from_plain(schema, &Value::Int32(plain))
         }
         (Logical::Timestamp, Json::Number(number)) if is_whole(number) => {
@@ -103,7 +104,7 @@ fn plain(schema: &Schema, json: &Json, replace_null: bool) -> Read {
             integer(kind, number).ok_or_else(|| unfit(json, kind.name()))
         }
         (Type::Float32 | Type::Float64, Json::Number(number)) => {
-            float(kind, number.as_str()).ok_or_else(|| beyond(kind.name()))
+            float(kind, number.as_str()).ok_or_else(|| out_of_range(kind.name()))
         }
         (Type::Float32 | Type::Float64, Json::String(text)) => {
             not_finite(kind, text).ok_or_else(|| unfit(json, kind.name()))
@@ -113,8 +114,8 @@ fn plain(schema: &Schema, json: &Json, replace_null: bool) -> Read {
             .map(|json| value(item.as_ref(), Some(json), replace_null))
             .collect::<Result<_, _>>()
             .map(Value::array),
-        (Type::Map(key, of_value), _) => {
-            entries((key.as_ref(), of_value.as_ref()), json, replace_null)
+        (Type::Map(key, value_schema), _) => {
+            entries((key.as_ref(), value_schema.as_ref()), json, replace_null)
         }
         (Type::Struct(fields), Json::Object(members)) => row(schema, fields, members, replace_null),
         _ => Err(unfit(json, kind.name())),
@@ -162,25 +163,29 @@ fn bytes(text: &str) -> Read {
 }
 
 fn entries(
-    (key, of_value): (Option<&Schema>, Option<&Schema>),
+    (key, value_schema): (Option<&Schema>, Option<&Schema>),
     json: &Json,
     replace_null: bool,
 ) -> Read {
-    let named = key.is_none_or(|key| *key.kind() == Type::String);
+    // A map with string keys is an object. Any other map is an array of `[key, value]` pairs.
+    let has_string_keys = key.is_none_or(|key| *key.kind() == Type::String);
     let mut map = Map::new();
     match json {
-        Json::Object(members) if named => {
+        Json::Object(members) if has_string_keys => {
             for (name, json) in members {
-                map.insert(Value::text(name.as_str()), value(of_value, Some(json), replace_null)?);
+                map.insert(
+                    Value::text(name.as_str()),
+                    value(value_schema, Some(json), replace_null)?,
+                );
             }
         }
-        Json::Array(pairs) if !named => {
+        Json::Array(pairs) if !has_string_keys => {
             for pair in pairs {
                 let Some([name, json]) = pair.as_array().map(Vec::as_slice) else {
                     return Err(unfit(pair, "a key-value pair"));
                 };
                 let name = value(key, Some(name), replace_null)?;
-                map.insert(name, value(of_value, Some(json), replace_null)?);
+                map.insert(name, value(value_schema, Some(json), replace_null)?);
             }
         }
         _ => return Err(unfit(json, "a map")),

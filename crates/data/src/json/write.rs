@@ -62,6 +62,7 @@ impl Writer {
     fn decimal(&self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Written {
         match (self.decimal_format, value) {
             (DecimalFormat::Numeric, Value::Decimal(decimal)) => {
+                // Only checks that the schema has a scale.
                 logical::scale(schema)?;
                 out.extend_from_slice(decimal.to_string().as_bytes());
                 Ok(())
@@ -73,9 +74,9 @@ impl Writer {
     fn plain(&self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Written {
         match (schema.kind(), value) {
             (Type::Array(item), Value::Array(items)) => self.array(out, item.as_ref(), items),
-            (Type::Map(key, of_value), Value::Map(entries)) => {
-                let named = key.as_ref().is_some_and(|key| *key.kind() == Type::String);
-                self.map(out, named, (key.as_ref(), of_value.as_ref()), entries)
+            (Type::Map(key, value_schema), Value::Map(entries)) => {
+                let has_string_keys = key.as_ref().is_some_and(|key| *key.kind() == Type::String);
+                self.map(out, has_string_keys, (key.as_ref(), value_schema.as_ref()), entries)
             }
             (Type::Struct(_), Value::Struct(row)) => self.fields(out, schema, row),
             (kind, value) if of_kind(kind, value) => self.schemaless(out, value),
@@ -101,8 +102,8 @@ impl Writer {
             Value::Bytes(value) => text(out, &STANDARD.encode(value)),
             Value::Array(items) => return self.array(out, None, items),
             Value::Map(entries) => {
-                let named = entries.keys().all(|key| matches!(key, Value::String(_)));
-                return self.map(out, named, (None, None), entries);
+                let has_string_keys = entries.keys().all(|key| matches!(key, Value::String(_)));
+                return self.map(out, has_string_keys, (None, None), entries);
             }
             Value::Decimal(_) | Value::Moment(_) | Value::Struct(_) => {
                 let kind = value.kind_name();
@@ -116,42 +117,42 @@ impl Writer {
 
     fn array(&self, out: &mut Vec<u8>, item: Option<&Schema>, items: &[Value]) -> Written {
         out.push(b'[');
-        for (place, value) in items.iter().enumerate() {
-            comma(out, place);
+        for (index, value) in items.iter().enumerate() {
+            comma(out, index);
             self.value(out, item, value)?;
         }
         out.push(b']');
         Ok(())
     }
 
-    /// Writes a map as an object if its keys are strings (`named`), otherwise as an array of pairs.
+    /// Writes a map as an object if its keys are strings (`has_string_keys`), otherwise as an array of pairs.
     fn map(
         &self,
         out: &mut Vec<u8>,
-        named: bool,
-        (key, of_value): (Option<&Schema>, Option<&Schema>),
+        has_string_keys: bool,
+        (key, value_schema): (Option<&Schema>, Option<&Schema>),
         entries: &Map,
     ) -> Written {
-        out.push(if named { b'{' } else { b'[' });
-        for (place, (name, value)) in entries.iter().enumerate() {
-            comma(out, place);
+        out.push(if has_string_keys { b'{' } else { b'[' });
+        for (index, (name, value)) in entries.iter().enumerate() {
+            comma(out, index);
             match name {
-                Value::String(name) if named => {
+                Value::String(name) if has_string_keys => {
                     text(out, name);
                     out.push(b':');
-                    self.value(out, of_value, value)?;
+                    self.value(out, value_schema, value)?;
                 }
-                _ if named => return Err(DataError::unfit("a map key is not a string")),
+                _ if has_string_keys => return Err(DataError::unfit("a map key is not a string")),
                 _ => {
                     out.push(b'[');
                     self.value(out, key, name)?;
                     out.push(b',');
-                    self.value(out, of_value, value)?;
+                    self.value(out, value_schema, value)?;
                     out.push(b']');
                 }
             }
         }
-        out.push(if named { b'}' } else { b']' });
+        out.push(if has_string_keys { b'}' } else { b']' });
         Ok(())
     }
 
@@ -160,8 +161,8 @@ impl Writer {
             return Err(DataError::unfit("the struct does not match the expected schema"));
         }
         out.push(b'{');
-        for (place, (field, value)) in row.entries().enumerate() {
-            comma(out, place);
+        for (index, (field, value)) in row.entries().enumerate() {
+            comma(out, index);
             text(out, &field.name);
             out.push(b':');
             self.value(out, Some(&field.schema), value)?;
@@ -176,8 +177,9 @@ fn display(out: &mut Vec<u8>, value: impl Display) {
     let _ = write!(out, "{value}");
 }
 
-pub(super) fn comma(out: &mut Vec<u8>, place: usize) {
-    if place > 0 {
+/// Writes the comma that precedes every item but the first.
+pub(super) fn comma(out: &mut Vec<u8>, index: usize) {
+    if index > 0 {
         out.push(b',');
     }
 }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 use super::exchange::Call;
-use super::{Registry, escaped, rejected, strange};
+use super::{Registry, bad_response, escaped, rejected};
 use crate::error::DataError;
 
 const MEDIA_TYPE: &str = "application/json";
@@ -180,7 +180,7 @@ impl Apicurio {
     pub(crate) async fn schema_of(&self, id: SchemaId) -> Result<String, DataError> {
         let path = id.path();
         let text = self.registry.body(&get(path.clone())).await?;
-        String::from_utf8(text.into()).map_err(|_| strange(&path, "invalid UTF-8"))
+        String::from_utf8(text.into()).map_err(|_| bad_response(&path, "invalid UTF-8"))
     }
 
     /// Returns the definitions of the named types that a schema references, by name.
@@ -188,41 +188,41 @@ impl Apicurio {
         &self,
         id: SchemaId,
     ) -> Result<HashMap<String, Json>, DataError> {
-        let mut wanted: Vec<Reference> = self.json(&get(id.path() + "/references")).await?;
-        let mut found = HashMap::new();
-        while let Some(Reference { group_id, artifact_id, version, name }) = wanted.pop() {
-            if found.contains_key(&name) {
+        let mut pending: Vec<Reference> = self.json(&get(id.path() + "/references")).await?;
+        let mut definitions = HashMap::new();
+        while let Some(Reference { group_id, artifact_id, version, name }) = pending.pop() {
+            if definitions.contains_key(&name) {
                 continue;
             }
-            if found.len() >= MAX_REFERENCES {
-                return Err(strange(&id.path(), "too many references"));
+            if definitions.len() >= MAX_REFERENCES {
+                return Err(bad_response(&id.path(), "too many references"));
             }
             let group = group_id.unwrap_or_else(|| DEFAULT_GROUP.to_owned());
             let artifact = Artifact { group, id: artifact_id, version: None };
             let path = format!("{}/versions/{}", artifact.path(), escaped(&version));
             let content = if self.api == Version::Two { "" } else { "/content" };
-            found.insert(name, self.json(&get(format!("{path}{content}"))).await?);
-            wanted.extend(self.json::<Vec<Reference>>(&get(path + "/references")).await?);
+            definitions.insert(name, self.json(&get(format!("{path}{content}"))).await?);
+            pending.extend(self.json::<Vec<Reference>>(&get(path + "/references")).await?);
         }
-        Ok(found)
+        Ok(definitions)
     }
 
     async fn json<T: DeserializeOwned>(&self, call: &Call) -> Result<T, DataError> {
-        parsed(call, &self.registry.body(call).await?)
+        parse_response(call, &self.registry.body(call).await?)
     }
 
     /// Sends a request to the registry and parses the JSON response. Returns `None` for status 404.
     async fn find<T: DeserializeOwned>(&self, call: &Call) -> Result<Option<T>, DataError> {
         match self.registry.respond(call).await? {
             (StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, text) if status.is_success() => parsed(call, &text).map(Some),
+            (status, text) if status.is_success() => parse_response(call, &text).map(Some),
             (status, text) => Err(rejected(call, status, &text)),
         }
     }
 }
 
-fn parsed<T: DeserializeOwned>(call: &Call, text: &[u8]) -> Result<T, DataError> {
-    serde_json::from_slice(text).map_err(|_| strange(&call.path, "unexpected content"))
+fn parse_response<T: DeserializeOwned>(call: &Call, text: &[u8]) -> Result<T, DataError> {
+    serde_json::from_slice(text).map_err(|_| bad_response(&call.path, "unexpected content"))
 }
 
 const fn get(path: String) -> Call {

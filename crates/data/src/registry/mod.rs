@@ -70,7 +70,7 @@ impl Registry {
         let body = json!({ "schema": schema });
         let answer = self.call(Method::POST, &path, Some(&body)).await?;
         let id = answer.get("id").and_then(Json::as_u64).and_then(|id| u32::try_from(id).ok());
-        id.ok_or_else(|| strange(&path, "no id"))
+        id.ok_or_else(|| bad_response(&path, "no id"))
     }
 
     /// Returns the text of the schema with this id.
@@ -79,16 +79,16 @@ impl Registry {
         let answer = self.call(Method::GET, &path, None).await?;
         match answer.get("schemaType").and_then(Json::as_str) {
             None | Some("AVRO") => {}
-            Some(other) => return Err(strange(&path, &format!("a schema of type {other}"))),
+            Some(other) => return Err(bad_response(&path, &format!("a schema of type {other}"))),
         }
         if answer.get("references").and_then(Json::as_array).is_some_and(|all| !all.is_empty()) {
-            return Err(strange(
+            return Err(bad_response(
                 &path,
                 "a schema that references other schemas, which is not supported",
             ));
         }
         let text = answer.get("schema").and_then(Json::as_str);
-        text.map(ToOwned::to_owned).ok_or_else(|| strange(&path, "no schema"))
+        text.map(ToOwned::to_owned).ok_or_else(|| bad_response(&path, "no schema"))
     }
 
     /// Sends a request of Confluent's API, and parses the response.
@@ -101,7 +101,8 @@ impl Registry {
         let headers = Vec::new();
         let body = body.map(Json::to_string);
         let call = Call { method, path: path.to_owned(), media_type: MEDIA_TYPE, headers, body };
-        serde_json::from_slice(&self.body(&call).await?).map_err(|_| strange(path, "invalid JSON"))
+        serde_json::from_slice(&self.body(&call).await?)
+            .map_err(|_| bad_response(path, "invalid JSON"))
     }
 
     /// Returns the body of a successful response.
@@ -116,58 +117,65 @@ impl Registry {
     /// response that is not a transient failure.
     async fn respond(&self, call: &Call) -> Result<(StatusCode, Bytes), DataError> {
         let mut backoff = self.backoff.clone();
-        let mut why = String::new();
+        let mut last_failure = String::new();
         for attempt in 0..=self.retries {
             if attempt > 0 {
                 backoff.wait().await;
             }
 
             for server in &self.servers {
-                let asked = format!("{} {}", call.method, call.path);
-                why = match exchange::send(&self.client, server, call).await {
+                let request = format!("{} {}", call.method, call.path);
+                last_failure = match exchange::send(&self.client, server, call).await {
                     Err(error) => {
-                        format!("the schema registry {server} did not respond to {asked}: {error}")
-                    }
-                    Ok((status, text)) if passes(status) => {
                         format!(
-                            "the schema registry {server} is temporarily unable to handle {asked}: {}",
-                            said(status, &text)
+                            "the schema registry {server} did not respond to {request}: {error}"
+                        )
+                    }
+                    Ok((status, text)) if is_transient(status) => {
+                        format!(
+                            "the schema registry {server} is temporarily unable to handle {request}: {}",
+                            describe_response(status, &text)
                         )
                     }
                     Ok(response) => return Ok(response),
                 };
             }
         }
-        Err(DataError::RegistryUnreachable(why))
+        Err(DataError::RegistryUnreachable(last_failure))
     }
 }
 
 fn rejected(call: &Call, status: StatusCode, text: &[u8]) -> DataError {
     let Call { method, path, .. } = call;
-    let said = said(status, text);
-    DataError::RegistryRefused(format!("the schema registry rejected {method} {path} with {said}"))
+    let response = describe_response(status, text);
+    DataError::RegistryRefused(format!(
+        "the schema registry rejected {method} {path} with {response}"
+    ))
 }
 
 /// Returns true for a status that is worth retrying.
-fn passes(status: StatusCode) -> bool {
+fn is_transient(status: StatusCode) -> bool {
     status.is_server_error()
         || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT)
 }
 
 /// Formats an error response as one line.
-fn said(status: StatusCode, text: &[u8]) -> String {
-    const LONGEST: usize = 300;
+fn describe_response(status: StatusCode, text: &[u8]) -> String {
+    const MAX_MESSAGE_CHARS: usize = 300;
     let number = status.as_u16();
     let Ok(json) = serde_json::from_slice::<Json>(text) else { return number.to_string() };
     let code = json.get("error_code").and_then(Json::as_u64).unwrap_or_default();
     let message =
         json.get("message").or(json.get("title")).and_then(Json::as_str).unwrap_or_default();
-    let message: String =
-        message.chars().take(LONGEST).map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let message: String = message
+        .chars()
+        .take(MAX_MESSAGE_CHARS)
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .collect();
     format!("{number} (code {code}): {message}")
 }
 
-fn strange(path: &str, what: &str) -> DataError {
+fn bad_response(path: &str, what: &str) -> DataError {
     DataError::RegistryRefused(format!("the schema registry responded to {path} with {what}"))
 }
 

@@ -42,21 +42,21 @@ pub(crate) struct Server {
 impl Server {
     /// Parses a URL. Credentials in the URL are used unless `login` is given.
     pub(crate) fn new(url: &str, login: Option<Login>) -> Result<Self, String> {
-        let wrong = || "must be http://host:port or https://host:port".to_owned();
-        let uri: Uri = url.trim().parse().map_err(|_| wrong())?;
+        let invalid_url = || "must be http://host:port or https://host:port".to_owned();
+        let uri: Uri = url.trim().parse().map_err(|_| invalid_url())?;
         let secure = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
-            _ => return Err(wrong()),
+            _ => return Err(invalid_url()),
         };
-        let authority = uri.authority().ok_or_else(wrong)?;
-        let within = authority.as_str().rsplit_once('@').map(|(login, _)| Login::new(login));
+        let authority = uri.authority().ok_or_else(invalid_url)?;
+        let url_login = authority.as_str().rsplit_once('@').map(|(login, _)| Login::new(login));
         Ok(Self {
             secure,
             host: authority.host().to_owned(),
             port: authority.port_u16().unwrap_or(if secure { 443 } else { 80 }),
             base: uri.path().trim_end_matches('/').to_owned(),
-            login: login.or(within),
+            login: login.or(url_login),
         })
     }
 

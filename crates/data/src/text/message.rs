@@ -42,6 +42,7 @@ pub fn hide_row_data(message: &str) -> String {
 /// Returns true if `head`, the first part of a message, ends inside marked row data. The message
 /// must not be split there.
 pub fn ends_in_row_data(head: &str) -> bool {
+    // `None` is less than any position, so a start marker without an end marker also counts.
     head.rfind(ROW_DATA_START) > head.rfind(ROW_DATA_END)
 }
 
