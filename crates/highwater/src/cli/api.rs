@@ -76,7 +76,7 @@ pub(crate) struct Api {
     authority: Authority,
     tls: Option<ClientTls>,
     /// Whether a request has been sent. Only the first request waits for the server to start.
-    is_used: AtomicBool,
+    has_sent_request: AtomicBool,
     /// Set once the server has accepted a change from this command.
     has_changed: AtomicBool,
     /// Whether the latest request timed out.
@@ -97,8 +97,11 @@ impl Api {
     pub(crate) fn at(cli: &Cli, url: &str) -> Result<Self, CommandError> {
         let authorization = cli.login.authorization()?;
         let tls = cli.login.tls()?;
-        let (authority, secure) = parts(url)?;
-        if authorization.is_some() && !secure && !origin_check::is_ours(host(&authority), &[]) {
+        let (authority, secure) = parse_server_url(url)?;
+        if authorization.is_some()
+            && !secure
+            && !origin_check::is_allowed_host(host(&authority), &[])
+        {
             output::note("the credentials are sent unencrypted because --url uses http");
         }
 
@@ -109,7 +112,7 @@ impl Api {
             headers,
             tls,
             terminal: Terminal::of(cli),
-            is_used: AtomicBool::new(false),
+            has_sent_request: AtomicBool::new(false),
             ..Self::new(url, authority)
         })
     }
@@ -122,7 +125,7 @@ impl Api {
             noun: "a Highwater server",
             authority,
             tls: None,
-            is_used: AtomicBool::new(true),
+            has_sent_request: AtomicBool::new(true),
             has_changed: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
             probe_timeout: PROBE_TIMEOUT,
@@ -138,7 +141,7 @@ impl Api {
         let (login, address) =
             rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
         let url = format!("{scheme}://{}", address.trim_end_matches('/'));
-        let (authority, secure) = parts(&url)?;
+        let (authority, secure) = parse_server_url(&url)?;
         let basic = login.and_then(|login| {
             let login: Vec<u8> = percent_encoding::percent_decode_str(login).collect();
             HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(login))).ok()
@@ -155,7 +158,7 @@ impl Api {
         &self,
         request: impl AsyncFn() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
-        let is_first = !self.is_used.swap(true, Ordering::Relaxed);
+        let is_first = !self.has_sent_request.swap(true, Ordering::Relaxed);
         let began = Instant::now();
         let mut progress = output::Progress::new();
         loop {
@@ -195,6 +198,7 @@ impl Api {
             return Err(CommandError::usage("the names . and .. cannot be used in a URL"));
         }
 
+        // Validations, plans and barriers store nothing, although their methods are not safe ones.
         let is_change = !method.is_safe()
             && !path.contains("/config/validate")
             && !path.ends_with("/plan")
@@ -249,22 +253,24 @@ impl Api {
     ) -> Result<Response<Bytes>, CommandError> {
         // A frozen server would make the change at some later time, when it continues.
         if is_change && self.is_silent.load(Ordering::Relaxed) {
-            return Err(self.silent("an earlier request timed out").kept(self.unchanged()));
+            return Err(self
+                .no_response_error("an earlier request timed out")
+                .kept(self.changes_note()));
         }
 
         let (response, is_silent) = tokio::select! {
             response = client.send(request) => {
                 let is_silent = matches!(response, Err(HttpError::ResponseTimeout));
-                (response.map_err(|error| self.unanswered(error)), is_silent)
+                (response.map_err(|error| self.transport_error(error)), is_silent)
             }
             () = self.until_frozen(&client) => {
                 let seconds = self.probe_timeout.as_secs();
-                (Err(self.silent(&format!("a health check also timed out after {seconds} s"))), true)
+                (Err(self.no_response_error(&format!("a health check also timed out after {seconds} s"))), true)
             }
         };
         self.is_silent.store(is_silent, Ordering::Relaxed);
         response.map_err(|error| match error.code == SERVER_SILENT && !is_change {
-            true => error.kept(self.unchanged()),
+            true => error.kept(self.changes_note()),
             false => error,
         })
     }
@@ -300,10 +306,11 @@ impl Api {
             Ok(Box::new(encrypted.map_err(|cause| self.untrusted(cause))?))
         };
         let connected = timeout(CONNECT_TIMEOUT, connecting).await;
-        connected.unwrap_or_else(|_| Err(self.unanswered(HttpError::ConnectTimeout)))
+        connected.unwrap_or_else(|_| Err(self.transport_error(HttpError::ConnectTimeout)))
     }
 
-    fn unanswered(&self, error: HttpError) -> CommandError {
+    /// Converts the failure of a request without a complete response into a command error.
+    fn transport_error(&self, error: HttpError) -> CommandError {
         let cause = match error {
             HttpError::Connect(cause) => return self.unreachable(cause),
             HttpError::ConnectTimeout => {
@@ -325,10 +332,11 @@ impl Api {
                 cause
             }
         };
-        self.silent(&cause)
+        self.no_response_error(&cause)
     }
 
-    fn silent(&self, cause: &str) -> CommandError {
+    /// Returns the error for a server that accepted the connection but did not respond.
+    fn no_response_error(&self, cause: &str) -> CommandError {
         let what = format!("connected to {}, but received no response: {cause}", self.url);
         CommandError::new(Exit::Unreachable, SERVER_SILENT, what).kept(UNKNOWN_OUTCOME).remedy(
             "check that --url is a Highwater server (https if it uses TLS), read the server's log, \
@@ -338,7 +346,7 @@ impl Api {
 
     /// Returns the note for an error message that says whether this command's earlier requests
     /// changed anything on the server.
-    fn unchanged(&self) -> &'static str {
+    fn changes_note(&self) -> &'static str {
         if self.has_changed.load(Ordering::Relaxed) {
             EARLIER_CHANGES
         } else {
@@ -348,7 +356,7 @@ impl Api {
 
     /// Returns the note for the error about a request that could not be sent. The note says whether
     /// this command's earlier requests changed anything on the server.
-    fn unsent(&self) -> &'static str {
+    fn unsent_note(&self) -> &'static str {
         match self.has_changed.load(Ordering::Relaxed) {
             true => EARLIER_CHANGES,
             false => "nothing was changed: no request was sent",
@@ -357,7 +365,7 @@ impl Api {
 
     fn unreachable(&self, cause: String) -> CommandError {
         let what = format!("cannot reach {} at {}: {cause}", self.noun, self.url);
-        CommandError::new(Exit::Unreachable, UNREACHABLE, what).kept(self.unsent()).remedy(
+        CommandError::new(Exit::Unreachable, UNREACHABLE, what).kept(self.unsent_note()).remedy(
             "start a server with `highwater server`, or pass its address with --url; run highwater \
                  doctor to find the cause",
         )
@@ -366,7 +374,7 @@ impl Api {
     fn untrusted(&self, cause: String) -> CommandError {
         let what = format!("{} cannot be trusted: {cause}", self.url);
         CommandError::new(Exit::Unreachable, UNREACHABLE, what)
-            .kept(self.unsent())
+            .kept(self.unsent_note())
             .remedy("pass the CA certificate that signed the server's certificate with --ca-file, and use a \
                  host name from the server's certificate in --url; use http if the server has no TLS")
     }
@@ -407,7 +415,7 @@ pub(crate) fn is_refused(error: &CommandError) -> bool {
 }
 
 /// Returns a server's host and port, and whether it uses TLS.
-fn parts(url: &str) -> Result<(Authority, bool), CommandError> {
+fn parse_server_url(url: &str) -> Result<(Authority, bool), CommandError> {
     // A login in the URL would be visible to every user of the machine.
     if let Ok(uri) = url.parse::<Uri>()
         && uri.query().is_none()
@@ -421,10 +429,10 @@ fn parts(url: &str) -> Result<(Authority, bool), CommandError> {
     let shown = if url.contains('@') { "value" } else { url };
     let failure = CommandError::usage(format!("--url {shown} is not a valid server URL"));
     let with_scheme = format!("http://{shown}");
-    let likely = with_scheme.parse::<Uri>().is_ok_and(|uri| uri.port().is_some());
+    let lacks_only_scheme = with_scheme.parse::<Uri>().is_ok_and(|uri| uri.port().is_some());
     Err(failure.remedy(format!(
         "include the scheme and omit any credentials, such as {}",
-        if likely { &with_scheme } else { "http://127.0.0.1:8083" }
+        if lacks_only_scheme { &with_scheme } else { "http://127.0.0.1:8083" }
     )))
 }
 
@@ -447,9 +455,9 @@ mod tests {
 
     #[test]
     fn an_address_without_its_scheme_is_a_usage_error() {
-        let (authority, secure) = parts("http://127.0.0.1:8083/").unwrap();
+        let (authority, secure) = parse_server_url("http://127.0.0.1:8083/").unwrap();
         assert_eq!((authority.as_str(), secure), ("127.0.0.1:8083", false));
-        let (authority, secure) = parts("https://hw.example/behind/").unwrap();
+        let (authority, secure) = parse_server_url("https://hw.example/behind/").unwrap();
         assert_eq!((authority.as_str(), secure), ("hw.example", true));
         for (url, remedy) in [
             ("127.0.0.1:8083", "http://127.0.0.1:8083"),
@@ -457,7 +465,7 @@ mod tests {
             ("", "http://"),
             ("http://ann:s3cret@127.0.0.1:8083", "omit any credentials"),
         ] {
-            let failure = parts(url).unwrap_err();
+            let failure = parse_server_url(url).unwrap_err();
             assert_eq!(failure.exit, Exit::Usage);
             assert!(failure.remedy.contains(remedy), "{}", failure.remedy);
             assert!(!format!("{failure:?}").contains("s3cret"), "{failure:?}");

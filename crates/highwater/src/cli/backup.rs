@@ -26,13 +26,16 @@ use crate::server::{backed_up, exit_of, failed, restored};
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Runs `highwater backup`.
-pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report, CommandError> {
-    let result = match &asked.data_dir {
-        None => by_server(cli, "backup", &build!(BackupRequest { dir: asked.dir.clone() })).await?,
+pub(crate) async fn backup(cli: &Cli, arguments: &BackupArguments) -> Result<Report, CommandError> {
+    let result = match &arguments.data_dir {
+        None => {
+            run_on_server(cli, "backup", &build!(BackupRequest { dir: arguments.dir.clone() }))
+                .await?
+        }
         Some(data_dir) => {
             let data_dir = data_dir.clone();
-            let dir = asked.dir.clone();
-            here(move |progress| {
+            let dir = arguments.dir.clone();
+            run_locally(move |progress| {
                 let log = open(&data_dir)?;
                 let done = log.backup(&dir, progress)?;
                 log.close()?;
@@ -54,16 +57,16 @@ pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report,
 }
 
 /// Runs `highwater restore`.
-pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CommandError> {
-    let dir = asked.dir.clone();
-    let data_dir = asked.data_dir.clone();
-    let result = here(move |progress| {
+pub(crate) async fn restore(arguments: &RestoreArguments) -> Result<Report, CommandError> {
+    let dir = arguments.dir.clone();
+    let data_dir = arguments.data_dir.clone();
+    let result = run_locally(move |progress| {
         let fs = Arc::new(RealFileSystem);
         Ok(restored(&highwater_log::restore(fs, &dir, &data_dir, progress)?))
     })
     .await?;
     let topics = result.topics.len();
-    let data_dir = asked.data_dir.display();
+    let data_dir = arguments.data_dir.display();
     let text = format!(
         "restored {topics} topics into {data_dir}; start with: highwater server --data-dir {data_dir}"
     );
@@ -71,8 +74,11 @@ pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CommandE
 }
 
 /// Runs `highwater topic restore`.
-pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Report, CommandError> {
-    let TopicRestore { dir, topic, name, data_dir } = asked;
+pub(crate) async fn restore_topic(
+    cli: &Cli,
+    arguments: &TopicRestore,
+) -> Result<Report, CommandError> {
+    let TopicRestore { dir, topic, name, data_dir } = arguments;
     let result = match data_dir {
         None => {
             let body = build!(RestoreRequest {
@@ -80,14 +86,14 @@ pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Rep
                 topic: topic.clone(),
                 name: name.clone()
             });
-            by_server(cli, "restore", &body).await?
+            run_on_server(cli, "restore", &body).await?
         }
         Some(data_dir) => {
             let data_dir = data_dir.clone();
             let dir = dir.clone();
             let topic = topic.clone();
             let name = name.clone();
-            here(move |progress| {
+            run_locally(move |progress| {
                 let log = open(&data_dir)?;
                 let done = log.restore_topic(&dir, &topic, name.as_deref(), progress)?;
                 log.close()?;
@@ -117,37 +123,41 @@ fn open(data_dir: &Path) -> Result<Log, CopyError> {
 }
 
 /// Runs a backup or restore in this process, without a server, and prints its progress.
-async fn here<T: Send + 'static>(
+async fn run_locally<T: Send + 'static>(
     work: impl FnOnce(&CopyProgress) -> Result<T, CopyError> + Send + 'static,
 ) -> Result<T, CommandError> {
     let progress = Arc::new(CopyProgress::default());
-    let copied = Arc::clone(&progress);
-    let mut working = std::pin::pin!(blocking(move || work(&copied)));
-    let mut shown = Progress::new();
+    let shared_progress = Arc::clone(&progress);
+    let mut working = std::pin::pin!(blocking(move || work(&shared_progress)));
+    let mut line = Progress::new();
     loop {
         tokio::select! {
             done = &mut working => {
-                shown.end();
+                line.end();
                 return done?.map_err(|error| failed(&error));
             }
-            () = tokio::time::sleep(PROGRESS_INTERVAL) => shown.say(&how_far(progress.done(), progress.total())),
+            () = tokio::time::sleep(PROGRESS_INTERVAL) => line.say(&format_progress(progress.done(), progress.total())),
         }
     }
 }
 
 /// Starts a backup or restore job on the server and waits for its result.
-async fn by_server(cli: &Cli, what: &str, body: &impl Serialize) -> Result<Value, CommandError> {
+async fn run_on_server(
+    cli: &Cli,
+    job_kind: &str,
+    body: &impl Serialize,
+) -> Result<Value, CommandError> {
     let api = Api::of(cli)?;
-    let path = format!("/highwater/v1/{what}");
+    let path = format!("/highwater/v1/{job_kind}");
     api.call(Method::POST, &path, Some(&json!(body))).await?;
-    let mut shown = Progress::new();
+    let mut progress_line = Progress::new();
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
         let job: CopyJob<Value> = fetch(&api, &path).await?;
         let bytes = |text: Option<String>| text.and_then(|text| text.parse().ok()).unwrap_or(0);
         match (job.state, job.error) {
             (JobState::Running, _) => {
-                shown.say(&how_far(bytes(job.bytes_done), bytes(job.bytes_total)))
+                progress_line.say(&format_progress(bytes(job.bytes_done), bytes(job.bytes_total)))
             }
             (JobState::Done, _) => return Ok(job.result.flatten().into()),
             (_, Some(error)) => {
@@ -159,14 +169,14 @@ async fn by_server(cli: &Cli, what: &str, body: &impl Serialize) -> Result<Value
             // A restart makes the server forget its job.
             (state, None) => {
                 let mut error = failed(&CopyError::Stopped);
-                error.what = format!("the server reports the state of the {what} as {state}");
+                error.what = format!("the server reports the state of the {job_kind} as {state}");
                 return Err(error);
             }
         }
     }
 }
 
-fn how_far(done: u64, total: u64) -> String {
+fn format_progress(done: u64, total: u64) -> String {
     const MIB: u64 = 1 << 20;
     format!("{} of {} MiB", done / MIB, total / MIB)
 }

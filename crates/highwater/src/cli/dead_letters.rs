@@ -19,10 +19,10 @@ use super::args::delivery::DeadLettersCommand;
 use crate::output::{self, Output, items, shell_word};
 
 /// The server's limit of letters in one request.
-const PAGE: usize = 500;
+const MAX_PAGE_SIZE: usize = 500;
 
 /// The number of ids that one line of a result names.
-const NAMED: usize = 5;
+const MAX_NAMED_IDS: usize = 5;
 
 pub(crate) async fn run(cli: &Cli, command: &DeadLettersCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
@@ -91,7 +91,8 @@ fn list_text(api: &Api, name: &str, page: &DeadLetters) -> String {
 async fn pending_ids(api: &Api, name: &str) -> Result<Vec<String>, CommandError> {
     let mut ids = Vec::<String>::new();
     loop {
-        let page = page(api, name, ids.last().map(String::as_str), PAGE, false).await?.body;
+        let page =
+            page(api, name, ids.last().map(String::as_str), MAX_PAGE_SIZE, false).await?.body;
         ids.extend(page.dead_letters.iter().map(|letter| letter.id.clone()));
         if page.next.is_none() {
             return Ok(ids);
@@ -99,6 +100,7 @@ async fn pending_ids(api: &Api, name: &str) -> Result<Vec<String>, CommandError>
     }
 }
 
+/// Replays or dismisses the letters in `ids`, or all pending ones if `ids` is empty. `verb` is the route's name.
 async fn resolve(
     api: &Api,
     name: &str,
@@ -111,14 +113,15 @@ async fn resolve(
     let mut progress = output::Progress::new();
     let mut results = Vec::new();
     let mut notes = BTreeSet::new();
-    let mut sent = Vec::new();
-    for chunk in ids.chunks(PAGE) {
+    let mut raw_results = Vec::new();
+    for chunk in ids.chunks(MAX_PAGE_SIZE) {
         let mut remaining = chunk.to_vec();
+        // The server may handle only some of the ids, and returns the others.
         while !remaining.is_empty() {
             progress.say(&format!("{} of {} dead letters", results.len(), ids.len()));
             let request = build!(DeadLetterIds { ids: remaining });
             let answer: Received<DeadLetterResults> = post(api, &path, &request).await?;
-            sent.extend_from_slice(items(&answer.json["results"]));
+            raw_results.extend_from_slice(items(&answer.json["results"]));
             results.extend(answer.body.results);
             notes.extend(answer.body.note);
             remaining = answer.body.remaining;
@@ -126,7 +129,7 @@ async fn resolve(
     }
 
     progress.end();
-    let document = json!({ "note": notes.first(), "results": sent });
+    let document = json!({ "note": notes.first(), "results": raw_results });
     let text: Vec<_> = [results_text(&results)].into_iter().chain(notes).collect();
     output::result(format, &document, &text.join("\n\n"))?;
     let failed = results.iter().filter(|result| result.state == LetterResolution::Failed).count();
@@ -155,8 +158,13 @@ fn results_text(results: &[LetterResult]) -> String {
     }
 
     let rows = groups.into_iter().map(|([state, detail], ids)| {
-        let more = if ids.len() > NAMED { " …" } else { "" };
-        vec![state, ids.len().to_string(), ids[..ids.len().min(NAMED)].join(" ") + more, detail]
+        let more = if ids.len() > MAX_NAMED_IDS { " …" } else { "" };
+        vec![
+            state,
+            ids.len().to_string(),
+            ids[..ids.len().min(MAX_NAMED_IDS)].join(" ") + more,
+            detail,
+        ]
     });
     output::table(
         &["RESULT", "LETTERS", "IDS", "DETAIL"],

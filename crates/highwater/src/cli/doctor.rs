@@ -16,10 +16,10 @@ use crate::server::{HTTP_ADDRESS, report};
 use crate::settings::{self, ServerFlags, Settings};
 
 pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CommandError> {
-    let asked = Api::of(cli)?.get("/highwater/v1/doctor").await;
-    let report = match asked {
+    let response = Api::of(cli)?.get("/highwater/v1/doctor").await;
+    let report = match response {
         Ok(report) => report,
-        Err(failure) if failure.code == UNREACHABLE => report(offline(&cli.url, flags)),
+        Err(failure) if failure.code == UNREACHABLE => report(check_locally(&cli.url, flags)),
         Err(failure) => return Err(failure),
     };
     print(cli.output, &report)
@@ -41,7 +41,7 @@ pub(crate) fn print(output: Output, document: &Value) -> Result<(), CommandError
 }
 
 /// Runs the checks that need no server.
-fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
+fn check_locally(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
     let flags = ServerFlags {
         config: flags.config.clone(),
         data_dir: flags.data_dir.clone(),
@@ -61,22 +61,24 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
             return vec![finding.about("settings")];
         }
     };
-    if settings.apache.is_some() {
+
+    // With an external Kafka cluster, there is no data folder or Kafka listener to check.
+    if settings.kafka_cluster.is_some() {
         let mut findings = vec![unreachable(url, &settings, false)];
-        let taken = |_| HTTP_ADDRESS;
-        findings.extend(checks::of_address("--http-listen", settings.http_listen, taken));
-        findings.extend(OpenFiles::claim().few());
+        let error_code = |_| HTTP_ADDRESS;
+        findings.extend(checks::check_address("--http-listen", settings.http_listen, error_code));
+        findings.extend(OpenFiles::claim().low_limit_finding());
         return findings;
     }
 
-    let looked = highwater_log::look(&RealFileSystem, &settings.data_dir);
-    let mut findings = vec![unreachable(url, &settings, matches!(looked, Ok(Occupancy::InUse)))];
-    match looked {
+    let occupancy = highwater_log::look(&RealFileSystem, &settings.data_dir);
+    let mut findings = vec![unreachable(url, &settings, matches!(occupancy, Ok(Occupancy::InUse)))];
+    match occupancy {
         Ok(Occupancy::Missing) => {}
-        Ok(Occupancy::InUse) => findings.extend(checks::of_folder(&settings.data_dir)),
+        Ok(Occupancy::InUse) => findings.extend(checks::check_data_dir(&settings.data_dir)),
         Ok(Occupancy::Free) => {
-            findings.extend(checks::of_folder(&settings.data_dir));
-            findings.extend(addresses(&settings));
+            findings.extend(checks::check_data_dir(&settings.data_dir));
+            findings.extend(check_addresses(&settings));
         }
         Err(error) => findings.push(
             Finding::new(
@@ -91,20 +93,20 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
     }
 
     // Raise the open-file limit to the system's maximum first, as the server does.
-    findings.extend(OpenFiles::claim().few());
+    findings.extend(OpenFiles::claim().low_limit_finding());
     findings
 }
 
 /// Checks the configured listen addresses, and returns a finding for each problem that would
 /// prevent the server from starting.
-fn addresses(settings: &Settings) -> Vec<Finding> {
+fn check_addresses(settings: &Settings) -> Vec<Finding> {
     let kafka = settings.kafka_listen;
     let http = settings.http_listen;
-    let of_kafka = |error| BrokerError::listening(kafka, error).code();
-    let of_http = |_| HTTP_ADDRESS;
+    let kafka_error_code = |error| BrokerError::listening(kafka, error).code();
+    let http_error_code = |_| HTTP_ADDRESS;
     [
-        checks::of_address("--kafka-listen", kafka, of_kafka),
-        checks::of_address("--http-listen", http, of_http),
+        checks::check_address("--kafka-listen", kafka, kafka_error_code),
+        checks::check_address("--http-listen", http, http_error_code),
     ]
     .into_iter()
     .flatten()
@@ -122,7 +124,7 @@ fn unreachable(url: &str, settings: &Settings, in_use: bool) -> Finding {
                 .to_owned(),
         )
     } else {
-        let remedy = match &settings.apache {
+        let remedy = match &settings.kafka_cluster {
             Some(cluster) => format!("highwater server --kafka {cluster}"),
             None => format!("highwater server --data-dir {dir}"),
         };
@@ -160,7 +162,10 @@ mod tests {
     use super::*;
 
     fn found(flags: &DoctorFlags) -> Vec<Cow<'static, str>> {
-        offline("http://127.0.0.1:1", flags).iter().map(|finding| finding.code.clone()).collect()
+        check_locally("http://127.0.0.1:1", flags)
+            .iter()
+            .map(|finding| finding.code.clone())
+            .collect()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `highwater history`: prints the changes of one row, which the server finds piece by piece.
+//! `highwater history`: prints the changes of one row, which the server returns one page at a time.
 
 use highwater_api::row_history::{EntryKind, HistoryEntry, KeyValue, RowHistory, RowHistoryQuery};
 use highwater_api::topics::{SourceTables, TableQuery};
@@ -16,12 +16,13 @@ use super::args::history::HistoryArguments;
 use crate::output::{self, Output, Progress, items, segment, shell_word};
 
 /// Maximum number of entries that one request asks for.
-const PIECE_ENTRIES: usize = 500;
+const PAGE_ENTRIES: usize = 500;
 
 pub(super) async fn run(cli: &Cli, arguments: &HistoryArguments) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut search = Search { arguments, output: cli.output, latest: None, entries: Vec::new() };
+    let mut search =
+        HistorySearch { arguments, output: cli.output, latest: None, entries: Vec::new() };
     let outcome = tokio::select! {
         outcome = search.run(&api) => outcome,
         _ = interrupt.recv() => {
@@ -30,12 +31,12 @@ pub(super) async fn run(cli: &Cli, arguments: &HistoryArguments) -> Result<(), C
                 .remedy("run the command again, with --continue if it printed that"))
         }
     };
-    // A search that failed halfway still says how far it came.
+    // A search that failed halfway still prints the range that it has searched.
     search.finish()?;
     outcome
 }
 
-struct Search<'a> {
+struct HistorySearch<'a> {
     arguments: &'a HistoryArguments,
     output: Output,
     /// The latest response.
@@ -44,32 +45,33 @@ struct Search<'a> {
     entries: Vec<Value>,
 }
 
-impl Search<'_> {
+impl HistorySearch<'_> {
     async fn run(&mut self, api: &Api) -> Result<(), CommandError> {
         let arguments = self.arguments;
         let topic = topic(api, arguments).await?;
         let mut continuation = arguments.continuation.clone();
         let mut progress = Progress::new();
-        let mut left = arguments.max as usize;
+        let mut remaining = arguments.max as usize;
         loop {
-            let path = path(&topic, arguments, continuation.as_deref(), left.min(PIECE_ENTRIES));
-            let piece: Received<RowHistory> =
-                fetch(api, &path).await.map_err(|error| explained(error, arguments))?;
+            let path =
+                path(&topic, arguments, continuation.as_deref(), remaining.min(PAGE_ENTRIES));
+            let page: Received<RowHistory> =
+                fetch(api, &path).await.map_err(|error| explain_missing_topic(error, arguments))?;
             progress.end();
-            let entries = &piece.body.entries;
+            let entries = &page.body.entries;
             if self.output == Output::Text {
                 for entry in entries {
-                    output::line(&entry_text(entry, &piece.body.topic, arguments))?;
+                    output::line(&entry_text(entry, &page.body.topic, arguments))?;
                 }
             } else {
-                self.entries.extend_from_slice(items(&piece.json["entries"]));
+                self.entries.extend_from_slice(items(&page.json["entries"]));
             }
 
-            left = left.saturating_sub(entries.len());
-            continuation.clone_from(&piece.body.continuation);
-            let [searched, total] = [&piece.body.searched, &piece.body.total].map(|it| grouped(it));
-            self.latest = Some(piece);
-            if continuation.is_none() || left == 0 {
+            remaining = remaining.saturating_sub(entries.len());
+            continuation.clone_from(&page.body.continuation);
+            let [searched, total] = [&page.body.searched, &page.body.total].map(|it| grouped(it));
+            self.latest = Some(page);
+            if continuation.is_none() || remaining == 0 {
                 return Ok(());
             }
             progress.say(&format!("searched {searched} of {total} offsets; Ctrl-C stops"));
@@ -111,7 +113,8 @@ async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, Comman
     }
 }
 
-fn explained(mut error: CommandError, arguments: &HistoryArguments) -> CommandError {
+/// Extends a `TOPIC_NOT_FOUND` error, because the user may have meant a connector instead of a topic.
+fn explain_missing_topic(mut error: CommandError, arguments: &HistoryArguments) -> CommandError {
     if error.code != "TOPIC_NOT_FOUND" {
         return error;
     }

@@ -7,7 +7,7 @@ use highwater_worker::SecretProviders;
 
 /// Returns an `AllowedPaths` that permits every path. A local command needs no restriction beyond
 /// the operating system's file permissions.
-pub(crate) fn anywhere() -> AllowedPaths {
+pub(crate) fn allow_all_paths() -> AllowedPaths {
     AllowedPaths::new("the file system", [PathBuf::from("/")])
 }
 
@@ -15,5 +15,5 @@ pub(crate) fn anywhere() -> AllowedPaths {
 /// user.
 pub(crate) fn local_secrets() -> SecretProviders {
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    SecretProviders::new(anywhere(), "the environment", variables)
+    SecretProviders::new(allow_all_paths(), "the environment", variables)
 }

@@ -20,10 +20,13 @@ use crate::output::{self, Report, plain, shell_word};
 #[derive(Default)]
 pub(super) struct Move<'a> {
     pub(super) name: &'a str,
+    /// The target, as given with `--to`.
     pub(super) to: String,
     pub(super) partition: Map<String, Value>,
+    /// The hash of the approved plan (`--plan`). Without it, a plan is requested just before the move.
     pub(super) hash: Option<&'a str>,
     pub(super) reason: &'a str,
+    /// The value of `--allow-skip`, which confirms what the move skips.
     pub(super) allow_skip: Option<&'a str>,
     pub(super) resume: bool,
 }

@@ -18,23 +18,34 @@ pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), Comma
     let report = match command {
         OffsetsCommand::Show { name } => return show(&api, cli.output, name).await,
         OffsetsCommand::History { name } => offset_moves::history(&api, name).await,
-        OffsetsCommand::Set(asked) => {
-            let name = &asked.name;
-            let reason = &asked.reason;
-            let resume = asked.resume;
-            let partition = pairs(&asked.partition, |text| Value::from(text))?;
-            let (fields, count) = asked.fields_and_count()?;
-            let allow_skip = asked.allow_skip.is_some();
-            if asked.to.is_some() || asked.dry_run || asked.plan.is_some() || count.is_some() {
-                let to = asked.target(&fields)?;
-                let hash = asked.plan.as_deref();
+        OffsetsCommand::Set(arguments) => {
+            let name = &arguments.name;
+            let reason = &arguments.reason;
+            let resume = arguments.resume;
+            let partition = parse_pairs(&arguments.partition, |text| Value::from(text))?;
+            let (fields, count) = arguments.fields_and_count()?;
+            let allow_skip = arguments.allow_skip.is_some();
+
+            // There are three forms: a move that the server plans, an Oracle move to an SCN, and a direct
+            // edit of the offset's fields.
+            if arguments.to.is_some()
+                || arguments.dry_run
+                || arguments.plan.is_some()
+                || count.is_some()
+            {
+                let to = arguments.target(&fields)?;
+                let hash = arguments.plan.as_deref();
                 let planned = Move { name, to, partition, hash, reason, allow_skip: count, resume };
-                if asked.dry_run { planned.dry_run(&api).await } else { planned.apply(&api).await }
-            } else if asked.to_scn.scn.is_some() {
-                actions::set_scn(&api, name, &asked.to_scn, (allow_skip, resume), reason).await
+                if arguments.dry_run {
+                    planned.dry_run(&api).await
+                } else {
+                    planned.apply(&api).await
+                }
+            } else if arguments.to_scn.scn.is_some() {
+                actions::set_scn(&api, name, &arguments.to_scn, (allow_skip, resume), reason).await
             } else {
-                let stored = chosen(name, stored(&api, name).await?, &partition)?;
-                let body = json!({ "offsets": [edited(stored, &fields, &asked.remove)?] });
+                let stored = select_offset(name, stored(&api, name).await?, &partition)?;
+                let body = json!({ "offsets": [edit_offset(stored, &fields, &arguments.remove)?] });
                 change(&api, Method::PATCH, name, &query(allow_skip, reason), Some(&body)).await
             }
         }
@@ -103,7 +114,7 @@ async fn change(
     let OffsetChangeAnswer { message } = decode_or_default(&answer)?;
     let mut text = or_dash(&message);
     if removed {
-        text.push_str(&connector::kept(&connector::hold(api, name).await?.body));
+        text.push_str(&connector::describe_hold(&connector::hold(api, name).await?.body));
     }
     Ok(Report::new(answer, text))
 }
@@ -121,18 +132,18 @@ pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CommandE
 
 /// Returns the one stored offset whose source partition has all the fields in `partition`. If none
 /// matches, returns an empty offset for `partition`.
-fn chosen(
+fn select_offset(
     name: &str,
     entries: Vec<Value>,
     partition: &Map<String, Value>,
 ) -> Result<Value, CommandError> {
-    let has = |entry: &Value| {
+    let has_partition = |entry: &Value| {
         let stored = |key: &str| output::plain(&entry["partition"][key]);
         partition.iter().all(|(key, value)| stored(key) == output::plain(value))
     };
-    let mut fitting: Vec<Value> = entries.into_iter().filter(has).collect();
-    match (fitting.len(), partition.is_empty()) {
-        (1, _) => Ok(fitting.remove(0)),
+    let mut matching: Vec<Value> = entries.into_iter().filter(has_partition).collect();
+    match (matching.len(), partition.is_empty()) {
+        (1, _) => Ok(matching.remove(0)),
         (0, false) => Ok(json!({ "partition": partition, "offset": {} })),
         (0, true) => Err(CommandError::unchanged(
             Exit::Refused,
@@ -156,7 +167,10 @@ fn chosen(
 }
 
 /// Parses FIELD=VALUE arguments, converting each value with `read`.
-fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>, CommandError> {
+fn parse_pairs(
+    given: &[String],
+    read: fn(&str) -> Value,
+) -> Result<Map<String, Value>, CommandError> {
     let pair = |text: &String| {
         let (key, value) = text
             .split_once('=')
@@ -168,7 +182,11 @@ fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>
 
 /// Edits a stored offset: removes the fields named in `remove`, and sets the `FIELD=VALUE` pairs in
 /// `fields`.
-fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, CommandError> {
+fn edit_offset(
+    mut entry: Value,
+    fields: &[String],
+    remove: &[String],
+) -> Result<Value, CommandError> {
     let offset = entry["offset"]
         .as_object_mut()
         .ok_or_else(|| CommandError::usage("the stored offset is not a map of fields"))?;
@@ -179,12 +197,12 @@ fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Valu
             )));
         }
     }
-    offset.extend(pairs(fields, primitive)?);
+    offset.extend(parse_pairs(fields, parse_primitive)?);
     Ok(entry)
 }
 
 /// Parses a value as a number or boolean if possible, otherwise as a string.
-fn primitive(text: &str) -> Value {
+fn parse_primitive(text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(value @ (Value::Number(_) | Value::Bool(_))) => value,
         _ => Value::from(text),
@@ -199,7 +217,7 @@ mod tests {
     fn fields_are_set_and_removed() {
         let entry = json!({ "partition": {}, "offset": { "lsn": "0/1", "event_index": 3 } });
         let fields = ["lsn=0/2".to_owned(), "v=1".to_owned()];
-        let entry = edited(entry, &fields, &["event_index".to_owned()]).unwrap();
+        let entry = edit_offset(entry, &fields, &["event_index".to_owned()]).unwrap();
         assert_eq!(entry["offset"], json!({ "lsn": "0/2", "v": 1 }));
     }
 
@@ -210,7 +228,7 @@ mod tests {
         let entries = || vec![entry("a", 0), entry("a", 1), entry("b", 0)];
         let named = |entries, given: &[&str]| {
             let given: Vec<_> = given.iter().map(|text| (*text).to_owned()).collect();
-            chosen("out", entries, &pairs(&given, |text| Value::from(text))?)
+            select_offset("out", entries, &parse_pairs(&given, |text| Value::from(text))?)
         };
         assert_eq!(named(entries(), &["kafka_topic=b"]).unwrap(), entry("b", 0));
         let one = ["kafka_topic=a", "kafka_partition=1"];
@@ -232,6 +250,6 @@ mod tests {
     #[test]
     fn removing_a_missing_field_is_a_usage_error() {
         let entry = json!({ "partition": {}, "offset": {} });
-        assert_eq!(edited(entry, &[], &["lsn".to_owned()]).unwrap_err().exit, Exit::Usage);
+        assert_eq!(edit_offset(entry, &[], &["lsn".to_owned()]).unwrap_err().exit, Exit::Usage);
     }
 }

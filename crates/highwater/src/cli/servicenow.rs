@@ -16,14 +16,14 @@ use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluen
 use serde_json::json;
 
 use super::args::servicenow::{ServiceNowCommand, VerifyArguments};
-use super::connector::configs::{declared, own_name};
-use super::local_access::{anywhere, local_secrets};
+use super::connector::configs::{declared, default_connector_name};
+use super::local_access::{allow_all_paths, local_secrets};
 use super::translation;
 use crate::output::{self, Output, Progress};
 
 /// Number of row ids that text output lists for each kind of difference, such as missing rows. JSON
 /// output lists all ids.
-const NAMED: usize = 3;
+const MAX_NAMED_IDS: usize = 3;
 
 pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), CommandError> {
     match command {
@@ -35,7 +35,7 @@ pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(
 }
 
 /// Parses the connector's own keys (`snow.*` and `reporter.*`) and ignores the rest.
-fn own(
+fn parse_own_keys(
     definition: &ConfigDef,
     mut given: BTreeMap<String, String>,
 ) -> Result<Config, Vec<Problem>> {
@@ -44,7 +44,7 @@ fn own(
 }
 
 fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), CommandError> {
-    let old = declared(file, own_name(file))?;
+    let old = declared(file, default_connector_name(file))?;
     let new = confluent::translate(&old.properties, last_poll, margin).map_err(|why| {
         CommandError::usage(format!("{} cannot be translated: {why}", file.display()))
     })?;
@@ -56,12 +56,12 @@ fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), Co
 
 /// Returns the problems that the new connector would report for the translated configuration.
 fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
-    let instances = Instances::new(anywhere());
+    let instances = Instances::new(allow_all_paths());
     let source = ServiceNowSource::new(instances.clone());
     let sink = ServiceNowSink::new(instances);
     let (Ok(problems) | Err(problems)) = match given.contains_key("snow.tables") {
-        true => own(source.config(), given).map(|config| source.problems(&config)),
-        false => own(sink.config(), given).map(|config| sink.problems(&config)),
+        true => parse_own_keys(source.config(), given).map(|config| source.problems(&config)),
+        false => parse_own_keys(sink.config(), given).map(|config| sink.problems(&config)),
     };
     problems
 }
@@ -69,13 +69,13 @@ fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
 async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), CommandError> {
     let VerifyArguments { file, alias, since, grace, records } = arguments;
     let secrets = local_secrets();
-    let instances = Instances::new(anywhere());
+    let instances = Instances::new(allow_all_paths());
     let config = secrets
         .reveal(&declared(file, "source")?.properties)
-        .and_then(|given| own(ServiceNowSource::new(instances.clone()).config(), given))
+        .and_then(|given| parse_own_keys(ServiceNowSource::new(instances.clone()).config(), given))
         .map_err(|problems| CommandError::usage(listed(&problems)))?;
     let mut check = Check::new(config, alias.as_deref(), since).map_err(failure)?;
-    records.iter().try_for_each(|file| take(&mut check, file))?;
+    records.iter().try_for_each(|file| read_records(&mut check, file))?;
     let mut progress = Progress::new();
     let report =
         check.compare(&instances, *grace, |rows| progress.say(&format!("{rows} rows read"))).await;
@@ -93,7 +93,8 @@ async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), Comma
              set"))
 }
 
-fn take(check: &mut Check, file: &Path) -> Result<(), CommandError> {
+/// Passes each non-empty line of a file to the check.
+fn read_records(check: &mut Check, file: &Path) -> Result<(), CommandError> {
     let unusable = |why: String| CommandError::usage(format!("{}: {why}", file.display()));
     let lines =
         BufReader::new(File::open(file).map_err(|error| unusable(error.to_string()))?).lines();
@@ -117,15 +118,15 @@ fn failure(error: ConnectorError) -> CommandError {
 }
 
 fn text(report: &Report) -> String {
-    let some = |ids: &BTreeSet<String>| {
-        let named: String = ids.iter().take(NAMED).map(|id| format!("  {id}")).collect();
-        format!("{}{named}{}", ids.len(), if ids.len() > NAMED { "  …" } else { "" })
+    let summarize = |ids: &BTreeSet<String>| {
+        let named: String = ids.iter().take(MAX_NAMED_IDS).map(|id| format!("  {id}")).collect();
+        format!("{}{named}{}", ids.len(), if ids.len() > MAX_NAMED_IDS { "  …" } else { "" })
     };
     output::facts(&[
         ("rows", format!("{}, up to {} UTC", report.rows, report.until)),
-        ("missing", some(&report.missing)),
-        ("stale", some(&report.stale)),
-        ("extra", some(&report.extra)),
+        ("missing", summarize(&report.missing)),
+        ("stale", summarize(&report.stale)),
+        ("extra", summarize(&report.extra)),
         ("duplicates", report.duplicates.to_string()),
         ("sha256", report.sha256.clone()),
     ])

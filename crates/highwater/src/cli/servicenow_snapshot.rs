@@ -43,14 +43,18 @@ impl<'a> Source<'a> {
         Ok(self.snapshots().await?.report(tables))
     }
 
-    pub(super) async fn request(&self, asked: &SnapshotArguments) -> Result<Value, CommandError> {
+    pub(super) async fn request(
+        &self,
+        arguments: &SnapshotArguments,
+    ) -> Result<Value, CommandError> {
         let id = jiff::Timestamp::now().as_millisecond().to_string();
         let request = Request {
-            tables: &asked.tables,
-            since: asked.since.as_deref(),
-            until: asked.until.as_deref(),
-            condition: asked.condition.as_deref(),
+            tables: &arguments.tables,
+            since: arguments.since.as_deref(),
+            until: arguments.until.as_deref(),
+            condition: arguments.condition.as_deref(),
         };
+        // Validates the request before the connector is stopped. `edit` plans it again from the final offsets.
         let (aliases, _) = self.snapshots().await?.request(&id, request).map_err(usage)?;
         let entries = |snapshots: Snapshots| snapshots.request(&id, request).map(|it| it.1);
         self.edit(&format!("snapshot {id}"), entries).await?;
@@ -95,6 +99,7 @@ impl<'a> Source<'a> {
         };
         let edited = edited.await;
 
+        // Restore the previous state even if the edit has failed.
         if !before.is(ConnectorState::Stopped) {
             let action = if before.is(ConnectorState::Paused) { "pause" } else { "resume" };
             self.api.call(Method::PUT, &self.path(action), None).await.map_err(|error| {

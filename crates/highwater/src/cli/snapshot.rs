@@ -24,45 +24,46 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maximum time for which `highwater snapshot --wait` keeps waiting while the connector's task is
 /// not running, such as during a restart.
-const GRACE: Duration = Duration::from_secs(60);
+const NOT_RUNNING_GRACE: Duration = Duration::from_secs(60);
 
 /// Maximum wait for a running task to report a snapshot job after it has accepted the snapshot
 /// request.
 const REPORT_GRACE: Duration = Duration::from_secs(15);
 
-pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CommandError> {
+pub(crate) async fn run(cli: &Cli, arguments: &SnapshotArguments) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
-    let name = &asked.connector;
-    let see = format!("highwater snapshot {} --status shows the progress", shell_word(name));
+    let name = &arguments.connector;
+    let status_hint =
+        format!("highwater snapshot {} --status shows the progress", shell_word(name));
     let servicenow = Source::find(&api, name).await;
-    if asked.cancel {
+    if arguments.cancel {
         let answer = match &servicenow {
             Some(source) => source.cancel().await?,
             None => api.call(Method::DELETE, &path(name), None).await?,
         };
         let text = format!(
-            "connector {name}: cancellation requested; {see}\n\
+            "connector {name}: cancellation requested; {status_hint}\n\
              The first snapshot of a PostgreSQL, MySQL or SQL Server connector cannot be cancelled, and continues."
         );
         return Ok(output::result(cli.output, &answer, &text)?);
     }
 
-    if asked.status || asked.tables.is_empty() {
-        let report = report(&api, name, servicenow.as_ref(), &asked.tables).await?;
+    if arguments.status || arguments.tables.is_empty() {
+        let report = report(&api, name, servicenow.as_ref(), &arguments.tables).await?;
         return Ok(output::result(cli.output, &report.json, &progress_text(&report.body))?);
     }
 
     let body = build!(SnapshotRequest {
-        tables: asked.tables.clone(),
-        condition: asked.condition.clone()
+        tables: arguments.tables.clone(),
+        condition: arguments.condition.clone()
     });
-    let earlier = match asked.wait {
+    let earlier = match arguments.wait {
         true => report(&api, name, servicenow.as_ref(), &[]).await?.body,
         false => SnapshotProgress::default(),
     };
     let answer = match &servicenow {
-        Some(source) => source.request(asked).await?,
-        None if asked.since.is_some() || asked.until.is_some() => {
+        Some(source) => source.request(arguments).await?,
+        None if arguments.since.is_some() || arguments.until.is_some() => {
             return Err(CommandError::usage(
                 "--since and --until apply only to ServiceNow; use --where",
             ));
@@ -70,19 +71,23 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), Comm
         None => api.call(Method::POST, &path(name), Some(&json!(body))).await?,
     };
     let accepted: SnapshotAccepted = decode(&answer)?;
-    if asked.wait {
-        let flags = [("since", &asked.since), ("until", &asked.until), ("where", &asked.condition)];
+    if arguments.wait {
+        let flags = [
+            ("since", &arguments.since),
+            ("until", &arguments.until),
+            ("where", &arguments.condition),
+        ];
         let flag = |(flag, value): (_, &Option<String>)| {
             Some(format!(" --{flag} {}", shell_word(value.as_ref()?)))
         };
         let flags: String = flags.into_iter().filter_map(flag).collect();
-        let request = Request { accepted, earlier, flags, taken: Vec::new() };
+        let request = AwaitedRequest { accepted, earlier, flags, seen_tables: Vec::new() };
         return wait(&api, name, servicenow.as_ref(), request, cli.output).await;
     }
 
     let tables = accepted.tables.join(", ");
     let id = accepted.request;
-    let text = format!("connector {name}: snapshot of {tables} requested as {id}; {see}");
+    let text = format!("connector {name}: snapshot of {tables} requested as {id}; {status_hint}");
     Ok(output::result(cli.output, &answer, &text)?)
 }
 
@@ -102,23 +107,27 @@ async fn report(
     }
 
     let mut report = fetch(api, &path(name)).await?;
-    let is = |entry: &TableSnapshot, name: &str| {
+    let has_name = |entry: &TableSnapshot, name: &str| {
         let table = entry.table.to_lowercase();
         let name = name.to_lowercase();
         table == name || table.ends_with(&format!(".{name}"))
     };
     if !named.is_empty() {
         let Received::<SnapshotProgress> { body, json, .. } = &mut report;
+        // The decoded entries and their original JSON are filtered together, so that their indexes still match.
         let both = body.tables.drain(..).zip(items(&json["tables"]).to_vec());
         let (tables, sent): (_, Vec<_>) =
-            both.filter(|(entry, _)| named.iter().any(|name| is(entry, name))).unzip();
+            both.filter(|(entry, _)| named.iter().any(|name| has_name(entry, name))).unzip();
         (body.tables, json["tables"]) = (tables, sent.into());
     }
     Ok(report)
 }
 
 /// Returns one of a report's entries as the server sent it.
-fn as_sent<'a>(report: &'a Received<SnapshotProgress>, entry: &TableSnapshot) -> Option<&'a Value> {
+fn entry_json<'a>(
+    report: &'a Received<SnapshotProgress>,
+    entry: &TableSnapshot,
+) -> Option<&'a Value> {
     report.json["tables"].get(report.body.tables.iter().position(|own| own == entry)?)
 }
 
@@ -154,7 +163,7 @@ enum RequestState {
 }
 
 /// A snapshot request whose completion `--wait` waits for.
-struct Request {
+struct AwaitedRequest {
     /// The server's answer to the request.
     accepted: SnapshotAccepted,
     /// The snapshot progress report from just before this request was sent.
@@ -163,7 +172,7 @@ struct Request {
     /// suggests.
     flags: String,
     /// The tables whose snapshot job for this request has appeared in a progress report.
-    taken: Vec<String>,
+    seen_tables: Vec<String>,
 }
 
 fn entries<'a>(
@@ -173,7 +182,8 @@ fn entries<'a>(
     report.tables.iter().filter(move |entry| entry.table == *table)
 }
 
-impl Request {
+impl AwaitedRequest {
+    /// Derives the request's state from a progress report, and records the tables whose jobs have appeared.
     fn state(&mut self, report: &SnapshotProgress) -> RequestState {
         let id = &self.accepted.request;
         if report.pending_requests.contains(id) {
@@ -185,8 +195,8 @@ impl Request {
         let mut is_running = false;
         for table in &self.accepted.tables {
             let own = entries(report, table).find(|entry| entry.request.as_ref() == Some(id));
-            if own.is_some() && !self.taken.contains(table) {
-                self.taken.push(table.clone());
+            if own.is_some() && !self.seen_tables.contains(table) {
+                self.seen_tables.push(table.clone());
             }
             match own.or_else(|| entries(report, table).next()) {
                 // A report shows only a table's first job, so this request's may be waiting after it.
@@ -209,10 +219,12 @@ impl Request {
     /// A later request counts because its job can replace the job or the entry of this request.
     fn is_own_or_later(&self, entry: &TableSnapshot) -> bool {
         let table = &entry.table;
+        // The entry can belong to an earlier request if, before this one was sent, a request was pending, the table
+        // had an unfinished job, or the table already had this entry.
         let may_be_earlier = !self.earlier.pending_requests.is_empty()
             || entries(&self.earlier, table)
                 .any(|old| old.state.is_open() || old.request == entry.request);
-        self.taken.contains(table) || entry.request.is_some() && !may_be_earlier
+        self.seen_tables.contains(table) || entry.request.is_some() && !may_be_earlier
     }
 }
 
@@ -230,7 +242,7 @@ async fn wait(
     api: &Api,
     name: &str,
     servicenow: Option<&Source<'_>>,
-    mut request: Request,
+    mut request: AwaitedRequest,
     format: Output,
 ) -> Result<(), CommandError> {
     let mut progress = output::Progress::new();
@@ -242,8 +254,9 @@ async fn wait(
         let state = request.state(&report.body);
         if let RequestState::Ended(tables) = state {
             progress.end();
-            let sent: Vec<_> = tables.iter().map(|entry| as_sent(&report, entry)).collect();
-            let result = json!({ "request": request.accepted.request, "tables": sent });
+            let entries_json: Vec<_> =
+                tables.iter().map(|entry| entry_json(&report, entry)).collect();
+            let result = json!({ "request": request.accepted.request, "tables": entries_json });
             let ended = build!(SnapshotProgress { tables });
             output::result(format, &result, &progress_text(&ended))?;
             return failure(name, &ended.tables, &request.flags).map_or(Ok(()), Err);
@@ -252,20 +265,22 @@ async fn wait(
         let states = part_states(status);
         let is_final =
             |state: &ConnectorState| state.is_inactive() || *state == ConnectorState::Failed;
-        let idle = states.iter().find(|state| **state != Some(ConnectorState::Running));
-        if idle.is_none() && state == RequestState::Running {
+        let not_running = states.iter().find(|state| **state != Some(ConnectorState::Running));
+        if not_running.is_none() && state == RequestState::Running {
             last_healthy = Instant::now();
         } else if let RequestState::Unreported(table) = &state
-            && idle.is_none()
+            && not_running.is_none()
             && last_healthy.elapsed() > REPORT_GRACE
         {
-            return Err(dropped(name, table, &request));
-        } else if states.iter().flatten().any(is_final) || last_healthy.elapsed() > GRACE {
+            return Err(unreported_error(name, table, &request));
+        } else if states.iter().flatten().any(is_final)
+            || last_healthy.elapsed() > NOT_RUNNING_GRACE
+        {
             let what = format!(
                 "connector {name} is not running: it is {}",
-                idle.map_or_else(|| "restarting".to_owned(), or_dash)
+                not_running.map_or_else(|| "restarting".to_owned(), or_dash)
             );
-            let is_halted = matches!(idle, Some(Some(state)) if state.is_inactive());
+            let is_halted = matches!(not_running, Some(Some(state)) if state.is_inactive());
             let command = if is_halted { "resume" } else { "show" };
             return Err(incomplete(what)
                 .kept("the request, which continues when the connector runs")
@@ -297,7 +312,8 @@ fn failure(name: &str, tables: &[TableSnapshot], flags: &str) -> Option<CommandE
     Some(error)
 }
 
-fn dropped(name: &str, table: &str, request: &Request) -> CommandError {
+/// Returns the error for a request that the task has accepted, but for which it reports no job.
+fn unreported_error(name: &str, table: &str, request: &AwaitedRequest) -> CommandError {
     let id = &request.accepted.request;
     let quoted = shell_word(name);
     incomplete(format!(
@@ -329,9 +345,9 @@ mod tests {
 
     /// Returns a snapshot request with id 2 for table `a`. `earlier` is the progress report from
     /// before the request.
-    fn request(earlier: SnapshotProgress) -> Request {
+    fn request(earlier: SnapshotProgress) -> AwaitedRequest {
         let accepted = decode(&json!({"request": "2", "tables": ["a"]})).unwrap();
-        Request { accepted, earlier, flags: String::new(), taken: Vec::new() }
+        AwaitedRequest { accepted, earlier, flags: String::new(), seen_tables: Vec::new() }
     }
 
     fn state(pending: &[&str], tables: &[(&str, &str, &str)]) -> RequestState {

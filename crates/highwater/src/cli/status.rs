@@ -64,7 +64,8 @@ fn require_no_attention(overview: &ServerOverview) -> Result<(), CommandError> {
         .remedy("follow the advice of each problem, then run highwater status --check again"))
 }
 
-/// An older server reports only the condition.
+/// Returns true if a pipeline needs a person. For an older server, which reports only the condition, that is
+/// any pipeline that is not running.
 fn needs_attention(pipeline: &PipelineOverview) -> bool {
     pipeline.needs_attention.unwrap_or(pipeline.condition != Condition::Running)
 }
@@ -140,9 +141,10 @@ fn disk(log: &LogOverview) -> String {
         let address = safe(or_dash(&log.bootstrap));
         return format!("the log is in Kafka at {address}; highwater doctor checks its disks");
     };
-    let known = |bytes: &Option<Option<String>>| size(bytes.as_ref()?.as_deref());
-    let limit = known(&log.limit_bytes).map(|limit| format!(" of {limit}")).unwrap_or_default();
-    let volume = known(&log.volume_free_bytes).zip(known(&log.volume_bytes));
+    let format_size = |bytes: &Option<Option<String>>| size(bytes.as_ref()?.as_deref());
+    let limit =
+        format_size(&log.limit_bytes).map(|limit| format!(" of {limit}")).unwrap_or_default();
+    let volume = format_size(&log.volume_free_bytes).zip(format_size(&log.volume_bytes));
     let volume = volume.map(|(free, all)| format!("; its volume has {free} of {all} free"));
     format!("the log uses {used}{limit}{}", volume.unwrap_or_default())
 }
@@ -161,7 +163,7 @@ fn error_lines(
 ) -> Vec<(&'static str, String)> {
     let Some(error) = error.as_ref().map(ErrorObject::details) else { return Vec::new() };
     let mut lines = vec![("error", safe(format!("{}: {}", error.code, error.what)))];
-    // This error names only the symptom.
+    // `TASK_STANDS_STILL` names only the symptom, so the task's activity is added.
     let activity = activity.filter(|_| error.code == "TASK_STANDS_STILL");
     lines.extend(activity.map(|activity| ("doing", safe(activity))));
     let since = since.as_ref().and_then(|since| since.parse::<jiff::Timestamp>().ok());
@@ -171,7 +173,7 @@ fn error_lines(
     lines
 }
 
-/// Formats a pipeline's condition, and the concerns that the sections of its steps do not have.
+/// Formats a pipeline's condition, and those of its concerns that the sections of its connectors and streams omit.
 fn pipeline_problems(pipeline: &PipelineOverview) -> Option<String> {
     let sentence = pipeline.sentence.as_deref()?;
     let mut lines = vec![("state", format!("{}: {sentence}", pipeline.condition))];
@@ -226,6 +228,7 @@ fn stream_problems(stream: &StreamStatus) -> Option<String> {
     section(&format!("stream {}", stream.name), &lines)
 }
 
+/// Formats a pipeline's row. A step is one of its connectors or streams; its state is shown unless it is running.
 fn pipeline_row(pipeline: &PipelineOverview) -> Vec<String> {
     let name = |name: &String| output::cut(safe(name), NAME_WIDTH);
     let step = |step: &Step| match step.condition {

@@ -27,7 +27,7 @@ impl Terminal {
         Self { format, is_verbose: true }
     }
 
-    /// Returns the terminal of a command. Those that create a pipeline are brief without `--verbose`.
+    /// Returns the terminal of a command. Commands that create a pipeline are brief without `--verbose`.
     pub(super) fn of(cli: &Cli) -> Self {
         let is_verbose = match &cli.command {
             Command::Capture(arguments) => arguments.verbose,
@@ -80,7 +80,7 @@ impl Operator for Terminal {
     }
 
     fn ask_password(&self, prompt: &str) -> std::io::Result<String> {
-        super::users::typed(prompt)
+        super::users::read_without_echo(prompt)
     }
 
     fn confirm(&self, question: &str) -> Result<Option<bool>, CommandError> {
@@ -105,7 +105,8 @@ impl Operator for Terminal {
 /// The progress line, which only a terminal shows.
 struct StepDisplay {
     line: output::Progress,
-    /// Whether the next wait of a comparison gets a line of its own, so that a log shows it too.
+    /// Whether the next message about a comparison's wait is also printed as a permanent line. Redirected output
+    /// would otherwise not show it.
     explains_wait: bool,
 }
 

@@ -12,7 +12,7 @@ use crate::output::{self, Output};
 
 /// Substrings of property names whose values may be secrets, in addition to those that the worker
 /// recognizes.
-const SUSPECT: [&str; 6] = ["license", "api.key", "ssl", "sasl", "wallet", "properties"];
+const SECRET_KEY_PARTS: [&str; 6] = ["license", "api.key", "ssl", "sasl", "wallet", "properties"];
 
 /// Prints the new configuration in the format of a connector file.
 pub(crate) fn print(name: &str, new: &Translation) -> std::io::Result<()> {
@@ -23,7 +23,7 @@ pub(crate) fn print(name: &str, new: &Translation) -> std::io::Result<()> {
 pub(crate) fn report(output: Output, old: &BTreeMap<String, String>, new: &Translation) {
     let mut lines: Vec<&Translated> = new.report.iter().collect();
     lines.sort_by_key(|line| (line.fate, &line.key));
-    let value = |line: &Translated| old.get(&line.key).map(|value| shown(&line.key, value));
+    let value = |line: &Translated| old.get(&line.key).map(|value| mask_secret(&line.key, value));
     let entry = |line: &&Translated| json!({ "property": line.key, "value": value(line), "fate": line.fate.text(), "note": line.note });
     let row = |line: &&Translated| {
         let given = format!("{}={}", line.key, value(line).unwrap_or("(its default)"));
@@ -39,10 +39,11 @@ pub(crate) fn report(output: Output, old: &BTreeMap<String, String>, new: &Trans
 
 /// Masks a value that may be a secret, because reports get shared. A URL may contain credentials,
 /// and any value may contain a password.
-fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+fn mask_secret<'a>(key: &str, value: &'a str) -> &'a str {
     let is_secret = highwater_worker::is_suspect(key)
-        || SUSPECT.iter().any(|part| key.to_lowercase().contains(part))
+        || SECRET_KEY_PARTS.iter().any(|part| key.to_lowercase().contains(part))
         || value.to_lowercase().contains("password")
+        // `:@` is part of Oracle's JDBC URL without credentials, as in `jdbc:oracle:thin:@host`.
         || value.replace(":@", "").contains('@');
     if is_secret { "********" } else { value }
 }
@@ -62,11 +63,11 @@ pub(crate) fn complete(
     let manual = new
         .with(PropertyOutcome::Manual)
         .map(|line| Problem::new(&line.key, format!("({})", line.note)));
-    let left: Vec<Problem> = manual.chain(refused).collect();
-    if left.is_empty() {
+    let unresolved: Vec<Problem> = manual.chain(refused).collect();
+    if unresolved.is_empty() {
         return Ok(());
     }
-    Err(CommandError::new(Exit::Usage, code, listed(&left))
+    Err(CommandError::new(Exit::Usage, code, listed(&unresolved))
         .kept("all other properties were translated and printed")
         .remedy("complete the configuration manually, then run highwater connector validate --file FILE"))
 }
@@ -90,9 +91,12 @@ mod tests {
             ("database.url", "jdbc:oracle:thin:scott/hush@db:1521/X"),
             ("database.url", "jdbc:oracle:thin:@db:1521/X?oracle.net.wallet_password=hush"),
         ] {
-            assert!(!shown(key, value).contains("hush"), "{value}");
+            assert!(!mask_secret(key, value).contains("hush"), "{value}");
         }
-        assert_eq!(shown("database.url", "jdbc:oracle:thin:@db:1/X"), "jdbc:oracle:thin:@db:1/X");
+        assert_eq!(
+            mask_secret("database.url", "jdbc:oracle:thin:@db:1/X"),
+            "jdbc:oracle:thin:@db:1/X"
+        );
     }
 
     #[test]

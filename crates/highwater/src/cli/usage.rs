@@ -41,14 +41,16 @@ fn failure(text: &str, arguments: &[String]) -> CommandError {
         false => text.replace(argument, &mask_connection_string(argument)),
     };
     let text = &arguments.iter().fold(text.to_owned(), masked);
+
     let words = arguments.iter().skip(1).map(String::as_str);
-    let given = [&["highwater"][..], &words.collect::<Vec<_>>()].concat().join(" ");
-    let (what, usage) = text.split_once("Usage: ").unwrap_or((text, &given));
+    let command_line = [&["highwater"][..], &words.collect::<Vec<_>>()].concat().join(" ");
+    let (what, usage) = text.split_once("Usage: ").unwrap_or((text, &command_line));
     let lines = what.trim_start_matches("error: ").lines().map(str::trim);
     let what: Vec<&str> = lines
         .filter(|line| !line.is_empty() && !line.starts_with("For more information"))
         .filter(|line| !is_misleading(line, what))
         .collect();
+
     let is_command = |word: &&str| {
         !word.starts_with('-') && word.chars().all(|it| it.is_ascii_lowercase() || it == '-')
     };
@@ -59,6 +61,7 @@ fn failure(text: &str, arguments: &[String]) -> CommandError {
 /// Returns true if `line` is a clap suggestion for a word that looks similar but means something
 /// else, such as `set` for `reset`.
 fn is_misleading(line: &str, message: &str) -> bool {
+    // clap quotes words with `'`. The first one in the message is the word that the user typed.
     let quoted =
         |text| str::split(text, '\'').skip(1).step_by(2).map(|it| it.trim_start_matches('-'));
     let typed = quoted(message).next().unwrap_or_default();
@@ -71,12 +74,12 @@ fn is_misleading(line: &str, message: &str) -> bool {
 fn joined(lines: &[&str]) -> String {
     let mut text = String::new();
     for line in lines {
-        let between = match text.chars().last() {
+        let separator = match text.chars().last() {
             None => "",
             Some(':') => " ",
             Some(_) => "; ",
         };
-        text.push_str(between);
+        text.push_str(separator);
         text.push_str(line);
     }
     text

@@ -17,7 +17,7 @@ use crate::output::{self, Output};
 use crate::settings;
 
 /// Maximum size of a password input, in bytes.
-const LONGEST_INPUT: u64 = 64 << 10;
+const MAX_INPUT_BYTES: u64 = 64 << 10;
 
 pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CommandError> {
     let file = UsersFile::new(path(arguments)?);
@@ -50,13 +50,13 @@ fn path(arguments: &UserArguments) -> Result<PathBuf, CommandError> {
 fn list(file: &UsersFile, output: Output) -> Result<(), CommandError> {
     let contents = file.read().map_err(command_error)?;
     let users: Vec<&User> = contents.users.iter().collect();
-    let document = users.iter().map(|user| shown(user)).collect();
+    let document = users.iter().map(|user| user_json(user)).collect();
     let rows: Vec<Vec<String>> = users.iter().map(|user| row(user)).collect();
     let text = output::columns(&["USER", "ROLE", "PASSWORD", "TOKENS", "GRANTS"], &rows);
     Ok(output::result(output, &document, &text)?)
 }
 
-fn shown(user: &User) -> Value {
+fn user_json(user: &User) -> Value {
     json!({
         "user": user.name,
         "role": user.role.map(Role::name),
@@ -75,12 +75,12 @@ fn row(user: &User) -> Vec<String> {
     vec![user.name.clone(), role.to_owned(), password.to_owned(), tokens, grants.join("; ")]
 }
 
-fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, CommandError> {
-    let name = &asked.name;
+fn add(file: &UsersFile, arguments: &UserAdd) -> Result<String, CommandError> {
+    let name = &arguments.name;
     check_name(name).map_err(command_error)?;
-    let grants = grants(&asked.grants)?;
-    let verifiers = if asked.no_password { Vec::new() } else { verifiers(&asked.source)? };
-    let role = asked.role.map(role);
+    let grants = grants(&arguments.grants)?;
+    let verifiers = if arguments.no_password { Vec::new() } else { verifiers(&arguments.source)? };
+    let role = arguments.role.map(role);
     let tokens = Vec::new();
     let user = User { name: name.clone(), role, grants, verifiers, tokens };
     let put = |users: &mut Users| match users.get(name) {
@@ -106,24 +106,24 @@ fn set_password(
     ))
 }
 
-fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CommandError> {
-    let given = grants(&asked.grants)?;
-    let taken = grants(&asked.revoke)?;
-    edit(file, &asked.name, |user| {
-        user.grants.retain(|grant| !taken.contains(grant));
+fn change(file: &UsersFile, arguments: &UserChange) -> Result<String, CommandError> {
+    let granted = grants(&arguments.grants)?;
+    let revoked = grants(&arguments.revoke)?;
+    edit(file, &arguments.name, |user| {
+        user.grants.retain(|grant| !revoked.contains(grant));
         // Keep existing grants in order. A stream position relies on that order to detect that
         // grants were only added.
-        for grant in given {
+        for grant in granted {
             if !user.grants.contains(&grant) {
                 user.grants.push(grant);
             }
         }
-        if asked.no_role {
+        if arguments.no_role {
             user.role = None;
         }
-        user.role = asked.role.map(role).or(user.role);
+        user.role = arguments.role.map(role).or(user.role);
     })?;
-    Ok(format!("user {} is changed", asked.name))
+    Ok(format!("user {} is changed", arguments.name))
 }
 
 fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<(), CommandError> {
@@ -139,11 +139,11 @@ fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<
 
 /// Creates an authentication token for a user. With `--to-file`, writes the file before activating
 /// the token, so that a failed write does not leave an unusable token active.
-fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CommandError> {
-    let UserToken { name, label, to_file, .. } = asked;
-    let (token, new) = Token::mint(label).map_err(command_error)?;
-    let there = file.read().map_err(command_error)?;
-    let user = there
+fn token(file: &UsersFile, arguments: &UserToken, output: Output) -> Result<(), CommandError> {
+    let UserToken { name, label, to_file, .. } = arguments;
+    let (token, secret) = Token::mint(label).map_err(command_error)?;
+    let contents = file.read().map_err(command_error)?;
+    let user = contents
         .users
         .get(name)
         .ok_or_else(|| AccessError::Unknown { name: name.clone() })
@@ -162,12 +162,12 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), Comm
     let mut document = json!({ "done": done, "users_file": file.path() });
     let text = match to_file {
         Some(path) => {
-            keep(path, new.reveal())?;
+            write_secret_file(path, secret.reveal())?;
             format!("{done}, in {}", path.display())
         }
         None => {
-            document["token"] = json!(new.reveal());
-            new.reveal().to_owned()
+            document["token"] = json!(secret.reveal());
+            secret.reveal().to_owned()
         }
     };
     edit(file, name, |user| user.tokens.push(token))?;
@@ -175,7 +175,7 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), Comm
 }
 
 /// Writes a secret to a new file that only its owner can read.
-fn keep(path: &Path, secret: &str) -> Result<(), CommandError> {
+fn write_secret_file(path: &Path, secret: &str) -> Result<(), CommandError> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
     let mut options = std::fs::OpenOptions::new();
@@ -189,15 +189,15 @@ fn keep(path: &Path, secret: &str) -> Result<(), CommandError> {
     })
 }
 
-fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, CommandError> {
-    let UserToken { name, label, .. } = asked;
-    let mut gone = false;
+fn revoke(file: &UsersFile, arguments: &UserToken) -> Result<String, CommandError> {
+    let UserToken { name, label, .. } = arguments;
+    let mut was_removed = false;
     edit(file, name, |user| {
         let before = user.tokens.len();
         user.tokens.retain(|token| token.label() != label);
-        gone = user.tokens.len() < before;
+        was_removed = user.tokens.len() < before;
     })?;
-    if gone {
+    if was_removed {
         return Ok(format!("user {name} has no token {label} any more"));
     }
     let name = name.clone();
@@ -240,53 +240,53 @@ fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, CommandError> {
 /// argument, because every user of the machine can see arguments.
 fn password(source: &PasswordSource) -> Result<Password, CommandError> {
     let bytes = match (&source.password_file, &source.password_env) {
-        (Some(path), _) => of_file(path)?,
+        (Some(path), _) => read_password_file(path)?,
         (None, Some(variable)) => std::env::var(variable)
             .map_err(|_| {
                 CommandError::usage(format!("environment variable {variable} is not set"))
             })?
             .into_bytes(),
-        (None, None) if std::io::stdin().is_terminal() => asked_for()?,
-        (None, None) => all(std::io::stdin())?,
+        (None, None) if std::io::stdin().is_terminal() => prompt_for_password()?,
+        (None, None) => read_limited(std::io::stdin())?,
     };
     let end = bytes.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r')).map_or(0, |at| at + 1);
     Ok(Password::new(&bytes[..end]))
 }
 
-fn of_file(path: &Path) -> Result<Vec<u8>, CommandError> {
+fn read_password_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     let failed = |error| {
         CommandError::usage(format!("{} cannot be read: {error}", path.display()))
             .remedy("specify a file that contains only the password")
     };
-    std::fs::File::open(path).and_then(all).map_err(failed)
+    std::fs::File::open(path).and_then(read_limited).map_err(failed)
 }
 
-fn all(input: impl std::io::Read) -> std::io::Result<Vec<u8>> {
+fn read_limited(input: impl std::io::Read) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    input.take(LONGEST_INPUT).read_to_end(&mut bytes)?;
+    input.take(MAX_INPUT_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Prompts for the password twice, with echo disabled.
-fn asked_for() -> Result<Vec<u8>, CommandError> {
-    let first = typed("Password: ")?;
-    if typed("Repeat password: ")? != first {
+fn prompt_for_password() -> Result<Vec<u8>, CommandError> {
+    let first = read_without_echo("Password: ")?;
+    if read_without_echo("Repeat password: ")? != first {
         return Err(CommandError::usage("the passwords do not match"));
     }
     Ok(first.into_bytes())
 }
 
-pub(super) fn typed(prompt: &str) -> std::io::Result<String> {
+pub(super) fn read_without_echo(prompt: &str) -> std::io::Result<String> {
     use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
     let stdin = std::io::stdin();
-    let shown = tcgetattr(&stdin)?;
-    let mut hidden = shown.clone();
+    let original_modes = tcgetattr(&stdin)?;
+    let mut hidden = original_modes.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     output::note(prompt);
     tcsetattr(&stdin, OptionalActions::Flush, &hidden)?;
     let mut line = String::new();
     let read = stdin.read_line(&mut line);
-    tcsetattr(&stdin, OptionalActions::Flush, &shown)?;
+    tcsetattr(&stdin, OptionalActions::Flush, &original_modes)?;
     read?;
     Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }
@@ -356,7 +356,7 @@ mod tests {
         change(&file, &changed).unwrap();
         let ann = file.read().unwrap().users.get("ann").cloned().unwrap();
         assert_eq!(row(&ann), ["ann", "-", "set", "none", "write topic a"]);
-        assert!(!shown(&ann).to_string().contains("SCRAM"));
+        assert!(!user_json(&ann).to_string().contains("SCRAM"));
         let (_dir, source) = of("another horse");
         set_password(&file, "ann", &source).unwrap();
         let new = file.read().unwrap().users.get("ann").cloned().unwrap();

@@ -28,13 +28,13 @@ pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), Comma
             for id in status.tasks.iter().filter_map(|task| task.id) {
                 let path = own_path(connector, &format!("/tasks/{id}/attempts"));
                 let answer: Received<Attempts> = fetch(&api, &path).await?;
-                let sent = items(&answer.json["attempts"]).iter().cloned();
-                attempts.extend(answer.body.attempts.into_iter().zip(sent));
+                let raw_json = items(&answer.json["attempts"]).iter().cloned();
+                attempts.extend(answer.body.attempts.into_iter().zip(raw_json));
             }
 
             attempts.sort_by(|(one, _), (other, _)| other.at.cmp(&one.at));
-            let (attempts, sent): (Vec<_>, Vec<_>) = attempts.into_iter().unzip();
-            Ok(output::result(cli.output, &json!({ "attempts": sent }), &table(&attempts))?)
+            let (attempts, raw_json): (Vec<_>, Vec<_>) = attempts.into_iter().unzip();
+            Ok(output::result(cli.output, &json!({ "attempts": raw_json }), &table(&attempts))?)
         }
     }
 }

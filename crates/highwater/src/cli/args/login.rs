@@ -10,7 +10,7 @@ use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
 
 /// Maximum size of a password or token file, in bytes.
-const LONGEST: u64 = 64 << 10;
+const MAX_SECRET_BYTES: u64 = 64 << 10;
 
 /// Environment variable that contains the token.
 const TOKEN: &str = "HIGHWATER_TOKEN";
@@ -51,11 +51,11 @@ impl LoginArguments {
     /// Returns the `Authorization` header for requests, or `None` if no credentials are given.
     pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, CommandError> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
-        let said = match (&self.token_file, &self.login) {
-            (Some(path), _) => Authorization::Bearer(secret(path)?.into()),
+        let credentials = match (&self.token_file, &self.login) {
+            (Some(path), _) => Authorization::Bearer(read_secret(path)?.into()),
             (None, Some(name)) => {
                 let password = match &self.login_password_file {
-                    Some(path) => secret(path)?,
+                    Some(path) => read_secret(path)?,
                     None => variable(PASSWORD).ok_or_else(no_password)?,
                 };
                 if name.contains(':') {
@@ -71,13 +71,14 @@ impl LoginArguments {
                 None => return Ok(None),
             },
         };
-        let unfit = || {
+        let invalid_characters = || {
             CommandError::usage(
                 "the token or user name has characters that are not allowed in an HTTP \
              header",
             )
         };
-        let mut value = HeaderValue::try_from(said.to_header().as_str()).map_err(|_| unfit())?;
+        let mut value = HeaderValue::try_from(credentials.to_header().as_str())
+            .map_err(|_| invalid_characters())?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
@@ -105,13 +106,13 @@ fn no_password() -> CommandError {
 }
 
 /// Reads a secret from a file, without trailing line breaks.
-fn secret(path: &Path) -> Result<String, CommandError> {
+fn read_secret(path: &Path) -> Result<String, CommandError> {
     let failed = |why: String| {
         CommandError::usage(format!("{} cannot be read: {why}", path.display()))
             .remedy("specify a file that contains only the secret")
     };
     let metadata = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;
-    if metadata.is_file() && metadata.len() > LONGEST {
+    if metadata.is_file() && metadata.len() > MAX_SECRET_BYTES {
         return Err(failed("the file is too large for a password or token".to_owned()));
     }
     let text = std::fs::File::open(path)

@@ -74,6 +74,8 @@ impl Cli {
         let matches = Self::command().try_get_matches()?;
         let topic = matches.subcommand_matches("topic");
         let bootstrap = topic.and_then(|topic| topic.value_source("bootstrap"));
+        // `ValueSource` is ordered: default, environment, command line. `--url` wins only if it comes from
+        // a higher source than `--bootstrap`.
         let url_selects_brokers =
             matches.value_source("url") > bootstrap.or(Some(ValueSource::DefaultValue));
         let mut cli = Self { url_selects_brokers, ..Self::from_arg_matches(&matches)? };

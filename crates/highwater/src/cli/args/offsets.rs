@@ -94,6 +94,7 @@ impl SetOffset {
             if word.contains('=') {
                 fields.push(word.clone());
             } else if self.allow_skip.is_none() || count.replace(word).is_some() {
+                // A word without `=` can only be the count of `--allow-skip`, and there is only one count.
                 return Err(CommandError::usage(format!("{word} is not FIELD=VALUE"))
                     .remedy("write a field as FIELD=VALUE, or pass a position with --to"));
             }

@@ -22,7 +22,7 @@ use crate::cli::doctor;
 use crate::output::{self, Report, shell_word};
 
 pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CommandError> {
-    let declaration = unambiguous(file, own_name(file))?;
+    let declaration = read_unambiguous(file, default_connector_name(file))?;
     let update = update_command(&declaration.name, file);
     let created = api.call(Method::POST, "/connectors", Some(&declaration.request())).await;
     let created = created.map_err(|error| match error.code.as_str() {
@@ -62,13 +62,13 @@ pub(crate) async fn update(
     file: &Path,
     wait: Wait,
 ) -> Result<Report, CommandError> {
-    let Declaration { name: given, properties, .. } = unambiguous(file, name)?;
-    if given != name {
-        let what = format!("{} configures connector {given}, not {name}", file.display());
-        return Err(CommandError::usage(what).remedy(update_command(&given, file)));
+    let Declaration { name: name_in_file, properties, .. } = read_unambiguous(file, name)?;
+    if name_in_file != name {
+        let what = format!("{} configures connector {name_in_file}, not {name}", file.display());
+        return Err(CommandError::usage(what).remedy(update_command(&name_in_file, file)));
     }
     api.get(&format!("/connectors/{}", segment(name))).await?;
-    preview_copy(api, name, &json!(properties)).await;
+    warn_about_copy_change(api, name, &json!(properties)).await;
     let (info, watch) = reconfigure(api, Method::PUT, name, &json!(properties), wait.wait).await?;
     report(&watch, (info, "configuration changed"), wait, &update_command(name, file)).await
 }
@@ -88,15 +88,16 @@ pub(crate) async fn patch(
     {
         config.extend(patch.clone());
         config.retain(|_, value| !value.is_null());
-        preview_copy(api, name, &config.into()).await;
+        warn_about_copy_change(api, name, &config.into()).await;
     }
     let patch = patch.into();
     let (info, watch) = reconfigure(api, Method::PATCH, name, &patch, wait.wait).await?;
     report(&watch, (info, "configuration changed"), wait, &super::retry_commands(name)).await
 }
 
-/// Prints the warnings about an edit of a webhook's copy, which need the settings that it replaces.
-async fn preview_copy(api: &Api, name: &str, config: &Value) {
+/// Prints the warnings about a change to a webhook with `http.mode=copy`. It runs before the change, because
+/// the server compares the new settings with the stored ones.
+async fn warn_about_copy_change(api: &Api, name: &str, config: &Value) {
     if config["http.mode"] == "copy" {
         drop(check(api, name, config, false).await);
     }
@@ -107,7 +108,8 @@ pub(crate) async fn validate(
     file: &Path,
     connect: bool,
 ) -> Result<Report, CommandError> {
-    let Declaration { name, properties, .. } = unambiguous(file, own_name(file))?;
+    let Declaration { name, properties, .. } =
+        read_unambiguous(file, default_connector_name(file))?;
     let findings = check(api, &name, &json!(properties), connect).await?;
     let source = match &findings {
         Some(findings) => {
@@ -135,15 +137,15 @@ pub(crate) async fn plugins(api: &Api, all: bool) -> Result<Report, CommandError
 }
 
 /// Returns the default connector name: the file's stem, or an empty string for standard input.
-pub(crate) fn own_name(file: &Path) -> &str {
+pub(crate) fn default_connector_name(file: &Path) -> &str {
     let stem = file.file_stem().and_then(|stem| stem.to_str());
     stem.filter(|stem| *stem != "-").unwrap_or_default()
 }
 
-/// Reads a connector configuration file, and prints a warning for each ambiguous entry. `unnamed`
+/// Reads a connector configuration file, and prints a warning for each ambiguous entry. `default_name`
 /// is the connector name to use if the file specifies none.
-pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CommandError> {
-    let declaration = parse(file, unnamed)?;
+pub(crate) fn declared(file: &Path, default_name: &str) -> Result<Declaration, CommandError> {
+    let declaration = parse(file, default_name)?;
     for ambiguity in &declaration.ambiguities {
         output::note(&format!("warning  {}: {ambiguity}", file.display()));
     }
@@ -152,16 +154,16 @@ pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, Comman
 
 /// Reads a connector file in order to run the connector. Fails if the file's contents are
 /// ambiguous.
-fn unambiguous(file: &Path, unnamed: &str) -> Result<Declaration, CommandError> {
-    let declaration = parse(file, unnamed)?;
+fn read_unambiguous(file: &Path, default_name: &str) -> Result<Declaration, CommandError> {
+    let declaration = parse(file, default_name)?;
     match declaration.ambiguities.as_slice() {
         [] => Ok(declaration),
         ambiguities => Err(invalid_file(file, &ambiguities.join("; "))),
     }
 }
 
-fn parse(file: &Path, unnamed: &str) -> Result<Declaration, CommandError> {
-    Declaration::read(file, &read(file)?, unnamed).map_err(|cause| invalid_file(file, &cause))
+fn parse(file: &Path, default_name: &str) -> Result<Declaration, CommandError> {
+    Declaration::read(file, &read(file)?, default_name).map_err(|cause| invalid_file(file, &cause))
 }
 
 fn invalid_file(file: &Path, cause: &str) -> CommandError {
@@ -193,7 +195,7 @@ mod tests {
         let read = |name: &str, text: &str| {
             let file = dir.path().join(name);
             std::fs::write(&file, text).unwrap();
-            declared(&file, own_name(&file))
+            declared(&file, default_connector_name(&file))
         };
         let body = r#"{"name": "shop", "config": {"connector.class": "file", "tasks.max": 2}}"#;
         let expected = read("a.json", body).unwrap();

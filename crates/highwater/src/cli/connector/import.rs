@@ -82,7 +82,7 @@ impl DebeziumSnapshot {
 pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CommandError> {
     let connect = Api::foreign(&arguments.from)?;
     let path = format!("/connectors/{}", segment(&arguments.name));
-    let of_connect = |error: CommandError| {
+    let connect_error = |error: CommandError| {
         error
             .after(&format!("Kafka Connect at {}: ", connect.url))
             .remedy("check --from and the connector's name; Kafka Connect 3.5 or later is required")
@@ -91,24 +91,24 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
         let answer = connect.get(&format!("{path}/offsets")).await;
         answer
             .and_then(|answer| decode_or_default::<Received<OffsetList>>(&answer))
-            .map_err(of_connect)
+            .map_err(connect_error)
     };
 
-    let theirs = connect.get(&format!("{path}/config")).await.map_err(of_connect)?;
-    let settings: ImportedSettings = decode_or_default(&theirs).map_err(of_connect)?;
+    let debezium_config = connect.get(&format!("{path}/config")).await.map_err(connect_error)?;
+    let settings: ImportedSettings = decode_or_default(&debezium_config).map_err(connect_error)?;
     let stored = read_offsets().await?;
     let offset = stored.body.offsets.body.first().map_or(&Value::Null, |entry| &entry.offset);
 
     let is_oracle = settings.class.trim() == ORACLE_CLASS;
     let (config, mut notes) = if is_oracle {
-        import_oracle::translated(&theirs, &stored.json, arguments)?
+        import_oracle::translated(&debezium_config, &stored.json, arguments)?
     } else {
-        (translated(&theirs, &settings, arguments)?, Vec::new())
+        (translated(&debezium_config, &settings, arguments)?, Vec::new())
     };
     let renamed = if is_oracle { config.get("name").map(output::plain) } else { None };
     let name = renamed.as_ref().unwrap_or(&arguments.name);
     let config = Value::from(config);
-    let own_path = format!("/connectors/{}", segment(name));
+    let highwater_path = format!("/connectors/{}", segment(name));
 
     check_new(api, name).await?;
     check_resumable(&settings, offset, arguments.no_offset)?;
@@ -128,23 +128,27 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
     let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
     let created = api.call(Method::POST, "/connectors", Some(&request)).await?;
 
+    // The offset is read again after the stop, because only then is it final.
     let copy = async {
-        stop(&connect, &arguments.name).await.map_err(of_connect)?;
+        stop(&connect, &arguments.name).await.map_err(connect_error)?;
         let stored = read_offsets().await?;
         if is_oracle {
-            let (config, _) = import_oracle::translated(&theirs, &stored.json, arguments)?;
-            api.call(Method::PUT, &format!("{own_path}/config"), Some(&config.into())).await?;
+            let (config, _) = import_oracle::translated(&debezium_config, &stored.json, arguments)?;
+            api.call(Method::PUT, &format!("{highwater_path}/config"), Some(&config.into()))
+                .await?;
         } else if !arguments.no_offset && !stored.body.offsets.body.is_empty() {
-            api.call(Method::PATCH, &format!("{own_path}/offsets"), Some(&stored.json)).await?;
+            api.call(Method::PATCH, &format!("{highwater_path}/offsets"), Some(&stored.json))
+                .await?;
         }
         Ok::<_, CommandError>(())
     };
     if let Err(error) = copy.await {
         // Nothing has run here, so Kafka Connect can continue.
-        drop(api.call(Method::DELETE, &own_path, None).await);
-        let back = format!("curl -X PUT {}", shell_word(&format!("{}{path}/resume", connect.url)));
+        drop(api.call(Method::DELETE, &highwater_path, None).await);
+        let resume_command =
+            format!("curl -X PUT {}", shell_word(&format!("{}{path}/resume", connect.url)));
         let remedy = format!(
-            "{}. The connector was not imported; to continue on Kafka Connect: {back}",
+            "{}. The connector was not imported; to continue on Kafka Connect: {resume_command}",
             error.remedy
         );
         return Err(error.remedy(remedy));
@@ -182,15 +186,16 @@ async fn check_config(
     let findings = check(api, name, config, true).await.map_err(|error| {
         error.remedy("run this command again with --set KEY=VALUE or --unset KEY for these keys")
     })?;
-    // The other findings are those of a first start, and concern Debezium's own slot and tables.
-    let is_of_connection = |finding: &Value| {
-        let others = ["SLOT", "TABLE", "REPLICA", "KEY", "PUBLICATION"];
+    // Findings about the slot, the publication and the tables apply only to a first start. A connector that
+    // resumes from Debezium's offset uses Debezium's slot and tables, so those findings are ignored.
+    let is_relevant = |finding: &Value| {
+        let first_start_checks = ["SLOT", "TABLE", "REPLICA", "KEY", "PUBLICATION"];
         no_offset
-            || !others
+            || !first_start_checks
                 .iter()
                 .any(|it| output::plain(&finding["code"]).starts_with(&format!("PG_{it}")))
     };
-    let findings: Vec<Value> = findings.into_iter().flatten().filter(is_of_connection).collect();
+    let findings: Vec<Value> = findings.into_iter().flatten().filter(is_relevant).collect();
     prerequisites(&findings, "run this command again")
 }
 
@@ -227,11 +232,11 @@ fn check_resumable(
 /// Converts the Debezium connector's configuration into the configuration of the Highwater
 /// connector.
 fn translated(
-    theirs: &Value,
+    debezium_config: &Value,
     settings: &ImportedSettings,
     arguments: &Import,
 ) -> Result<Map<String, Value>, CommandError> {
-    let mut config = theirs.as_object().cloned().unwrap_or_default();
+    let mut config = debezium_config.as_object().cloned().unwrap_or_default();
     if settings.class.starts_with("io.debezium.") {
         config.insert("debezium.defaults".to_owned(), "true".into());
     }
@@ -253,6 +258,7 @@ fn translated(
     }
 
     if arguments.no_offset && settings.is_postgres() {
+        // A slot name has at most 63 bytes, and the suffix takes 10.
         config.insert("slot.name".to_owned(), format!("{slot:.53}_highwater").into());
     }
 

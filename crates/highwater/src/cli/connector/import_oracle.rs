@@ -15,26 +15,28 @@ use crate::output;
 /// Converts a Debezium Oracle configuration into Highwater's. Also returns a message for each
 /// property whose meaning changes.
 pub(super) fn translated(
-    theirs: &Value,
+    debezium_config: &Value,
     offsets: &Value,
     arguments: &Import,
 ) -> Result<(Map<String, Value>, Vec<String>), CommandError> {
     let patch = patched(&arguments.set, &arguments.unset)?.into_iter();
-    let (own, patch): (Map<_, _>, Map<_, _>) = patch.partition(|(key, _)| key.starts_with("cdc."));
-    let mut old = theirs.as_object().cloned().unwrap_or_default();
+    // Highwater's own keys are applied after the translation, and Debezium's keys before it.
+    let (highwater_keys, patch): (Map<_, _>, Map<_, _>) =
+        patch.partition(|(key, _)| key.starts_with("cdc."));
+    let mut old = debezium_config.as_object().cloned().unwrap_or_default();
     old.insert("name".to_owned(), arguments.name.clone().into());
     old.extend(patch);
     let old = old.into_iter().filter(|(_, value)| !value.is_null());
     let old: BTreeMap<_, _> = old.map(|(key, value)| (key, output::plain(&value))).collect();
-    let terms = TranslationOptions {
+    let options = TranslationOptions {
         offsets: (!arguments.no_offset).then(|| offsets.clone()),
         accepts_forms: false,
     };
-    let new = translate(&old, &terms).map_err(|why| {
+    let translation = translate(&old, &options).map_err(|why| {
         CommandError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", why)
             .remedy("run this command again later, or add --no-offset to start with a new snapshot")
     })?;
-    let manual: Vec<_> = new
+    let manual: Vec<_> = translation
         .with(PropertyOutcome::Manual)
         .map(|it| Problem::new(&it.key, format!("({})", it.note)))
         .collect();
@@ -44,11 +46,12 @@ pub(super) fn translated(
     }
 
     let repeats = "changes that Debezium delivered after its stored scn are delivered again";
-    let notes = new.with(PropertyOutcome::Changed).map(|it| format!("{}: {}", it.key, it.note));
+    let notes =
+        translation.with(PropertyOutcome::Changed).map(|it| format!("{}: {}", it.key, it.note));
     let notes = notes.chain((!arguments.no_offset).then(|| repeats.to_owned())).collect();
     let mut config: Map<_, _> =
-        new.config.into_iter().map(|(key, value)| (key, value.into())).collect();
-    config.extend(own);
+        translation.config.into_iter().map(|(key, value)| (key, value.into())).collect();
+    config.extend(highwater_keys);
     config.retain(|_, value| !value.is_null());
     Ok((config, notes))
 }

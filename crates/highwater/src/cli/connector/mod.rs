@@ -46,7 +46,7 @@ pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report,
         }
         ConnectorCommand::Import(arguments) => import::run(&api, arguments).await,
         ConnectorCommand::Plugins { all } => configs::plugins(&api, *all).await,
-        ConnectorCommand::Delete { name, drop_slot: true } => release(&api, name).await,
+        ConnectorCommand::Delete { name, drop_slot: true } => delete_and_release(&api, name).await,
         ConnectorCommand::Delete { name, drop_slot: false } => delete(&api, name).await,
         ConnectorCommand::ForgetSlot { name } => forget_slot(&api, name).await,
         ConnectorCommand::Pause { name } => {
@@ -90,6 +90,7 @@ async fn restart(
         ),
     };
 
+    // Selects the tasks that this request restarts. The connector's own status has no id.
     let is_restarted = |_: &Value, part: &Value| {
         let part = ConnectorPart::of(part);
         let is_selected = if task.is_some() { part.id == task } else { part.id.is_some() };
@@ -107,16 +108,16 @@ async fn restart(
 async fn stop(api: &Api, name: &str) -> Result<Report, CommandError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
-    let done = stopped(name, &read_status(api, name).await?);
+    let done = describe_stop(name, &read_status(api, name).await?);
 
     let document = json!({ "connector": name, "done": done, "hold": hold.json });
-    let text = format!("connector {name}: {done}{}", kept(&hold.body));
+    let text = format!("connector {name}: {done}{}", describe_hold(&hold.body));
     Ok(Report::new(document, text))
 }
 
 /// Describes the result of a stop request. The server waits only a limited time, so a connector
 /// that drains slowly may still be stopping.
-fn stopped(name: &str, status: &DetailedStatus) -> String {
+fn describe_stop(name: &str, status: &DetailedStatus) -> String {
     if status.connector.is(ConnectorState::Stopped) {
         return "stopped".to_owned();
     }
@@ -134,7 +135,7 @@ async fn delete(api: &Api, name: &str) -> Result<Report, CommandError> {
     let status = read_status(api, name).await.unwrap_or_default();
     api.call(Method::DELETE, &format!("/connectors/{}", segment(name)), None).await?;
 
-    let done = deleted(&status);
+    let done = describe_deletion(&status);
     let hold = status.connector.details.hold.unwrap_or_default();
     let document = json!({ "connector": name, "done": done, "hold": hold.json });
     let text = match (hold.body.says, hold.body.by_hand) {
@@ -148,7 +149,7 @@ async fn delete(api: &Api, name: &str) -> Result<Report, CommandError> {
 
 /// Returns the message that tells the user what remains after a connector is deleted, such as its
 /// topics and offsets.
-fn deleted(status: &DetailedStatus) -> &'static str {
+fn describe_deletion(status: &DetailedStatus) -> &'static str {
     if status.is_sink() {
         "deleted; the topics that it read, the offsets of its group and what it wrote stay"
     } else {
@@ -157,7 +158,8 @@ fn deleted(status: &DetailedStatus) -> &'static str {
     }
 }
 
-async fn release(api: &Api, name: &str) -> Result<Report, CommandError> {
+/// Deletes a connector together with its offset and the resources that it owns at the source.
+async fn delete_and_release(api: &Api, name: &str) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}?release=true", segment(name));
     let ReleaseAnswer { released } =
         decode_or_default(&api.call(Method::DELETE, &path, None).await?)?;
@@ -209,7 +211,7 @@ pub(crate) async fn hold(api: &Api, name: &str) -> Result<Received<SourceHold>, 
 
 /// Returns a message suffix that describes the transaction log that the source database retains for
 /// a connector. The suffix includes the remedy, if `hold` has one.
-pub(crate) fn kept(hold: &SourceHold) -> String {
+pub(crate) fn describe_hold(hold: &SourceHold) -> String {
     match (&hold.says, &hold.remedy) {
         (Some(says), Some(remedy)) => format!("; {says}\n  do    {remedy}"),
         (Some(says), None) => format!("; {says}"),
@@ -224,7 +226,7 @@ mod tests {
     #[test]
     fn draining_connector_is_not_reported_as_stopped() {
         let said = |state: &str| {
-            stopped("a", &DetailedStatus::of(&json!({ "connector": { "state": state } })))
+            describe_stop("a", &DetailedStatus::of(&json!({ "connector": { "state": state } })))
         };
         assert_eq!(said("STOPPED"), "stopped");
         assert!(said("RUNNING").starts_with("stopping, but still RUNNING"), "{}", said("RUNNING"));
@@ -232,7 +234,7 @@ mod tests {
 
     #[test]
     fn deleting_a_sink_does_not_mention_a_source() {
-        let of_kind = |kind: &str| deleted(&DetailedStatus::of(&json!({ "type": kind })));
+        let of_kind = |kind: &str| describe_deletion(&DetailedStatus::of(&json!({ "type": kind })));
         assert!(of_kind("source").contains("replication slot"));
         let said = of_kind("sink");
         assert!(said.contains("offsets of its group") && !said.contains("source"), "{said}");

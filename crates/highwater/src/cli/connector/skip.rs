@@ -20,7 +20,7 @@ pub(super) async fn run(
     (row, reason): (&str, &str),
     wait: Wait,
 ) -> Result<Report, CommandError> {
-    // An ID that was copied from the server's log still has its marks.
+    // An ID that was copied from the server's log still has its row data markers.
     let row = show_row_data(row);
     let status = super::read_status(api, name).await?;
     let config = api.get(&format!("/connectors/{}/config", segment(name))).await?;
@@ -30,6 +30,7 @@ pub(super) async fn run(
         let errors = status.tasks.iter().filter_map(|task| task.trace.as_deref());
         errors.flat_map(actions).any(|it| matches!(it, Action::Skip { row: own, .. } if own == row))
     };
+    // The server hides row IDs from users who are not administrators.
     if stored == ROW_DATA_HIDDEN || is_stopped_at(ROW_DATA_HIDDEN) {
         let what = "permission denied: skipping a row needs the admin role";
         return Err(CommandError::unchanged(Exit::Denied, "HTTP_NOT_ALLOWED", what)

@@ -13,7 +13,7 @@ use crate::cli::api::{Api, decode_or_default, segment};
 use crate::output::{self, Report};
 
 /// Maximum number of offsets shown for one connector.
-const OFFSETS: usize = 10;
+const MAX_SHOWN_OFFSETS: usize = 10;
 
 /// One output line: a label and its value.
 type Fact = (String, String);
@@ -42,6 +42,7 @@ fn row(name: &str, entry: &Value) -> Vec<String> {
     let status = DetailedStatus::of(&json);
 
     let mut activity = doing(&json);
+    // `telling` selects the task that most needs attention.
     if let Some(warning) = hold_warning(&status, &ConnectorPart::of(telling(&json))) {
         activity = format!("{activity}; {warning}");
     }
@@ -127,9 +128,9 @@ pub(crate) fn dead_letter_summary(name: &str, pending: Option<&str>) -> Option<S
 /// Formats the names of up to ten stale tables, followed by a count of the remaining ones. Returns
 /// `None` if no table is stale.
 pub(crate) fn stale_summary(tables: impl Iterator<Item = String>) -> Option<String> {
-    const NAMED: usize = 10;
+    const MAX_NAMED_TABLES: usize = 10;
     let mut names = tables.map(|table| printable(table.as_bytes()));
-    let named = names.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");
+    let named = names.by_ref().take(MAX_NAMED_TABLES).collect::<Vec<_>>().join(", ");
     match names.count() {
         0 => Some(named).filter(|named| !named.is_empty()),
         more => Some(format!("{named} and {more} more")),
@@ -169,12 +170,12 @@ fn error_lines(part: &ConnectorPart) -> Vec<Fact> {
 fn offset_lines(name: &str, entries: &[OffsetEntry]) -> Vec<Fact> {
     let line = |entry: &OffsetEntry| {
         let offset = output::plain(&entry.offset);
-        let whole = format!("{}: {offset}", output::plain(&entry.partition));
-        fact("offset", if entries.len() == 1 { offset } else { whole })
+        let with_partition = format!("{}: {offset}", output::plain(&entry.partition));
+        fact("offset", if entries.len() == 1 { offset } else { with_partition })
     };
-    let mut facts: Vec<_> = entries.iter().take(OFFSETS).map(line).collect();
+    let mut facts: Vec<_> = entries.iter().take(MAX_SHOWN_OFFSETS).map(line).collect();
 
-    let more = entries.len().saturating_sub(OFFSETS);
+    let more = entries.len().saturating_sub(MAX_SHOWN_OFFSETS);
     if more > 0 {
         let command = format!("highwater offsets show {}", output::shell_word(name));
         facts.push(fact("offset", format!("{more} more: {command}")));

@@ -80,8 +80,8 @@ pub(crate) async fn set_scn(
     ActionRequest { connector, name: "set-scn", arguments, resume }.send(api, move_lines).await
 }
 
-pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CommandError> {
-    let Resnapshot { name, tables, all, reason, allow_skip, resume } = asked;
+pub(crate) async fn resnapshot(api: &Api, flags: &Resnapshot) -> Result<Report, CommandError> {
+    let Resnapshot { name, tables, all, reason, allow_skip, resume } = flags;
     let arguments =
         json!({ "tables": tables, "all": all, "reason": reason, "allow_skip": allow_skip });
     let action = ActionRequest { connector: name, name: "resnapshot", arguments, resume: *resume };
@@ -116,18 +116,19 @@ impl ActionRequest<'_> {
         // The action is complete, so an unexpected answer must not prevent the resume.
         let mut facts = describe(T::deserialize(&answer).unwrap_or_default());
 
-        let by_hand = format!("highwater connector resume {}", output::shell_word(connector));
+        let resume_command =
+            format!("highwater connector resume {}", output::shell_word(connector));
         if *resume {
             let resumed = api.call(Method::PUT, &format!("{path}/resume"), None).await;
             resumed.map_err(|failure| {
                 failure
                     .kept("the operation completed, but the connector was not resumed")
-                    .remedy(by_hand)
+                    .remedy(resume_command)
             })?;
             answer["stopped"] = false.into();
             facts.push(("connector", "resuming".to_owned()));
         } else if ActionAnswer::deserialize(&answer).unwrap_or_default().stopped {
-            facts.push(("connector", format!("stopped; resume it with {by_hand}")));
+            facts.push(("connector", format!("stopped; resume it with {resume_command}")));
         }
         Ok(Report::new(answer, output::facts(&facts)))
     }
@@ -152,10 +153,10 @@ fn signal_lines(answer: SignalAnswer) -> Facts {
     let mut facts = vec![("signal", format!("{kind}, written to {topic} with id {id}"))];
     facts.extend(answer.signal.data.tables.into_iter().map(|table| ("table", table)));
 
-    let ops = or_dash(&answer.answered_in);
+    let ack_topic = or_dash(&answer.answered_in);
     facts.push((
         "answer",
-        format!("a signal-ack event, once the task is running: highwater topic read {ops}"),
+        format!("a signal-ack event, once the task is running: highwater topic read {ack_topic}"),
     ));
     facts.extend(answer.moved.into_iter().flat_map(move_lines));
     facts

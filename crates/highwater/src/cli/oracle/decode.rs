@@ -10,7 +10,7 @@ use crate::cli::args::oracle::QuotingArgument;
 use crate::output;
 
 /// Maximum input line length in bytes. Large enough for a multi-part statement with all its LOBs.
-const LONGEST: u64 = 64 << 20;
+const MAX_LINE_BYTES: u64 = 64 << 20;
 
 pub(crate) fn run(quoting: QuotingArgument) -> Result<(), CommandError> {
     let quoting = match quoting {
@@ -31,11 +31,11 @@ fn decode(
     loop {
         line.clear();
         number += 1;
-        let read = input.by_ref().take(LONGEST).read_until(b'\n', &mut line)?;
+        let read = input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
         if read == 0 {
             return Ok(());
         }
-        if read as u64 == LONGEST && line.last() != Some(&b'\n') {
+        if read as u64 == MAX_LINE_BYTES && line.last() != Some(&b'\n') {
             return Err(too_long(number));
         }
         let text = String::from_utf8_lossy(&line);
@@ -46,7 +46,7 @@ fn decode(
 }
 
 fn too_long(number: u64) -> CommandError {
-    let what = format!("line {number} is longer than {LONGEST} bytes");
+    let what = format!("line {number} is longer than {MAX_LINE_BYTES} bytes");
     CommandError::new(Exit::Usage, "LINE_TOO_LONG", what)
         .kept("the results of the preceding lines were printed")
         .remedy("put one statement on each line")

@@ -20,7 +20,7 @@ pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Comman
     let output = cli.output;
     match command {
         #[cfg(feature = "oracle")]
-        OracleCommand::SetupSql(asked) => setup::script(output, asked),
+        OracleCommand::SetupSql(arguments) => setup::script(output, arguments),
         #[cfg(feature = "oracle")]
         OracleCommand::Check { file } => setup::check(output, file),
         OracleCommand::RedoProfile { name } => reports::redo_profile(&api()?, output, name).await,
@@ -28,8 +28,8 @@ pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Comman
         OracleCommand::Journal { command: JournalCommand::Inspect { name } } => {
             reports::journal(&api()?, output, name).await
         }
-        OracleCommand::Resnapshot(asked) => {
-            Ok(actions::resnapshot(&api()?, asked).await?.print(output)?)
+        OracleCommand::Resnapshot(arguments) => {
+            Ok(actions::resnapshot(&api()?, arguments).await?.print(output)?)
         }
         OracleCommand::Signal { name, kind, tables, predicate } => {
             Ok(actions::signal(&api()?, name, kind, tables, predicate.as_deref())
@@ -37,7 +37,7 @@ pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Comman
                 .print(output)?)
         }
         #[cfg(feature = "oracle")]
-        OracleCommand::Translate(asked) => translate::run(output, asked),
+        OracleCommand::Translate(arguments) => translate::run(output, arguments),
         #[cfg(feature = "oracle")]
         OracleCommand::Decode { quoting } => decode::run(*quoting),
         #[cfg(not(feature = "oracle"))]

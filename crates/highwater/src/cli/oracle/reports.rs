@@ -71,7 +71,10 @@ pub(crate) async fn transactions(
     document["buffer"] = json!(task.details.facts);
 
     output::result(output, &document, &transactions_text(&report, &task))?;
-    failure(report.errors.first(), "nothing was changed; the rest of the report was printed")
+    fail_if_reported(
+        report.errors.first(),
+        "nothing was changed; the rest of the report was printed",
+    )
 }
 
 pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(), CommandError> {
@@ -79,7 +82,7 @@ pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(),
     let report: JournalReport = decode_or_default(&document)?;
 
     output::result(output, &document, &journal_text(&report))?;
-    failure(report.damage.as_ref(), "nothing was changed")
+    fail_if_reported(report.damage.as_ref(), "nothing was changed")
 }
 
 pub(crate) async fn redo_profile(
@@ -108,7 +111,7 @@ fn profile_text(report: &RedoProfileReport) -> String {
 }
 
 /// Converts an error embedded in a report into a command error. Returns `Ok` if there is none.
-fn failure(error: Option<&ReportedError>, kept: &str) -> Result<(), CommandError> {
+fn fail_if_reported(error: Option<&ReportedError>, kept: &str) -> Result<(), CommandError> {
     let Some(ReportedError { code: Some(code), what, remedy, .. }) = error else { return Ok(()) };
     Err(CommandError::new(Exit::Failed, code.as_str(), or_dash(what))
         .kept(kept)

@@ -11,7 +11,7 @@ use highwater_oracle::{OracleError, Sessions as _, try_first_start};
 use highwater_oracle_driver::{Driver, Platform, Setup};
 
 use crate::cli::args::oracle::{PlatformArgument, SetupSql};
-use crate::cli::connector::configs::{declared, own_name};
+use crate::cli::connector::configs::{declared, default_connector_name};
 use crate::cli::doctor;
 use crate::cli::local_access::local_secrets;
 use crate::output::{self, Output};
@@ -20,20 +20,21 @@ use crate::server::report;
 /// Timeout of `highwater oracle check`.
 const CHECK_TIMEOUT: Duration = Duration::from_mins(10);
 
-pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), CommandError> {
-    let script = setup(asked)?.script();
+pub(crate) fn script(output: Output, arguments: &SetupSql) -> Result<(), CommandError> {
+    let script = setup(arguments)?.script();
     Ok(output::result(output, &serde_json::json!({ "script": script }), &script)?)
 }
 
-fn setup(asked: &SetupSql) -> Result<Setup, CommandError> {
-    let platform = match asked.platform {
+fn setup(arguments: &SetupSql) -> Result<Setup, CommandError> {
+    let platform = match arguments.platform {
         PlatformArgument::Onprem => Platform::OnPremises,
         PlatformArgument::Rds => Platform::Rds,
     };
     // Amazon RDS gives no access to the root container.
-    let is_common = !asked.non_cdb && platform != Platform::Rds;
-    let user = asked.user.as_deref().unwrap_or(if is_common { "c##cdc" } else { "cdc" }).to_owned();
-    if !is_common && !asked.pdbs.is_empty() {
+    let is_common = !arguments.non_cdb && platform != Platform::Rds;
+    let user =
+        arguments.user.as_deref().unwrap_or(if is_common { "c##cdc" } else { "cdc" }).to_owned();
+    if !is_common && !arguments.pdbs.is_empty() {
         return Err(CommandError::usage(
             "--pdbs requires the root of a container database (CDB)".to_owned(),
         ));
@@ -45,31 +46,31 @@ fn setup(asked: &SetupSql) -> Result<Setup, CommandError> {
              unless COMMON_USER_PREFIX sets another prefix",
         );
     }
-    Ok(Setup { user, platform, is_common, pdbs: asked.pdbs.clone() })
+    Ok(Setup { user, platform, is_common, pdbs: arguments.pdbs.clone() })
 }
 
 /// Runs `highwater oracle check`. Blocks on the database, which is acceptable because this thread
 /// has no other work.
 pub(crate) fn check(output: Output, file: &Path) -> Result<(), CommandError> {
-    let connector = declared(file, own_name(file))?;
+    let connector = declared(file, default_connector_name(file))?;
     let own = own_properties(&connector.properties);
     let usage = |problems: Vec<Problem>| CommandError::usage(listed(&problems));
-    let given = local_secrets().reveal(&own).map_err(usage)?;
+    let revealed = local_secrets().reveal(&own).map_err(usage)?;
     let settings =
-        definition().parse(&given, &[]).and_then(|it| Settings::new(&it)).map_err(usage)?;
+        definition().parse(&revealed, &[]).and_then(|it| Settings::new(&it)).map_err(usage)?;
     let findings = findings(&settings);
     doctor::print(output, &report(findings.into_iter().map(|it| it.of(&connector.name)).collect()))
 }
 
 fn findings(settings: &Settings) -> Vec<Finding> {
     let driver = Driver::default();
-    let of = |error| Finding::from_error(&ConnectorError::from(error));
+    let to_finding = |error| Finding::from_error(&ConnectorError::from(error));
     let mut findings = match driver.examine(settings, None, CHECK_TIMEOUT) {
         Ok(findings) => findings,
-        Err(error) => return vec![of(OracleError::from(MiningError::from(error)))],
+        Err(error) => return vec![to_finding(OracleError::from(MiningError::from(error)))],
     };
     if settings.mining.start_scn.is_some() {
-        findings.extend(try_first_start(&driver, settings).err().map(of));
+        findings.extend(try_first_start(&driver, settings).err().map(to_finding));
     }
     findings
 }

@@ -7,18 +7,18 @@ use highwater_oracle::translation::{TranslationOptions, refused, translate};
 use serde_json::Value;
 
 use crate::cli::args::oracle::Translate;
-use crate::cli::connector::configs::{declared, own_name, read};
+use crate::cli::connector::configs::{declared, default_connector_name, read};
 use crate::cli::translation;
 use crate::output::Output;
 
-pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), CommandError> {
-    let file = &asked.file;
-    let mut old = declared(file, own_name(file))?;
+pub(crate) fn run(output: Output, arguments: &Translate) -> Result<(), CommandError> {
+    let file = &arguments.file;
+    let mut old = declared(file, default_connector_name(file))?;
     old.properties.insert("name".to_owned(), old.name.clone());
-    let offsets = asked.offsets.as_deref().map(offsets).transpose()?;
+    let offsets = arguments.offsets.as_deref().map(offsets).transpose()?;
     let new = translate(
         &old.properties,
-        &TranslationOptions { offsets, accepts_forms: asked.accept_forms },
+        &TranslationOptions { offsets, accepts_forms: arguments.accept_forms },
     )
     .map_err(|why| {
         CommandError::usage(format!("{} cannot be translated: {why}", file.display()))

@@ -48,6 +48,8 @@ pub(crate) async fn run(
             terminal.print(&capture.start(api, attachment).await?)?;
             Ok::<_, CommandError>(capture)
         };
+
+        // If the start fails with an error from which the pipeline recovers automatically, wait and start again.
         let mut started = Box::pin(start(capture)).await;
         while let Err(error) = &started
             && !is_detached
@@ -67,9 +69,11 @@ pub(crate) async fn run(
         let checkpoint =
             follow::checkpoint(&output::plain(&root["kafka_cluster_id"]), capture.name());
         if capture.is_stream_new() || arguments.begin.is_some() {
+            // A stored position does not apply to a new stream, and `--begin` overrides it.
             checkpoint.iter().for_each(|path| drop(std::fs::remove_file(path)));
         }
 
+        // Without a webhook this yields `None` at once, which disables its branch of the `select!`.
         let webhook_failure =
             async { Some(follow::supervise(api, capture.webhook()?, &mut HashSet::new()).await) };
         tokio::select! {

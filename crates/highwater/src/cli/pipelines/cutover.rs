@@ -1,5 +1,8 @@
 //! `highwater cutover` and `highwater pipeline cutover`: make a copy the live database, and print the
 //! remaining steps.
+//!
+//! A "way back" is the reverse pipeline that `--reverse` creates. It keeps the old database current, so that
+//! the applications can return to it.
 
 use std::path::Path;
 
@@ -131,14 +134,16 @@ pub(super) fn summary(state: &CutoverState, source_url: Option<&str>) -> String 
 
 /// Returns true if the old database is live again after a complete cut-over.
 fn has_gone_back(state: &CutoverState, source_url: Option<&str>) -> bool {
-    let place = |url: &str| {
+    let parse_location = |url: &str| {
         let endpoint = Endpoint::new("source", url, &|_| None).ok()?;
         Some(endpoint.place().map(str::to_owned))
     };
 
     // `returned` is set only if the pipeline's source has stayed with the abandoned database.
-    let present = source_url.and_then(place);
-    let reads_old = state.moves_source && present.is_some() && present == place(&state.source);
+    let current_location = source_url.and_then(parse_location);
+    let reads_old = state.moves_source
+        && current_location.is_some()
+        && current_location == parse_location(&state.source);
     state.stage == CutoverStage::Complete && (state.returned || reads_old)
 }
 
@@ -150,6 +155,7 @@ fn report(result: &CutoverReport, flags: &CutoverFlags) -> Report {
     let CutoverReport {
         source, sink, warnings, read_only_sql, writable_sql, finish, way_back, ..
     } = result;
+    // Only a rehearsal (`--check`) has an estimate.
     if let Some(seconds) = result.estimated_pause.map(|pause| pause.as_secs_f64().ceil()) {
         let document = json!({
             "ready": true,
@@ -191,7 +197,7 @@ fn report(result: &CutoverReport, flags: &CutoverFlags) -> Report {
         "destinations_moved": result.has_moved_destinations,
         "reverse": way_back.as_ref().map(|it| json!({ "name": it.name, "go_back": it.cutover })),
     });
-    let release = release_advice(writable_sql);
+    let release = writable_advice(writable_sql);
     let remainder = match (way_back, finish) {
         (Some(back), _) => format!(
             "Pipeline {} still writes there, until you go back or remove it. If the new database is \
@@ -212,7 +218,7 @@ fn report(result: &CutoverReport, flags: &CutoverFlags) -> Report {
     Report::new(document, text)
 }
 
-fn release_advice(writable_sql: &[String]) -> String {
+fn writable_advice(writable_sql: &[String]) -> String {
     if writable_sql.is_empty() {
         return String::new();
     }
@@ -237,7 +243,7 @@ fn fallback_report(result: &CutoverReport, fallback: &FallbackReport) -> Report 
     });
 
     let mut text = "\nThe old database is live again. Point the applications at it.\n".to_owned();
-    text += &release_advice(writable_sql);
+    text += &writable_advice(writable_sql);
     text += &match changes_until {
         Some(time) => format!("It has the changes that were committed up to {time}.\n"),
         None => "The trail does not show the time of its last change since the move.\n".to_owned(),

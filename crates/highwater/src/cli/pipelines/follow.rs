@@ -69,7 +69,7 @@ pub(crate) async fn supervise(
 ) -> CommandError {
     let watch = Watch::new(api, name);
     loop {
-        // The tail reports a server that is down.
+        // Other errors are ignored: the task that prints the stream reports a server that is down.
         let status = match watch.status().await {
             Err(error) if error.exit == Exit::NotFound => return error,
             status => status.unwrap_or_default(),
@@ -82,6 +82,7 @@ pub(crate) async fn supervise(
                     return error;
                 }
             }
+            // The error of a restarting task is only a warning.
             error => notes.extend(error.map(|error| error.what)),
         }
 

@@ -34,11 +34,18 @@ pub(super) async fn with_server(
 
     let url = arguments.http_listen.map_or_else(|| cli.url.clone(), |it| format!("http://{it}"));
     let api = Api::at(cli, &url)?;
-    let may_serve = arguments.http_listen.is_some() || url == DEFAULT_URL;
-    // These flags show that the user does not expect a server that was just launched.
-    let is_own = arguments.http_listen.is_some() || arguments.data_dir.is_some();
-    let root = if is_own { api.send(Method::GET, "/", None).await } else { api.get("/").await };
-    if !root.as_ref().is_err_and(|error| may_serve && is_refused(error)) {
+    let may_start_server = arguments.http_listen.is_some() || url == DEFAULT_URL;
+    // `get` waits briefly for a server that is just starting, and `send` does not. With these flags the user
+    // expects a foreground server, so there is no reason to wait.
+    let expects_own_server = arguments.http_listen.is_some() || arguments.data_dir.is_some();
+    let root = if expects_own_server {
+        api.send(Method::GET, "/", None).await
+    } else {
+        api.get("/").await
+    };
+
+    // Use the server at `url`, unless nothing listens there and this command may start one.
+    if !root.as_ref().is_err_and(|error| may_start_server && is_refused(error)) {
         let root = api.get("/").await?;
         if arguments.data_dir.is_some() || arguments.config.is_some() {
             output::note(&format!(

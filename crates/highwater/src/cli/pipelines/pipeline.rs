@@ -78,12 +78,12 @@ async fn perform(
             return conclude(format, &plans::apply(api, &terminal, &request).await?);
         }
         PipelineCommand::Delete { pipeline, yes, force } => {
-            let path = route(&name_of(api, pipeline).await?, "delete");
+            let path = route(&resolve_name(api, pipeline).await?, "delete");
             let request = build!(DeleteRequest { yes: *yes, force: *force });
             let approved = |hash| build!(DeleteRequest { approve: Some(hash), force: *force });
             return conclude(
                 format,
-                &plans::confirmed(api, &terminal, &path, &request, approved).await?,
+                &plans::send_with_consent(api, &terminal, &path, &request, approved).await?,
             );
         }
         PipelineCommand::Cutover(arguments) => {
@@ -91,28 +91,28 @@ async fn perform(
         }
         PipelineCommand::List => list(&fetch(api, PIPELINES).await?),
         PipelineCommand::Show(pipeline) => {
-            let status = fetch(api, &route(&name_of(api, pipeline).await?, "status")).await?;
+            let status = fetch(api, &route(&resolve_name(api, pipeline).await?, "status")).await?;
             Report::new(json!(status), show(api, &status))
         }
         PipelineCommand::Export(pipeline) => {
             let file: PipelineFile =
-                fetch(api, &route(&name_of(api, pipeline).await?, "file")).await?;
+                fetch(api, &route(&resolve_name(api, pipeline).await?, "file")).await?;
             Report::new(json!(file), file.text.trim_end())
         }
-        PipelineCommand::Pause(pipeline) => steer(api, pipeline, "pause").await?,
-        PipelineCommand::Resume(pipeline) => steer(api, pipeline, "resume").await?,
+        PipelineCommand::Pause(pipeline) => pause_or_resume(api, pipeline, "pause").await?,
+        PipelineCommand::Resume(pipeline) => pause_or_resume(api, pipeline, "resume").await?,
         PipelineCommand::Verify(copies) => {
             let verified = compare(api, copies).await?;
             return print_comparison(format, &verified.json(), &verified);
         }
         PipelineCommand::Recover { pipeline, yes } => {
-            return recover::run(api, format, &name_of(api, pipeline).await?, *yes).await;
+            return recover::run(api, format, &resolve_name(api, pipeline).await?, *yes).await;
         }
         PipelineCommand::Repair { copies, yes } => {
             let Err(error) = repair(api, format, compare(api, copies).await?, *yes).await else {
                 return Ok(());
             };
-            return Err(match terms_of(api, &copies.pipeline).await {
+            return Err(match file_terms(api, &copies.pipeline).await {
                 Some(file) => {
                     let remedy = file.remedy(&error.remedy);
                     error.remedy(remedy)
@@ -129,13 +129,14 @@ pub(super) fn print_comparison(
     json: &Value,
     verified: &Verified,
 ) -> Result<(), CommandError> {
-    // A reader that has gone away must not turn a difference into exit code 0.
+    // A closed standard output must not turn a difference into exit code 0.
     match output::result(format, json, &verified.text()).map_err(CommandError::from) {
         Err(error) if error.code != OUTPUT_CLOSED => Err(error),
         _ => verified.outcome(),
     }
 }
 
+/// Rebuilds the stopped tables, repairs the rows that differ, and prints the resulting comparison.
 pub(super) async fn repair(
     api: &dyn Server,
     format: Output,
@@ -152,13 +153,13 @@ pub(super) async fn repair(
     };
 
     let plans = verified.repair_plans(api).await?;
-    carry_out(api, format, &mut verified, &plans, yes).await?;
+    confirm_and_repair(api, format, &mut verified, &plans, yes).await?;
     done.extend(plans);
 
-    print_comparison(format, &with_plans(&verified, &done), &verified)
+    print_comparison(format, &json_with_repairs(&verified, &done), &verified)
 }
 
-/// Rebuilds the stopped tables, and returns the plans. A sink that continues can stop at another table.
+/// Rebuilds the stopped tables, and returns the plans. It loops, because a resumed sink can stop at another table.
 pub(super) async fn rebuild(
     api: &dyn Server,
     format: Output,
@@ -171,13 +172,13 @@ pub(super) async fn rebuild(
         if plans.is_empty() {
             return Ok(done);
         }
-        carry_out(api, format, verified, &plans, yes).await?;
+        confirm_and_repair(api, format, verified, &plans, yes).await?;
         done.extend(plans);
     }
 }
 
 /// Returns the comparison's JSON, with all steps for each destination.
-fn with_plans(verified: &Verified, plans: &[(String, RepairPlan)]) -> Value {
+fn json_with_repairs(verified: &Verified, plans: &[(String, RepairPlan)]) -> Value {
     let mut merged = BTreeMap::<_, RepairPlan>::new();
     for (destination, plan) in plans {
         let all = merged.entry(destination).or_default();
@@ -191,7 +192,7 @@ fn with_plans(verified: &Verified, plans: &[(String, RepairPlan)]) -> Value {
 }
 
 /// Shows the plans, asks for consent, and runs them.
-async fn carry_out(
+async fn confirm_and_repair(
     api: &dyn Server,
     format: Output,
     verified: &mut Verified,
@@ -215,27 +216,31 @@ async fn carry_out(
         ))?;
     }
 
-    let mut due = plans.iter().filter(|(_, plan)| plan.has_work()).peekable();
-    if due.peek().is_some() && !yes && terminal.confirm("Change these tables?")? != Some(true) {
+    let mut plans_with_work = plans.iter().filter(|(_, plan)| plan.has_work()).peekable();
+    if plans_with_work.peek().is_some()
+        && !yes
+        && terminal.confirm("Change these tables?")? != Some(true)
+    {
         if format == Output::Json {
-            output::json(&with_plans(verified, plans))?;
+            output::json(&json_with_repairs(verified, plans))?;
         }
         let what = "a repair overwrites or removes rows in the copy, and needs consent";
         return Err(CommandError::unchanged(Exit::Refused, UNCONFIRMED, what)
             .remedy("run this command again with --yes"));
     }
 
-    for (destination, plan) in due {
+    for (destination, plan) in plans_with_work {
         verified.repair(api, destination, plan).await?;
     }
     Ok(())
 }
 
 async fn compare(api: &Api, copies: &ComparedCopies) -> Result<Verified, CommandError> {
-    let name = name_of(api, &copies.pipeline).await?;
+    let name = resolve_name(api, &copies.pipeline).await?;
     lifecycle::verify(api, &name, copies.destination.as_deref(), copies.recheck).await
 }
 
+/// Prints the plan if the output is JSON, and fails if the plan has not run for lack of consent.
 fn conclude(format: Output, plan: &PipelinePlan) -> Result<(), CommandError> {
     if format == Output::Json {
         output::json(&json!(plan))?;
@@ -244,7 +249,7 @@ fn conclude(format: Output, plan: &PipelinePlan) -> Result<(), CommandError> {
 }
 
 /// Returns the given name, or that of the server's only pipeline.
-async fn name_of(api: &Api, given: &PipelineName) -> Result<String, CommandError> {
+async fn resolve_name(api: &Api, given: &PipelineName) -> Result<String, CommandError> {
     if let Some(name) = &given.name {
         return Ok(name.clone());
     }
@@ -260,15 +265,20 @@ async fn name_of(api: &Api, given: &PipelineName) -> Result<String, CommandError
 }
 
 /// Returns the wording of a pipeline's remedies, if the server reports that it has a file.
-async fn terms_of(api: &Api, pipeline: &PipelineName) -> Option<FileTerms> {
-    let name = name_of(api, pipeline).await.ok()?;
+async fn file_terms(api: &Api, pipeline: &PipelineName) -> Option<FileTerms> {
+    let name = resolve_name(api, pipeline).await.ok()?;
     let status: PipelineStatus = fetch(api, &route(&name, "status")).await.ok()?;
     let parts = status.source.into_iter().chain(status.destinations);
     Some(FileTerms::new(&name, &status.file?, parts.map(|it| (it.part, BTreeSet::new())).collect()))
 }
 
-async fn steer(api: &Api, pipeline: &PipelineName, action: &str) -> Result<Report, CommandError> {
-    let name = name_of(api, pipeline).await?;
+/// Pauses or resumes a pipeline. `action` is `pause` or `resume`.
+async fn pause_or_resume(
+    api: &Api,
+    pipeline: &PipelineName,
+    action: &str,
+) -> Result<Report, CommandError> {
+    let name = resolve_name(api, pipeline).await?;
     let steered: Steered = post(api, &route(&name, action), &json!({})).await?;
     let mut text = match action {
         "pause" => format!(

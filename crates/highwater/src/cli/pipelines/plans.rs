@@ -117,7 +117,7 @@ pub(super) fn print_notes(plan: &PipelinePlan, printed: &[String]) {
 
 /// Sends a request that has a plan, and prints the plan. If it lacks consent, asks on a terminal and
 /// sends the request that `approved` builds from the plan's hash.
-pub(super) async fn confirmed<T: Serialize>(
+pub(super) async fn send_with_consent<T: Serialize>(
     api: &dyn Server,
     terminal: &Terminal,
     path: &str,
@@ -157,6 +157,7 @@ pub(super) async fn apply(
     terminal: &Terminal,
     request: &FileRequest,
 ) -> Result<PipelinePlan, CommandError> {
+    // If the source lacks a replica identity and the user agrees to set one, the file is applied a second time.
     let applied = Box::pin(apply_once(api, terminal, request)).await;
     let Err(error) = &applied else { return applied };
     if request.set_replica_identity
@@ -184,12 +185,12 @@ async fn apply_once(
     let path = format!("{PIPELINES}/apply");
 
     tokio::select! {
-        plan = confirmed(api, terminal, &path, request, approved) => plan,
+        plan = send_with_consent(api, terminal, &path, request, approved) => plan,
         never = report_waiting(api, request) => match never {},
     }
 }
 
-/// Prints what the source of a slow change waits for.
+/// Prints what the source connector is waiting for while a change runs, at growing intervals. Never returns.
 async fn report_waiting(api: &dyn Server, request: &FileRequest) -> Infallible {
     let Ok(spec) = PipelineSpec::read(&request.text, &request.path) else {
         return std::future::pending().await;

@@ -42,18 +42,18 @@ struct ReplicationProgress {
     lag_seconds: Option<f64>,
 }
 
-/// Prints the pipeline's progress until the future `reaching` completes or a connector fails.
+/// Prints the pipeline's progress until the future `catch_up` completes or a connector fails.
 ///
-/// If `is_once` is true, returns immediately, and prints the progress only with JSON output.
+/// If `is_detached` is true, returns immediately, and prints the progress only with JSON output.
 pub(super) async fn show(
     api: &Api,
     format: Output,
     names: Connectors<'_>,
-    is_once: bool,
-    reaching: impl Future<Output = Result<(), CommandError>>,
+    is_detached: bool,
+    catch_up: impl Future<Output = Result<(), CommandError>>,
     mut first_copy: FirstCopy,
 ) -> Result<(), CommandError> {
-    if is_once {
+    if is_detached {
         let state = progress_of(api, names).await?;
         if format == Output::Json {
             output::line(&state.to_string())?;
@@ -65,7 +65,7 @@ pub(super) async fn show(
     let mut source_warnings = finished_snapshot_warnings(api, names.source).await;
     let mut sink_warnings = HashSet::new();
     tokio::select! {
-        reached = Box::pin(reaching) => reached,
+        reached = Box::pin(catch_up) => reached,
         failed = follow(api, format, names, &mut progress, &mut first_copy) => failed,
         error = supervise(api, names.source, &mut source_warnings) => Err(error),
         error = supervise(api, names.sink, &mut sink_warnings) => Err(error),
@@ -75,7 +75,7 @@ pub(super) async fn show(
         first_copy.conclude().iter().try_for_each(|line| output::line(line))?;
     }
 
-    // The barrier's own check may have found a problem, such as a table that cannot be published.
+    // The catalog check at the end of the wait may have found a problem, such as a table that cannot be published.
     report_new_warnings(api, names.source, &source_warnings).await;
     report_new_warnings(api, names.sink, &sink_warnings).await;
     warn_of_skipped(api, names).await;
@@ -119,7 +119,7 @@ async fn follow(
         let current: ReplicationProgress = decode_or_default(&state)?;
         let line = match format {
             Output::Json => state.to_string(),
-            Output::Text => sentence(&current),
+            Output::Text => describe_progress(&current),
         };
         let is_first_estimate = !had_estimate && current.seconds_left.is_some();
         had_estimate |= is_first_estimate;
@@ -137,7 +137,7 @@ fn lists_tables(api: &Api, format: Output) -> bool {
     format == Output::Text && api.operator().is_verbose()
 }
 
-fn sentence(progress: &ReplicationProgress) -> String {
+fn describe_progress(progress: &ReplicationProgress) -> String {
     let mut parts = Vec::new();
     if let Some(seconds) = progress.seconds_left {
         parts.push(format!("about {} left", units::duration(seconds.max(1.0))));
@@ -188,7 +188,7 @@ mod tests {
     fn only_a_running_source_is_said_to_stream() {
         let line = |state: &str| {
             let progress = json!({ "source_state": state, "lag_records": "0" });
-            sentence(&decode_or_default(&progress).unwrap())
+            describe_progress(&decode_or_default(&progress).unwrap())
         };
         assert_eq!(line("RUNNING"), "streaming; lag 0 records");
         assert_eq!(line("RESTARTING"), "the source connector is RESTARTING; lag 0 records");

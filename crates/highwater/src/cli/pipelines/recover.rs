@@ -26,6 +26,7 @@ pub(super) async fn run(
         Ok(())
     };
     let done = match Box::pin(recovery::recover_and_wait(api, name, yes, &show)).await {
+        // A sink that has stopped at a table cannot catch up until that table is rebuilt.
         Err(error) if error.exit == Exit::Failed && has_stopped_table(api, name).await => {
             let mut verified = lifecycle::verify(api, name, None, None).await?;
             pipeline::rebuild(api, format, &mut verified, yes).await?;
@@ -42,7 +43,7 @@ pub(super) async fn run(
 
     terminal.print(&format!("{running} Comparing its copies with the source.\n"))?;
     let verified = lifecycle::verify(api, &done.name, None, None).await?;
-    // The consent was to an incident's plan, so without one a difference is only reported.
+    // A repair is covered only by the consent to a recovery plan. Without a plan, differences are only reported.
     match done.plans.is_empty() {
         true => pipeline::print_comparison(format, &verified.json(), &verified),
         false => pipeline::repair(api, format, verified, yes).await,
@@ -66,7 +67,7 @@ async fn has_stopped_table(api: &dyn Server, name: &str) -> bool {
 
 /// Recovers a pipeline for `--recover`. Only a terminal can consent, because a `--yes` that is left in
 /// a service's command would accept every later restore (rule R13).
-pub(super) async fn by_flag(
+pub(super) async fn run_for_recover_flag(
     api: &dyn Server,
     format: Output,
     name: &str,
@@ -97,5 +98,5 @@ pub(super) async fn with_file(
         let consent = recovery::Consent::new(file.yes, reveals_missing);
         Box::pin(recovery::take_over_file(api, file, consent)).await?;
     }
-    by_flag(api, format, name).await
+    run_for_recover_flag(api, format, name).await
 }

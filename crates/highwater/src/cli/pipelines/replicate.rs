@@ -38,8 +38,11 @@ pub(crate) async fn run(
     let permissions = replication.permissions();
     let mut is_done = false;
     let name = replication.names().source.to_owned();
-    let mut unused = Some(replication);
+
+    // The first attempt uses the replication built above, unless it is a takeover. Other attempts build a new one.
+    let mut prepared = Some(replication);
     let mut attempt = async |api: &Api, is_foreground| -> Result<(), CommandError> {
+        // A takeover sets up a pipeline again that the server has lost, together with its data folder.
         let takes_over = arguments.recover && !recover::exists(api, &name).await?;
         let mut source = source(arguments)?;
         let mut options = options(arguments)?;
@@ -47,10 +50,10 @@ pub(crate) async fn run(
             recovery::take_over_source(&registry.kinds, &mut source)?;
             options.overwrite = true;
         } else if arguments.recover {
-            recover::by_flag(api, cli.output, &name).await?;
+            recover::run_for_recover_flag(api, cli.output, &name).await?;
         }
 
-        let mut replication = match unused.take().filter(|_| !takes_over) {
+        let mut replication = match prepared.take().filter(|_| !takes_over) {
             Some(replication) => replication,
             None => Replication::new(
                 &registry.kinds,
@@ -72,34 +75,38 @@ pub(crate) async fn run(
             recovery::finish_takeover(api, &name).await?;
         }
         if takes_over {
-            recover::by_flag(api, cli.output, &name).await?;
+            recover::run_for_recover_flag(api, cli.output, &name).await?;
         }
 
         let [source, sink] =
             [replication.names().source, replication.names().sink].map(str::to_owned);
         let names = Connectors::new(&source, &sink);
         let first_copy = replication.first_copy();
-        let reaching = replication.catch_up(api);
-        progress::show(api, cli.output, names, arguments.detach, reaching, first_copy).await?;
+        let catch_up = replication.catch_up(api);
+        progress::show(api, cli.output, names, arguments.detach, catch_up, first_copy).await?;
         if !arguments.detach {
             recovery::record_rules(api, &name).await;
         }
         is_done = true;
         Ok(())
     };
+
+    // After an error from which the pipeline recovers automatically, wait and try again.
     let work = async |api: &Api, _, is_foreground| {
-        let mut ended = Box::pin(attempt(api, is_foreground)).await;
-        while let Err(error) = &ended
+        let mut result = Box::pin(attempt(api, is_foreground)).await;
+        while let Err(error) = &result
             && !arguments.detach
             && recovery::wait_for_automatic(api, &name, error).await
         {
-            ended = Box::pin(attempt(api, is_foreground)).await;
+            result = Box::pin(attempt(api, is_foreground)).await;
         }
-        ended
+        result
     };
+
     let foreground = (!arguments.detach).then_some(&arguments.foreground);
-    let ended = Box::pin(with_server(cli, foreground, permissions, registry, work)).await;
-    ended.map_err(|it| recovery::offer_takeover(&registry.kinds, &arguments.urls.source, it))?;
+    let result = Box::pin(with_server(cli, foreground, permissions, registry, work)).await;
+    result.map_err(|it| recovery::offer_takeover(&registry.kinds, &arguments.urls.source, it))?;
+
     // A signal stops the foreground server without an error, but a script must not take that for success.
     if arguments.until_caught_up && !is_done {
         let what = "the command was stopped before the target had caught up";

@@ -1,4 +1,7 @@
 //! `highwater run`: a server in the foreground that runs one pipeline file.
+//!
+//! A pipeline's "needs" are the variables, paths and URLs that its file refers to. The server may use only those.
+//! A "way back" is the reverse pipeline of a cut-over, which has no file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,9 +34,9 @@ const NEEDS_FILE: &str = "pipeline-needs.json";
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The first and the longest pause before a change that has failed is tried again.
-const FIRST_RETRY: Duration = Duration::from_secs(30);
-const LAST_RETRY: Duration = Duration::from_mins(30);
+/// The first and the longest pause before a change that has failed is retried.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(30);
 
 pub(crate) async fn run(
     cli: &Cli,
@@ -49,16 +52,16 @@ pub(crate) async fn run(
     let settings = settings::load(&flags)?;
 
     // A mistake in the file must not stop a stored pipeline.
-    let may_be_stored = settings.apache.is_some() || settings.data_dir.exists();
+    let may_be_stored = settings.kafka_cluster.is_some() || settings.data_dir.exists();
     let spec = match PipelineSpec::read(&request.text, &request.path) {
         Err(_) if may_be_stored && !flags.check && !arguments.recover => None,
         read => Some(read?),
     };
 
     let needs = spec.as_ref().map(|spec| needs(spec, registry)).unwrap_or_default();
-    let needs_file = settings.apache.is_none().then(|| settings.data_dir.join(NEEDS_FILE));
-    // A change may be held, and the stored pipeline must keep running meanwhile.
-    let earlier = needs_file.as_deref().and_then(remembered);
+    let needs_file = settings.kafka_cluster.is_none().then(|| settings.data_dir.join(NEEDS_FILE));
+    // A change may wait for consent. Meanwhile the stored pipeline keeps running, so its needs stay allowed.
+    let earlier = needs_file.as_deref().and_then(load_needs);
     flags.also_allowed = earlier.iter().chain([&needs]).flat_map(permissions).collect();
     if flags.check {
         return server::run(&flags, registry).await;
@@ -137,13 +140,13 @@ impl FileRun<'_> {
                 if let Some((file, spec)) = self.needs_file.zip(spec) {
                     let mut needs = needs(&spec, self.registry);
                     // A way back has no file, and keeps the references of the file before the move.
-                    if let Some(earlier) = remembered(file)
+                    if let Some(earlier) = load_needs(file)
                         && running_way_back(self.api).await.is_some()
                     {
                         needs.variables.extend(earlier.variables);
                         needs.paths.extend(earlier.paths);
                     }
-                    remember(file, needs, &request.text);
+                    store_needs(file, needs, &request.text);
                 }
                 return Ok(true);
             }
@@ -165,11 +168,11 @@ impl FileRun<'_> {
 
     /// Applies the file until that succeeds, or the pipeline is deleted.
     async fn retry(&self, mut request: FileRequest) {
-        let mut pause = FIRST_RETRY;
+        let mut pause = FIRST_RETRY_DELAY;
         loop {
             tokio::time::sleep(pause).await;
             // The pauses grow, so that a wrong password does not lock its account (rule R8).
-            pause = (pause * 2).min(LAST_RETRY);
+            pause = (pause * 2).min(MAX_RETRY_DELAY);
 
             // The old text would undo a correction that was applied meanwhile. A pipe is read once.
             let path = Path::new(&request.path);
@@ -207,7 +210,7 @@ impl FileRun<'_> {
     }
 }
 
-/// Returns what the plan of a new pipeline has not said: its first stream's address, and how to see more.
+/// Formats the lines that follow a new pipeline's plan: its first stream's address, and the status command.
 fn next_steps(api: &dyn Server, status: &PipelineStatus) -> String {
     let stream = status.destinations.iter().find(|it| it.kind == "stream");
     let address = stream.and_then(|it| it.place.as_ref());
@@ -272,6 +275,7 @@ fn needs(spec: &PipelineSpec, registry: &Registry) -> References {
     let mut needs = spec.references();
     let paths = AllowedPaths::new(ALLOWED_PATHS, needs.paths.clone());
     let secrets = SecretProviders::new(paths, ALLOWED_ENV, needs.variables.clone());
+    // `reveal` resolves the references in a map, so the URL is passed as its only value.
     let resolve = |url: &str| {
         secrets.reveal(&BTreeMap::from([(String::new(), url.to_owned())])).ok()?.remove("")
     };
@@ -286,13 +290,14 @@ fn permissions(needs: &References) -> Vec<Permission> {
     paths.chain(variables).chain(needs.urls.iter().cloned().map(Permission::Url)).collect()
 }
 
-fn remembered(file: &Path) -> Option<References> {
+fn load_needs(file: &Path) -> Option<References> {
     serde_json::from_slice(&std::fs::read(file).ok()?).ok()
 }
 
 /// Stores what the pipeline file with this `text` needs.
-fn remember(file: &Path, mut needs: References, text: &str) {
-    // The path of a URL that comes from a reference can be a token.
+fn store_needs(file: &Path, mut needs: References, text: &str) {
+    // A URL that is not literally in the file came from a secret, and its path can be a token.
+    // Only its origin is stored.
     let storable = |url: String| if text.contains(&url) { Some(url) } else { origin(&url) };
     needs.urls = needs.urls.into_iter().filter_map(storable).collect();
 

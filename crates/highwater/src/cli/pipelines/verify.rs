@@ -36,7 +36,7 @@ pub(crate) async fn run(
         Box::pin(Verification::run(&registry.kinds, &terminal, || Api::of(cli), urls, options))
             .await?;
     let printed = output::result(cli.output, &verification.json(), &verification.text());
-    // A reader that has gone away must not turn a difference into exit code 0.
+    // A closed standard output must not turn a difference into exit code 0.
     match printed.map_err(CommandError::from) {
         Err(error) if error.code != OUTPUT_CLOSED => Err(error),
         _ => verification.outcome(&terminal, arguments.strict),

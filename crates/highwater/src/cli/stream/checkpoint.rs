@@ -22,19 +22,20 @@ pub(crate) fn load(path: &Path) -> std::io::Result<Option<String>> {
 
 /// Checks that the checkpoint file can be written. Call it before reading any records.
 pub(crate) fn check(path: &Path) -> std::io::Result<()> {
-    let fresh = fresh(path);
-    let tried = if path.is_dir() {
+    let temporary_path = temporary_path(path);
+    let result = if path.is_dir() {
         Err(std::io::Error::from(std::io::ErrorKind::IsADirectory))
     } else {
-        File::create(&fresh).and_then(|_| fs::remove_file(&fresh))
+        File::create(&temporary_path).and_then(|_| fs::remove_file(&temporary_path))
     };
-    tried.map_err(|error| {
+    result.map_err(|error| {
         let what = format!("cannot store the position in {}: {error}", path.display());
         std::io::Error::new(error.kind(), what)
     })
 }
 
-fn fresh(path: &Path) -> PathBuf {
+/// Returns the path of the file that is written first and then renamed to `path`.
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     PathBuf::from(name)
@@ -43,11 +44,11 @@ fn fresh(path: &Path) -> PathBuf {
 /// Replaces the stored position atomically, so that a crash leaves either the old or the new
 /// position.
 pub(crate) fn store(path: &Path, position: &str) -> std::io::Result<()> {
-    let fresh = fresh(path);
-    let mut file = File::create(&fresh)?;
+    let temporary_path = temporary_path(path);
+    let mut file = File::create(&temporary_path)?;
     writeln!(file, "{position}")?;
     file.sync_all()?;
-    fs::rename(&fresh, path)
+    fs::rename(&temporary_path, path)
 }
 
 #[cfg(test)]

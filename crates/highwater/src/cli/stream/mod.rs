@@ -22,7 +22,7 @@ use super::connector::configs::read;
 use crate::output::{self, Report};
 
 /// The attributes that a patch replaces whole.
-const LISTS: [&str; 2] = ["rules", "masks"];
+const LIST_ATTRIBUTES: [&str; 2] = ["rules", "masks"];
 
 pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
@@ -67,14 +67,14 @@ fn row(item: CollectionItem) -> Vec<String> {
     let details = item.details.unwrap_or_default();
     vec![
         or_dash(&item.name),
-        reads(&details.source),
+        describe_source(&details.source),
         or_dash(&details.quality_of_service),
         or_dash(&item.status),
     ]
 }
 
 /// Describes a stream's source: a trail, a topic or a partition.
-fn reads(source: &StreamInput) -> String {
+fn describe_source(source: &StreamInput) -> String {
     match (&source.trail, &source.topic, source.partition) {
         (Some(trail), ..) => format!("trail {trail}"),
         (_, Some(topic), None) => format!("topic {topic}"),
@@ -92,9 +92,9 @@ async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
     let status: StreamStatus = decode(&status)?;
     let mut facts = vec![
         ("name", name.to_owned()),
-        ("reads", reads(&definition.source)),
+        ("reads", describe_source(&definition.source)),
         ("doing", status.activity),
-        ("holds", held(&status.trail.unwrap_or_default())),
+        ("holds", describe_offsets(&status.trail.unwrap_or_default())),
         ("quality of service", or_dash(&definition.quality_of_service)),
         ("rules", output::plain(&definition.rules)),
         ("masks", output::plain(&definition.masks)),
@@ -117,16 +117,18 @@ async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
     Ok(Report::new(document, output::facts(&facts)))
 }
 
-fn held(edges: &TrailOffsets) -> String {
-    match &edges.unknown {
-        None => format!("offsets {} to {}", or_dash(&edges.log_start), or_dash(&edges.last_stable)),
+fn describe_offsets(offsets: &TrailOffsets) -> String {
+    match &offsets.unknown {
+        None => {
+            format!("offsets {} to {}", or_dash(&offsets.log_start), or_dash(&offsets.last_stable))
+        }
         Some(why) => format!("unknown: {why}"),
     }
 }
 
-async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CommandError> {
-    let name = &given.name;
-    let body = Value::from(attributes(given)?);
+async fn create(api: &Api, stream_arguments: &StreamAttributes) -> Result<Report, CommandError> {
+    let name = &stream_arguments.name;
+    let body = Value::from(attributes(stream_arguments)?);
     if body.get("source").is_none() {
         return Err(CommandError::usage("the stream has no source")
             .remedy("add --trail TRAIL, or --topic TOPIC --partition N"));
@@ -134,22 +136,22 @@ async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CommandEr
 
     let answer = call(api, Method::POST, &stream_path(name), Some(&body)).await?;
     let definition: StreamDefinition = decode_or_default(&answer.response)?;
-    let source = reads(&definition.source);
+    let source = describe_source(&definition.source);
     let done = format!("created, reads {source}; follow it with `highwater stream tail {name}`");
-    Ok(stored(name, &done, answer, Vec::new()))
+    Ok(stored_report(name, &done, answer, Vec::new()))
 }
 
 async fn patch(
     api: &Api,
-    given: &StreamAttributes,
+    stream_arguments: &StreamAttributes,
     unset: &[String],
 ) -> Result<Report, CommandError> {
-    let mut body = attributes(given)?;
-    let replaces_list = LISTS.iter().any(|list| body.contains_key(*list));
+    let mut body = attributes(stream_arguments)?;
+    let replaces_list = LIST_ATTRIBUTES.iter().any(|list| body.contains_key(*list));
     let current = if unset.is_empty() && !replaces_list {
         Value::Null
     } else {
-        call(api, Method::GET, &stream_path(&given.name), None).await?.response
+        call(api, Method::GET, &stream_path(&stream_arguments.name), None).await?.response
     };
 
     for path in unset {
@@ -167,7 +169,7 @@ async fn patch(
     }
 
     // A merge patch would keep the members of the previous source.
-    if (given.trail.is_some() || given.topic.is_some())
+    if (stream_arguments.trail.is_some() || stream_arguments.topic.is_some())
         && let Some(Value::Object(source)) = body.get_mut("source")
     {
         for member in ["trail", "topic", "partition"] {
@@ -175,28 +177,34 @@ async fn patch(
         }
     }
 
-    let answer = call(api, Method::PATCH, &stream_path(&given.name), Some(&body.into())).await?;
-    let warnings = dropped(&current, &answer.response);
-    Ok(stored(&given.name, "changed", answer, warnings))
+    let answer =
+        call(api, Method::PATCH, &stream_path(&stream_arguments.name), Some(&body.into())).await?;
+    let warnings = removal_warnings(&current, &answer.response);
+    Ok(stored_report(&stream_arguments.name, "changed", answer, warnings))
 }
 
 /// Returns a warning for each list of which a patch has removed items.
-fn dropped(before: &Value, after: &Value) -> Vec<String> {
+fn removal_warnings(before: &Value, after: &Value) -> Vec<String> {
     let warning = |list: &str| {
-        let mut gone = output::items(&before[list]).to_vec();
-        gone.retain(|item| !output::items(&after[list]).contains(item));
-        (!gone.is_empty() && after[list].is_array()).then(|| {
+        let mut removed = output::items(&before[list]).to_vec();
+        removed.retain(|item| !output::items(&after[list]).contains(item));
+        (!removed.is_empty() && after[list].is_array()).then(|| {
             format!(
                 "the patch replaced all {list}, and dropped these: {}; to keep one, repeat it",
-                json!(gone)
+                json!(removed)
             )
         })
     };
-    LISTS.into_iter().filter_map(warning).collect()
+    LIST_ATTRIBUTES.into_iter().filter_map(warning).collect()
 }
 
 /// Reports a stream that was created or changed, with the server's warnings.
-fn stored(name: &str, done: &str, answer: StreamEnvelope, mut warnings: Vec<String>) -> Report {
+fn stored_report(
+    name: &str,
+    done: &str,
+    answer: StreamEnvelope,
+    mut warnings: Vec<String>,
+) -> Report {
     warnings.extend(answer.messages.into_iter().map(|message| message.title));
 
     let mut text = format!("stream {name}: {done}");
@@ -211,8 +219,8 @@ fn stored(name: &str, done: &str, answer: StreamEnvelope, mut warnings: Vec<Stri
 
 /// Builds the stream attributes to send to the server. Reads the attributes file, if one is given,
 /// and applies the command-line flags on top.
-fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandError> {
-    let body = match &given.file {
+fn attributes(stream_arguments: &StreamAttributes) -> Result<Map<String, Value>, CommandError> {
+    let body = match &stream_arguments.file {
         None => json!({}),
         Some(file) => {
             let body: Value = serde_json::from_str(&read(file)?).map_err(|error| {
@@ -227,15 +235,15 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
     };
 
     let flags = [
-        ("description", given.description.clone().map(Value::from)),
-        ("qualityOfService", given.qos.clone().map(Value::from)),
-        ("bufferSize", given.buffer_size.map(Value::from)),
+        ("description", stream_arguments.description.clone().map(Value::from)),
+        ("qualityOfService", stream_arguments.qos.clone().map(Value::from)),
+        ("bufferSize", stream_arguments.buffer_size.map(Value::from)),
     ];
     for (name, value) in flags {
         attributes.extend(value.map(|value| (name.to_owned(), value)));
     }
 
-    match (&given.trail, &given.topic, given.partition) {
+    match (&stream_arguments.trail, &stream_arguments.topic, stream_arguments.partition) {
         (Some(trail), ..) => drop(attributes.insert("source".to_owned(), json!({"trail": trail}))),
         (None, Some(topic), partition) => {
             let source = json!({"topic": topic, "partition": partition});
@@ -244,17 +252,17 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandErr
         (None, None, _) => {}
     }
 
-    let included = given.include.iter().map(|filter| rule("include", filter));
-    let excluded = given.exclude.iter().map(|filter| rule("exclude", filter));
+    let included = stream_arguments.include.iter().map(|filter| rule("include", filter));
+    let excluded = stream_arguments.exclude.iter().map(|filter| rule("exclude", filter));
     let rules = included.chain(excluded).collect::<Result<Vec<_>, _>>()?;
     if !rules.is_empty() {
         attributes.insert("rules".to_owned(), rules.into());
     }
-    if given.typed_values {
+    if stream_arguments.typed_values {
         set_at(&mut attributes, "encoding.json.typedValues=true")?;
     }
 
-    for set in &given.set {
+    for set in &stream_arguments.set {
         set_at(&mut attributes, set)?;
     }
 
@@ -316,18 +324,20 @@ mod tests {
     fn body(flags: &[&str]) -> Result<Value, CommandError> {
         let arguments = ["highwater", "stream", "create", "shop"];
         let cli = Cli::try_parse_from(arguments.iter().chain(flags)).unwrap();
-        let Command::Stream { command: StreamCommand::Create(given) } = cli.command else {
+        let Command::Stream { command: StreamCommand::Create(stream_arguments) } = cli.command
+        else {
             panic!("another command")
         };
-        attributes(&given).map(Value::from)
+        attributes(&stream_arguments).map(Value::from)
     }
 
     #[test]
     fn flags_become_attributes() {
-        let given = ["--topic", "shop.public.orders", "--partition", "2", "--qos", "atLeastOnce"];
+        let stream_arguments =
+            ["--topic", "shop.public.orders", "--partition", "2", "--qos", "atLeastOnce"];
         let set = ["--set", "encoding.json.model=row", "--set", "encoding.json.omit=true"];
         assert_eq!(
-            body(&[&given[..], &set[..]].concat()).unwrap(),
+            body(&[&stream_arguments[..], &set[..]].concat()).unwrap(),
             json!({
                 "source": {"topic": "shop.public.orders", "partition": 2},
                 "qualityOfService": "atLeastOnce",

@@ -20,7 +20,7 @@ use crate::output::{self, Report};
 /// An estimate of how long a consumer can be offline, and of the retention that it needs. An
 /// unbounded value is infinity, which is null in JSON.
 #[derive(PartialEq, Debug, Serialize)]
-struct Plan {
+struct RetentionPlan {
     kept_seconds: f64,
     catch_up_seconds: f64,
     needed_seconds: f64,
@@ -29,20 +29,22 @@ struct Plan {
     enough: bool,
 }
 
-impl Plan {
+impl RetentionPlan {
     fn of(trail: &Retention, objective: &Objective) -> Self {
         let kept_seconds = trail.kept_seconds().unwrap_or(f64::INFINITY);
+        // This is r in the module's formula.
         let load =
             trail.drain_per_second.map_or(0.0, |drain| (trail.records_per_second / drain).min(1.0));
-        let stretch = (1.0 + f64::from(objective.margin) / 100.0) / (1.0 - load);
-        let away = (objective.offline + objective.response).max(1.0);
+        // The retention that each second of the outage needs, including the catch-up and the margin.
+        let retention_factor = (1.0 + f64::from(objective.margin) / 100.0) / (1.0 - load);
+        let outage_seconds = (objective.offline + objective.response).max(1.0);
         Self {
             kept_seconds,
-            catch_up_seconds: away * load / (1.0 - load),
-            needed_seconds: away * stretch,
-            needed_bytes: away * stretch * trail.bytes_per_second,
-            may_be_offline_seconds: (kept_seconds / stretch - objective.response).max(0.0),
-            enough: kept_seconds > away * stretch,
+            catch_up_seconds: outage_seconds * load / (1.0 - load),
+            needed_seconds: outage_seconds * retention_factor,
+            needed_bytes: outage_seconds * retention_factor * trail.bytes_per_second,
+            may_be_offline_seconds: (kept_seconds / retention_factor - objective.response).max(0.0),
+            enough: kept_seconds > outage_seconds * retention_factor,
         }
     }
 
@@ -55,6 +57,7 @@ impl Plan {
                 .to_owned();
         }
 
+        // Suggests a new value for a limit, if that limit is too low.
         let raise = |name, limit: Option<f64>, needed: f64, unit: f64| {
             limit
                 .filter(|it| *it <= needed)
@@ -86,7 +89,8 @@ impl Plan {
             time(offline),
             time(response)
         );
-        let but = if trail.compacted { ", but only the newest record of each key" } else { "" };
+        let compaction_note =
+            if trail.compacted { ", but only the newest record of each key" } else { "" };
         output::facts(&[
             (
                 "written",
@@ -95,7 +99,10 @@ impl Plan {
                     time(trail.measured_seconds)
                 ),
             ),
-            ("kept", format!("{} in topic {}{but}", time(self.kept_seconds), trail.topic)),
+            (
+                "kept",
+                format!("{} in topic {}{compaction_note}", time(self.kept_seconds), trail.topic),
+            ),
             ("catching up", catching_up),
             (
                 "needed",
@@ -130,7 +137,7 @@ pub(crate) async fn run(
     let path = format!("/highwater/v1/streams/{}/retention", segment(name));
     let mut trail: Retention = fetch(api, &path).await?;
     trail.drain_per_second = objective.drain_rate.map(f64::from).or(trail.drain_per_second);
-    let plan = Plan::of(&trail, objective);
+    let plan = RetentionPlan::of(&trail, objective);
     Ok(Report::new(json!({"trail": trail, "plan": plan}), plan.text(&trail, objective)))
 }
 
@@ -153,17 +160,20 @@ mod tests {
 
     #[test]
     fn a_day_offline_and_twelve_hours_to_respond_need_more_than_36_hours() {
-        assert!(!Plan::of(&trail(36.0), &DAY_AND_A_HALF).enough);
-        let plan = Plan::of(&trail(37.0), &DAY_AND_A_HALF);
+        assert!(!RetentionPlan::of(&trail(36.0), &DAY_AND_A_HALF).enough);
+        let plan = RetentionPlan::of(&trail(37.0), &DAY_AND_A_HALF);
         assert_eq!((plan.enough, plan.may_be_offline_seconds), (true, 25.0 * HOUR));
         let careful = Objective { margin: 25, ..DAY_AND_A_HALF };
-        assert_eq!(Plan::of(&trail(37.0), &careful).needed_seconds, 45.0 * HOUR);
+        assert_eq!(RetentionPlan::of(&trail(37.0), &careful).needed_seconds, 45.0 * HOUR);
     }
 
     #[test]
     fn catch_up_time_is_included_and_a_slow_consumer_never_catches_up() {
         let plan = |drain| {
-            Plan::of(&Retention { drain_per_second: Some(drain), ..trail(168.0) }, &DAY_AND_A_HALF)
+            RetentionPlan::of(
+                &Retention { drain_per_second: Some(drain), ..trail(168.0) },
+                &DAY_AND_A_HALF,
+            )
         };
         assert_eq!(
             (plan(20.0).catch_up_seconds, plan(20.0).may_be_offline_seconds),
@@ -176,7 +186,7 @@ mod tests {
     fn advice_raises_the_limit_that_is_reached_first() {
         let small =
             Retention { limit_bytes: Some(3.6e6), topic: "shop".to_owned(), ..trail(168.0) };
-        let plan = Plan::of(&small, &DAY_AND_A_HALF);
+        let plan = RetentionPlan::of(&small, &DAY_AND_A_HALF);
         assert_eq!(plan.kept_seconds, HOUR);
         assert!(plan.verdict(&small).contains("shop retention.bytes=150000000 "));
     }

@@ -23,10 +23,10 @@ use crate::output::{self, Output};
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
 /// Read timeout after which the connection counts as lost. The server pings every 20 s.
-const SILENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum WebSocket message size in bytes, larger than any log record.
-const LARGEST: usize = 1 << 30;
+const MAX_MESSAGE_BYTES: usize = 1 << 30;
 
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
@@ -39,14 +39,15 @@ pub(crate) struct Part<'a> {
 }
 
 impl Part<'_> {
-    fn has(self, record: &RawValue) -> bool {
+    /// Returns true if the record's table is selected, or if the record names no table.
+    fn includes(self, record: &RawValue) -> bool {
         #[derive(serde::Deserialize)]
         struct OfTable {
             #[serde(rename = "qual_table")]
             table: String,
         }
         self.shows_table.is_none_or(|shows| {
-            serde_json::from_str(unwrapped(record).get())
+            serde_json::from_str(unwrap_cloud_event(record).get())
                 .ok()
                 .is_none_or(|OfTable { table }| shows(&table))
         })
@@ -62,7 +63,8 @@ struct Tail<'a> {
     /// printed position.
     begin: String,
     part: Part<'a>,
-    left: Option<u64>,
+    /// The number of records still to print (`--count`), or `None` without a limit.
+    remaining: Option<u64>,
     checkpoint: Option<&'a Path>,
     /// Formatter for text output. `None` prints the records as raw JSON.
     lines: Option<Lines>,
@@ -100,7 +102,7 @@ pub(crate) async fn run(
     let path = format!("/services/v2/stream/{}", segment(name));
     let lines = (output == Output::Text).then(Lines::default);
     let mut tail =
-        Tail { api, path, begin, part, left: count, checkpoint, lines, chunks: String::new() };
+        Tail { api, path, begin, part, remaining: count, checkpoint, lines, chunks: String::new() };
     let mut socket = match api.once_started(async || tail.connect().await).await {
         Err(pending) if pending.code == "snapshot_pending" => {
             output::note(&pending.what);
@@ -112,7 +114,7 @@ pub(crate) async fn run(
         if matches!(tail.follow(&mut socket).await?, Ended::Enough) {
             return Ok(());
         }
-        tail.resumable()?;
+        tail.check_resumable()?;
         output::note("connection lost; reconnecting from the last printed position");
         socket = tail.reconnect().await?;
     }
@@ -130,8 +132,8 @@ impl Tail<'_> {
         request.headers_mut().extend(self.api.headers.clone());
         let stream = self.api.connect().await?;
         let config = WebSocketConfig::default()
-            .max_message_size(Some(LARGEST))
-            .max_frame_size(Some(LARGEST));
+            .max_message_size(Some(MAX_MESSAGE_BYTES))
+            .max_frame_size(Some(MAX_MESSAGE_BYTES));
         match client_async_with_config(request, stream, Some(config)).await {
             Ok((socket, _)) => Ok(socket),
             Err(tungstenite::Error::Http(response)) => {
@@ -166,7 +168,7 @@ impl Tail<'_> {
 
     /// Fails if the position to resume from is still the keyword `now`. Reconnecting with `now`
     /// would silently skip the records that were written while the connection was down.
-    fn resumable(&self) -> Result<(), CommandError> {
+    fn check_resumable(&self) -> Result<(), CommandError> {
         if self.begin != "now" {
             return Ok(());
         }
@@ -180,7 +182,7 @@ impl Tail<'_> {
     }
 
     async fn follow(&mut self, socket: &mut Socket) -> Result<Ended, CommandError> {
-        while let Ok(Some(Ok(message))) = tokio::time::timeout(SILENCE, socket.next()).await {
+        while let Ok(Some(Ok(message))) = tokio::time::timeout(READ_TIMEOUT, socket.next()).await {
             match message {
                 Message::Text(text) if self.print(&text)? => return Ok(Ended::Enough),
                 Message::Close(_) => break,
@@ -192,11 +194,12 @@ impl Tail<'_> {
 
     fn print_record(&mut self, record: &RawValue) -> std::io::Result<()> {
         match &mut self.lines {
-            _ if !self.part.has(record) => Ok(()),
+            _ if !self.part.includes(record) => Ok(()),
             None => output::line(record.get()),
             Some(lines) => {
-                let record = serde_json::from_str(unwrapped(record).get()).unwrap_or_default();
-                lines.line(&record).map_or(Ok(()), output::elided)
+                let record =
+                    serde_json::from_str(unwrap_cloud_event(record).get()).unwrap_or_default();
+                lines.line(&record).map_or(Ok(()), output::line_truncated)
             }
         }
     }
@@ -205,41 +208,42 @@ impl Tail<'_> {
     /// been printed.
     fn print(&mut self, message: &str) -> Result<bool, CommandError> {
         let records: Vec<&RawValue> = serde_json::from_str(message).map_err(malformed)?;
-        let mut last = None;
-        let mut ending = None;
+        let mut last_position = None;
+        let mut permanent_error = None;
         for record in records {
             self.print_record(record)?;
-            let Some(record) = whole(record, &mut self.chunks).map_err(malformed)? else {
+            let Some(record) = reassemble(record, &mut self.chunks).map_err(malformed)? else {
                 continue;
             };
+            // JSON output has printed each chunk as it arrived. Text output skips chunks, and prints the joined record.
             if let (Cow::Owned(joined), Some(_)) = (&record, &self.lines) {
                 self.print_record(joined)?;
             }
 
-            let record = unwrapped(&record);
+            let record = unwrap_cloud_event(&record);
             let Some(position) = position_of(record) else {
-                ending = final_ending(record);
+                permanent_error = closing_error(record);
                 continue;
             };
 
-            last = Some(position);
-            if let Some(left) = &mut self.left
-                && self.part.has(record)
+            last_position = Some(position);
+            if let Some(remaining) = &mut self.remaining
+                && self.part.includes(record)
             {
-                *left = left.saturating_sub(1);
-                if *left == 0 {
+                *remaining = remaining.saturating_sub(1);
+                if *remaining == 0 {
                     break;
                 }
             }
         }
 
-        if let Some(position) = last {
+        if let Some(position) = last_position {
             if let Some(path) = self.checkpoint {
                 checkpoint::store(path, &position)?;
             }
             self.begin = position;
         }
-        ending.map_or(Ok(self.left == Some(0)), Err)
+        permanent_error.map_or(Ok(self.remaining == Some(0)), Err)
     }
 }
 
@@ -253,7 +257,7 @@ fn malformed(error: serde_json::Error) -> CommandError {
 
 /// Reassembles chunked records. Returns the joined record for a last chunk, `None` for an earlier
 /// chunk, and any other record unchanged.
-fn whole<'a>(
+fn reassemble<'a>(
     record: &'a RawValue,
     chunks: &mut String,
 ) -> serde_json::Result<Option<Cow<'a, RawValue>>> {
@@ -265,7 +269,7 @@ fn whole<'a>(
         last: bool,
         text: String,
     }
-    let chunk = serde_json::from_str::<Chunk>(unwrapped(record).get()).ok();
+    let chunk = serde_json::from_str::<Chunk>(unwrap_cloud_event(record).get()).ok();
     let Some(chunk) = chunk.filter(|it| it.op_type == "CHUNK") else {
         return Ok(Some(Cow::Borrowed(record)));
     };
@@ -277,7 +281,7 @@ fn whole<'a>(
 }
 
 /// Returns the record inside a CloudEvent, or any other record unchanged.
-fn unwrapped(record: &RawValue) -> &RawValue {
+fn unwrap_cloud_event(record: &RawValue) -> &RawValue {
     #[derive(serde::Deserialize)]
     struct Event<'a> {
         #[serde(borrow)]
@@ -302,7 +306,7 @@ fn position_of(record: &RawValue) -> Option<String> {
 
 /// Returns the error in the record that the server sends before it closes a stream connection, if
 /// the error is permanent. Returns `None` for any other record.
-fn final_ending(record: &RawValue) -> Option<CommandError> {
+fn closing_error(record: &RawValue) -> Option<CommandError> {
     #[derive(serde::Deserialize)]
     struct Ending {
         #[serde(rename = "close_code")]
@@ -332,7 +336,7 @@ mod tests {
         let joined = [(0, "[1,"), (0, "[1,"), (1, "2]")].map(|(index, text)| {
             let chunk = serde_json::json!({"op_type": "CHUNK", "index": index, "last": index == 1, "text": text});
             let chunk = RawValue::from_string(chunk.to_string()).unwrap();
-            whole(&chunk, &mut chunks).unwrap().map(|record| record.to_string())
+            reassemble(&chunk, &mut chunks).unwrap().map(|record| record.to_string())
         });
         assert_eq!(joined, [None, None, Some("[1,2]".to_owned())]);
     }
@@ -349,7 +353,7 @@ mod tests {
             path,
             begin,
             part: Part { shard: None, shows_table: None },
-            left: None,
+            remaining: None,
             checkpoint: None,
             lines: None,
             chunks: String::new(),

@@ -51,6 +51,7 @@ impl Lines {
         Some(printable(line.trim_end().as_bytes()))
     }
 
+    /// Formats a table's metadata record, and remembers its key columns.
     fn table(&mut self, record: &Value) -> String {
         let table = plain(record.get("qual_table"));
         let columns = record.get("columns").and_then(Value::as_object);
@@ -79,14 +80,15 @@ impl Lines {
         let mut words = Vec::new();
         match (before, after) {
             (Some(before), Some(after)) => {
-                words.extend(named(after, |name, value| {
+                // The unchanged key columns come first. A changed one is listed among the differences.
+                words.extend(format_columns(after, |name, value| {
                     is_key(name) && before.get(name).is_none_or(|old| old == value)
                 }));
                 words.extend(differences(before, after));
             }
             (Some(row), None) | (None, Some(row)) => {
-                words.extend(named(row, |name, _| is_key(name)));
-                words.extend(named(row, |name, _| !is_key(name)));
+                words.extend(format_columns(row, |name, _| is_key(name)));
+                words.extend(format_columns(row, |name, _| !is_key(name)));
             }
             (None, None) => {}
         }
@@ -141,10 +143,10 @@ fn metadata(record: &Value) -> String {
     )
 }
 
-fn named(row: &Map<String, Value>, wanted: impl Fn(&str, &Value) -> bool) -> Vec<String> {
+fn format_columns(row: &Map<String, Value>, wanted: impl Fn(&str, &Value) -> bool) -> Vec<String> {
     row.iter()
         .filter(|(name, value)| wanted(name, value))
-        .map(|(name, value)| format!("{name}={}", shown(value)))
+        .map(|(name, value)| format!("{name}={}", format_value(value)))
         .collect()
 }
 
@@ -154,14 +156,14 @@ fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<S
         .iter()
         .filter_map(|(name, value)| match before.get(name) {
             Some(old) if old == value => None,
-            Some(old) => Some(format!("{name}: {} → {}", shown(old), shown(value))),
-            None => Some(format!("{name}={}", shown(value))),
+            Some(old) => Some(format!("{name}: {} → {}", format_value(old), format_value(value))),
+            None => Some(format!("{name}={}", format_value(value))),
         })
         .collect()
 }
 
 /// Formats a column value. A string is quoted only if it would otherwise be ambiguous.
-fn shown(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::Null => "NULL".to_owned(),
         Value::String(text) if text.is_empty() || text.contains(' ') || text == "NULL" => {

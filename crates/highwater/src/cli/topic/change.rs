@@ -11,21 +11,26 @@ use crate::cli::args::{TopicCreate, TopicDelete, TopicHold};
 use crate::output::{Report, shell_word};
 
 /// A topic setting that only the embedded log has.
-const OF_THE_EMBEDDED_LOG: &str = "highwater.flush";
+const EMBEDDED_LOG_SETTING: &str = "highwater.flush";
 
 /// Runs `topic create`.
-pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Report, CommandError> {
-    let TopicCreate { topic: name, partitions, settings } = asked;
-    let configs = settings.iter().map(|setting| pair(setting)).collect::<Result<_, _>>()?;
+pub(crate) async fn create(
+    cluster: &Cluster,
+    arguments: &TopicCreate,
+) -> Result<Report, CommandError> {
+    let TopicCreate { topic: name, partitions, settings } = arguments;
+    let configs =
+        settings.iter().map(|setting| parse_setting(setting)).collect::<Result<_, _>>()?;
     let new = NewTopic { partitions: *partitions, configs, ..NewTopic::of_one(name) };
     cluster.reach().await?;
     // A user may be allowed to create a topic and not to describe it.
     let was_missing = matches!(cluster.admin.describe_topic(name).await, Ok(None));
-    let made = cluster.admin.create_topic(&new).await.map_err(|error| not_made(name, &error))?;
-    if !made {
+    let is_created =
+        cluster.admin.create_topic(&new).await.map_err(|error| creation_error(name, &error))?;
+    if !is_created {
         let what = format!("topic {name} already exists");
-        let error =
-            CommandError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what).remedy(show(name));
+        let error = CommandError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what)
+            .remedy(show_command(name));
         // The client repeats a request whose response was lost.
         let unknown =
             "the topic did not exist when this command began, so this command may have created it";
@@ -42,7 +47,7 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
 
 /// Converts a Kafka error from creating a topic into a command error with a remedy. Uses the
 /// embedded log's error codes, such as `LOG_INVALID_TOPIC`.
-fn not_made(topic: &str, error: &KafkaError) -> CommandError {
+fn creation_error(topic: &str, error: &KafkaError) -> CommandError {
     let (code, remedy) = match error {
         error if error.is(ErrorCode::INVALID_CONFIG) => (
             "TOPIC_SETTING_REFUSED",
@@ -59,7 +64,7 @@ fn not_made(topic: &str, error: &KafkaError) -> CommandError {
             "LOG_NO_SPACE",
             "free space, then retry; highwater topic list shows the size of each topic",
         ),
-        error => return change_failure(error, &show(topic)),
+        error => return change_failure(error, &show_command(topic)),
     };
     let message = BrokerMessage::of(error);
     let what = if message.log_code == Some(code) { message.cause } else { message.whole };
@@ -92,11 +97,11 @@ impl<'a> BrokerMessage<'a> {
     }
 }
 
-fn show(topic: &str) -> String {
+fn show_command(topic: &str) -> String {
     format!("highwater topic show {}", shell_word(topic))
 }
 
-fn pair(setting: &str) -> Result<(String, String), CommandError> {
+fn parse_setting(setting: &str) -> Result<(String, String), CommandError> {
     match setting.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err(CommandError::usage(format!("{setting:?} is not KEY=VALUE"))
@@ -113,20 +118,21 @@ pub(crate) async fn set(
 ) -> Result<Report, CommandError> {
     let mut changes = Vec::with_capacity(settings.len() + unset.len());
     for setting in settings {
-        let (name, value) = pair(setting)?;
+        let (name, value) = parse_setting(setting)?;
         changes.push(SettingChange { name, value: Some(value) });
     }
     changes.extend(unset.iter().map(|name| SettingChange { name: name.clone(), value: None }));
     alter(cluster, topic, &changes).await?;
     let text = format!("topic {topic}: settings changed");
-    done(topic, &changes, &text)
+    change_report(topic, &changes, &text)
 }
 
 /// Runs `topic hold`.
-pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report, CommandError> {
-    let TopicHold { topic, name, offset, until } = asked;
+pub(crate) async fn hold(cluster: &Cluster, arguments: &TopicHold) -> Result<Report, CommandError> {
+    let TopicHold { topic, name, offset, until } = arguments;
     check_holds(cluster, topic).await?;
-    let offsets = if offset.is_empty() { starts(cluster, topic).await? } else { offset.clone() };
+    let offsets =
+        if offset.is_empty() { log_start_offsets(cluster, topic).await? } else { offset.clone() };
     let mut text = offsets.join(" ");
     if let Some(until) = until {
         let time: jiff::Timestamp = until.parse().map_err(|_| {
@@ -138,7 +144,7 @@ pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report,
     let key = format!("{HOLD_PREFIX}{name}");
     let change = [SettingChange { name: key, value: Some(text.clone()) }];
     alter(cluster, topic, &change).await?;
-    done(topic, &change, &format!("topic {topic} is held by {name}: {text}"))
+    change_report(topic, &change, &format!("topic {topic} is held by {name}: {text}"))
 }
 
 /// Runs `topic release`.
@@ -157,12 +163,15 @@ pub(crate) async fn release(
     }
     let change = [SettingChange { name: key, value: None }];
     alter(cluster, topic, &change).await?;
-    done(topic, &change, &format!("topic {topic}: hold {name} released"))
+    change_report(topic, &change, &format!("topic {topic}: hold {name} released"))
 }
 
 /// Runs `topic delete`.
-pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Report, CommandError> {
-    let topic = &asked.topic;
+pub(crate) async fn delete(
+    cluster: &Cluster,
+    arguments: &TopicDelete,
+) -> Result<Report, CommandError> {
+    let topic = &arguments.topic;
     let described = cluster.admin.describe_topic(topic).await?;
     let Some(described) = described else {
         return Err(topic_missing(topic, cluster.reader.bootstrap()));
@@ -185,7 +194,7 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
         );
     }
 
-    if !asked.yes {
+    if !arguments.yes {
         let writer = owner(cluster, topic, &settings).await.map_or_else(String::new, |owner| {
             format!("; connector {owner} writes to this topic, and stops with LOG_BEHIND_OFFSETS if it is \
                  deleted")
@@ -203,7 +212,11 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
     Ok(Report::new(document, format!("topic {topic}: deleted")))
 }
 
-fn done(topic: &str, changes: &[SettingChange], text: &str) -> Result<Report, CommandError> {
+fn change_report(
+    topic: &str,
+    changes: &[SettingChange],
+    text: &str,
+) -> Result<Report, CommandError> {
     let changed: Vec<_> = changes
         .iter()
         .map(|change| json!({ "name": change.name, "value": change.value }))
@@ -226,7 +239,7 @@ async fn alter(
         error if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
             topic_missing(topic, cluster.reader.bootstrap())
         }
-        error => change_failure(error, &show(topic)),
+        error => change_failure(error, &show_command(topic)),
     })
 }
 
@@ -243,7 +256,7 @@ async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CommandError>
         .topic_settings(topic)
         .await
         .map_err(|error| topic_failure(cluster, topic, &error))?;
-    if knows_holds(&settings) {
+    if supports_holds(&settings) {
         return Ok(());
     }
     let what = format!("the cluster at {} does not support holds", cluster.reader.bootstrap());
@@ -251,13 +264,13 @@ async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CommandError>
         .remedy("set a long enough retention.ms instead: highwater topic set TOPIC retention.ms=…"))
 }
 
-fn knows_holds(settings: &[TopicSetting]) -> bool {
-    settings.iter().any(|setting| setting.name == OF_THE_EMBEDDED_LOG)
+fn supports_holds(settings: &[TopicSetting]) -> bool {
+    settings.iter().any(|setting| setting.name == EMBEDDED_LOG_SETTING)
 }
 
 /// Returns each partition's log start offset as `PARTITION:OFFSET`, the format of a retention hold.
 /// A topic with one partition gives only `OFFSET`.
-async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CommandError> {
+async fn log_start_offsets(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CommandError> {
     let partitions = cluster.partitions(topic).await?;
     let mut starts = Vec::with_capacity(partitions.len());
     for partition in &partitions {
@@ -294,7 +307,7 @@ mod tests {
             value: Some("x".to_owned()),
             own: false,
         };
-        assert!(knows_holds(&["cleanup.policy", "highwater.flush"].map(setting)));
-        assert!(!knows_holds(&["cleanup.policy", "retention.ms"].map(setting)));
+        assert!(supports_holds(&["cleanup.policy", "highwater.flush"].map(setting)));
+        assert!(!supports_holds(&["cleanup.policy", "retention.ms"].map(setting)));
     }
 }

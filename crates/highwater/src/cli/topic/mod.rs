@@ -21,26 +21,26 @@ use super::backup;
 use crate::output::{self, Output, Report};
 
 /// Maximum number of concurrent requests to the cluster.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 const HEADINGS: [&str; 4] = ["NAME", "PARTITIONS", "BYTES", "RECORDS AT MOST"];
 
 /// Topic setting of the embedded log that names the connector that writes the topic.
 const OWNER: &str = "highwater.owner";
 
-const MAKE_ONE: &str = "connectors create the topics that they write to; create others with `highwater topic create NAME`";
+const HINT: &str = "connectors create the topics that they write to; create others with `highwater topic create NAME`";
 
 /// Topic of the connectors' configurations.
 const CONFIGS: &str = "highwater.configs";
 
 pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), CommandError> {
-    if let TopicCommand::Restore(asked) = &arguments.command {
-        return Ok(backup::restore_topic(cli, asked).await?.print(cli.output)?);
+    if let TopicCommand::Restore(command) = &arguments.command {
+        return Ok(backup::restore_topic(cli, command).await?.print(cli.output)?);
     }
 
     let cluster = brokers::connect(cli, arguments).await?;
     let report = match &arguments.command {
-        TopicCommand::Create(asked) => change::create(&cluster, asked).await,
+        TopicCommand::Create(command) => change::create(&cluster, command).await,
         TopicCommand::List { internal } => list(&cluster, *internal).await,
         TopicCommand::Show { topic } => show(&cluster, topic).await,
         TopicCommand::Read(read) => return read::run(&cluster, cli.output, read).await,
@@ -53,8 +53,8 @@ pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), Com
         }
         // Handled above, because the Kafka protocol has no restore request.
         TopicCommand::Restore(_) => return Ok(()),
-        TopicCommand::Delete(asked) => change::delete(&cluster, asked).await,
-        TopicCommand::Hold(asked) => change::hold(&cluster, asked).await,
+        TopicCommand::Delete(command) => change::delete(&cluster, command).await,
+        TopicCommand::Hold(command) => change::hold(&cluster, command).await,
         TopicCommand::Release { topic, name } => change::release(&cluster, topic, name).await,
     };
     Ok(report?.print(cli.output)?)
@@ -65,19 +65,27 @@ async fn list(cluster: &Cluster, internal: bool) -> Result<Report, CommandError>
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let hidden = topics.iter().filter(|topic| is_internal(topic)).count();
     topics.retain(|topic| internal || !is_internal(topic));
-    let kept: Vec<Option<i64>> =
-        stream::iter(&topics).map(|topic| kept(cluster, topic)).buffered(AT_ONCE).collect().await;
+    let record_count: Vec<Option<i64>> = stream::iter(&topics)
+        .map(|topic| estimate_records(cluster, topic))
+        .buffered(MAX_CONCURRENT_REQUESTS)
+        .collect()
+        .await;
     // Not every cluster reports sizes, and not to every user. The other columns are still useful.
     let sizes = cluster.admin.topic_sizes().await.ok();
     let size = |name: &str| Some(sizes.as_ref()?.get(name).copied().unwrap_or(0));
-    let described = topics.iter().zip(&kept).map(|(topic, kept)| (topic, *kept, size(&topic.name)));
-    let document =
-        described.clone().map(|(topic, kept, bytes)| listed(topic, kept, bytes)).collect();
+    let described = topics
+        .iter()
+        .zip(&record_count)
+        .map(|(topic, record_count)| (topic, *record_count, size(&topic.name)));
+    let document = described
+        .clone()
+        .map(|(topic, record_count, bytes)| listed(topic, record_count, bytes))
+        .collect();
     let rows: Vec<Vec<String>> =
-        described.map(|(topic, kept, bytes)| row(topic, kept, bytes)).collect();
+        described.map(|(topic, record_count, bytes)| row(topic, record_count, bytes)).collect();
     let empty = match hidden {
-        0 => format!("no topics; {MAKE_ONE}"),
-        _ => format!("no topics except {hidden} internal ones (--internal shows them); {MAKE_ONE}"),
+        0 => format!("no topics; {HINT}"),
+        _ => format!("no topics except {hidden} internal ones (--internal shows them); {HINT}"),
     };
     Ok(Report::new(document, output::table(&HEADINGS, &rows, &empty)))
 }
@@ -89,39 +97,44 @@ pub(crate) fn is_internal(topic: &TopicDescription) -> bool {
 
 /// Estimates a topic's record count as the sum of its partitions' offset ranges. Compaction and
 /// aborted transactions make the estimate too high. Returns `None` if a partition is unavailable.
-async fn kept(cluster: &Cluster, topic: &TopicDescription) -> Option<i64> {
-    let mut kept = 0_i64;
+async fn estimate_records(cluster: &Cluster, topic: &TopicDescription) -> Option<i64> {
+    let mut record_count = 0_i64;
     for partition in 0..topic.partitions {
-        let edge = |spec| cluster.reader.list_offset(&topic.name, partition, spec);
-        let start = edge(OffsetSpec::Earliest).await;
-        let end = edge(OffsetSpec::Latest).await;
+        let list_offset = |spec| cluster.reader.list_offset(&topic.name, partition, spec);
+        let start = list_offset(OffsetSpec::Earliest).await;
+        let end = list_offset(OffsetSpec::Latest).await;
         let start = start.ok().flatten()?;
         let end = end.ok().flatten()?;
-        kept = kept.saturating_add(end.offset - start.offset);
+        record_count = record_count.saturating_add(end.offset - start.offset);
     }
-    Some(kept)
+    Some(record_count)
 }
 
-fn listed(topic: &TopicDescription, kept: Option<i64>, bytes: Option<u64>) -> Value {
+fn listed(topic: &TopicDescription, record_count: Option<i64>, bytes: Option<u64>) -> Value {
     json!({
         "name": topic.name,
         "id": topic.id.to_string(),
         "partitions": topic.partitions,
         "internal": is_internal(topic),
         "bytes": bytes.map(|bytes| bytes.to_string()),
-        "records_at_most": kept.map(|kept| kept.to_string()),
+        "records_at_most": record_count.map(|record_count| record_count.to_string()),
     })
 }
 
-fn row(topic: &TopicDescription, kept: Option<i64>, bytes: Option<u64>) -> Vec<String> {
-    let known = |number: Option<String>| number.unwrap_or_else(|| "unknown".to_owned());
+fn row(topic: &TopicDescription, record_count: Option<i64>, bytes: Option<u64>) -> Vec<String> {
+    let or_unknown = |number: Option<String>| number.unwrap_or_else(|| "unknown".to_owned());
     let bytes = bytes.map(|bytes| bytes.to_string());
-    let kept = kept.map(|kept| kept.to_string());
-    vec![topic.name.clone(), topic.partitions.to_string(), known(bytes), known(kept)]
+    let record_count = record_count.map(|record_count| record_count.to_string());
+    vec![
+        topic.name.clone(),
+        topic.partitions.to_string(),
+        or_unknown(bytes),
+        or_unknown(record_count),
+    ]
 }
 
 /// Returns a partition's watermarks, or `None` if its latest offset is unavailable.
-async fn edges(
+async fn fetch_watermarks(
     cluster: &Cluster,
     topic: &str,
     partition: i32,
@@ -135,7 +148,7 @@ async fn edges(
 }
 
 /// The data that `topic show` prints.
-struct Shown<'a> {
+struct TopicDetails<'a> {
     topic: &'a str,
     id: String,
     owner: Option<String>,
@@ -147,37 +160,37 @@ async fn show(cluster: &Cluster, topic: &str) -> Result<Report, CommandError> {
     let partitions = cluster.partitions(topic).await?;
     let settings = cluster.admin.topic_settings(topic).await?;
     let described = cluster.admin.describe_topic(topic).await?;
-    let edges: Vec<Option<Watermarks>> = stream::iter(&partitions)
-        .map(|partition| edges(cluster, topic, partition.index))
-        .buffered(AT_ONCE)
-        .map(|edges| edges.ok().flatten())
+    let watermarks: Vec<Option<Watermarks>> = stream::iter(&partitions)
+        .map(|partition| fetch_watermarks(cluster, topic, partition.index))
+        .buffered(MAX_CONCURRENT_REQUESTS)
+        .map(|watermarks| watermarks.ok().flatten())
         .collect()
         .await;
-    let shown = Shown {
+    let shown = TopicDetails {
         topic,
         id: described.map(|topic| topic.id.to_string()).unwrap_or_default(),
         owner: owner(cluster, topic, &settings).await,
         settings,
-        partitions: partitions.into_iter().zip(edges).collect(),
+        partitions: partitions.into_iter().zip(watermarks).collect(),
     };
     Ok(Report::new(shown.json(), shown.text()))
 }
 
-impl Shown<'_> {
+impl TopicDetails<'_> {
     fn json(&self) -> Value {
         let settings = self.settings.iter().map(|TopicSetting { name, value, own }| {
             json!({"name": name, "value": value, "set_on_topic": own})
         });
-        let partitions = self.partitions.iter().map(|(partition, edges)| {
+        let partitions = self.partitions.iter().map(|(partition, watermarks)| {
             json!({
                 "partition": partition.index,
                 "leader": partition.leader,
                 "leader_epoch": partition.leader_epoch,
                 "replicas": partition.replicas,
                 "in_sync": partition.in_sync,
-                "log_start": edges.map(|edges| edges.log_start.to_string()),
-                "high_watermark": edges.map(|edges| edges.high_watermark.to_string()),
-                "last_stable": edges.map(|edges| edges.last_stable.to_string()),
+                "log_start": watermarks.map(|watermarks| watermarks.log_start.to_string()),
+                "high_watermark": watermarks.map(|watermarks| watermarks.high_watermark.to_string()),
+                "last_stable": watermarks.map(|watermarks| watermarks.last_stable.to_string()),
             })
         });
         json!({
@@ -202,21 +215,24 @@ impl Shown<'_> {
         let others = self.settings.iter().filter(|setting| !setting.own).count();
         facts.push(("defaults", format!("{others} more settings; --output json shows them")));
         let headings = ["PARTITION", "LEADER", "EPOCH", "START", "END", "LAST STABLE", "IN SYNC"];
-        let rows: Vec<Vec<String>> =
-            self.partitions.iter().map(|(partition, edges)| stand(partition, *edges)).collect();
+        let rows: Vec<Vec<String>> = self
+            .partitions
+            .iter()
+            .map(|(partition, watermarks)| partition_row(partition, *watermarks))
+            .collect();
         format!("{}\n{}", output::facts(&facts), output::columns(&headings, &rows))
     }
 }
 
-fn stand(partition: &PartitionDescription, edges: Option<Watermarks>) -> Vec<String> {
+fn partition_row(partition: &PartitionDescription, watermarks: Option<Watermarks>) -> Vec<String> {
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
     vec![
         partition.index.to_string(),
         number(partition.leader.map(i64::from)),
         number(partition.leader_epoch.map(i64::from)),
-        number(edges.map(|edges| edges.log_start)),
-        number(edges.map(|edges| edges.high_watermark)),
-        number(edges.map(|edges| edges.last_stable)),
+        number(watermarks.map(|watermarks| watermarks.log_start)),
+        number(watermarks.map(|watermarks| watermarks.high_watermark)),
+        number(watermarks.map(|watermarks| watermarks.last_stable)),
         format!("{} of {}", partition.in_sync.len(), partition.replicas.len()),
     ]
 }
@@ -235,7 +251,7 @@ pub(crate) async fn owner(
 
     cluster.admin.describe_topic(CONFIGS).await.ok()??;
     let mut prefixes = HashMap::new();
-    let mut note = |record: ReadRecord| {
+    let mut track_prefix = |record: ReadRecord| {
         if let Some((name, prefix)) = prefix(&record) {
             match prefix {
                 Some(prefix) => drop(prefixes.insert(name, prefix)),
@@ -243,8 +259,9 @@ pub(crate) async fn owner(
             }
         }
     };
-    cluster.reader.read_all(CONFIGS, 0, &mut note).await.ok()?;
-    let writers = prefixes.into_iter().filter(|(_, prefix)| writes(prefix, topic));
+    cluster.reader.read_all(CONFIGS, 0, &mut track_prefix).await.ok()?;
+    let writers = prefixes.into_iter().filter(|(_, prefix)| is_under_prefix(prefix, topic));
+    // If several prefixes match, the longest one wins.
     writers.max_by_key(|(_, prefix)| prefix.len()).map(|(name, _)| name)
 }
 
@@ -263,7 +280,7 @@ fn prefix(record: &ReadRecord) -> Option<(String, Option<String>)> {
     Some((name, value["properties"]["topic.prefix"].as_str().map(str::to_owned)))
 }
 
-fn writes(prefix: &str, topic: &str) -> bool {
+fn is_under_prefix(prefix: &str, topic: &str) -> bool {
     topic == prefix || topic.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'))
 }
 
@@ -279,14 +296,14 @@ async fn offsets(
             let found = cluster.reader.list_offset(topic, partition.index, spec).await;
             (partition.index, found)
         })
-        .buffered(AT_ONCE)
+        .buffered(MAX_CONCURRENT_REQUESTS)
         .collect()
         .await;
     let document = found.iter().map(found_json).collect();
     let rows: Vec<Vec<String>> = found.iter().filter_map(found_row).collect();
     let text = output::columns(&["PARTITION", "OFFSET", "TIMESTAMP"], &rows);
     output::result(output, &document, &text)?;
-    unanswered(&found)
+    fail_if_any_failed(&found)
 }
 
 /// A partition index and the result of its offset lookup.
@@ -294,7 +311,7 @@ type OffsetLookup = (i32, Result<Option<ListedOffset>, KafkaError>);
 
 /// Fails if the offset lookup of any partition failed, and names those partitions. Call it after
 /// printing the successful lookups (KIP-734).
-fn unanswered(found: &[OffsetLookup]) -> Result<(), CommandError> {
+fn fail_if_any_failed(found: &[OffsetLookup]) -> Result<(), CommandError> {
     let failed =
         |(partition, found): &OffsetLookup| Some((*partition, found.as_ref().err()?.clone()));
     let failed: Vec<(i32, KafkaError)> = found.iter().filter_map(failed).collect();
@@ -359,8 +376,8 @@ mod tests {
         let rows: Vec<_> = found.iter().filter_map(found_row).collect();
         assert_eq!(rows, [["1", "7", "1970-01-01T00:00:00.005Z"]]);
         assert_eq!(found_json(&found[0])["error"]["code"], "BROKER_TOO_OLD");
-        let failure = unanswered(&found).unwrap_err();
+        let failure = fail_if_any_failed(&found).unwrap_err();
         assert!(failure.what.starts_with("partition 0, 2: the broker"), "{}", failure.what);
-        assert!(unanswered(&found[1..2]).is_ok());
+        assert!(fail_if_any_failed(&found[1..2]).is_ok());
     }
 }

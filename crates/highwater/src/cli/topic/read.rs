@@ -12,7 +12,7 @@ use crate::cli::args::TopicRead;
 use crate::output::{self, Output};
 
 /// Maximum size of one fetch, in bytes.
-const AT_ONCE: u32 = 1 << 20;
+const MAX_FETCH_BYTES: u32 = 1 << 20;
 
 /// The read position in one partition.
 struct ReadPosition {
@@ -25,7 +25,7 @@ struct Printer<'a> {
     cluster: &'a Cluster,
     output: Output,
     topic: &'a str,
-    left: Option<u64>,
+    remaining: Option<u64>,
 }
 
 pub(crate) async fn run(
@@ -33,17 +33,21 @@ pub(crate) async fn run(
     output: Output,
     read: &TopicRead,
 ) -> Result<(), CommandError> {
-    let mut places = places(cluster, read).await?;
-    let mut printer = Printer { cluster, output, topic: &read.topic, left: read.max };
-    for place in &mut places {
-        let end = edge(cluster, &read.topic, place.partition, OffsetSpec::Latest).await?;
-        printer.print_to(place, end.unwrap_or(place.next)).await?;
+    let mut positions = start_positions(cluster, read).await?;
+    let mut printer = Printer { cluster, output, topic: &read.topic, remaining: read.max };
+    for position in &mut positions {
+        let end =
+            look_up_offset(cluster, &read.topic, position.partition, OffsetSpec::Latest).await?;
+        printer.print_to(position, end.unwrap_or(position.next)).await?;
     }
-    if read.follow { printer.follow(places).await } else { Ok(()) }
+    if read.follow { printer.follow(positions).await } else { Ok(()) }
 }
 
 /// Returns the starting offset of each requested partition.
-async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>, CommandError> {
+async fn start_positions(
+    cluster: &Cluster,
+    read: &TopicRead,
+) -> Result<Vec<ReadPosition>, CommandError> {
     let partitions = cluster.partitions(&read.topic).await?;
     let mut wanted: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
     if let Some(partition) = read.partition {
@@ -65,25 +69,26 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>
     }
 
     let spec = offset_spec("--begin", &read.begin)?;
-    let mut places = Vec::with_capacity(wanted.len());
+    let mut positions = Vec::with_capacity(wanted.len());
     for partition in wanted {
         let next = match read.offset {
             Some(offset) => offset,
-            None => match edge(cluster, &read.topic, partition, spec).await? {
+            None => match look_up_offset(cluster, &read.topic, partition, spec).await? {
                 Some(offset) => offset,
                 // No record is that recent, so begin at the end of the partition.
                 None => {
-                    let latest = edge(cluster, &read.topic, partition, OffsetSpec::Latest).await?;
+                    let latest =
+                        look_up_offset(cluster, &read.topic, partition, OffsetSpec::Latest).await?;
                     latest.unwrap_or(0)
                 }
             },
         };
-        places.push(ReadPosition { partition, next });
+        positions.push(ReadPosition { partition, next });
     }
-    Ok(places)
+    Ok(positions)
 }
 
-async fn edge(
+async fn look_up_offset(
     cluster: &Cluster,
     topic: &str,
     partition: i32,
@@ -95,21 +100,26 @@ async fn edge(
 
 impl Printer<'_> {
     fn has_enough(&self) -> bool {
-        self.left == Some(0)
+        self.remaining == Some(0)
     }
 
     /// Prints a partition's records up to, but not including, offset `end`.
-    async fn print_to(&mut self, place: &mut ReadPosition, end: i64) -> Result<(), CommandError> {
+    async fn print_to(
+        &mut self,
+        position: &mut ReadPosition,
+        end: i64,
+    ) -> Result<(), CommandError> {
         // If the start offset is past the end, fetch it once so that the broker reports the error.
-        let beyond = place.next > end;
-        while !self.has_enough() && (place.next < end || beyond) {
-            let ReadPosition { partition, next } = *place;
-            let fetched = self.cluster.reader.fetch(self.topic, partition, next, AT_ONCE).await?;
+        let is_past_end = position.next > end;
+        while !self.has_enough() && (position.next < end || is_past_end) {
+            let ReadPosition { partition, next } = *position;
+            let fetched =
+                self.cluster.reader.fetch(self.topic, partition, next, MAX_FETCH_BYTES).await?;
             if fetched.next_offset <= next {
                 return Ok(());
             }
 
-            place.next = fetched.next_offset;
+            position.next = fetched.next_offset;
             for record in &fetched.records {
                 if self.has_enough() {
                     return Ok(());
@@ -119,31 +129,31 @@ impl Printer<'_> {
                         &record_text::object(self.topic, partition, record).to_string(),
                     )?,
                     Output::Text => {
-                        output::elided(record_text::line(self.topic, partition, record))?
+                        output::line_truncated(record_text::line(self.topic, partition, record))?
                     }
                 }
-                self.left = self.left.map(|left| left - 1);
+                self.remaining = self.remaining.map(|remaining| remaining - 1);
             }
         }
         Ok(())
     }
 
     /// Prints new records as they arrive.
-    async fn follow(mut self, mut places: Vec<ReadPosition>) -> Result<(), CommandError> {
-        let mut edges: Vec<watch::Receiver<Watermarks>> = Vec::with_capacity(places.len());
-        for place in &places {
-            let watched = self.cluster.reader.watch(self.topic, place.partition).await;
-            edges.push(watched?);
+    async fn follow(mut self, mut positions: Vec<ReadPosition>) -> Result<(), CommandError> {
+        let mut watermarks: Vec<watch::Receiver<Watermarks>> = Vec::with_capacity(positions.len());
+        for position in &positions {
+            let watched = self.cluster.reader.watch(self.topic, position.partition).await;
+            watermarks.push(watched?);
         }
 
         while !self.has_enough() {
-            for (place, edges) in places.iter_mut().zip(&mut edges) {
-                let end = edges.borrow_and_update().last_stable;
-                if place.next < end {
-                    self.print_to(place, end).await?;
+            for (position, watermarks) in positions.iter_mut().zip(&mut watermarks) {
+                let end = watermarks.borrow_and_update().last_stable;
+                if position.next < end {
+                    self.print_to(position, end).await?;
                 }
             }
-            let changes = edges.iter_mut().map(|edges| edges.changed().boxed());
+            let changes = watermarks.iter_mut().map(|watermarks| watermarks.changed().boxed());
             let (changed, ..) = select_all(changes).await;
             if changed.is_err() {
                 let what = format!("topic {} was deleted while it was being read", self.topic);
