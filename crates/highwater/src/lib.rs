@@ -45,7 +45,7 @@ pub fn run(registry: &Registry) -> ExitCode {
     runtime.shutdown_background();
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader has all it wants, as in `highwater stream tail shop | head`.
+        // The reader has closed the pipe, as in `highwater stream tail shop | head`.
         Err(failure) if failure.code == OUTPUT_CLOSED => ExitCode::SUCCESS,
         Err(failure) => output::error(&failure, cli.output),
     }

@@ -27,7 +27,7 @@ pub(crate) fn line(text: &str) -> std::io::Result<()> {
 }
 
 /// Prints one line, truncated to the terminal's width if standard output is a terminal.
-pub(crate) fn elided(text: String) -> std::io::Result<()> {
+pub(crate) fn line_truncated(text: String) -> std::io::Result<()> {
     match width() {
         Some(width) => line(&cut(text, width)),
         None => line(&text),
@@ -40,6 +40,7 @@ pub(crate) fn fit_to_terminal(text: &str) -> String {
         rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |it| usize::from(it.ws_row));
     let width = width().unwrap_or(usize::MAX);
     let mut lines: Vec<_> = text.lines().map(|line| cut(line.to_owned(), width)).collect();
+    // Two rows are reserved: one for the note, and one for the cursor.
     if (3..=lines.len()).contains(&rows) {
         let hidden = lines.drain(rows - 2..).count();
         lines.push(format!("… {hidden} more lines"));
@@ -68,7 +69,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Delay before the progress line appears, so that fast operations show no progress line.
-    const AFTER: Duration = Duration::from_secs(1);
+    const INITIAL_DELAY: Duration = Duration::from_secs(1);
 
     pub(crate) fn new() -> Self {
         Self { shown: false, since: Instant::now() }
@@ -77,7 +78,7 @@ impl Progress {
     /// Updates the progress line.
     pub(crate) fn say(&mut self, text: &str) {
         let waited = self.since.elapsed();
-        if waited >= Self::AFTER && std::io::stderr().is_terminal() {
+        if waited >= Self::INITIAL_DELAY && std::io::stderr().is_terminal() {
             // Return to the start of the line and clear it (ECMA-48, CR and EL).
             let _ = write!(std::io::stderr(), "\r\x1b[K{text} ({} s)", waited.as_secs());
             self.shown = true;

@@ -40,7 +40,7 @@ pub(crate) fn sync_time(dir: &Path) -> io::Result<Duration> {
 }
 
 /// Checks that a data folder is writable, has enough free space and syncs fast enough.
-pub(crate) fn of_folder(dir: &Path) -> Vec<Finding> {
+pub(crate) fn check_data_dir(dir: &Path) -> Vec<Finding> {
     let unusable = |error: io::Error| {
         Finding::new(
             Severity::Error,
@@ -56,16 +56,18 @@ pub(crate) fn of_folder(dir: &Path) -> Vec<Finding> {
     let findings = match (space(dir), sync_time(dir)) {
         // On a full volume, report the lack of space instead of advising on permissions.
         (Ok(space), Err(error)) if error.kind() == io::ErrorKind::StorageFull => {
-            vec![of_space(dir, space).unwrap_or_else(|| unusable(error))]
+            vec![space_finding(dir, space).unwrap_or_else(|| unusable(error))]
         }
         (Err(error), _) | (_, Err(error)) => vec![unusable(error)],
-        (Ok(space), Ok(time)) => of_space(dir, space).into_iter().chain(of_sync(time)).collect(),
+        (Ok(space), Ok(time)) => {
+            space_finding(dir, space).into_iter().chain(sync_finding(time)).collect()
+        }
     };
     let subject = format!("data folder {}", dir.display());
     findings.into_iter().map(|finding| finding.about(subject.as_str())).collect()
 }
 
-fn of_space(dir: &Path, Space { free, total }: Space) -> Option<Finding> {
+fn space_finding(dir: &Path, Space { free, total }: Space) -> Option<Finding> {
     const MIB: u64 = 1 << 20;
     let severity = match free {
         free if free < 128 * MIB || free < total / 100 => Severity::Error,
@@ -87,7 +89,7 @@ fn of_space(dir: &Path, Space { free, total }: Space) -> Option<Finding> {
 /// Fsync latency above which the disk is reported as too slow for the log.
 const SLOW_SYNC: Duration = Duration::from_millis(50);
 
-fn of_sync(time: Duration) -> Option<Finding> {
+fn sync_finding(time: Duration) -> Option<Finding> {
     (time > SLOW_SYNC).then(|| {
         Finding::new(
             Severity::Warning,
@@ -102,7 +104,7 @@ fn of_sync(time: Duration) -> Option<Finding> {
 
 /// Returns a finding if `address` cannot be bound. `code` maps the error to the code that server
 /// startup would report.
-pub(crate) fn of_address(
+pub(crate) fn check_address(
     flag: &str,
     address: SocketAddr,
     code: impl Fn(io::Error) -> &'static str,
@@ -128,7 +130,7 @@ mod tests {
 
     fn severity(free: u64) -> Option<Severity> {
         let space = Space { free: free << 20, total: 100 << 30 };
-        of_space(Path::new("/d"), space).map(|finding| finding.severity)
+        space_finding(Path::new("/d"), space).map(|finding| finding.severity)
     }
 
     #[test]
@@ -140,8 +142,8 @@ mod tests {
 
     #[test]
     fn slow_fsync_is_reported() {
-        assert_eq!(of_sync(Duration::from_millis(3)), None);
-        assert!(of_sync(Duration::from_millis(80)).unwrap().what.contains("80 ms"));
+        assert_eq!(sync_finding(Duration::from_millis(3)), None);
+        assert!(sync_finding(Duration::from_millis(80)).unwrap().what.contains("80 ms"));
     }
 
     #[test]
@@ -149,7 +151,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         assert!(sync_time(folder.path()).is_ok());
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
-        assert_eq!(of_folder(&folder.path().join("none"))[0].code, "DATA_DIR");
+        assert_eq!(check_data_dir(&folder.path().join("none"))[0].code, "DATA_DIR");
     }
 
     #[test]
@@ -159,7 +161,7 @@ mod tests {
             io::ErrorKind::AddrInUse => "X_TAKEN",
             _ => "X_OTHER",
         };
-        let finding = of_address("--kafka-listen", taken.local_addr().unwrap(), code).unwrap();
+        let finding = check_address("--kafka-listen", taken.local_addr().unwrap(), code).unwrap();
         assert!(finding.remedy.contains("--kafka-listen"));
         assert_eq!(finding.code, "X_TAKEN");
     }

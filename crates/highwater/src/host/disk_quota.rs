@@ -12,7 +12,7 @@ use super::checks;
 const VOLUME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Minimum quota in bytes. Less would not hold even the server's internal topics.
-const LEAST: u64 = 1 << 20;
+const MIN_QUOTA_BYTES: u64 = 1 << 20;
 
 /// The value of `log.total_max_bytes`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,7 +34,7 @@ impl DiskQuota {
                 let share = share.trim().parse().ok()?;
                 (1..=100).contains(&share).then_some(Self::Percent(share))
             }
-            None => text.parse().ok().filter(|bytes| *bytes >= LEAST).map(Self::Bytes),
+            None => text.parse().ok().filter(|bytes| *bytes >= MIN_QUOTA_BYTES).map(Self::Bytes),
         }
     }
 
@@ -52,14 +52,14 @@ impl DiskQuota {
 
     /// Updates the log's limit whenever the volume grows or shrinks. Never returns.
     pub(crate) async fn follow(self, log: Log, data_dir: PathBuf) {
-        let mut looks = tokio::time::interval(VOLUME_CHECK_INTERVAL);
+        let mut interval = tokio::time::interval(VOLUME_CHECK_INTERVAL);
         loop {
-            looks.tick().await;
+            interval.tick().await;
             match self.bytes(&data_dir) {
-                Ok(most) if most == log.limit_bytes() => {}
-                Ok(most) => {
-                    tracing::info!(limit = %self, bytes = most, "the volume's size has changed");
-                    log.limit_to(most);
+                Ok(new_limit) if new_limit == log.limit_bytes() => {}
+                Ok(new_limit) => {
+                    tracing::info!(limit = %self, bytes = new_limit, "the volume's size has changed");
+                    log.limit_to(new_limit);
                 }
                 Err(error) => tracing::warn!(%error, "the size of the volume cannot be read"),
             }
@@ -85,7 +85,7 @@ mod tests {
     fn parses_bytes_percentages_and_no_limit() {
         for (text, limit) in [
             ("80%", Some(DiskQuota::Percent(80))),
-            ("1048576", Some(DiskQuota::Bytes(LEAST))),
+            ("1048576", Some(DiskQuota::Bytes(MIN_QUOTA_BYTES))),
             ("-1", Some(DiskQuota::None)),
             ("1048575", None),
             ("0%", None),

@@ -4,7 +4,7 @@ use highwater_connector::{Finding, Severity};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Recommended open-file limit for a server with many clients.
-const WANTED: u64 = 20_000;
+const RECOMMENDED_LIMIT: u64 = 20_000;
 
 /// The process's limit on open file descriptors.
 #[derive(Clone, Copy, Debug)]
@@ -33,11 +33,11 @@ impl OpenFiles {
     }
 
     /// Returns the connection limit to use: the smaller of `wanted` and the open-file limit divided
-    /// by `parts`. This leaves file descriptors for the log.
+    /// by `divisor`. This leaves file descriptors for the log.
     ///
     /// If the limit is reduced, logs a warning that names the setting `key`.
-    pub(crate) fn connections(self, key: &str, wanted: usize, parts: u64) -> usize {
-        let most = usize::try_from(self.0 / parts).unwrap_or(usize::MAX).max(1);
+    pub(crate) fn connections(self, key: &str, wanted: usize, divisor: u64) -> usize {
+        let most = usize::try_from(self.0 / divisor).unwrap_or(usize::MAX).max(1);
         if most < wanted {
             tracing::warn!(
                 key,
@@ -51,9 +51,9 @@ impl OpenFiles {
     }
 
     /// Returns a warning if the limit is below the recommended value.
-    pub(crate) fn few(self) -> Option<Finding> {
-        let few = self.0 < WANTED;
-        few.then(|| {
+    pub(crate) fn low_limit_finding(self) -> Option<Finding> {
+        let is_low = self.0 < RECOMMENDED_LIMIT;
+        is_low.then(|| {
             Finding::new(
                 Severity::Warning,
                 "OPEN_FILES_FEW",
@@ -81,8 +81,8 @@ mod tests {
 
     #[test]
     fn low_open_file_limit_is_reported() {
-        assert!(OpenFiles(1_024).few().unwrap().what.contains("1024 files"));
-        assert_eq!(OpenFiles(1 << 20).few(), None);
+        assert!(OpenFiles(1_024).low_limit_finding().unwrap().what.contains("1024 files"));
+        assert_eq!(OpenFiles(1 << 20).low_limit_finding(), None);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use super::tickets::Tickets;
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Maximum number of concurrent password hashes. Each takes milliseconds of CPU time.
-const HASHED_AT_ONCE: usize = 2;
+const MAX_CONCURRENT_HASHES: usize = 2;
 
 const LOGINS: &str = "highwater_http_logins_total";
 
@@ -47,7 +47,7 @@ pub(crate) fn describe_metrics() {
 
 /// The identity of an HTTP request that has passed the access check.
 pub(crate) struct Admitted {
-    pub(crate) pass: Session,
+    pub(crate) session: Session,
     /// The user name to send along if this request is forwarded to another Highwater server. Set
     /// only if the request has no `Authorization` header.
     pub(crate) caller: Option<Caller>,
@@ -137,10 +137,10 @@ impl IntoResponse for Denial {
         match status {
             // A challenge would make the browser ask its user for a password.
             StatusCode::UNAUTHORIZED if self != Self::TicketInvalid => {
-                let ways =
+                let challenges =
                     ["Basic realm=\"highwater\", charset=\"UTF-8\"", "Bearer realm=\"highwater\""];
-                for way in ways {
-                    headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(way));
+                for challenge in challenges {
+                    headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
                 }
             }
             StatusCode::TOO_MANY_REQUESTS => {
@@ -156,15 +156,15 @@ impl IntoResponse for Denial {
 pub(crate) struct AccessRequest {
     method: Method,
     path: String,
-    asked: RequiredAccess,
-    /// The grant on a pipeline that is enough instead.
+    required_access: RequiredAccess,
+    /// A grant on a pipeline that also permits the request, as an alternative to `required_access`.
     alternative: Option<PipelineRight>,
     pub(crate) authorization: Option<HeaderValue>,
     /// The console user's session, if the web console makes this request. It is trusted because it
     /// comes from the request's extensions, which a client cannot set.
-    visitor: Option<Session>,
+    console_session: Option<Session>,
     /// The header that names the user for whom another server forwards the request.
-    behalf: Option<HeaderValue>,
+    on_behalf_of: Option<HeaderValue>,
     peer: SocketAddr,
     /// The connection's client certificate, already verified by TLS.
     certificate: Option<Certificate>,
@@ -175,7 +175,7 @@ pub(crate) struct AccessRequest {
 impl AccessRequest {
     /// Returns the name of the stream if the request opens one.
     pub(crate) fn stream(&self) -> Option<&str> {
-        match &self.asked {
+        match &self.required_access {
             RequiredAccess::Right(Operation::Read, Target::Stream(name)) => Some(name),
             _ => None,
         }
@@ -189,11 +189,11 @@ impl AccessRequest {
         Self {
             method: method.clone(),
             path: path.to_owned(),
-            asked: roles::asked(method, path, upgrade),
+            required_access: roles::required_access(method, path, upgrade),
             alternative: if upgrade { None } else { PipelineRight::of(method, path) },
-            authorization: only(request.headers(), &header::AUTHORIZATION),
-            visitor: request.extensions().get().cloned(),
-            behalf: only(request.headers(), &ON_BEHALF_OF),
+            authorization: single_header(request.headers(), &header::AUTHORIZATION),
+            console_session: request.extensions().get().cloned(),
+            on_behalf_of: single_header(request.headers(), &ON_BEHALF_OF),
             // Only tests have no peer address.
             peer: peer.map_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)), |peer| peer.0),
             certificate: request.extensions().get().cloned(),
@@ -215,76 +215,78 @@ pub(crate) struct HttpAccess {
 
 impl HttpAccess {
     pub(crate) fn new(access: Arc<Access>, subjects: SubjectRules, servers: Vec<String>) -> Self {
-        let hashing = Semaphore::new(HASHED_AT_ONCE);
+        let hashing = Semaphore::new(MAX_CONCURRENT_HASHES);
         Self { access, subjects, servers, hashing, tickets: Arc::default() }
     }
 
     /// Authenticates and authorizes a request. Returns its identity, or `None` for a route that
     /// needs no login.
     pub(crate) async fn admit(&self, request: AccessRequest) -> Result<Option<Admitted>, Denial> {
-        if request.asked == RequiredAccess::Nothing {
+        if request.required_access == RequiredAccess::Nothing {
             return Ok(None);
         }
 
-        let pass = self.who(&request).await?;
-        refresh_pipelines(&pass);
+        let session = self.authenticate(&request).await?;
+        refresh_pipelines(&session);
 
-        let RequiredAccess::Right(operation, target) = &request.asked else {
-            return Ok(Some(Admitted { pass, caller: None }));
+        let RequiredAccess::Right(operation, target) = &request.required_access else {
+            return Ok(Some(Admitted { session, caller: None }));
         };
 
-        let who = pass.principal().clone();
+        let who = session.principal().clone();
         let alternative = request.alternative.as_ref();
-        if !pass.allows(*operation, target.resource())
-            && !alternative.is_some_and(|it| it.is_held_by(&pass))
+        if !session.allows(*operation, target.resource())
+            && !alternative.is_some_and(|it| it.is_held_by(&session))
         {
             tracing::warn!(%who, %operation, target = target.text(), "request denied");
             let right = match alternative {
-                Some(right) if has_pipeline_grant(&pass) => right.text(),
+                Some(right) if has_pipeline_grant(&session) => right.text(),
                 _ => format!("{operation} on {}", target.text()),
             };
             return Err(Denial::NotAllowed(format!("permission denied: {who} needs {right}")));
         }
 
+        // Changes are logged for auditing, unless the server runs without authentication.
         if !request.method.is_safe() && self.access.everybody().is_none() {
             tracing::info!(%who, method = %request.method, path = request.path, "request authorized");
         }
-        Ok(Some(Admitted { pass, caller: caller(who, &request) }))
+        Ok(Some(Admitted { session, caller: caller(who, &request) }))
     }
 
     /// Authenticates an HTTP request. Credentials in headers take precedence over the TLS client
     /// certificate, because a server uses its own certificate when it forwards a user's request.
-    pub(crate) async fn who(&self, request: &AccessRequest) -> Result<Session, Denial> {
+    pub(crate) async fn authenticate(&self, request: &AccessRequest) -> Result<Session, Denial> {
         if let Some((ticket, stream)) = request.ticket.as_deref().zip(request.stream()) {
-            let pass = self.tickets.redeem(ticket, stream, Instant::now());
-            count("ticket", if pass.is_some() { "done" } else { "failed" });
-            return pass.ok_or(Denial::TicketInvalid);
+            let session = self.tickets.redeem(ticket, stream, Instant::now());
+            count_login("ticket", if session.is_some() { "done" } else { "failed" });
+            return session.ok_or(Denial::TicketInvalid);
         }
-        if let Some(pass) = request.visitor.clone().or_else(|| Session::of_everybody(&self.access))
+        if let Some(session) =
+            request.console_session.clone().or_else(|| Session::of_everybody(&self.access))
         {
-            return Ok(pass);
+            return Ok(session);
         }
-        match (&request.behalf, &request.authorization) {
-            (Some(name), None) => self.spoken_for(name, request.certificate.as_ref()),
+        match (&request.on_behalf_of, &request.authorization) {
+            (Some(name), None) => self.authenticate_forwarded(name, request.certificate.as_ref()),
             (Some(_), Some(_)) => Err(Denial::MaySpeakForNobody),
-            (None, Some(value)) => self.logged_in(value.as_bytes(), request.peer).await,
-            (None, None) => self.certified(request.certificate.as_ref()),
+            (None, Some(value)) => self.authenticate_header(value.as_bytes(), request.peer).await,
+            (None, None) => self.authenticate_certificate(request.certificate.as_ref()),
         }
     }
 
     /// Authenticates a request that another server forwards for the user `name`. Only a client
     /// certificate can identify the sender as a server.
-    fn spoken_for(
+    fn authenticate_forwarded(
         &self,
         name: &HeaderValue,
         certificate: Option<&Certificate>,
     ) -> Result<Session, Denial> {
         let server = certificate.and_then(|it| self.subjects.user(&it.subject));
-        let is_one = |server: &String| {
+        let is_trusted_server = |server: &String| {
             self.servers.contains(server) && !self.access.is_gone(&Principal::user(server))
         };
-        if !server.as_ref().is_some_and(is_one) {
-            count("certificate", "failed");
+        if !server.as_ref().is_some_and(is_trusted_server) {
+            count_login("certificate", "failed");
             tracing::warn!(
                 server,
                 "rejected a forwarded request: the sender is not in worker.forward_users"
@@ -295,7 +297,7 @@ impl HttpAccess {
         let name = name.to_str().map(roles::decoded).unwrap_or_default();
         let user = Principal::user(&name);
         if self.access.is_gone(&user) {
-            count("certificate", "failed");
+            count_login("certificate", "failed");
             tracing::warn!(
                 server,
                 name,
@@ -303,39 +305,46 @@ impl HttpAccess {
             );
             return Err(Denial::Failed);
         }
-        count("certificate", "done");
+        count_login("certificate", "done");
         Ok(Session::of_certificate(&self.access, user, certificate.map_or(0, |it| it.ends)))
     }
 
-    fn certified(&self, certificate: Option<&Certificate>) -> Result<Session, Denial> {
+    fn authenticate_certificate(
+        &self,
+        certificate: Option<&Certificate>,
+    ) -> Result<Session, Denial> {
         let Certificate { subject, ends } = certificate.ok_or(Denial::NoLogin)?;
         let user = self.subjects.user(subject).map(|name| Principal::user(&name));
         match user.filter(|user| !self.access.is_gone(user)) {
             Some(user) => {
-                count("certificate", "done");
+                count_login("certificate", "done");
                 Ok(Session::of_certificate(&self.access, user, *ends))
             }
             None => {
-                count("certificate", "failed");
+                count_login("certificate", "failed");
                 tracing::warn!(%subject, "the client certificate does not map to a user");
                 Err(Denial::Failed)
             }
         }
     }
 
-    async fn logged_in(&self, header: &[u8], peer: SocketAddr) -> Result<Session, Denial> {
-        let said = Authorization::parse(header);
-        let scheme = said.as_ref().map_or("basic", Authorization::scheme);
+    async fn authenticate_header(
+        &self,
+        header: &[u8],
+        peer: SocketAddr,
+    ) -> Result<Session, Denial> {
+        let credentials = Authorization::parse(header);
+        let scheme = credentials.as_ref().map_or("basic", Authorization::scheme);
         // Check the throttle while holding the permit, so that concurrent attempts cannot bypass
         // it.
-        let turn = self.hashing.acquire().await;
+        let permit = self.hashing.acquire().await;
         let attempts = self.access.attempts();
         if !attempts.may_try(peer.ip(), Instant::now()) {
-            count(scheme, "throttled");
+            count_login(scheme, "throttled");
             return Err(Denial::Throttled);
         }
 
-        let who = match said {
+        let session = match credentials {
             Ok(Authorization::Bearer(token)) => Session::of_token(&self.access, &token),
             Ok(Authorization::Basic(name, password)) => {
                 let access = Arc::clone(&self.access);
@@ -344,14 +353,14 @@ impl HttpAccess {
             }
             Err(_) => None,
         };
-        if let Some(who) = who {
-            count(scheme, "done");
-            return Ok(who);
+        if let Some(session) = session {
+            count_login(scheme, "done");
+            return Ok(session);
         }
 
         attempts.failed(peer.ip(), Instant::now());
-        drop(turn);
-        count(scheme, "failed");
+        drop(permit);
+        count_login(scheme, "failed");
         tracing::warn!(%peer, scheme, "HTTP authentication failed");
         tokio::time::sleep(FAILURE_DELAY).await;
         Err(Denial::Failed)
@@ -371,13 +380,13 @@ fn caller(who: Principal, request: &AccessRequest) -> Option<Caller> {
 
 /// Returns the value of a header that must occur only once. If it is repeated, returns an empty
 /// value that fails authentication, because the copies could name different users.
-fn only(headers: &HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
+fn single_header(headers: &HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
     let mut all = headers.get_all(name).iter();
     let first = all.next()?;
     Some(if all.next().is_none() { first.clone() } else { HeaderValue::from_static("") })
 }
 
-fn count(scheme: &'static str, outcome: &'static str) {
+fn count_login(scheme: &'static str, outcome: &'static str) {
     counter!(LOGINS, "scheme" => scheme, "outcome" => outcome).increment(1);
 }
 

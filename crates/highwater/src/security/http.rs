@@ -73,12 +73,13 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 /// Returns `worker.forward_users`. These users authenticate by certificate, so
 /// `http.tls.client_auth` is required.
-fn servers(config: &Config) -> Result<Vec<String>, Problem> {
-    let servers: Vec<String> = config.list(FORWARD_USERS).into_iter().map(str::to_owned).collect();
-    if !servers.is_empty() && config.text("http.tls.client_auth") == "none" {
+fn forward_users(config: &Config) -> Result<Vec<String>, Problem> {
+    let forward_users: Vec<String> =
+        config.list(FORWARD_USERS).into_iter().map(str::to_owned).collect();
+    if !forward_users.is_empty() && config.text("http.tls.client_auth") == "none" {
         return Err(Problem::new(FORWARD_USERS, "requires http.tls.client_auth"));
     }
-    Ok(servers)
+    Ok(forward_users)
 }
 
 /// The security settings of the HTTP listener.
@@ -87,7 +88,7 @@ pub(crate) struct HttpSecurity {
     tls: Option<TlsFiles>,
     rules: String,
     /// The user names under which other servers may forward requests.
-    servers: Vec<String>,
+    forward_users: Vec<String>,
     /// Whether requests must authenticate.
     login: bool,
     pub(crate) has_console: bool,
@@ -100,12 +101,12 @@ impl HttpSecurity {
         let tls = listener_tls::files(Listener::Http, config, login)?;
         let rules = listener_tls::principal_rules(config, "http.tls.principal_rules")?;
         let has_console = config.flag("http.console");
-        Ok(Self { tls, rules, servers: servers(config)?, login, has_console })
+        Ok(Self { tls, rules, forward_users: forward_users(config)?, login, has_console })
     }
 
     /// Returns true if both TLS and authentication are enabled, as access from other machines
     /// requires (rule A2).
-    pub(crate) const fn is_whole(&self) -> bool {
+    pub(crate) const fn has_tls_and_login(&self) -> bool {
         self.tls.is_some() && self.login
     }
 
@@ -115,7 +116,7 @@ impl HttpSecurity {
     }
 
     /// Returns true if requests must authenticate.
-    pub(crate) const fn asks(&self) -> bool {
+    pub(crate) const fn requires_login(&self) -> bool {
         self.login
     }
 
@@ -154,7 +155,7 @@ impl OpenHttpSecurity {
             if self.settings.login { self.users.access() } else { Arc::new(Access::open()) };
         // The rules were validated when the settings were parsed.
         let rules = SubjectRules::parse(&self.settings.rules).unwrap_or_default();
-        HttpAccess::new(access, rules, self.settings.servers.clone())
+        HttpAccess::new(access, rules, self.settings.forward_users.clone())
     }
 
     /// Returns the TLS configuration for new connections, or `None` without TLS.
@@ -163,8 +164,8 @@ impl OpenHttpSecurity {
     }
 
     /// Returns true if the listener may be exposed to other machines.
-    pub(crate) const fn is_whole(&self) -> bool {
-        self.settings.is_whole()
+    pub(crate) const fn has_tls_and_login(&self) -> bool {
+        self.settings.has_tls_and_login()
     }
 
     /// Reloads the users file and the TLS files whenever they change. Never returns.
@@ -174,14 +175,14 @@ impl OpenHttpSecurity {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let guard = Arc::clone(&this);
             // The files may be on a slow disk.
-            let _ = tokio::task::spawn_blocking(move || guard.look()).await;
+            let _ = tokio::task::spawn_blocking(move || guard.reload()).await;
         }
     }
 
-    fn look(&self) {
-        self.users.look();
+    fn reload(&self) {
+        self.users.reload();
         if let Some(tls) = &self.tls {
-            tls.look();
+            tls.reload();
         }
     }
 

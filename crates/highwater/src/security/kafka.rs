@@ -147,7 +147,7 @@ impl KafkaSecurity {
 
     /// Returns true if both TLS and authentication are enabled, as access from other machines
     /// requires (rule A2).
-    pub(crate) const fn is_whole(&self) -> bool {
+    pub(crate) const fn has_tls_and_login(&self) -> bool {
         self.tls.is_some() && self.users_file.is_some()
     }
 
@@ -185,7 +185,7 @@ pub(crate) struct OpenKafkaSecurity {
 
 impl OpenKafkaSecurity {
     /// Applies the users, TLS, SASL and per-address connection limit to a broker's configuration.
-    pub(crate) fn put_before(&self, config: &mut BrokerConfig) {
+    pub(crate) fn apply_to_broker(&self, config: &mut BrokerConfig) {
         let settings = &self.settings;
         config.access = self.users.access();
         config.tls = self.tls.as_ref().map(ListenerTls::tls);
@@ -201,8 +201,8 @@ impl OpenKafkaSecurity {
     }
 
     /// Returns true if the listener may be exposed to other machines.
-    pub(crate) const fn is_whole(&self) -> bool {
-        self.settings.is_whole()
+    pub(crate) const fn has_tls_and_login(&self) -> bool {
+        self.settings.has_tls_and_login()
     }
 
     /// Reloads the TLS files whenever they change. The HTTP listener's task reloads the users file
@@ -212,7 +212,7 @@ impl OpenKafkaSecurity {
         loop {
             let tls = tls.clone();
             // The files may be on a slow disk.
-            let _ = tokio::task::spawn_blocking(move || tls.look()).await;
+            let _ = tokio::task::spawn_blocking(move || tls.reload()).await;
             tokio::time::sleep(RELOAD_INTERVAL).await;
         }
     }

@@ -141,7 +141,7 @@ impl ListenerTls {
     }
 
     /// Reloads the files if they have changed, and updates the gauges.
-    pub(crate) fn look(&self) {
+    pub(crate) fn reload(&self) {
         let name = self.listener.name();
         match self.tls.refresh() {
             Ok(false) => {}
@@ -173,7 +173,7 @@ impl ListenerTls {
             Finding::new(Severity::Error, error.code(), error.to_string(), reason, remedy)
                 .about(flag)
         });
-        [fault, ending(flag, self.tls.ends(), jiff::Timestamp::now().as_second())]
+        [fault, expiry_finding(flag, self.tls.ends(), jiff::Timestamp::now().as_second())]
             .into_iter()
             .flatten()
             .collect()
@@ -181,7 +181,7 @@ impl ListenerTls {
 }
 
 /// Returns a finding if the certificate has expired or expires soon. Times are Unix seconds.
-fn ending(flag: &'static str, ends: i64, now: i64) -> Option<Finding> {
+fn expiry_finding(flag: &'static str, ends: i64, now: i64) -> Option<Finding> {
     let left = ends - now;
     let day = jiff::Timestamp::from_second(ends).map(|at| at.to_string()).unwrap_or_default();
     let (severity, what, reason) = match left {
@@ -211,7 +211,7 @@ mod tests {
     fn expiring_certificate_is_reported_in_advance() {
         let found = |left| {
             let at = 1_000_000_000;
-            ending("--kafka-tls-cert", at + left, at).map(|finding| finding.severity)
+            expiry_finding("--kafka-tls-cert", at + left, at).map(|finding| finding.severity)
         };
         assert_eq!(found(EXPIRY_WARNING_SECONDS + 1), None);
         assert_eq!(found(EXPIRY_WARNING_SECONDS), Some(Severity::Warning));

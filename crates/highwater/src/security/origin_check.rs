@@ -97,6 +97,7 @@ pub(crate) fn origin(text: &str) -> Option<String> {
     let (scheme, authority) = text.split_once("://")?;
     let default_port = [("http", ":80"), ("https", ":443")].into_iter().find(|it| it.0 == scheme);
     let parsed: Authority = authority.parse().ok()?;
+    // Without a valid port, nothing may follow the host.
     let has_valid_port = parsed.port().is_some() || authority == parsed.host();
     let authority = default_port.and_then(|it| authority.strip_suffix(it.1)).unwrap_or(authority);
     let is_exact = !scheme.is_empty() && !text.contains(['*', '@']) && has_valid_port;
@@ -113,7 +114,9 @@ pub(crate) fn check<B>(
     let path = request.uri().path();
     let headers = request.headers();
     let host = text(headers, header::HOST).and_then(host_name);
-    if !host.is_some_and(|host| is_ours(&host, &allowed.hosts) || is_monitoring(path, &host)) {
+    if !host
+        .is_some_and(|host| is_allowed_host(&host, &allowed.hosts) || is_monitoring(path, &host))
+    {
         return Err(Refusal::Host);
     }
 
@@ -124,7 +127,7 @@ pub(crate) fn check<B>(
 
     let upgrade = headers.contains_key(header::UPGRADE);
     let safe = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-    if (upgrade || !safe) && is_foreign(headers, &allowed.hosts) {
+    if (upgrade || !safe) && is_cross_site(headers, &allowed.hosts) {
         return Err(Refusal::Origin);
     }
     if !safe && has_body(headers) && !is_expected_type(path, headers) {
@@ -134,7 +137,8 @@ pub(crate) fn check<B>(
 }
 
 /// Returns true for the requests that Kubernetes and Prometheus address to a pod, whose address no
-/// setting can list. DNS rebinding needs a name, and the probes reveal nothing worth it.
+/// setting can list. `/metrics` is allowed only for an IP address, because DNS rebinding needs a host name.
+/// The health probes reveal nothing sensitive, so they are allowed for any host.
 fn is_monitoring(path: &str, host: &str) -> bool {
     match path {
         "/highwater/v1/health/live" | "/highwater/v1/health/ready" => true,
@@ -154,13 +158,13 @@ pub(crate) fn host_name(authority: &str) -> Option<String> {
 }
 
 /// Returns whether `host` is a loopback name or one of `allowed`.
-pub(crate) fn is_ours(host: &str, allowed: &[String]) -> bool {
+pub(crate) fn is_allowed_host(host: &str, allowed: &[String]) -> bool {
     let loopback = host == "localhost"
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
     loopback || allowed.iter().any(|name| name == host)
 }
 
-fn is_foreign(headers: &HeaderMap, allowed: &[String]) -> bool {
+fn is_cross_site(headers: &HeaderMap, allowed: &[String]) -> bool {
     let site = headers.get("sec-fetch-site").map(|value| value.as_bytes());
     if site.is_some_and(|site| !matches!(site, b"same-origin" | b"none")) {
         return true;
@@ -178,7 +182,7 @@ fn is_foreign(headers: &HeaderMap, allowed: &[String]) -> bool {
 fn is_our_origin(origin: &str, headers: &HeaderMap, allowed: &[String]) -> bool {
     let Some((_, authority)) = origin.split_once("://") else { return false };
     let same = text(headers, header::HOST).is_some_and(|host| host.eq_ignore_ascii_case(authority));
-    same && host_name(authority).is_some_and(|host| is_ours(&host, allowed))
+    same && host_name(authority).is_some_and(|host| is_allowed_host(&host, allowed))
 }
 
 fn has_body(headers: &HeaderMap) -> bool {

@@ -6,10 +6,11 @@ use highwater_access::{Operation, Session};
 
 use super::roles::segments;
 
-/// The grant on a pipeline that replaces the right which a route otherwise needs.
+/// A grant on a pipeline that permits a route, as an alternative to the permission that `roles` requires.
 pub(super) enum PipelineRight {
     /// A grant on any pipeline. The answer lists only what the user may describe.
     Any,
+    /// This operation on the named pipeline.
     On(Operation, String),
     /// `alter` on the pipeline of this sink.
     Verify(String),
@@ -37,7 +38,7 @@ impl PipelineRight {
             | ("POST", ["pipelines", name, "pause" | "resume"]) => {
                 Self::On(Operation::Alter, (*name).to_owned())
             }
-            // A comparison waits for the sink with the last two, which change nothing and quote no row.
+            // `verify` calls `rebuild` and `offsets/plan` to wait for the sink. They change nothing and quote no row.
             ("GET" | "POST" | "DELETE", ["connectors", sink, "verify"])
             | ("GET", ["connectors", sink, "rebuild"])
             | ("POST", ["connectors", sink, "offsets", "plan"]) => Self::Verify((*sink).to_owned()),
@@ -45,11 +46,11 @@ impl PipelineRight {
         })
     }
 
-    pub(super) fn is_held_by(&self, pass: &Session) -> bool {
+    pub(super) fn is_held_by(&self, session: &Session) -> bool {
         match self {
-            Self::Any => has_pipeline_grant(pass),
-            Self::On(operation, name) => is_pipeline_granted(pass, *operation, name),
-            Self::Verify(sink) => operates_destination(pass, sink),
+            Self::Any => has_pipeline_grant(session),
+            Self::On(operation, name) => is_pipeline_granted(session, *operation, name),
+            Self::Verify(sink) => operates_destination(session, sink),
         }
     }
 

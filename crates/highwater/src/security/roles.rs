@@ -59,12 +59,12 @@ pub(super) fn segments(path: &str) -> Vec<String> {
 }
 
 /// Returns the access that a request requires. `upgrade` is true for a WebSocket handshake.
-pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAccess {
+pub(crate) fn required_access(method: &Method, path: &str, upgrade: bool) -> RequiredAccess {
     let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let looks = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
+    let is_read = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
     let (operation, target) = match segments.as_slice() {
-        ["highwater", "v1", "health", "live" | "ready"] if looks && !upgrade => {
+        ["highwater", "v1", "health", "live" | "ready"] if is_read && !upgrade => {
             return RequiredAccess::Nothing;
         }
         ["services", "v2", "stream", name] => stream(method, name, upgrade),
@@ -73,10 +73,10 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
         // The console identifies its visitor itself, and its REST calls are checked here.
         ["console", ..] if path.starts_with("/console") => return RequiredAccess::Nothing,
         ["highwater", "v1", "ticket"] => return RequiredAccess::Login,
-        ["highwater", "v1", "topics"] | ["highwater", "v1", "overview", "granted"] if looks => {
+        ["highwater", "v1", "topics"] | ["highwater", "v1", "overview", "granted"] if is_read => {
             return RequiredAccess::Login;
         }
-        ["highwater", "v1", "topics", name, ..] if looks => {
+        ["highwater", "v1", "topics", name, ..] if is_read => {
             (Operation::Read, Target::Topic((*name).to_owned()))
         }
         // A preview's rules and masks are the caller's own, so they can reveal any value.
@@ -87,7 +87,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             (Operation::AlterConfigs, Target::Connector((*name).to_owned()))
         }
         ["highwater", "v1", "connectors", name, "activity" | "overview" | "tables" | "target"]
-            if looks =>
+            if is_read =>
         {
             (Operation::Describe, Target::Connector((*name).to_owned()))
         }
@@ -95,7 +95,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             (Operation::Create, Target::Stream(ANY.to_owned()))
         }
         ["highwater", "v1", "streams", name, ..] | ["services", "v2", "stream", name, "yaml"]
-            if looks =>
+            if is_read =>
         {
             (Operation::Describe, Target::Stream((*name).to_owned()))
         }
@@ -106,18 +106,18 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             (Operation::Create, Target::Connector(ANY.to_owned()))
         }
         ["connectors", name, rest @ ..] => {
-            (connector(method, rest, looks), Target::Connector((*name).to_owned()))
+            (connector(method, rest, is_read), Target::Connector((*name).to_owned()))
         }
         ["highwater", "v1", "connectors", name, "snapshots" | "history"]
         | ["highwater", "v1", "connectors", name, "offsets", "plan" | "apply"] => {
-            let operation = if looks { Operation::Describe } else { Operation::AlterConfigs };
+            let operation = if is_read { Operation::Describe } else { Operation::AlterConfigs };
             (operation, Target::Connector((*name).to_owned()))
         }
-        // The handlers show and steer only the connectors that the user's grants cover.
+        // The handlers show and control only the connectors that the user's grants cover.
         ["highwater", "v1", "pipelines"]
         | ["highwater", "v1", "pipelines", "cutovers"]
         | ["highwater", "v1", "pipelines", _, "status"]
-            if looks =>
+            if is_read =>
         {
             (Operation::Describe, Target::Server)
         }
@@ -139,7 +139,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
         ["highwater", "v1", "connectors", name, "barrier"] if *method == Method::POST => {
             (Operation::Alter, Target::Connector((*name).to_owned()))
         }
-        _ if looks => (Operation::Describe, Target::Server),
+        _ if is_read => (Operation::Describe, Target::Server),
         _ => (Operation::ClusterAction, Target::Server),
     };
     RequiredAccess::Right(operation, target)
@@ -163,10 +163,10 @@ fn stream(method: &Method, name: &str, upgrade: bool) -> (Operation, Target) {
 ///
 /// Only administrators may change the configuration or offsets, because those control the data
 /// source, its credentials and which changes are skipped.
-fn connector(method: &Method, rest: &[&str], looks: bool) -> Operation {
+fn connector(method: &Method, rest: &[&str], is_read: bool) -> Operation {
     match rest {
-        ["config"] if looks => Operation::DescribeConfigs,
-        _ if looks => Operation::Describe,
+        ["config"] if is_read => Operation::DescribeConfigs,
+        _ if is_read => Operation::Describe,
         [] if *method == Method::DELETE => Operation::Delete,
         ["pause" | "resume" | "stop"] | ["topics", "reset"] if *method == Method::PUT => {
             Operation::Alter
@@ -333,11 +333,11 @@ mod tests {
     fn of(method: &str, path: &str) -> RequiredAccess {
         let upgrade = method == "UPGRADE";
         let method = if upgrade { Method::GET } else { method.parse().unwrap() };
-        asked(&method, path, upgrade)
+        required_access(&method, path, upgrade)
     }
 
-    fn may(role: Option<Role>, asked: &RequiredAccess) -> bool {
-        let RequiredAccess::Right(operation, target) = asked else { return true };
+    fn may(role: Option<Role>, required_access: &RequiredAccess) -> bool {
+        let RequiredAccess::Right(operation, target) = required_access else { return true };
         let user = User {
             name: "u".to_owned(),
             role,
@@ -352,15 +352,19 @@ mod tests {
     fn upgrade_header_does_not_turn_a_change_into_a_read() {
         for method in [Method::POST, Method::PATCH, Method::DELETE] {
             let path = "/services/v2/stream/s";
-            assert_eq!(asked(&method, path, true), asked(&method, path, false));
+            assert_eq!(required_access(&method, path, true), required_access(&method, path, false));
         }
     }
 
     #[test]
     fn every_route_requires_its_listed_role() {
         for (method, path, least) in TABLE {
-            let asked = of(method, path);
-            assert_eq!(asked == RequiredAccess::Nothing, *least == Everybody, "{method} {path}");
+            let required_access = of(method, path);
+            assert_eq!(
+                required_access == RequiredAccess::Nothing,
+                *least == Everybody,
+                "{method} {path}"
+            );
             let roles = [
                 (None, Everybody),
                 (Some(Role::View), View),
@@ -368,7 +372,11 @@ mod tests {
                 (Some(Role::Admin), Admin),
             ];
             for (role, rank) in roles {
-                assert_eq!(may(role, &asked), rank >= *least, "{role:?}: {method} {path}");
+                assert_eq!(
+                    may(role, &required_access),
+                    rank >= *least,
+                    "{role:?}: {method} {path}"
+                );
             }
         }
     }
@@ -432,9 +440,10 @@ mod tests {
 
     #[test]
     fn snapshots_need_a_grant_on_their_connector() {
-        let asked = asked(&Method::POST, "/highwater/v1/connectors/c/snapshots", false);
+        let required_access =
+            required_access(&Method::POST, "/highwater/v1/connectors/c/snapshots", false);
         assert_eq!(
-            asked,
+            required_access,
             RequiredAccess::Right(Operation::AlterConfigs, Target::Connector("c".to_owned()))
         );
     }

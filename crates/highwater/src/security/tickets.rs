@@ -15,7 +15,7 @@ pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
 pub(crate) const MAX_PER_USER: usize = 10_000;
 
 struct Ticket {
-    pass: Session,
+    session: Session,
     stream: String,
     expires: Instant,
 }
@@ -26,15 +26,15 @@ pub(crate) struct Tickets(Mutex<HashMap<String, Ticket>>);
 
 impl Tickets {
     /// Returns a new ticket, or `None` if the user has too many.
-    pub(crate) fn issue(&self, pass: Session, stream: &str, now: Instant) -> Option<String> {
+    pub(crate) fn issue(&self, session: Session, stream: &str, now: Instant) -> Option<String> {
         let mut tickets = self.0.lock();
         tickets.retain(|_, ticket| ticket.expires > now);
-        let own = tickets.values().filter(|it| it.pass.principal() == pass.principal());
+        let own = tickets.values().filter(|it| it.session.principal() == session.principal());
         if own.count() >= MAX_PER_USER {
             return None;
         }
         let secret = Token::mint("ticket").ok()?.1.reveal().to_owned();
-        let ticket = Ticket { pass, stream: stream.to_owned(), expires: now + LIFETIME };
+        let ticket = Ticket { session, stream: stream.to_owned(), expires: now + LIFETIME };
         tickets.insert(secret.clone(), ticket);
         Some(secret)
     }
@@ -43,8 +43,8 @@ impl Tickets {
     /// valid for `stream`.
     pub(crate) fn redeem(&self, secret: &str, stream: &str, now: Instant) -> Option<Session> {
         let ticket = self.0.lock().remove(secret)?;
-        let is_valid = ticket.expires > now && ticket.stream == stream && ticket.pass.holds();
-        is_valid.then_some(ticket.pass)
+        let is_valid = ticket.expires > now && ticket.stream == stream && ticket.session.holds();
+        is_valid.then_some(ticket.session)
     }
 }
 
@@ -60,8 +60,8 @@ mod tests {
     fn a_ticket_opens_its_own_stream_once_and_expires() {
         let tickets = Tickets::default();
         let now = Instant::now();
-        let pass = Session::of_everybody(&Arc::new(Access::open())).unwrap();
-        let issue = || tickets.issue(pass.clone(), "shop", now).unwrap();
+        let session = Session::of_everybody(&Arc::new(Access::open())).unwrap();
+        let issue = || tickets.issue(session.clone(), "shop", now).unwrap();
         let ticket = issue();
         assert!(tickets.redeem(&ticket, "shop", now + LIFETIME / 2).is_some());
         assert!(tickets.redeem(&ticket, "shop", now).is_none());

@@ -42,7 +42,7 @@ impl UserStore {
     }
 
     /// Reloads the users file if it has changed, and updates the gauge.
-    pub(crate) fn look(&self) {
+    pub(crate) fn reload(&self) {
         match self.access.refresh() {
             Ok(false) => {}
             Ok(true) => {

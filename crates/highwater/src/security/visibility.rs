@@ -31,9 +31,9 @@ pub(crate) enum Listing {
 
 /// Returns true if the user has `Describe` permission on the resource. Always true for an internal
 /// topic, because its name and size count as cluster information.
-fn describes(pass: &Session, resource: Resource<'_>) -> bool {
+fn may_describe(session: &Session, resource: Resource<'_>) -> bool {
     matches!(resource, Resource::Topic(name) if is_internal(name))
-        || pass.allows(Operation::Describe, resource)
+        || session.allows(Operation::Describe, resource)
 }
 
 impl Listing {
@@ -59,15 +59,19 @@ impl Listing {
     }
 
     /// Returns true if the user may see everything that the response can contain.
-    pub(crate) fn is_open_to(&self, pass: &Session) -> bool {
-        let configures = |resource| pass.allows(Operation::DescribeConfigs, resource);
+    pub(crate) fn is_open_to(&self, session: &Session) -> bool {
+        let may_read_config = |resource| session.allows(Operation::DescribeConfigs, resource);
         match self {
-            Self::Overview => describes(pass, Resource::Cluster),
-            Self::Comparison => pass.allows(Operation::ClusterAction, Resource::Cluster),
-            Self::Connector(name) => configures(Resource::Connector(name)),
-            Self::Connectors => sees_all_parts(pass) && configures(Resource::Connector(ANY)),
-            Self::StreamConfigurations => sees_all_parts(pass) && configures(Resource::Stream(ANY)),
-            _ => sees_all_parts(pass) && describes(pass, Resource::Topic(ANY)),
+            Self::Overview => may_describe(session, Resource::Cluster),
+            Self::Comparison => session.allows(Operation::ClusterAction, Resource::Cluster),
+            Self::Connector(name) => may_read_config(Resource::Connector(name)),
+            Self::Connectors => {
+                sees_all_parts(session) && may_read_config(Resource::Connector(ANY))
+            }
+            Self::StreamConfigurations => {
+                sees_all_parts(session) && may_read_config(Resource::Stream(ANY))
+            }
+            _ => sees_all_parts(session) && may_describe(session, Resource::Topic(ANY)),
         }
     }
 
@@ -75,32 +79,33 @@ impl Listing {
     ///
     /// # Errors
     /// Fails if a body that should be JSON cannot be parsed.
-    pub(crate) fn filter(&self, body: &str, pass: &Session) -> serde_json::Result<String> {
+    pub(crate) fn filter(&self, body: &str, session: &Session) -> serde_json::Result<String> {
         if *self == Self::Metrics {
             return Ok(body
                 .split_inclusive('\n')
-                .filter(|line| shows_series(line, pass))
+                .filter(|line| shows_series(line, session))
                 .collect());
         }
 
         let mut document: Value = serde_json::from_str(body)?;
-        let sees_stream = |item: &Value| describes(pass, Resource::Stream(text(&item["name"])));
+        let sees_stream =
+            |item: &Value| may_describe(session, Resource::Stream(text(&item["name"])));
         match self {
-            Self::Connectors => filter_connectors(&mut document, pass),
-            Self::Connector(name) => hide_configs(&mut document, name, pass),
+            Self::Connectors => filter_connectors(&mut document, session),
+            Self::Connector(name) => hide_configs(&mut document, name, session),
             Self::StreamStatuses => retain(&mut document, "/streams", sees_stream),
             Self::StreamConfigurations => {
                 let items = retain_mut(&mut document, "/response/items", sees_stream);
-                items.for_each(|item| hide_stream_details(item, pass));
+                items.for_each(|item| hide_stream_details(item, session));
             }
             Self::Health => {
                 for list in ["failed", "still", "others/failed", "others/gone"] {
                     retain(&mut document, &format!("/highwater/{list}"), |task| {
-                        describes(pass, Resource::Connector(text(&task["connector"])))
+                        may_describe(session, Resource::Connector(text(&task["connector"])))
                     });
                 }
             }
-            Self::Doctor => filter_findings(&mut document, pass),
+            Self::Doctor => filter_findings(&mut document, session),
             Self::Overview => drop(document.get_mut("log").map(Value::take)),
             Self::Comparison => hide_rows(&mut document),
             Self::Metrics => {}
@@ -130,22 +135,22 @@ fn retain(document: &mut Value, pointer: &str, keep: impl Fn(&Value) -> bool) {
     _ = retain_mut(document, pointer, keep);
 }
 
-fn filter_connectors(document: &mut Value, pass: &Session) {
-    retain(document, "", |name| describes(pass, Resource::Connector(text(name))));
+fn filter_connectors(document: &mut Value, session: &Session) {
+    retain(document, "", |name| may_describe(session, Resource::Connector(text(name))));
     let Value::Object(expanded) = document else { return };
-    expanded.retain(|name, _| describes(pass, Resource::Connector(name)));
+    expanded.retain(|name, _| may_describe(session, Resource::Connector(name)));
     for (name, entry) in expanded {
-        entry.get_mut("info").into_iter().for_each(|info| hide_configs(info, name, pass));
+        entry.get_mut("info").into_iter().for_each(|info| hide_configs(info, name, session));
     }
 }
 
 /// Empties the `config` field of a connector or its tasks, unless the user may read the connector's
 /// configuration. The field remains because Kafka Connect clients require it.
-fn hide_configs(document: &mut Value, connector: &str, pass: &Session) {
+fn hide_configs(document: &mut Value, connector: &str, session: &Session) {
     if let Value::Array(tasks) = document {
-        tasks.iter_mut().for_each(|task| hide_configs(task, connector, pass));
+        tasks.iter_mut().for_each(|task| hide_configs(task, connector, session));
     } else if let Some(config) = document.get_mut("config")
-        && !pass.allows(Operation::DescribeConfigs, Resource::Connector(connector))
+        && !session.allows(Operation::DescribeConfigs, Resource::Connector(connector))
     {
         *config = json!({});
     }
@@ -155,9 +160,9 @@ fn hide_configs(document: &mut Value, connector: &str, pass: &Session) {
 /// stream's configuration.
 ///
 /// A stream with the status `unreadable` keeps its details, which contain the error.
-fn hide_stream_details(item: &mut Value, pass: &Session) {
+fn hide_stream_details(item: &mut Value, session: &Session) {
     let is_open = item["status"] == "unreadable"
-        || pass.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));
+        || session.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));
     if let Some(Value::Object(details)) = item.get_mut("details").filter(|_| !is_open) {
         details.retain(|key, _| ["$schema", "source", "qualityOfService"].contains(&key.as_str()));
     }
@@ -179,14 +184,14 @@ fn hide_rows(comparison: &mut Value) {
         return hide_cause(comparison);
     };
 
-    // The error of a finished comparison only counts its tables.
+    // A comparison with tables has finished. Its own error only counts tables, so it stays visible.
     for table in tables {
         retain(table, "/keys", |_| false);
         hide_cause(table);
     }
 }
 
-fn filter_findings(report: &mut Value, pass: &Session) {
+fn filter_findings(report: &mut Value, session: &Session) {
     let is_shown = |finding: &Value| {
         let resource = match text(&finding["subject"]).split_once(' ') {
             Some(("connector", name)) => Resource::Connector(name),
@@ -199,10 +204,10 @@ fn filter_findings(report: &mut Value, pass: &Session) {
             }
             _ => return true,
         };
-        describes(pass, resource)
+        may_describe(session, resource)
     };
-    let left = retain_mut(report, "/findings", is_shown);
-    let severities: Vec<_> = left.map(|finding| finding["severity"].clone()).collect();
+    let visible = retain_mut(report, "/findings", is_shown);
+    let severities: Vec<_> = visible.map(|finding| finding["severity"].clone()).collect();
     for severity in ["error", "warning", "note"] {
         if let Some(count) = report.get_mut(format!("{severity}s")) {
             *count = severities.iter().filter(|it| *it == severity).count().into();
@@ -212,7 +217,7 @@ fn filter_findings(report: &mut Value, pass: &Session) {
 
 /// Returns true if the user may see this line of Prometheus output. The user needs `Describe`
 /// permission on every connector, stream and topic that the line's labels name.
-fn shows_series(line: &str, pass: &Session) -> bool {
+fn shows_series(line: &str, session: &Session) -> bool {
     let labels = line.split_once('{').filter(|_| !line.starts_with('#'));
     let mut rest = labels.map_or("", |(_, labels)| labels);
     while let Some((label, quoted)) = rest.split_once("=\"") {
@@ -223,7 +228,7 @@ fn shows_series(line: &str, pass: &Session) -> bool {
             "topic" => Some(Resource::Topic(&value)),
             _ => None,
         };
-        if resource.is_some_and(|resource| !describes(pass, resource)) {
+        if resource.is_some_and(|resource| !may_describe(session, resource)) {
             return false;
         }
         rest = after;

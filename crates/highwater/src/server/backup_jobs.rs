@@ -50,11 +50,11 @@ struct Jobs {
 struct Job {
     dir: PathBuf,
     progress: Arc<CopyProgress>,
-    ended: Arc<Ended>,
+    outcome: Arc<JobOutcome>,
 }
 
 /// A job's result, set when the job ends.
-type Ended = OnceLock<Result<Value, CopyError>>;
+type JobOutcome = OnceLock<Result<Value, CopyError>>;
 
 impl BackupJobs {
     pub(crate) fn new(log: Log, backups: Option<PathBuf>, archive: Option<PathBuf>) -> Arc<Self> {
@@ -66,7 +66,7 @@ impl BackupJobs {
         Router::new()
             .route("/highwater/v1/backup", get(last_backup).post(backup))
             .route("/highwater/v1/restore", get(last_restore).post(restore))
-            .layer(middleware::from_fn(only_from_here))
+            .layer(middleware::from_fn(require_loopback))
             .with_state(Arc::clone(self))
     }
 
@@ -86,9 +86,10 @@ impl BackupJobs {
             return Err(Box::new(not_allowed("backup.dir is not set")));
         };
         let dir = first.join(dir);
-        let plain = |part: Component<'_>| !matches!(part, Component::ParentDir);
-        let below = |root: &PathBuf| dir.components().all(plain) && is_below(&dir, root);
-        if roots.iter().copied().flatten().any(below) {
+        let is_not_parent_dir = |part: Component<'_>| !matches!(part, Component::ParentDir);
+        let is_inside =
+            |root: &PathBuf| dir.components().all(is_not_parent_dir) && is_below(&dir, root);
+        if roots.iter().copied().flatten().any(is_inside) {
             return Ok(dir);
         }
         let what = format!("{} is not inside {}", dir.display(), first.display());
@@ -96,6 +97,8 @@ impl BackupJobs {
     }
 
     /// Starts a job, unless another one is running.
+    ///
+    /// `slot` selects the field that remembers the job.
     async fn begin(
         self: &Arc<Self>,
         dir: PathBuf,
@@ -103,25 +106,25 @@ impl BackupJobs {
         work: impl FnOnce(&Log, &Path, &CopyProgress) -> Result<Value, CopyError> + Send + 'static,
     ) -> Response {
         let mut jobs = self.jobs.lock().await;
-        let running = |job: &&Job| job.ended.get().is_none();
+        let running = |job: &&Job| job.outcome.get().is_none();
         if let Some(job) = jobs.backup.iter().chain(&jobs.restore).find(running) {
             let what = format!("a backup or restore in {} is already running", job.dir.display());
             let remedy = "wait until it finishes; GET /highwater/v1/backup shows the progress";
             return http_error(StatusCode::CONFLICT, "BACKUP_RUNNING", &what, remedy);
         }
 
-        let job = Job { dir, progress: Arc::default(), ended: Arc::default() };
+        let job = Job { dir, progress: Arc::default(), outcome: Arc::default() };
         *slot(&mut jobs) = Some(job.clone());
         drop(jobs);
         let log = self.log.clone();
         let answer = (StatusCode::ACCEPTED, Json(job.report()));
         tokio::task::spawn_blocking(move || {
-            let ended = work(&log, &job.dir, &job.progress);
-            if let Err(error) = &ended {
+            let outcome = work(&log, &job.dir, &job.progress);
+            if let Err(error) = &outcome {
                 tracing::error!(dir = %job.dir.display(), code = error.code(), %error, "backup or restore failed");
             }
             // Only this task sets the result, so this cannot fail.
-            let _ = job.ended.set(ended);
+            let _ = job.outcome.set(outcome);
         });
         answer.into_response()
     }
@@ -129,7 +132,7 @@ impl BackupJobs {
 
 impl Job {
     fn report(&self) -> CopyJob<Value> {
-        let (state, result, error) = match self.ended.get() {
+        let (state, result, error) = match self.outcome.get() {
             None => (JobState::Running, Some(None), None),
             Some(Ok(result)) => (JobState::Done, Some(Some(result.clone())), None),
             Some(Err(error)) => (JobState::Failed, None, Some(ErrorObject::of(failed(error)))),
@@ -146,12 +149,12 @@ impl Job {
 }
 
 /// Rejects requests that do not arrive over loopback.
-async fn only_from_here(
+async fn require_loopback(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     request: Request,
     next: Next,
 ) -> Response {
-    if is_here(peer.ip()) {
+    if is_loopback_peer(peer.ip()) {
         return next.run(request).await;
     }
     let what =
@@ -161,12 +164,15 @@ async fn only_from_here(
 }
 
 /// Returns true for a loopback address, including an IPv4-mapped one on an IPv6 listener.
-fn is_here(peer: IpAddr) -> bool {
+fn is_loopback_peer(peer: IpAddr) -> bool {
     peer.to_canonical().is_loopback()
 }
 
-async fn backup(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<BackupRequest>) -> Response {
-    match jobs.resolve(&asked.dir, &[jobs.backups.as_ref()]) {
+async fn backup(
+    State(jobs): State<Arc<BackupJobs>>,
+    Json(request): Json<BackupRequest>,
+) -> Response {
+    match jobs.resolve(&request.dir, &[jobs.backups.as_ref()]) {
         Err(response) => *response,
         Ok(dir) => {
             let work = |log: &Log, dir: &Path, progress: &CopyProgress| {
@@ -179,14 +185,14 @@ async fn backup(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<BackupReq
 
 async fn restore(
     State(jobs): State<Arc<BackupJobs>>,
-    Json(asked): Json<RestoreRequest>,
+    Json(request): Json<RestoreRequest>,
 ) -> Response {
-    match jobs.resolve(&asked.dir, &[jobs.backups.as_ref(), jobs.archive.as_ref()]) {
+    match jobs.resolve(&request.dir, &[jobs.backups.as_ref(), jobs.archive.as_ref()]) {
         Err(response) => *response,
         Ok(dir) => {
             let work = move |log: &Log, dir: &Path, progress: &CopyProgress| {
-                let name = asked.name.as_deref();
-                log.restore_topic(dir, &asked.topic, name, progress)
+                let name = request.name.as_deref();
+                log.restore_topic(dir, &request.topic, name, progress)
                     .map(|done| json!(restored(&done)))
             };
             jobs.begin(dir, |jobs| &mut jobs.restore, work).await
@@ -195,14 +201,14 @@ async fn restore(
 }
 
 async fn last_backup(State(jobs): State<Arc<BackupJobs>>) -> Response {
-    last(jobs.jobs.lock().await.backup.as_ref())
+    job_response(jobs.jobs.lock().await.backup.as_ref())
 }
 
 async fn last_restore(State(jobs): State<Arc<BackupJobs>>) -> Response {
-    last(jobs.jobs.lock().await.restore.as_ref())
+    job_response(jobs.jobs.lock().await.restore.as_ref())
 }
 
-fn last(job: Option<&Job>) -> Response {
+fn job_response(job: Option<&Job>) -> Response {
     Json(job.map_or_else(|| build!(CopyJob { state: JobState::None }), Job::report)).into_response()
 }
 
@@ -295,8 +301,9 @@ fn remedy(error: &CopyError) -> String {
 /// resolved.
 fn is_below(dir: &Path, root: &Path) -> bool {
     let Ok(root) = root.canonicalize() else { return dir.starts_with(root) && dir != root };
-    let there = dir.ancestors().find_map(|part| Some((part, part.canonicalize().ok()?)));
-    there.is_some_and(|(part, real)| {
+    // Resolve the deepest ancestor that exists, and append the rest of the path to it.
+    let existing = dir.ancestors().find_map(|part| Some((part, part.canonicalize().ok()?)));
+    existing.is_some_and(|(part, real)| {
         let rest = dir.strip_prefix(part).unwrap_or(Path::new(""));
         let real = real.join(rest);
         real.starts_with(&root)
@@ -318,7 +325,7 @@ mod tests {
         use tower_service::Service as _;
         let mut router = Router::new()
             .route("/", get(async || "made"))
-            .layer(middleware::from_fn(only_from_here));
+            .layer(middleware::from_fn(require_loopback));
         for (peer, here) in [
             ("127.0.0.1", true),
             ("127.8.0.1", true),

@@ -42,7 +42,7 @@ pub(crate) fn text(BannerInfo { log, http, secure, login, console }: &BannerInfo
     let mut facts = match log {
         LogLocation::Cluster(described) => vec![("log", described.clone())],
         LogLocation::Embedded { data_dir, kafka, found } => vec![
-            ("data folder", whole(data_dir)),
+            ("data folder", absolute_path(data_dir)),
             ("log", found.clone()),
             ("Kafka clients", kafka.to_string()),
         ],
@@ -58,33 +58,33 @@ pub(crate) fn text(BannerInfo { log, http, secure, login, console }: &BannerInfo
         env!("CARGO_PKG_VERSION"),
         output::facts(&facts),
         commands(scheme, http),
-        with(*secure, *login)
+        login_hint(*secure, *login)
     )
 }
 
 /// Returns the absolute path of the data folder.
-fn whole(data_dir: &Path) -> String {
+fn absolute_path(data_dir: &Path) -> String {
     data_dir.canonicalize().unwrap_or_else(|_| data_dir.to_owned()).display().to_string()
 }
 
 /// Describes the log's state at startup: new, closed cleanly or recovered.
-pub(crate) fn found(opening: &Opening) -> String {
-    let left = match (opening.partitions(), opening.unclean()) {
+pub(crate) fn describe_opening(opening: &Opening) -> String {
+    let state = match (opening.partitions(), opening.unclean()) {
         (0, _) => return "new".to_owned(),
         (all, 0) => format!("{all} partitions, closed cleanly at the last shutdown"),
         (all, unclean) => {
             format!("recovered: the last shutdown was not clean for {unclean} of {all} partitions")
         }
     };
-    match whole_log(opening.unclean(), opening.cut().len(), opening.offline()) {
-        Some(kept) => format!("{left}; {kept}"),
-        None => left,
+    match describe_recovery(opening.unclean(), opening.cut().len(), opening.offline()) {
+        Some(recovery) => format!("{state}; {recovery}"),
+        None => state,
     }
 }
 
 /// Describes whether recovery preserved all records. Returns `None` after a clean shutdown without
 /// damage.
-fn whole_log(unclean: usize, cut: usize, offline: usize) -> Option<String> {
+fn describe_recovery(unclean: usize, cut: usize, offline: usize) -> Option<String> {
     match (unclean, cut, offline) {
         (0, 0, 0) => None,
         (_, 0, 0) => Some("all acknowledged records are intact".to_owned()),
@@ -101,20 +101,20 @@ fn whole_log(unclean: usize, cut: usize, offline: usize) -> Option<String> {
 
 /// Returns example commands that can be pasted as they are.
 fn commands(scheme: &str, http: &str) -> String {
-    let usual = scheme == "http" && http == DEFAULT_HTTP;
-    let at = if usual { String::new() } else { format!(" --url {scheme}://{http}") };
+    let is_default_url = scheme == "http" && http == DEFAULT_HTTP;
+    let url_flag = if is_default_url { String::new() } else { format!(" --url {scheme}://{http}") };
     let lines = [
         ("capture postgres://USER@HOST/DATABASE", "capture a database"),
         ("status", "show the connectors, streams and disk use"),
         ("doctor", "check for problems"),
     ];
-    let lines = lines.map(|(command, what)| (format!("highwater {command}{at}"), what));
+    let lines = lines.map(|(command, what)| (format!("highwater {command}{url_flag}"), what));
     let width = lines.iter().map(|(command, _)| command.len()).max().unwrap_or(0);
     lines.map(|(command, what)| format!("  {command:<width$}   {what}")).join("\n")
 }
 
 /// Returns a hint about the TLS and login flags that the example commands need, if any.
-fn with(secure: bool, login: bool) -> String {
+fn login_hint(secure: bool, login: bool) -> String {
     let trust =
         secure.then_some("--ca-file FILE if this machine does not trust the server's certificate");
     let who = login.then_some("--token-file FILE or --login NAME to authenticate");
@@ -134,11 +134,14 @@ mod tests {
 
     #[test]
     fn recovery_summary_reports_intact_or_damaged_partitions() {
-        assert_eq!(found(&Opening::default()), "new");
-        assert_eq!(whole_log(0, 0, 0), None);
-        assert_eq!(whole_log(4, 0, 0).as_deref(), Some("all acknowledged records are intact"));
+        assert_eq!(describe_opening(&Opening::default()), "new");
+        assert_eq!(describe_recovery(0, 0, 0), None);
+        assert_eq!(
+            describe_recovery(4, 0, 0).as_deref(),
+            Some("all acknowledged records are intact")
+        );
         for (unclean, cut, offline) in [(4, 1, 0), (4, 0, 1), (4, 1, 1), (0, 0, 1)] {
-            let said = whole_log(unclean, cut, offline).unwrap();
+            let said = describe_recovery(unclean, cut, offline).unwrap();
             assert!(!said.contains("acknowledged") && said.contains("doctor"), "{said}");
         }
     }

@@ -29,18 +29,18 @@ const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const DISK_RESERVE: u64 = 8 << 20;
 
 /// Limits Kafka connections to the process's open-file limit divided by this number.
-const KAFKA_FILES: u64 = 2;
+const KAFKA_OPEN_FILES_DIVISOR: u64 = 2;
 
 pub(crate) struct EmbeddedLog {
     pub(crate) log: Log,
-    pub(crate) guard: OpenKafkaSecurity,
+    pub(crate) listener_security: OpenKafkaSecurity,
     pub(crate) coordinator: Coordinator,
     broker: Broker,
     /// A private Kafka listener for the server's own components. They can reach it regardless of
     /// the advertised address (rule L9).
     private: Broker,
     /// Credentials for the private listener, generated at each start.
-    own: Security,
+    private_login: Security,
 }
 
 impl EmbeddedLog {
@@ -76,24 +76,24 @@ impl EmbeddedLog {
     ) -> Result<Self, CommandError> {
         let log = log.clone();
         let coordinator = coordinator.clone();
-        let guard = settings.kafka_security.open(users)?;
-        let config = broker_config(settings, &guard, files);
+        let listener_security = settings.kafka_security.open(users)?;
+        let config = broker_config(settings, &listener_security, files);
         let broker = Broker::start(config, log.clone(), coordinator.clone())
             .await
             .map_err(|error| broker_failure("--kafka-listen", &error))?;
-        tokio::spawn(guard.clone().follow());
-        let (access, own) = Access::private();
+        tokio::spawn(listener_security.clone().follow());
+        let (access, private_login) = Access::private();
         let mut config = BrokerConfig::local();
         config.access = Arc::new(access);
         let private = Broker::start(config, log.clone(), coordinator.clone())
             .await
             .map_err(|error| broker_failure("the private listener", &error))?;
-        let own = Security::sasl(Sasl {
+        let private_login = Security::sasl(Sasl {
             mechanism: Mechanism::ScramSha256,
-            username: own.name().to_owned(),
-            password: Password::from(own.secret()),
+            username: private_login.name().to_owned(),
+            password: Password::from(private_login.secret()),
         });
-        Ok(Self { log, guard, coordinator, broker, private, own })
+        Ok(Self { log, listener_security, coordinator, broker, private, private_login })
     }
 
     /// Returns the address of the public Kafka listener.
@@ -103,7 +103,7 @@ impl EmbeddedLog {
 
     /// Returns the private listener's address and credentials, for the server's own components.
     pub(crate) fn bootstrap(&self) -> Bootstrap {
-        Bootstrap::new(self.private.local_addr().to_string()).with(self.own.clone())
+        Bootstrap::new(self.private.local_addr().to_string()).with(self.private_login.clone())
     }
 
     /// Returns a runner of backup and restore jobs for this log.
@@ -133,8 +133,8 @@ impl EmbeddedLog {
 async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CommandError> {
     let dir = settings.data_dir.clone();
     // The log contains connector passwords, so only the owner may access a new folder.
-    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir);
-    made.map_err(|error| {
+    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir);
+    created.map_err(|error| {
         CommandError::not_started("DATA_DIR", format!("{}: {error}", dir.display()))
             .remedy("create the folder, or choose another one with --data-dir")
     })?;
@@ -161,11 +161,16 @@ fn log_failure(error: &LogError) -> CommandError {
     CommandError::new(Exit::Failed, error.code(), error.to_string())
 }
 
-fn broker_config(settings: &Settings, guard: &OpenKafkaSecurity, files: OpenFiles) -> BrokerConfig {
+fn broker_config(
+    settings: &Settings,
+    listener_security: &OpenKafkaSecurity,
+    files: OpenFiles,
+) -> BrokerConfig {
     let mut config = BrokerConfig::new(settings.kafka_listen);
-    guard.put_before(&mut config);
+    listener_security.apply_to_broker(&mut config);
     let wanted = settings.kafka_max_connections;
-    config.limits.connections = files.connections("kafka.max_connections", wanted, KAFKA_FILES);
+    config.limits.connections =
+        files.connections("kafka.max_connections", wanted, KAFKA_OPEN_FILES_DIVISOR);
     if settings.kafka_auto_create_topics {
         config.auto_create = AutoCreate::WhenAsked;
     }

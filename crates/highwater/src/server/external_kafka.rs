@@ -19,9 +19,9 @@ pub(crate) async fn reach(
     readiness: &Readiness,
 ) -> Result<(), CommandError> {
     loop {
-        match ask(bootstrap).await {
+        match probe(bootstrap).await {
             Ok(()) => return Ok(()),
-            Err(error) if passes(&error) => {
+            Err(error) if is_transient(&error) => {
                 tracing::warn!(%error, "Kafka is not reachable yet");
                 readiness.wait_for(error.to_string());
                 tokio::time::sleep(PAUSE).await;
@@ -32,23 +32,23 @@ pub(crate) async fn reach(
 }
 
 /// Returns true if the error may be transient.
-fn passes(error: &KafkaError) -> bool {
-    let wrong = matches!(
+fn is_transient(error: &KafkaError) -> bool {
+    let is_permanent = matches!(
         error,
         KafkaError::Authentication { .. }
             | KafkaError::Unsupported { .. }
             | KafkaError::Malformed { .. }
     );
-    !wrong && !cluster::is_denied(error)
+    !is_permanent && !cluster::is_denied(error)
 }
 
-async fn ask(bootstrap: &Bootstrap) -> Result<(), KafkaError> {
+async fn probe(bootstrap: &Bootstrap) -> Result<(), KafkaError> {
     cluster::Cluster::new(bootstrap).admin.check_release().await
 }
 
 /// Returns an error finding if the cluster is unavailable.
 pub(crate) async fn examine(bootstrap: &Bootstrap) -> Option<Finding> {
-    let error = ask(bootstrap).await.err()?;
+    let error = probe(bootstrap).await.err()?;
     let failure = cluster::failure(&error);
     let code = cluster::code(&error);
     let reason = "capture and streams are stalled until the cluster is available; the sources retain unread \
@@ -80,6 +80,6 @@ mod tests {
         let away = KafkaError::Unreachable { bootstrap: String::new(), detail: String::new() };
         let old = KafkaError::Unsupported { what: String::new() };
         let denied = KafkaError::Authentication { detail: String::new() };
-        assert!(passes(&away) && !passes(&old) && !passes(&denied));
+        assert!(is_transient(&away) && !is_transient(&old) && !is_transient(&denied));
     }
 }

@@ -120,7 +120,8 @@ fn missing_in(build: &Build) -> Vec<MissingFeature> {
     disabled.map(|(feature, _)| with_remedy(build, *feature)).collect()
 }
 
-/// The command repeats the enabled features, because an installation replaces the program.
+/// Describes a missing feature, with the command that installs it. The command also lists the enabled
+/// features, because the installation replaces the program.
 fn with_remedy(build: &Build, feature: Feature) -> MissingFeature {
     let wanted = build.iter().filter(|(own, is_enabled)| *is_enabled || own.name == feature.name);
     let names: Vec<_> = wanted.map(|(own, _)| own.name).collect();

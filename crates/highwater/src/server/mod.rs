@@ -65,16 +65,16 @@ const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const HTTP_ADDRESS: &str = "HTTP_ADDRESS";
 
 /// Limits HTTP connections to the process's open-file limit divided by this number.
-const HTTP_FILES: u64 = 10;
+const HTTP_OPEN_FILES_DIVISOR: u64 = 10;
 /// Limits stream connections to the process's open-file limit divided by this number.
-const STREAM_FILES: u64 = 4;
+const STREAM_OPEN_FILES_DIVISOR: u64 = 4;
 
 pub(crate) async fn run(flags: &ServerFlags, registry: &Registry) -> Result<(), CommandError> {
     let settings = settings::load(flags)?;
     if flags.check {
         let users = settings.users()?;
         settings.http_security.open(&users)?;
-        match settings.apache {
+        match settings.kafka_cluster {
             Some(_) => settings.sharing.check_files()?,
             None => drop(settings.kafka_security.open(&users)?),
         }
@@ -86,9 +86,9 @@ pub(crate) async fn run(flags: &ServerFlags, registry: &Registry) -> Result<(), 
         return Ok(());
     }
 
-    serve(&settings, registry, None, async |places, _| {
+    serve(&settings, registry, None, async |banner_info, _| {
         // The server continues even if its output is closed.
-        let _ = output::line(&banner::text(places));
+        let _ = output::line(&banner::text(banner_info));
         std::future::pending().await
     })
     .await
@@ -100,8 +100,10 @@ pub(crate) async fn run_with(
     registry: &Registry,
     foreground: impl AsyncFnOnce(String) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    serve(&settings::load(flags)?, registry, None, async |places, _| foreground(places.url()).await)
-        .await
+    serve(&settings::load(flags)?, registry, None, async |banner_info, _| {
+        foreground(banner_info.url()).await
+    })
+    .await
 }
 
 /// Does what [`run_with`] does, for work that applies `file` from within the server.
@@ -125,21 +127,22 @@ async fn serve(
     let files = OpenFiles::claim();
     let runs_file = file.is_some();
     // Install the handlers before announcing readiness, because a stop signal may follow at once.
-    let mut asked = StopSignals::catch()?;
+    let mut signals = StopSignals::catch()?;
     let server = tokio::select! {
         server = Server::start(settings, registry, log_levels, files, runs_file) => server?,
-        () = asked.next() => {
+        () = signals.next() => {
             output::note("stopped during startup; the next start resumes from the same state");
             return Ok(());
         }
     };
     crate::host::systemd::notify(crate::host::systemd::READY);
-    let places = server.places(settings);
+    let banner_info = server.banner_info(settings);
     let work = async {
+        // Releases the tasks that were held at startup.
         let guard = server.client.release(file).await?;
         tokio::select! {
             biased;
-            result = foreground(&places, &server.client) => result,
+            result = foreground(&banner_info, &server.client) => result,
             never = Box::pin(guard.follow()) => match never {},
             never = Box::pin(server.client.supervise()) => match never {},
         }
@@ -147,7 +150,7 @@ async fn serve(
     let result = tokio::select! {
         biased;
         result = Box::pin(work) => result,
-        () = asked.next() => {
+        () = signals.next() => {
             let _ = output::line("stopping: the sources stop at a transaction boundary, then the log closes");
             Ok(())
         }
@@ -155,7 +158,7 @@ async fn serve(
     crate::host::systemd::notify(crate::host::systemd::STOPPING);
     tokio::select! {
         stopped = server.stop(settings.shutdown_timeout) => result.and(stopped),
-        () = asked.next() => Err(shutdown::at_once()),
+        () = signals.next() => Err(shutdown::interrupted_error()),
     }
 }
 
@@ -169,7 +172,7 @@ fn checked_log(
         Some(embedded) => CheckedLog::Embedded {
             log: embedded.log.clone(),
             data_dir: settings.data_dir.clone(),
-            guard: embedded.guard.clone(),
+            listener_security: embedded.listener_security.clone(),
             quota: settings.disk_quota,
         },
         None => CheckedLog::Cluster(bootstrap.clone()),
@@ -203,23 +206,27 @@ impl Server {
         let metrics = gauges::record()
             .map_err(|error| CommandError::new(Exit::Failed, "METRICS", error.to_string()))?;
         let users = settings.users()?;
-        let guard = settings.http_security.open(&users)?;
+        let http_security = settings.http_security.open(&users)?;
         let listener = listen_http(settings.http_listen).await?;
         let http_address = listener.local_addr()?;
         // Start HTTP first, so that requests during startup receive a progress report.
         let gate = Arc::new(Gate::new());
         let allowed = settings.allowed.clone();
         let console = console(settings, registry);
-        let router = http::router(Arc::clone(&gate), metrics, allowed, guard.access(), console);
+        let router =
+            http::router(Arc::clone(&gate), metrics, allowed, http_security.access(), console);
         let (stop_http, stopping) = watch::channel(false);
-        let connections =
-            files.connections("http.max_connections", settings.http_max_connections, HTTP_FILES);
+        let connections = files.connections(
+            "http.max_connections",
+            settings.http_max_connections,
+            HTTP_OPEN_FILES_DIVISOR,
+        );
         let listening =
-            listener::serve(listener, guard.tls(), router.clone(), connections, stopping);
+            listener::serve(listener, http_security.tls(), router.clone(), connections, stopping);
         let http = tokio::spawn(listening);
-        tokio::spawn(guard.clone().follow());
+        tokio::spawn(http_security.clone().follow());
 
-        let (embedded, bootstrap) = match &settings.apache {
+        let (embedded, bootstrap) = match &settings.kafka_cluster {
             Some(cluster) => {
                 gate.readiness.wait_for(format!("connecting to {cluster}"));
                 watched(&gate, external_kafka::reach(cluster, &gate.readiness)).await?;
@@ -254,25 +261,26 @@ impl Server {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
         }
 
-        let sampled = embedded.as_ref().map(|own| {
+        let reported_log = embedded.as_ref().map(|own| {
             highwater_reports::EmbeddedLog::new(own.log.clone(), own.coordinator.clone())
         });
         let (reports, conditions) = highwater_reports::router_with_conditions(
             &worker,
             &streams,
-            sampled.as_ref(),
+            reported_log.as_ref(),
             &bootstrap,
             &registry.kinds,
         );
         gate.measure_pipelines(conditions.clone());
+
         let operations_on =
             |api| Operations::new(settings, http_address, api, registry, &worker, &bootstrap);
         let operations = Arc::new(operations_on(router));
         let kafka = embedded.as_ref().map(|embedded| ("--kafka-listen", embedded.address()));
         let listeners = kafka.into_iter().chain([("--http-listen", http_address)]).collect();
         let doctor = Doctor {
-            one: Mutex::default(),
-            http: guard,
+            run_lock: Mutex::default(),
+            http: http_security,
             log: checked_log(settings, embedded.as_ref(), &bootstrap),
             worker: worker.clone(),
             streams: streams.clone(),
@@ -280,16 +288,19 @@ impl Server {
             conditions,
             listeners,
         };
+
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));
-        let ours = backups.as_ref().map_or_else(axum::Router::new, BackupJobs::router);
-        let ours = ours.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
-        let ours = ours.merge(operations.router());
+        let server_routes = backups.as_ref().map_or_else(axum::Router::new, BackupJobs::router);
+        let server_routes =
+            server_routes.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
+        let server_routes = server_routes.merge(operations.router());
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
         let connect = connect.layer(axum::Extension(AllRoutes::default()));
+        // The audits call these routes directly, without the access check of the HTTP listener.
         let unguarded = reports.merge(connect);
         let audits = Audits::start(operations_on(unguarded.clone()), &bootstrap)?;
         operations::resolve_pipeline_grants(&users.access(), &operations, streams.clone());
-        gate.open(ours.merge(operations.guard_streams(streams.router())).merge(unguarded));
+        gate.open(server_routes.merge(operations.guard_streams(streams.router())).merge(unguarded));
         let client = OwnClient::new(operations, &users.access());
         Ok(Self {
             embedded,
@@ -305,22 +316,22 @@ impl Server {
         })
     }
 
-    fn places(&self, settings: &Settings) -> BannerInfo {
+    fn banner_info(&self, settings: &Settings) -> BannerInfo {
         let log = match &self.embedded {
             Some(embedded) => LogLocation::Embedded {
                 data_dir: settings.data_dir.clone(),
                 kafka: embedded.address(),
-                found: banner::found(embedded.log.opening()),
+                found: banner::describe_opening(embedded.log.opening()),
             },
             None => LogLocation::Cluster(
-                settings.apache.as_ref().map_or_else(String::new, cluster::described),
+                settings.kafka_cluster.as_ref().map_or_else(String::new, cluster::described),
             ),
         };
         BannerInfo {
             log,
             http: settings.reached_at(self.http_address),
             secure: settings.http_security.is_secure(),
-            login: settings.http_security.asks(),
+            login: settings.http_security.requires_login(),
             console: settings.http_security.has_console,
         }
     }
@@ -358,7 +369,7 @@ fn kafka_route(settings: &Settings, embedded: Option<&EmbeddedLog>) -> axum::Rou
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         });
-    let cluster = settings.apache.as_ref().map(ToString::to_string);
+    let cluster = settings.kafka_cluster.as_ref().map(ToString::to_string);
     let bootstrap = cluster.or(advertised).or(embedded.map(|log| log.address().to_string()));
     let answer = axum::Json(build!(KafkaAddress { bootstrap }));
     axum::Router::new().route("/highwater/v1/kafka", axum::routing::get(async move || answer))
@@ -390,10 +401,11 @@ async fn start_worker(
 ) -> Result<Worker, CommandError> {
     let mut config = worker_config(settings, &registry.kinds, bootstrap, http);
     config.loggers = log_levels;
-    if settings.apache.is_some() {
+    if settings.kafka_cluster.is_some() {
         settings.sharing.check_files()?;
     }
 
+    // No task may start before the pipeline files' exclusions have been checked against it.
     let holds = if runs_file || config.connectors_dir.is_some() {
         TaskHolds::All
     } else {
@@ -401,7 +413,7 @@ async fn start_worker(
     };
     let started = start_held(config, connectors, features::missing_features(), holds).await;
     started.map_err(|error| match &error {
-        WorkerError::Log { source, .. } => lasting(source)
+        WorkerError::Log { source, .. } => auth_failure(source)
             .unwrap_or_else(|| CommandError::new(Exit::Failed, "WORKER_START", error.to_string())),
         WorkerError::GroupTaken { group, .. } => group_taken(group, &error),
     })
@@ -420,7 +432,7 @@ fn group_taken(group: &str, error: &WorkerError) -> CommandError {
 
 /// Converts a Kafka authentication or authorization failure into an error with its own code.
 /// Returns `None` for other errors.
-fn lasting(error: &KafkaError) -> Option<CommandError> {
+fn auth_failure(error: &KafkaError) -> Option<CommandError> {
     let denied = matches!(error, KafkaError::Authentication { .. }) || cluster::is_denied(error);
     denied.then(|| cluster::failure(error))
 }
@@ -431,11 +443,11 @@ async fn streams_config(
     bootstrap: &Bootstrap,
 ) -> Result<StreamsConfig, CommandError> {
     let mut config = StreamsConfig::new(bootstrap);
-    if settings.apache.is_some() {
+    if settings.kafka_cluster.is_some() {
         let [configs_topic, ..] = settings.sharing.topics();
         let chosen = streams_topic::choose(bootstrap, configs_topic).await;
         config.state_topic = chosen.map_err(|error| {
-            lasting(&error).unwrap_or_else(|| {
+            auth_failure(&error).unwrap_or_else(|| {
                 CommandError::new(Exit::Failed, "STREAMS_START", error.to_string())
             })
         })?;
@@ -456,7 +468,7 @@ async fn start_streams(
     config.limits.sessions = OpenFiles::granted().connections(
         "streams.max_connections",
         settings.stream_max_connections,
-        STREAM_FILES,
+        STREAM_OPEN_FILES_DIVISOR,
     );
     config.limits.linger = settings.stream_linger;
     config.limits.lookup_slack = settings.stream_lookup_slack;
@@ -465,12 +477,13 @@ async fn start_streams(
     config.baselines = Some(worker.baselines());
     let sources = worker.clone();
     config.writer_of = Arc::new(move |topic| sources.writer_of(topic));
-    config.is_shared = settings.apache.is_some();
+    config.is_shared = settings.kafka_cluster.is_some();
     config.has_tls = settings.http_security.is_secure();
     let streams = Streams::start(config)
         .await
         .map_err(|error| CommandError::new(Exit::Failed, "STREAMS_START", error.to_string()))?;
 
+    // A value that resolves to itself is not a reference, and is rejected.
     let secrets = worker.clone();
     streams.set_secret_lookup(move |reference| {
         match secrets.resolve_references(&[("maskKey".to_owned(), reference.to_owned())].into()) {
@@ -482,9 +495,13 @@ async fn start_streams(
         }
     });
 
-    let all = streams.clone();
+    let all_streams = streams.clone();
+    // A stream whose topic is unknown may read any topic.
     worker.set_stream_check(move |topic| {
-        all.statuses().iter().any(|stream| stream.topic.as_ref().is_none_or(|own| own == topic))
+        all_streams
+            .statuses()
+            .iter()
+            .any(|stream| stream.topic.as_ref().is_none_or(|own| own == topic))
     });
     Ok(streams)
 }

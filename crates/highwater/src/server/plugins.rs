@@ -110,6 +110,6 @@ pub(super) fn host(settings: &Settings, log: &Bootstrap) -> Host {
     let check_url = move |url: &str| allowed.check(&url.parse().map_err(|_| "is not a valid URL")?);
     let mut host = Host::new(settings.allowed_paths(), Arc::new(check_url), log.clone());
     // A server on Apache Kafka has no data folder.
-    host.cache = settings.apache.is_none().then(|| settings.data_dir.clone());
+    host.cache = settings.kafka_cluster.is_none().then(|| settings.data_dir.clone());
     host
 }

@@ -137,23 +137,32 @@ fn log_text(phase: Phase, opened: usize, partitions: usize) -> String {
 }
 
 /// Returns the readiness of all components, in startup order.
-fn parts(phase: Phase, log: &str, reaching: &str, reached: &str) -> [ComponentReadiness; 4] {
-    let part = |name: &str, own: Phase, waits: &str, at_it: &str, done: &str| {
+fn parts(
+    phase: Phase,
+    log: &str,
+    kafka_starting: &str,
+    kafka_ready: &str,
+) -> [ComponentReadiness; 4] {
+    let part = |name: &str,
+                own_phase: Phase,
+                waiting_text: &str,
+                starting_text: &str,
+                ready_text: &str| {
         let what = match phase {
             Phase::Stopping => "stopping",
-            phase if phase < own => waits,
-            phase if phase == own => at_it,
-            _ => done,
+            phase if phase < own_phase => waiting_text,
+            phase if phase == own_phase => starting_text,
+            _ => ready_text,
         };
         build!(ComponentReadiness {
             part: name.to_owned(),
-            ready: phase > own && phase != Phase::Stopping,
+            ready: phase > own_phase && phase != Phase::Stopping,
             what: what.to_owned()
         })
     };
     [
         part("log", Phase::Log, "", log, log),
-        part("kafka", Phase::Kafka, "waiting for the log", reaching, reached),
+        part("kafka", Phase::Kafka, "waiting for the log", kafka_starting, kafka_ready),
         part(
             "worker",
             Phase::Worker,

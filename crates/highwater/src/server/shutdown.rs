@@ -31,26 +31,27 @@ impl StopSignals {
 }
 
 /// Minimum time that each component gets, even if earlier ones used up the timeout.
-const LEAST: Duration = Duration::from_secs(1);
+const MIN_COMPONENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shutdown in progress.
 pub(crate) struct Stopping {
     bound: Duration,
-    until: Instant,
+    deadline: Instant,
+    /// The components that have missed the deadline.
     late: Vec<&'static str>,
 }
 
 impl Stopping {
     /// Begins a shutdown whose deadline is `bound` from now.
     pub(crate) fn within(bound: Duration) -> Self {
-        Self { bound, until: Instant::now() + bound, late: Vec::new() }
+        Self { bound, deadline: Instant::now() + bound, late: Vec::new() }
     }
 
     /// Waits for a component to stop, and records its name if it misses the deadline.
     pub(crate) async fn part(&mut self, name: &'static str, ended: impl Future<Output = ()>) {
         // A component that hangs must not cause later ones to be reported as late.
-        let until = self.until.max(Instant::now() + LEAST);
-        if timeout_at(until, ended).await.is_err() {
+        let deadline = self.deadline.max(Instant::now() + MIN_COMPONENT_TIMEOUT);
+        if timeout_at(deadline, ended).await.is_err() {
             tracing::warn!(part = name, bound = ?self.bound, "a component did not stop before the timeout; \
                  shutdown continues without it");
             self.late.push(name);
@@ -59,7 +60,7 @@ impl Stopping {
 
     /// Moves the deadline to at least `grace` from now.
     pub(crate) fn extend(&mut self, grace: Duration) {
-        self.until = self.until.max(Instant::now() + grace);
+        self.deadline = self.deadline.max(Instant::now() + grace);
     }
 
     /// Returns the result of the shutdown.
@@ -84,7 +85,7 @@ impl Stopping {
 }
 
 /// Returns the error for a shutdown that a second signal interrupted.
-pub(crate) fn at_once() -> CommandError {
+pub(crate) fn interrupted_error() -> CommandError {
     CommandError::new(Exit::Failed, "SHUTDOWN_AT_ONCE", "a second signal interrupted the shutdown")
         .kept("all acknowledged records are on disk")
         .remedy("start the server again: highwater server; it recovers the log at startup")

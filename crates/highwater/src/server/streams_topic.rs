@@ -75,14 +75,15 @@ async fn state_of(admin: &Admin, reader: &Reader, topic: &str) -> Result<Configs
         return Ok(ConfigsTopic::Used);
     }
 
-    // An installation can have streams without ever having had a connector.
+    // An installation can have streams without ever having had a connector. An empty topic therefore counts as
+    // used if it has the settings with which the worker creates it.
     let settings = match admin.topic_config(topic).await {
         Err(error) if is_denied(&error) => return Ok(ConfigsTopic::Used),
         settings => settings?,
     };
     let is_set = |(key, value): (&str, &str)| settings.get(key).is_some_and(|own| own == value);
-    let is_workers = WORKER_SETTINGS.into_iter().all(is_set);
-    Ok(if is_workers { ConfigsTopic::Used } else { ConfigsTopic::Prepared })
+    let is_created_by_worker = WORKER_SETTINGS.into_iter().all(is_set);
+    Ok(if is_created_by_worker { ConfigsTopic::Used } else { ConfigsTopic::Prepared })
 }
 
 #[cfg(test)]

@@ -33,17 +33,26 @@ pub(crate) fn folder(config: &Config, key: &str) -> Result<Option<PathBuf>, Prob
     if text.is_empty() {
         return Ok(None);
     }
-    apart(key, text, config)?;
+    check_outside_data_dir(key, text, config)?;
     Ok(Some(absolute(text)))
 }
 
 /// Rejects a folder that is inside the data folder or contains it.
-pub(crate) fn apart(key: &str, text: &str, config: &Config) -> Result<(), Problem> {
-    apart_from(key, text, config.text("data_dir"), "the data folder")
+pub(crate) fn check_outside_data_dir(
+    key: &str,
+    text: &str,
+    config: &Config,
+) -> Result<(), Problem> {
+    check_no_overlap(key, text, config.text("data_dir"), "the data folder")
 }
 
 /// Rejects a folder that is inside `other` or contains it. `name` describes `other` in the error.
-pub(crate) fn apart_from(key: &str, text: &str, other: &str, name: &str) -> Result<(), Problem> {
+pub(crate) fn check_no_overlap(
+    key: &str,
+    text: &str,
+    other: &str,
+    name: &str,
+) -> Result<(), Problem> {
     let dir = absolute(text);
     let other = absolute(other);
     if !dir.starts_with(&other) && !other.starts_with(&dir) {

@@ -78,7 +78,7 @@ pub(crate) fn cluster_keys() -> Vec<ConfigKey> {
 }
 
 /// Returns true if a key applies only to servers on an external Kafka cluster.
-pub(crate) fn is_of_cluster(key: &str) -> bool {
+pub(crate) fn is_cluster_key(key: &str) -> bool {
     KEYS.contains(&key)
 }
 

@@ -44,7 +44,7 @@ use worker::WorkerSettings;
 pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     /// The external Kafka cluster that stores the log. `None` with the embedded log.
-    pub(crate) apache: Option<Bootstrap>,
+    pub(crate) kafka_cluster: Option<Bootstrap>,
     pub(crate) kafka_listen: SocketAddr,
     pub(crate) kafka_advertise: Option<(String, u16)>,
     pub(crate) kafka_max_connections: usize,
@@ -100,8 +100,8 @@ impl Settings {
     /// For a loopback listener without TLS, `http.advertise` is ignored, because it then names a
     /// proxy in front of the server.
     pub(crate) fn reached_at(&self, address: SocketAddr) -> String {
-        let is_before = !address.ip().is_loopback() || self.http_security.is_secure();
-        match self.http_advertise.as_ref().filter(|_| is_before) {
+        let uses_advertised = !address.ip().is_loopback() || self.http_security.is_secure();
+        match self.http_advertise.as_ref().filter(|_| uses_advertised) {
             None => address.to_string(),
             Some(host) if has_port(host) => host.clone(),
             Some(host) => format!("{host}:{}", address.port()),
@@ -114,7 +114,7 @@ impl Settings {
             Some((host, port)) => format!(", advertised as {host}:{port}"),
             None => String::new(),
         };
-        let log = match &self.apache {
+        let log = match &self.kafka_cluster {
             Some(cluster) => vec![("log", cluster::described(cluster))],
             None => vec![
                 ("data folder", self.data_dir.display().to_string()),
@@ -141,7 +141,7 @@ impl Settings {
             ("worker group", self.worker_group.clone()),
             ("storage topics", self.sharing.topics().join(", ")),
             ("connectors folder", folder(self.worker.connectors_dir())),
-            ("allowed paths", below(&self.allowed_paths)),
+            ("allowed paths", describe_folders(&self.allowed_paths)),
             ("allowed URLs", self.allowed_urls.to_string()),
             ("exactly-once sources", self.exactly_once.name().to_owned()),
             ("stream linger", format!("{:?}", self.stream_linger)),
@@ -153,7 +153,7 @@ impl Settings {
     }
 }
 
-fn below(folders: &[PathBuf]) -> String {
+fn describe_folders(folders: &[PathBuf]) -> String {
     let folders: Vec<_> = folders.iter().map(|folder| folder.display().to_string()).collect();
     if folders.is_empty() { "none".to_owned() } else { format!("inside {}", folders.join(", ")) }
 }
@@ -351,9 +351,9 @@ fn keys_of_parts() -> Vec<ConfigKey> {
 fn allowed_paths(config: &Config) -> Result<Vec<PathBuf>, Problem> {
     let paths: Vec<PathBuf> =
         config.list(ALLOWED_PATHS).into_iter().map(files::expand_home).collect();
-    paths
-        .iter()
-        .try_for_each(|path| backup::apart(ALLOWED_PATHS, &path.to_string_lossy(), config))?;
+    paths.iter().try_for_each(|path| {
+        backup::check_outside_data_dir(ALLOWED_PATHS, &path.to_string_lossy(), config)
+    })?;
     Ok(paths)
 }
 
@@ -372,6 +372,7 @@ fn read(text: &str, path: &Path) -> Result<Values, CommandError> {
     toml_file::read(text).map_err(|cause| invalid(&format!("{}: {cause}", path.display())))
 }
 
+/// Appends the permissions that a command needs to the comma-separated lists of allowed paths, URLs and variables.
 fn add_allowed(values: &mut Values, entries: &[Permission]) -> Result<(), CommandError> {
     for entry in entries {
         let (key, value) = &match entry {
@@ -393,6 +394,7 @@ fn add_allowed(values: &mut Values, entries: &[Permission]) -> Result<(), Comman
     Ok(())
 }
 
+/// Applies the flags to the file's `values`, and validates the result. `place` names their origin in errors.
 fn settings(
     flags: &ServerFlags,
     mut values: Values,
@@ -404,28 +406,28 @@ fn settings(
     values.retain(|name, value| !is_default(&definition, name, value));
     values.extend(flags.values());
     add_allowed(&mut values, &flags.also_allowed)?;
-    let apache = apache(&values, place)?;
+    let kafka_cluster = kafka_cluster(&values, place)?;
     let config = definition.parse(&values, &[]).map_err(|problems| refused(place, &problems))?;
-    let one = |problem| refused(place, &[problem]);
-    let kafka_listen = address(&config, "kafka.listen").map_err(one)?;
-    let http_listen = address(&config, "http.listen").map_err(one)?;
+    let reject = |problem| refused(place, &[problem]);
+    let kafka_listen = address(&config, "kafka.listen").map_err(reject)?;
+    let http_listen = address(&config, "http.listen").map_err(reject)?;
     let given =
         |key: &str| Some(config.text(key).trim().to_owned()).filter(|text| !text.is_empty());
     let kafka_advertise = given("kafka.advertise");
     let http_advertise = given("http.advertise");
     let insecure = config.flag("insecure_listen");
-    let kafka_security = KafkaSecurity::of(&config).map_err(one)?;
+    let kafka_security = KafkaSecurity::of(&config).map_err(reject)?;
     let http_security =
-        HttpSecurity::of(&config, kafka_security.users_file.is_some()).map_err(one)?;
-    let guarded = insecure || http_security.is_whole();
-    check_listener("--http-listen", http_listen, http_advertise.as_deref(), guarded)?;
-    if apache.is_none() {
-        let guarded = insecure || kafka_security.is_whole();
-        check_listener("--kafka-listen", kafka_listen, kafka_advertise.as_deref(), guarded)?;
+        HttpSecurity::of(&config, kafka_security.users_file.is_some()).map_err(reject)?;
+    let may_be_public = insecure || http_security.has_tls_and_login();
+    check_listener("--http-listen", http_listen, http_advertise.as_deref(), may_be_public)?;
+    if kafka_cluster.is_none() {
+        let may_be_public = insecure || kafka_security.has_tls_and_login();
+        check_listener("--kafka-listen", kafka_listen, kafka_advertise.as_deref(), may_be_public)?;
         check_ports(kafka_listen, http_listen)?;
     }
 
-    let sharing = DistributedSettings::of(&config).map_err(one)?;
+    let sharing = DistributedSettings::of(&config).map_err(reject)?;
     let mut allowed_hosts: Vec<String> =
         config.list("http.allowed_hosts").into_iter().map(str::to_owned).collect();
     allowed_hosts.extend(http_advertise.as_deref().map(advertised_host).transpose()?);
@@ -438,7 +440,7 @@ fn settings(
 
     Ok(Settings {
         data_dir: config.text("data_dir").into(),
-        apache,
+        kafka_cluster,
         kafka_listen,
         kafka_advertise: kafka_advertise.as_deref().map(host_and_port).transpose()?,
         kafka_max_connections: connections(&config, "kafka.max_connections"),
@@ -451,23 +453,23 @@ fn settings(
         http_advertise,
         allowed: Allowed {
             hosts: allowed_hosts.iter().map(|name| name.to_ascii_lowercase()).collect(),
-            origins: allowed_origins(&config).map_err(one)?,
+            origins: allowed_origins(&config).map_err(reject)?,
         },
-        disk_quota: disk_quota(&config).map_err(one)?,
+        disk_quota: disk_quota(&config).map_err(reject)?,
         producer_id_expiration: config.millis("log.producer_id_expiration_ms"),
         retention_interval: config.millis("log.retention_interval_ms"),
-        archive: backup::archive(&config).map_err(one)?,
-        backup_dir: backup::folder(&config, "backup.dir").map_err(one)?,
+        archive: backup::archive(&config).map_err(reject)?,
+        backup_dir: backup::folder(&config, "backup.dir").map_err(reject)?,
         compaction: compaction::config(&config),
-        coordinators: coordinator::config(&config).map_err(one)?,
+        coordinators: coordinator::config(&config).map_err(reject)?,
         offset_flush_interval: config.millis("worker.offset_flush_interval_ms"),
-        allowed_paths: allowed_paths(&config).map_err(one)?,
-        allowed_urls: AllowedUrls::parse(config.list(ALLOWED_URLS)).map_err(one)?,
+        allowed_paths: allowed_paths(&config).map_err(reject)?,
+        allowed_urls: AllowedUrls::parse(config.list(ALLOWED_URLS)).map_err(reject)?,
         exactly_once: ExactlyOnceSupport::from_name(
             config.text("worker.exactly_once_source_support"),
         )
         .unwrap_or_default(),
-        worker_group: worker_group(&config).map_err(one)?,
+        worker_group: worker_group(&config).map_err(reject)?,
         worker: WorkerSettings::of(&config).map_err(|problems| refused(place, &problems))?,
         sharing,
         stream_max_connections: connections(&config, "streams.max_connections"),
@@ -479,7 +481,7 @@ fn settings(
         } else {
             LogFormat::Text
         },
-        log_level: log_level(&config).map_err(one)?,
+        log_level: log_level(&config).map_err(reject)?,
     })
 }
 
@@ -511,10 +513,10 @@ fn worker_group(config: &Config) -> Result<String, Problem> {
 
 /// Returns the external Kafka cluster, if one is configured. Rejects embedded-log keys with a
 /// cluster, and cluster keys without one.
-fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CommandError> {
+fn kafka_cluster(values: &Values, place: &str) -> Result<Option<Bootstrap>, CommandError> {
     let given = |key: &str| values.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     let Some(addresses) = given("kafka.bootstrap") else {
-        let of_cluster = values.keys().find(|key| distributed::is_of_cluster(key));
+        let of_cluster = values.keys().find(|key| distributed::is_cluster_key(key));
         if let Some(key) = of_cluster {
             return Err(invalid(&format!(
                 "{place}: {key} applies only to servers that share a cluster, and requires kafka.bootstrap \
@@ -529,12 +531,12 @@ fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CommandErro
         };
     };
 
-    let idle = values.keys().filter(|key| is_embedded(key)).map(String::as_str);
-    let idle: Vec<&str> = idle.collect();
-    if !idle.is_empty() {
+    let embedded_keys = values.keys().filter(|key| is_embedded(key)).map(String::as_str);
+    let embedded_keys: Vec<&str> = embedded_keys.collect();
+    if !embedded_keys.is_empty() {
         return Err(invalid(&format!(
             "{place}: {} can be set only for the embedded log, which --kafka {addresses} replaces",
-            idle.join(", ")
+            embedded_keys.join(", ")
         ))
         .remedy("remove these keys, or remove --kafka"));
     }
@@ -569,13 +571,15 @@ fn log_level(config: &Config) -> Result<String, Problem> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     let level = config.text("logging.level");
     let is_level = |word: &str| LEVELS.iter().any(|known| known.eq_ignore_ascii_case(word));
-    let bare = |word: &&str| !word.contains(['=', '[']) && !is_level(word.trim());
-    let wrong = match tracing_subscriber::EnvFilter::try_new(level) {
-        Ok(_) => level.split(',').find(bare).map(|word| format!("{word:?} is not a log level")),
+    let is_bare_word = |word: &&str| !word.contains(['=', '[']) && !is_level(word.trim());
+    let problem = match tracing_subscriber::EnvFilter::try_new(level) {
+        Ok(_) => {
+            level.split(',').find(is_bare_word).map(|word| format!("{word:?} is not a log level"))
+        }
         Err(error) => Some(error.to_string()),
     };
-    let Some(wrong) = wrong else { return Ok(level.to_owned()) };
-    let message = format!("is {level:?}: {wrong}; it must be one of {}", LEVELS.join(", "));
+    let Some(problem) = problem else { return Ok(level.to_owned()) };
+    let message = format!("is {level:?}: {problem}; it must be one of {}", LEVELS.join(", "));
     Err(Problem::new("logging.level", message))
 }
 
@@ -624,7 +628,7 @@ fn check_listener(
         return Err(invalid(&format!(
             "{flag} {address} is not a loopback address, and the listener does not have both TLS and authentication"
         ))
-        .remedy(guard_it(flag)));
+        .remedy(listener_remedy(flag)));
     }
 
     if address.ip().is_unspecified() && advertise.is_none() {
@@ -637,7 +641,7 @@ fn check_listener(
     Ok(())
 }
 
-fn guard_it(flag: &str) -> &'static str {
+fn listener_remedy(flag: &str) -> &'static str {
     match flag {
         "--kafka-listen" => {
             "set kafka.tls.cert, kafka.tls.key and access.users_file, or listen on 127.0.0.1, or add --insecure-listen on a trusted network"
@@ -668,7 +672,7 @@ pub(crate) fn worker_config(
         referenced_login(&kinds, &paths, key, url, connector)
     });
 
-    if settings.apache.is_some() {
+    if settings.kafka_cluster.is_some() {
         settings.sharing.apply(&mut config, http);
     }
     config

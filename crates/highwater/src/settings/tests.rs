@@ -168,7 +168,7 @@ fn invalid_toml_is_reported_by_line_without_quoting_it() {
 fn apache_kafka_replaces_the_embedded_log() {
     let flags = || ServerFlags { kafka: Some("a:1,b:2".to_owned()), ..ServerFlags::default() };
     let settings = with(flags(), "").unwrap();
-    assert_eq!(settings.apache.as_ref().unwrap().addresses, "a:1,b:2");
+    assert_eq!(settings.kafka_cluster.as_ref().unwrap().addresses, "a:1,b:2");
     assert!(settings.text().contains("Kafka at a:1,b:2") && !settings.text().contains("data"));
     let file = "data_dir = 'd'\n[kafka]\nlisten = '127.0.0.1:1'\n[log]\ntotal_max_bytes = -1";
     let what = with(flags(), file).unwrap_err().what;

@@ -79,7 +79,7 @@ impl ConverterKeys {
             options.insert(key.trim().to_owned(), value.trim().to_owned());
         }
 
-        let named = |problem: Problem| match problem.key.as_str() {
+        let with_server_key = |problem: Problem| match problem.key.as_str() {
             "" => Problem { key: self.class.to_owned(), ..problem },
             option => Problem {
                 key: self.options.to_owned(),
@@ -87,7 +87,7 @@ impl ConverterKeys {
             },
         };
         ConverterSetting::new(config.text(self.class).trim(), options, self.role)
-            .map_err(|problems| problems.into_iter().map(named).collect())
+            .map_err(|problems| problems.into_iter().map(with_server_key).collect())
     }
 }
 
@@ -189,9 +189,9 @@ fn connectors_dir(config: &Config) -> Result<Option<PathBuf>, Problem> {
     if text.is_empty() {
         return Ok(None);
     }
-    backup::apart(CONNECTORS_DIR, text, config)?;
+    backup::check_outside_data_dir(CONNECTORS_DIR, text, config)?;
     for allowed in config.list(ALLOWED_PATHS) {
-        backup::apart_from(CONNECTORS_DIR, text, allowed, ALLOWED_PATHS)?;
+        backup::check_no_overlap(CONNECTORS_DIR, text, allowed, ALLOWED_PATHS)?;
     }
     Ok(Some(PathBuf::from(text)))
 }

@@ -5,8 +5,8 @@ use highwater_connector::{Finding, Severity};
 use highwater_control::text::shell_word;
 use highwater_reports::internal::pipeline_names;
 
-/// Adds a finding for each pipeline that is not running. None is an error, because the doctor's
-/// exit code reports the errors of the parts.
+/// Adds a finding for each pipeline that is not running. It is never an error, because the
+/// findings of the pipeline's parts already determine the doctor's exit code.
 pub(super) fn add(findings: &mut Vec<Finding>, pipelines: &[PipelineOverview]) {
     for pipeline in pipelines.iter().filter(|it| it.condition != Condition::Running) {
         let Some(first) = pipeline.concerns.first() else { continue };

@@ -1,4 +1,4 @@
-//! Replaces the advice to resume a sink, if a cut-over has stopped it. Only its target records that.
+//! Corrects the doctor's advice to resume a sink that a cut-over has stopped on purpose.
 
 use std::time::Duration;
 
@@ -11,21 +11,23 @@ use tokio::task::JoinSet;
 
 const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
 
-/// The limit on asking one target. A sink that is resumed by mistake stops before it writes.
+/// The timeout for querying one target. A sink that is resumed by mistake stops before it writes.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Replaces the finding about each stopped sink whose target database records a cut-over.
 pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &Kinds) {
     let mut checks = JoinSet::new();
     for name in worker.summaries().into_iter().map(|summary| summary.name) {
+        // `of` sets the subject to this connector, so it leaves only this connector's findings unchanged.
         let is_own = |it: &Finding| it.code == NOT_RUNNING && it.clone().of(&name) == *it;
-        let Some(at) = findings.iter().position(is_own) else { continue };
+        let Some(index) = findings.iter().position(is_own) else { continue };
         let worker = worker.clone();
         let kinds = kinds.clone();
-        checks.spawn_blocking(move || is_cut_over(&worker, &kinds, &name)?.then_some(at));
+        checks.spawn_blocking(move || is_cut_over(&worker, &kinds, &name)?.then_some(index));
     }
 
     while let Some(checked) = checks.join_next().await {
-        let Ok(Some(at)) = checked else { continue };
+        let Ok(Some(index)) = checked else { continue };
         let note = Finding::new(
             Severity::Note,
             NOT_RUNNING,
@@ -33,17 +35,17 @@ pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &K
             "applications may be using the target, so the connector must stay stopped",
             "to remove the pipeline, repeat the cut-over's command with --finish",
         );
-        findings[at] = note.about(findings[at].subject.clone());
+        findings[index] = note.about(findings[index].subject.clone());
     }
 }
 
-/// Replaces the advice to resume a sink that has stayed with the old database.
+/// Replaces the advice to resume a sink that a cut-over did not move to the new source database.
 pub(super) fn correct_staying(findings: &mut [Finding], pipelines: &[PipelineOverview]) {
     let concerns = pipelines.iter().flat_map(|pipeline| &pipeline.concerns);
     for concern in concerns.filter(|it| it.kind == ConcernKind::Change) {
         let Some(name) = &concern.part else { continue };
         let is_own = |it: &Finding| it.code == NOT_RUNNING && it.clone().of(name) == *it;
-        let Some(at) = findings.iter().position(is_own) else { continue };
+        let Some(index) = findings.iter().position(is_own) else { continue };
 
         let warning = Finding::new(
             Severity::Warning,
@@ -52,7 +54,7 @@ pub(super) fn correct_staying(findings: &mut [Finding], pipelines: &[PipelineOve
             concern.what.clone().unwrap_or_else(|| concern.sentence.clone()),
             concern.remedy.clone().unwrap_or_default(),
         );
-        findings[at] = warning.about(findings[at].subject.clone());
+        findings[index] = warning.about(findings[index].subject.clone());
     }
 }
 

@@ -12,41 +12,43 @@ use crate::server::plugins::Registry;
 use crate::settings::{Settings, worker_config};
 
 /// Maximum number of files named in the warnings.
-const NAMED: usize = 10;
+const MAX_NAMED_FILES: usize = 10;
 
 /// Returns a warning for each problem with the connectors folder or the allowed paths.
 pub(crate) fn check(settings: &Settings, registry: &Registry) -> Vec<String> {
-    let connectors =
-        settings.worker.connectors_dir().map(|folder| of_connectors(folder, settings, registry));
-    let files = settings.allowed_paths.iter().filter_map(of_files);
+    let connectors = settings
+        .worker
+        .connectors_dir()
+        .map(|folder| check_connectors_folder(folder, settings, registry));
+    let files = settings.allowed_paths.iter().filter_map(check_allowed_path);
     connectors.into_iter().flatten().chain(files).collect()
 }
 
 /// Checks that the connectors folder is readable and that each file has a valid configuration.
 /// Contacts neither the log nor any source.
-fn of_connectors(folder: &Path, settings: &Settings, registry: &Registry) -> Vec<String> {
-    let said =
+fn check_connectors_folder(folder: &Path, settings: &Settings, registry: &Registry) -> Vec<String> {
+    let warn =
         |what: String| format!("warning CONNECTOR_FILE: {what}; the server starts without it");
     let log = || Bootstrap::from(&settings.kafka_listen.to_string());
-    let log = settings.apache.clone().unwrap_or_else(log);
+    let log = settings.kafka_cluster.clone().unwrap_or_else(log);
     let config = worker_config(settings, &registry.kinds, &log, settings.http_listen);
     let plugins = registry.connectors(settings, &log);
-    let wrong = match check_files_without(missing_features(), folder, plugins, &config) {
-        Ok(wrong) => wrong,
-        Err(error) => return vec![said(format!("{} cannot be read: {error}", folder.display()))],
+    let invalid_files = match check_files_without(missing_features(), folder, plugins, &config) {
+        Ok(invalid_files) => invalid_files,
+        Err(error) => return vec![warn(format!("{} cannot be read: {error}", folder.display()))],
     };
-    let more = wrong.len().saturating_sub(NAMED);
+    let more = invalid_files.len().saturating_sub(MAX_NAMED_FILES);
     let more = (more > 0).then(|| format!("{more} more files in {}", folder.display()));
-    let named = wrong
+    let named = invalid_files
         .iter()
-        .take(NAMED)
+        .take(MAX_NAMED_FILES)
         .map(|(file, why)| format!("{}: {why}", folder.join(file).display()));
-    named.chain(more).map(said).collect()
+    named.chain(more).map(warn).collect()
 }
 
 /// Returns a warning if an allowed path cannot be read. Otherwise the problem would appear only
 /// when a connector needs a file.
-fn of_files(folder: &PathBuf) -> Option<String> {
+fn check_allowed_path(folder: &PathBuf) -> Option<String> {
     let why = std::fs::read_dir(folder).err()?;
     let folder = folder.display();
     Some(format!(

@@ -31,7 +31,7 @@ use crate::security::{OpenHttpSecurity, OpenKafkaSecurity};
 /// The server components that the doctor checks.
 pub(crate) struct Doctor {
     /// Lock that serializes runs, because each run syncs files and logs in to the sources.
-    pub(crate) one: Mutex<()>,
+    pub(crate) run_lock: Mutex<()>,
     pub(crate) http: OpenHttpSecurity,
     pub(crate) log: CheckedLog,
     pub(crate) worker: Worker,
@@ -45,7 +45,7 @@ pub(crate) struct Doctor {
 /// The log that the doctor checks.
 pub(crate) enum CheckedLog {
     /// The embedded log.
-    Embedded { log: Log, data_dir: PathBuf, guard: OpenKafkaSecurity, quota: DiskQuota },
+    Embedded { log: Log, data_dir: PathBuf, listener_security: OpenKafkaSecurity, quota: DiskQuota },
     /// An external Kafka cluster.
     Cluster(Bootstrap),
 }
@@ -54,26 +54,27 @@ impl Doctor {
     /// Returns the doctor's route.
     pub(crate) fn router(self) -> Router {
         let doctor = Arc::new(self);
-        let answer = async move |Extension(pass): Extension<Session>| {
-            Json(report(doctor.findings(&pass).await))
+        let answer = async move |Extension(session): Extension<Session>| {
+            Json(report(doctor.findings(&session).await))
         };
         Router::new().route("/highwater/v1/doctor", get(answer))
     }
 
+    /// Returns true if the listener of this flag has both TLS and authentication.
     fn is_guarded(&self, flag: &str) -> bool {
         if flag == "--http-listen" {
-            return self.http.is_whole();
+            return self.http.has_tls_and_login();
         }
-        let CheckedLog::Embedded { guard, .. } = &self.log else { return false };
-        flag == "--kafka-listen" && guard.is_whole()
+        let CheckedLog::Embedded { listener_security, .. } = &self.log else { return false };
+        flag == "--kafka-listen" && listener_security.has_tls_and_login()
     }
 
-    async fn findings(&self, pass: &Session) -> Vec<Finding> {
-        let _one = self.one.lock().await;
+    async fn findings(&self, session: &Session) -> Vec<Finding> {
+        let _running = self.run_lock.lock().await;
         let mut findings = match &self.log {
-            CheckedLog::Embedded { log, data_dir, guard, quota } => {
-                let mut findings = of_log(log, data_dir, *quota).await;
-                findings.extend(guard.findings());
+            CheckedLog::Embedded { log, data_dir, listener_security, quota } => {
+                let mut findings = log_findings(log, data_dir, *quota).await;
+                findings.extend(listener_security.findings());
                 findings
             }
             CheckedLog::Cluster(bootstrap) => match external_kafka::examine(bootstrap).await {
@@ -82,18 +83,18 @@ impl Doctor {
             },
         };
         findings.extend(self.http.findings());
-        findings.extend(OpenFiles::granted().few());
+        findings.extend(OpenFiles::granted().low_limit_finding());
         let open = self.listeners.iter().filter(|(flag, _)| !self.is_guarded(flag));
-        findings.extend(open.filter_map(|(flag, at)| of_listener(flag, *at)));
+        findings.extend(open.filter_map(|(flag, at)| listener_finding(flag, *at)));
         findings.extend(self.worker.examine().await);
         super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
         findings.extend(self.streams.examine().await);
 
-        for file in file_terms(&self.worker, pass) {
+        for file in file_terms(&self.worker, session) {
             findings.iter_mut().for_each(|finding| file.reword_finding(finding));
         }
-        let pipelines = self.conditions.pipelines(pass).await;
+        let pipelines = self.conditions.pipelines(session).await;
         cutover::correct_staying(&mut findings, &pipelines);
         conditions::add(&mut findings, &pipelines);
 
@@ -107,22 +108,23 @@ impl Doctor {
 }
 
 /// Returns the findings about the embedded log and its data folder.
-async fn of_log(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
+async fn log_findings(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
     let folder = data_dir.to_owned();
     // The check calls fsync, which can be slow.
-    let folder = tokio::task::spawn_blocking(move || crate::host::checks::of_folder(&folder)).await;
+    let folder =
+        tokio::task::spawn_blocking(move || crate::host::checks::check_data_dir(&folder)).await;
     let mut findings = folder.unwrap_or_default();
-    findings.extend(of_opening(log.opening()));
+    findings.extend(unclean_shutdown_finding(log.opening()));
     let free = crate::host::checks::space(data_dir).map_or(u64::MAX, |space| space.free);
     // The default quota is a percentage of a volume that may also hold other files. That matters
     // only once the log is large.
     let is_small = matches!(quota, DiskQuota::Percent(_)) && log.held_bytes() < free;
     let free = if is_small { u64::MAX } else { free };
     let full = full_log::finding(&log.usage());
-    findings.extend(full.or_else(|| of_limit(log.held_bytes(), log.limit_bytes(), free)));
-    findings.extend(of_partitions(log));
-    findings.extend(log.topics().iter().flat_map(of_holds));
-    findings.extend(of_archive(log));
+    findings.extend(full.or_else(|| quota_finding(log.held_bytes(), log.limit_bytes(), free)));
+    findings.extend(partition_findings(log));
+    findings.extend(log.topics().iter().flat_map(broken_hold_findings));
+    findings.extend(archive_findings(log));
     findings
 }
 
@@ -141,7 +143,7 @@ pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
 
 /// Returns a warning if a listener on a non-loopback address lacks TLS or authentication. It is not
 /// an error, because the operator has explicitly allowed this (rule A2).
-fn of_listener(flag: &str, address: SocketAddr) -> Option<Finding> {
+fn listener_finding(flag: &str, address: SocketAddr) -> Option<Finding> {
     let open = !address.ip().is_loopback();
     open.then(|| {
         Finding::new(
@@ -158,7 +160,7 @@ fn of_listener(flag: &str, address: SocketAddr) -> Option<Finding> {
     })
 }
 
-fn of_opening(opening: &Opening) -> Option<Finding> {
+fn unclean_shutdown_finding(opening: &Opening) -> Option<Finding> {
     let unclean = opening.unclean();
     let all = opening.partitions();
     (unclean > 0).then(|| {
@@ -190,19 +192,19 @@ fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
         );
     }
 
-    let kept = match offline {
+    let explanation = match offline {
         0 => "recovery read these partitions to the end; all acknowledged records are intact"
             .to_owned(),
         _ => format!(
             "recovery read these partitions to the end; {offline} cannot be opened and are reported separately"
         ),
     };
-    (Severity::Note, kept)
+    (Severity::Note, explanation)
 }
 
 /// Returns a finding if the log is near `log.total_max_bytes`, or if the volume would fill up
 /// before that limit.
-fn of_limit(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
+fn quota_finding(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
     const MIB: u64 = 1 << 20;
     let limit = limit?;
     let held_mib = held / MIB;
@@ -235,7 +237,7 @@ fn of_limit(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
 }
 
 /// Returns findings for a failing archive and for gaps in the archive.
-fn of_archive(log: &Log) -> Vec<Finding> {
+fn archive_findings(log: &Log) -> Vec<Finding> {
     let fault = log.archive_fault().map(|fault| {
         Finding::new(
             Severity::Error,
@@ -261,7 +263,7 @@ fn of_archive(log: &Log) -> Vec<Finding> {
 
 /// Returns a finding for each retention hold on the topic that was broken, so that the hold's owner
 /// learns that held records were deleted (rule L7).
-fn of_holds(topic: &TopicInfo) -> Vec<Finding> {
+fn broken_hold_findings(topic: &TopicInfo) -> Vec<Finding> {
     let broken = topic.config.holds.iter().filter(|hold| hold.broken_ms.is_some());
     broken
         .map(|hold| {
@@ -283,7 +285,7 @@ fn of_holds(topic: &TopicInfo) -> Vec<Finding> {
 }
 
 /// Returns a finding for each poisoned or offline partition.
-fn of_partitions(log: &Log) -> Vec<Finding> {
+fn partition_findings(log: &Log) -> Vec<Finding> {
     let partitions = log.topics().into_iter().flat_map(|topic| {
         let name = topic.name;
         (0..topic.partitions).filter_map(move |index| {
@@ -293,13 +295,13 @@ fn of_partitions(log: &Log) -> Vec<Finding> {
     partitions
         .filter_map(|(name, partition)| {
             let state = partition.watermarks_now().state;
-            of_partition(state, partition.fault()?)
+            partition_finding(state, partition.fault()?)
                 .map(|finding| finding.about(format!("partition {name}")))
         })
         .collect()
 }
 
-fn of_partition(state: PartitionState, fault: LogError) -> Option<Finding> {
+fn partition_finding(state: PartitionState, fault: LogError) -> Option<Finding> {
     let (severity, reason, remedy) = match state {
         PartitionState::Poisoned => (
             Severity::Warning,
@@ -332,8 +334,8 @@ mod tests {
 
     #[test]
     fn only_non_loopback_listeners_are_reported() {
-        assert_eq!(of_listener("--http-listen", "127.0.0.1:1".parse().unwrap()), None);
-        assert!(of_listener("--http-listen", "0.0.0.0:1".parse().unwrap()).is_some());
+        assert_eq!(listener_finding("--http-listen", "127.0.0.1:1".parse().unwrap()), None);
+        assert!(listener_finding("--http-listen", "0.0.0.0:1".parse().unwrap()).is_some());
     }
 
     #[test]
@@ -353,21 +355,21 @@ mod tests {
     #[test]
     fn size_limit_is_reported_before_it_is_reached() {
         let found = |held: u64, free: u64| {
-            of_limit(held << 20, Some(1000 << 20), free << 20)
+            quota_finding(held << 20, Some(1000 << 20), free << 20)
                 .map(|found| (found.code.into_owned(), found.severity))
         };
         assert_eq!(found(100, 5000), None);
         assert_eq!(found(900, 5000), Some(("LOG_LIMIT_NEAR".to_owned(), Severity::Warning)));
         assert_eq!(found(1000, 5000), Some(("LOG_LIMIT_NEAR".to_owned(), Severity::Error)));
         assert_eq!(found(100, 500), Some(("LOG_LIMIT_BEYOND_VOLUME".to_owned(), Severity::Note)));
-        assert_eq!(of_limit(1, None, 0), None);
+        assert_eq!(quota_finding(1, None, 0), None);
     }
 
     #[test]
     fn offline_partition_is_reported() {
         let fault = || LogError::Offline { partition: "a-0".to_owned(), reason: "r".to_owned() };
-        assert_eq!(of_partition(PartitionState::Online, fault()), None);
-        let finding = of_partition(PartitionState::Offline, fault()).unwrap();
+        assert_eq!(partition_finding(PartitionState::Online, fault()), None);
+        let finding = partition_finding(PartitionState::Offline, fault()).unwrap();
         assert_eq!((&*finding.code, finding.severity), ("LOG_PARTITION_OFFLINE", Severity::Error));
     }
 }

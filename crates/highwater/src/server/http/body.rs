@@ -12,12 +12,12 @@ use tokio::time::timeout;
 use crate::security::Refusal;
 
 /// Maximum size of a body, in bytes. No configuration is larger.
-const LARGEST: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// Request bodies reserve memory from the shared budget in units of this many bytes. A body smaller
 /// than one unit reserves nothing, because the connection limit already bounds the total.
-const FREE: usize = 16 << 10;
-/// Memory budget, in bytes, shared by all request bodies of at least [`FREE`] bytes.
-const MEMORY: usize = 32 << 20;
+const BUDGET_UNIT_BYTES: usize = 16 << 10;
+/// Memory budget, in bytes, shared by all request bodies of at least [`BUDGET_UNIT_BYTES`] bytes.
+const BUDGET_BYTES: usize = 32 << 20;
 /// Timeout for receiving a complete body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -34,7 +34,7 @@ pub(crate) struct BufferedBody {
 
 impl BodyBudget {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(MEMORY / FREE)))
+        Self(Arc::new(Semaphore::new(BUDGET_BYTES / BUDGET_UNIT_BYTES)))
     }
 
     /// Reads the complete body, within the size, memory and time limits.
@@ -48,18 +48,23 @@ impl BodyBudget {
         let mut share = None;
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| Refusal::BodyCut)?;
-            if bytes.len() + chunk.len() > LARGEST {
+            if bytes.len() + chunk.len() > MAX_BODY_BYTES {
                 return Err(Refusal::BodyTooLarge);
             }
-            self.cover(&mut share, bytes.len() + chunk.len())?;
+            self.reserve(&mut share, bytes.len() + chunk.len())?;
             bytes.extend_from_slice(&chunk);
         }
         Ok(BufferedBody { bytes: bytes.into(), share })
     }
 
-    fn cover(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), Refusal> {
+    /// Grows `share` until it covers a body of `bytes`. Fails if the budget is exhausted.
+    fn reserve(
+        &self,
+        share: &mut Option<OwnedSemaphorePermit>,
+        bytes: usize,
+    ) -> Result<(), Refusal> {
         let held = share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let missing = (bytes / FREE).saturating_sub(held);
+        let missing = (bytes / BUDGET_UNIT_BYTES).saturating_sub(held);
         if missing == 0 {
             return Ok(());
         }
@@ -85,21 +90,21 @@ mod tests {
     #[tokio::test]
     async fn body_size_is_limited() {
         let bodies = BodyBudget::new();
-        assert_eq!(gather(&bodies, LARGEST).await.unwrap().bytes.len(), LARGEST);
-        assert_eq!(gather(&bodies, LARGEST + 1).await.unwrap_err(), Refusal::BodyTooLarge);
+        assert_eq!(gather(&bodies, MAX_BODY_BYTES).await.unwrap().bytes.len(), MAX_BODY_BYTES);
+        assert_eq!(gather(&bodies, MAX_BODY_BYTES + 1).await.unwrap_err(), Refusal::BodyTooLarge);
     }
 
     #[tokio::test]
     async fn total_body_memory_is_limited_and_small_bodies_are_exempt() {
         let bodies = BodyBudget::new();
         let mut held = Vec::new();
-        while let Ok(body) = gather(&bodies, LARGEST).await {
+        while let Ok(body) = gather(&bodies, MAX_BODY_BYTES).await {
             held.push(body);
         }
-        assert_eq!(held.len(), MEMORY / LARGEST);
-        assert_eq!(gather(&bodies, FREE).await.unwrap_err(), Refusal::Busy);
-        assert!(gather(&bodies, FREE - 1).await.is_ok());
+        assert_eq!(held.len(), BUDGET_BYTES / MAX_BODY_BYTES);
+        assert_eq!(gather(&bodies, BUDGET_UNIT_BYTES).await.unwrap_err(), Refusal::Busy);
+        assert!(gather(&bodies, BUDGET_UNIT_BYTES - 1).await.is_ok());
         held.pop();
-        assert!(gather(&bodies, LARGEST).await.is_ok());
+        assert!(gather(&bodies, MAX_BODY_BYTES).await.is_ok());
     }
 }

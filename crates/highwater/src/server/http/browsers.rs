@@ -24,7 +24,7 @@ const MAX_NAME_BYTES: usize = 255;
 /// Answers `POST /highwater/v1/ticket`.
 pub(super) async fn issue_ticket(
     State(tickets): State<Arc<Tickets>>,
-    Extension(pass): Extension<Session>,
+    Extension(session): Extension<Session>,
     body: Bytes,
 ) -> Response {
     let request = serde_json::from_slice::<TicketRequest>(&body).ok();
@@ -35,11 +35,11 @@ pub(super) async fn issue_ticket(
         return http_error(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy);
     };
 
-    if !pass.allows(Operation::Read, Resource::Stream(&stream)) {
-        let what = format!("{} needs the grant read stream {stream}", pass.principal());
+    if !session.allows(Operation::Read, Resource::Stream(&stream)) {
+        let what = format!("{} needs the grant read stream {stream}", session.principal());
         return Denial::NotAllowed(what).into_response();
     }
-    let Some(ticket) = tickets.issue(pass, &stream, Instant::now()) else {
+    let Some(ticket) = tickets.issue(session, &stream, Instant::now()) else {
         let what = format!("this user has reached the limit of {MAX_PER_USER} unused tickets");
         let remedy = "retry in a few seconds, and request a ticket only just before connecting";
         return http_error(StatusCode::TOO_MANY_REQUESTS, "HTTP_BUSY", &what, remedy);

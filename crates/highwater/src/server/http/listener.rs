@@ -31,7 +31,7 @@ const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the request line and headers together, in bytes. This is twice the size of the
 /// longest stream position (`pos`) that a client can send.
-const LARGEST_HEAD: usize = 32 << 10;
+const MAX_HEAD_BYTES: usize = 32 << 10;
 
 /// Accepts connections until `stopping` is set, then waits for requests in flight to finish.
 pub(crate) async fn serve(
@@ -41,7 +41,7 @@ pub(crate) async fn serve(
     connections: usize,
     stopping: watch::Receiver<bool>,
 ) {
-    let mut limiter = ConnectionLimiter::new("HTTP", connections, turned_away);
+    let mut limiter = ConnectionLimiter::new("HTTP", connections, count_refused_connection);
     let mut serving = JoinSet::new();
     let mut stop = stopping.clone();
     loop {
@@ -65,21 +65,21 @@ async fn stopped(stopping: &mut watch::Receiver<bool>) {
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
-fn turned_away() {
+fn count_refused_connection() {
     counter!("highwater_http_connections_refused_total").increment(1);
 }
 
 /// A guard that counts a connection in the open-connections gauge until dropped.
-struct Open;
+struct OpenConnectionGuard;
 
-impl Open {
+impl OpenConnectionGuard {
     fn count() -> Self {
         gauge!("highwater_http_connections").increment(1.0);
         Self
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
         gauge!("highwater_http_connections").decrement(1.0);
     }
@@ -91,21 +91,21 @@ async fn serve_connection(
     (slot, eviction): (ConnectionSlot, Eviction),
     stopping: watch::Receiver<bool>,
 ) {
-    let _open = Open::count();
+    let _open = OpenConnectionGuard::count();
     // Disable Nagle's algorithm, so that a stream record does not wait for the previous one's ACK.
     let _ = stream.set_nodelay(true);
     let mut stop = stopping.clone();
     let serving = async move {
         let mut first = [0];
-        let has_spoken = tokio::select! {
+        let has_data = tokio::select! {
             biased;
-            came = tokio::time::timeout(REQUEST_HEAD_TIMEOUT, stream.peek(&mut first)) => came.is_ok(),
+            peeked = tokio::time::timeout(REQUEST_HEAD_TIMEOUT, stream.peek(&mut first)) => peeked.is_ok(),
             () = stopped(&mut stop) => false,
         };
         // Buffers are most of a connection's memory, so allocate them only after the first byte
         // arrives.
-        if has_spoken {
-            Box::pin(answer((stream, peer, tls), router, slot, stopping)).await;
+        if has_data {
+            Box::pin(handshake_and_serve((stream, peer, tls), router, slot, stopping)).await;
         }
     };
     tokio::select! {
@@ -115,7 +115,7 @@ async fn serve_connection(
 }
 
 /// Serves one connection, after a TLS handshake if TLS is enabled.
-async fn answer(
+async fn handshake_and_serve(
     (stream, peer, tls): (TcpStream, SocketAddr, Option<Arc<ServerTls>>),
     router: Router,
     slot: ConnectionSlot,
@@ -124,23 +124,23 @@ async fn answer(
     let release = Release::default();
     let stream = StallGuard::new(stream, WRITE_STALL_TIMEOUT, release.clone());
     let Some(tls) = tls else {
-        return speak(stream, (peer, None), router, slot, release, stopping).await;
+        return serve_requests(stream, (peer, None), router, slot, release, stopping).await;
     };
     let mut stop = stopping.clone();
     let secured = tokio::select! {
-        secured = Box::pin(secured(stream, &tls)) => secured,
+        secured = Box::pin(tls_handshake(stream, &tls)) => secured,
         () = stopped(&mut stop) => return,
     };
     // A failed handshake is the peer's problem, so it is only counted.
     let Some((stream, certificate)) = secured else {
         return counter!("highwater_http_tls_failures_total").increment(1);
     };
-    speak(stream, (peer, certificate), router, slot, release, stopping).await;
+    serve_requests(stream, (peer, certificate), router, slot, release, stopping).await;
 }
 
 /// Performs the TLS handshake, and returns the stream and the client's certificate. The handshake
 /// has the same timeout as a request head.
-async fn secured(
+async fn tls_handshake(
     stream: StallGuard,
     tls: &ServerTls,
 ) -> Option<(impl AsyncRead + AsyncWrite + Unpin + Send + use<>, Option<Certificate>)> {
@@ -152,7 +152,7 @@ async fn secured(
 }
 
 /// Serves the HTTP/1.1 requests of a connection.
-async fn speak(
+async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     (peer, certificate): (SocketAddr, Option<Certificate>),
     router: Router,
@@ -163,6 +163,7 @@ async fn speak(
     let io = TokioIo::new(stream);
     let inner = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
+        // A connection that has sent a request is no longer evicted in favor of a new one.
         slot.keep();
         // Make the peer's address and certificate available to the handlers.
         request.extensions_mut().insert(ConnectInfo(peer));
@@ -170,24 +171,25 @@ async fn speak(
             request.extensions_mut().insert(certificate.clone());
         }
 
-        let answer = inner.call(request);
+        let response = inner.call(request);
         let release = release.clone();
         async move {
-            let answer = answer.await;
-            if answer
+            let response = response.await;
+            if response
                 .as_ref()
-                .is_ok_and(|answer| answer.status() == StatusCode::SWITCHING_PROTOCOLS)
+                .is_ok_and(|response| response.status() == StatusCode::SWITCHING_PROTOCOLS)
             {
+                // A WebSocket has its own write timeout.
                 release.now();
             }
-            answer
+            response
         }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(REQUEST_HEAD_TIMEOUT)
-        .max_header_size(LARGEST_HEAD)
-        .max_buf_size(LARGEST_HEAD)
+        .max_header_size(MAX_HEAD_BYTES)
+        .max_buf_size(MAX_HEAD_BYTES)
         .serve_connection(io, service)
         .with_upgrades();
     let mut connection = std::pin::pin!(connection);

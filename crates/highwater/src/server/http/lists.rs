@@ -12,14 +12,14 @@ use crate::security::Listing;
 pub(super) async fn filter_response(
     response: Response,
     listing: &Listing,
-    pass: &Session,
+    session: &Session,
 ) -> Response {
-    if response.status().is_client_error() || listing.is_open_to(pass) {
+    if response.status().is_client_error() || listing.is_open_to(session) {
         return response;
     }
     let (mut head, body) = response.into_parts();
     let bytes = axum::body::to_bytes(body, usize::MAX).await.ok();
-    let filtered = bytes.and_then(|it| listing.filter(&String::from_utf8_lossy(&it), pass).ok());
+    let filtered = bytes.and_then(|it| listing.filter(&String::from_utf8_lossy(&it), session).ok());
     let Some(filtered) = filtered else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
     head.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(head, filtered.into())

@@ -46,7 +46,7 @@ use browsers::BrowserParameters;
 /// it rejects them with a response that reports the progress.
 pub(crate) struct Gate {
     pub(crate) readiness: Readiness,
-    parts: OnceLock<Router>,
+    component_routes: OnceLock<Router>,
     /// The log's gauges, set once the log is open.
     log: OnceLock<LogGauges>,
     /// The worker, set once it runs. Supplies the task metrics.
@@ -59,7 +59,7 @@ impl Gate {
     pub(crate) fn new() -> Self {
         Self {
             readiness: Readiness::new(),
-            parts: OnceLock::new(),
+            component_routes: OnceLock::new(),
             log: OnceLock::new(),
             worker: OnceLock::new(),
             conditions: OnceLock::new(),
@@ -67,8 +67,8 @@ impl Gate {
     }
 
     /// Installs the components' routes and marks the server ready. Call it once all components run.
-    pub(crate) fn open(&self, parts: Router) {
-        if self.parts.set(parts).is_ok() {
+    pub(crate) fn open(&self, component_routes: Router) {
+        if self.component_routes.set(component_routes).is_ok() {
             self.readiness.enter(Phase::Ready);
         }
     }
@@ -94,18 +94,19 @@ impl Gate {
         if let Some(conditions) = self.conditions.get() {
             conditions.sample().await;
         }
-        gauges::of_process();
+        gauges::sample_process();
         if let Some(log) = self.log.get() {
-            log.take();
+            log.sample();
         }
         let tasks = self.worker.get().map(Worker::metrics);
         gauges::text(recorded) + &tasks.unwrap_or_default()
     }
 
-    async fn through(&self, request: Request<Body>) -> Response {
-        match self.parts.get().cloned() {
-            Some(mut parts) => {
-                let answered: Result<Response, Infallible> = parts.call(request).await;
+    /// Passes a request to the components' routes, or rejects it if the server is still starting.
+    async fn dispatch(&self, request: Request<Body>) -> Response {
+        match self.component_routes.get().cloned() {
+            Some(mut component_routes) => {
+                let answered: Result<Response, Infallible> = component_routes.call(request).await;
                 answered.unwrap_or_else(|never| match never {})
             }
             None => self.readiness.refusal(),
@@ -114,13 +115,13 @@ impl Gate {
 }
 
 /// Interval at which a slow startup prints its progress.
-const STARTING: Duration = Duration::from_secs(2);
+const STARTUP_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Awaits a startup step, and prints the progress periodically.
 pub(crate) async fn watched<T>(gate: &Gate, step: impl Future<Output = T>) -> T {
     let mut step = std::pin::pin!(step);
     loop {
-        match tokio::time::timeout(STARTING, &mut step).await {
+        match tokio::time::timeout(STARTUP_REPORT_INTERVAL, &mut step).await {
             Ok(done) => return done,
             Err(_) => output::note(&gate.readiness.what()),
         }
@@ -140,7 +141,7 @@ pub(crate) fn router(
     let measured = Arc::clone(&gate);
     let ticket = post(browsers::issue_ticket).with_state(Arc::clone(&access.tickets));
     let access = Arc::new(access);
-    let guard = Guard {
+    let guard = RequestGuard {
         allowed,
         access: Arc::clone(&access),
         bodies: BodyBudget::new(),
@@ -152,13 +153,15 @@ pub(crate) fn router(
         .route("/highwater/v1/ticket", ticket)
         .route("/highwater/v1/health/live", get(live))
         .route("/highwater/v1/health/ready", get(move || std::future::ready(readiness.answer())))
-        .fallback(async move |request: Request<Body>| gate.through(request).await)
+        .fallback(async move |request: Request<Body>| gate.dispatch(request).await)
         .layer(guard.clone());
     let Some(ConsoleSetup { kinds, is_secure }) = console else { return api };
     let authenticate: Authenticate = Box::new(move |request| {
         let access = Arc::clone(&access);
-        let asking = AccessRequest::of(request);
-        Box::pin(async move { access.who(&asking).await.map_err(|denial| denial.what()) })
+        let access_request = AccessRequest::of(request);
+        Box::pin(async move {
+            access.authenticate(&access_request).await.map_err(|denial| denial.what())
+        })
     });
     let Some(console) = Console::new(api.clone(), authenticate, &kinds, is_secure) else {
         return api;
@@ -178,7 +181,7 @@ async fn live() -> impl IntoResponse {
 }
 
 /// The state of the checks that run before every handler: origin, access and body limits.
-struct Guard {
+struct RequestGuard {
     allowed: Allowed,
     access: Arc<HttpAccess>,
     bodies: BodyBudget,
@@ -186,17 +189,21 @@ struct Guard {
     logged: Mutex<HashMap<&'static str, Instant>>,
 }
 
-async fn guarded(State(guard): State<Arc<Guard>>, request: Request<Body>, next: Next) -> Response {
+async fn guarded(
+    State(guard): State<Arc<RequestGuard>>,
+    request: Request<Body>,
+    next: Next,
+) -> Response {
     let method = gauges::method(request.method());
     let response = guard.answer(request, next).await;
     gauges::http(method, response.status());
     response
 }
 
-impl Guard {
+impl RequestGuard {
     async fn answer(&self, mut request: Request<Body>, next: Next) -> Response {
-        let mut asking = AccessRequest::of(&request);
-        let opens_stream = asking.stream().is_some();
+        let mut access_request = AccessRequest::of(&request);
+        let opens_stream = access_request.stream().is_some();
         if let Err(refusal) = origin_check::check(&request, opens_stream, &self.allowed) {
             self.log_refusal(refusal, &request);
             return refused(refusal);
@@ -205,11 +212,12 @@ impl Guard {
         let mut closer = None;
         if opens_stream {
             let parameters = BrowserParameters::take(&mut request);
-            asking.ticket = parameters.ticket;
+            access_request.ticket = parameters.ticket;
             closer = parameters.close_on_refusal.then(|| CloseOnRefusal::new(&request)).flatten();
         }
 
-        let response = self.admit(asking, request, next).await.unwrap_or_else(|refusal| refusal);
+        let response =
+            self.admit(access_request, request, next).await.unwrap_or_else(|refusal| refusal);
         match closer {
             Some(closer) => closer.deliver(response).await,
             None => response,
@@ -232,27 +240,27 @@ impl Guard {
 
     async fn admit(
         &self,
-        asking: AccessRequest,
+        access_request: AccessRequest,
         request: Request<Body>,
         next: Next,
     ) -> Result<Response, Response> {
-        let admitted = self.access.admit(asking).await;
+        let admitted = self.access.admit(access_request).await;
         let (mut head, body) = request.into_parts();
         if let Some(admitted) = admitted.map_err(IntoResponse::into_response)? {
-            head.extensions.insert(admitted.pass);
+            head.extensions.insert(admitted.session);
             admitted.caller.and_then(|caller| head.extensions.insert(caller));
         }
 
         // Hold the body's share of the memory budget until the response is ready.
         let BufferedBody { bytes, share: _share } =
             self.bodies.gather(body).await.map_err(refused)?;
-        let pass = head.extensions.get::<highwater_access::Session>().cloned();
+        let session = head.extensions.get::<highwater_access::Session>().cloned();
         let listing = crate::security::Listing::of(&head.method, head.uri.path());
         let mut response = next.run(Request::from_parts(head, bytes.into())).await;
-        if let Some((listing, pass)) = listing.zip(pass.as_ref()) {
-            response = lists::filter_response(response, &listing, pass).await;
+        if let Some((listing, session)) = listing.zip(session.as_ref()) {
+            response = lists::filter_response(response, &listing, session).await;
         }
-        Ok(row_data::filter_response(response, pass.as_ref()).await)
+        Ok(row_data::filter_response(response, session.as_ref()).await)
     }
 }
 

@@ -14,12 +14,12 @@ use serde_json::Value;
 const WEBHOOK_URL: &str = "http.url";
 
 /// Hides the private settings in each configuration that the user may not change.
-fn hide_settings(document: &mut Value, pass: &Session) {
+fn hide_settings(document: &mut Value, session: &Session) {
     match document {
-        Value::Array(items) => items.iter_mut().for_each(|item| hide_settings(item, pass)),
+        Value::Array(items) => items.iter_mut().for_each(|item| hide_settings(item, session)),
         Value::Object(config) if config.contains_key("connector.class") => {
             let name = config.get("name").and_then(Value::as_str).unwrap_or("*");
-            if pass.allows(Operation::AlterConfigs, Resource::Connector(name)) {
+            if session.allows(Operation::AlterConfigs, Resource::Connector(name)) {
                 return;
             }
             for key in PRIVATE_SETTINGS {
@@ -28,7 +28,7 @@ fn hide_settings(document: &mut Value, pass: &Session) {
                 }
             }
         }
-        Value::Object(members) => members.values_mut().for_each(|it| hide_settings(it, pass)),
+        Value::Object(members) => members.values_mut().for_each(|it| hide_settings(it, session)),
         _ => {}
     }
 }
@@ -56,9 +56,9 @@ fn filter(document: &mut Value, is_shown: bool) {
     }
 }
 
-/// Masks the row data quoted in a JSON response, unless the user of the session `pass` may see it.
+/// Masks the row data quoted in a JSON response, unless the user of the session `session` may see it.
 /// Responses that are not JSON are returned unchanged.
-pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) -> Response {
+pub(crate) async fn filter_response(response: Response, session: Option<&Session>) -> Response {
     let content_type = response.headers().get(header::CONTENT_TYPE);
     let is_json = content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json"));
     if !is_json || response.extensions().get::<Verbatim>().is_some() {
@@ -69,14 +69,16 @@ pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) 
     let failed = || StatusCode::INTERNAL_SERVER_ERROR.into_response();
     let Ok(bytes) = axum::body::to_bytes(body, usize::MAX).await else { return failed() };
     let text = String::from_utf8_lossy(&bytes);
-    let limited = pass.filter(|pass| !sees_row_data(pass) && text.contains(WEBHOOK_URL));
-    if limited.is_none() && !text.contains(ROW_DATA_START) && !text.contains(SKIP_ROWS) {
+    // This is the session, if its user is restricted and the response may contain a webhook's settings.
+    let restricted =
+        session.filter(|session| !sees_row_data(session) && text.contains(WEBHOOK_URL));
+    if restricted.is_none() && !text.contains(ROW_DATA_START) && !text.contains(SKIP_ROWS) {
         return Response::from_parts(head, Body::from(bytes));
     }
 
     let Ok(mut document) = serde_json::from_str(&text) else { return failed() };
-    filter(&mut document, pass.is_some_and(sees_row_data));
-    limited.inspect(|pass| hide_settings(&mut document, pass));
+    filter(&mut document, session.is_some_and(sees_row_data));
+    restricted.inspect(|session| hide_settings(&mut document, session));
     head.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(head, document.to_string().into())
 }

@@ -15,9 +15,9 @@ use tokio::time::{Sleep, sleep};
 /// the request head only.
 pub(crate) struct StallGuard {
     stream: TcpStream,
-    patience: Duration,
+    write_timeout: Duration,
     released: Release,
-    waiting: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 /// A switch that disables the write timeout. Used for WebSockets, which have their own timeout.
@@ -31,11 +31,12 @@ impl Release {
 }
 
 impl StallGuard {
-    /// Wraps a stream. `patience` is the time after which a write that makes no progress fails.
-    pub(crate) fn new(stream: TcpStream, patience: Duration, released: Release) -> Self {
-        Self { stream, patience, released, waiting: None }
+    /// Wraps a stream. `write_timeout` is the time after which a write that makes no progress fails.
+    pub(crate) fn new(stream: TcpStream, write_timeout: Duration, released: Release) -> Self {
+        Self { stream, write_timeout, released, deadline: None }
     }
 
+    /// Polls a write, and fails it once it has been pending for the whole timeout.
     fn watch<T>(
         &mut self,
         cx: &mut Context<'_>,
@@ -43,12 +44,12 @@ impl StallGuard {
     ) -> Poll<io::Result<T>> {
         let written = write(Pin::new(&mut self.stream), cx);
         if written.is_ready() || self.released.0.load(Ordering::Relaxed) {
-            self.waiting = None;
+            self.deadline = None;
             return written;
         }
-        let patience = self.patience;
-        let waiting = self.waiting.get_or_insert_with(|| Box::pin(sleep(patience)));
-        ready!(waiting.as_mut().poll(cx));
+        let write_timeout = self.write_timeout;
+        let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(write_timeout)));
+        ready!(deadline.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }

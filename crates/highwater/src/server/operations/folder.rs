@@ -31,9 +31,9 @@ use self::follower::FollowerCheck;
 use super::caller::{Caller, LocalApi};
 use super::holds::{hide, holding_files};
 
-/// The first and the longest pause before a file that has failed is tried again.
-const FIRST_RETRY: Duration = Duration::from_secs(30);
-const LAST_RETRY: Duration = Duration::from_mins(30);
+/// The first and the longest pause before a file that has failed is retried.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(30);
 
 /// The time for which an attempt runs alone, so that a large folder does not open all its
 /// connections at once.
@@ -63,26 +63,27 @@ struct FileAttempt {
 
 struct AttemptEnd {
     at: Instant,
-    /// The progress of the file's pipelines. Somebody else's change calls for another attempt.
+    /// The progress of the file's pipelines when the attempt ended. If it changes later, the file is applied again.
     records: BTreeMap<String, Option<Value>>,
     finding: Option<Finding>,
 }
 
 impl FileAttempt {
-    /// Returns the pause of the next attempt, if that is due.
+    /// Returns `None` if no new attempt is due. Otherwise returns the pause to wait if that attempt fails.
     fn next(&self, file: &FollowedFile, records: &BTreeMap<String, Value>) -> Option<Duration> {
         if self.file != *file {
-            return Some(FIRST_RETRY);
+            return Some(FIRST_RETRY_DELAY);
         }
 
         let end = self.end.as_ref()?;
         if end.records.iter().any(|(name, record)| records.get(name).map(file_progress) != *record)
         {
-            return Some(FIRST_RETRY);
+            return Some(FIRST_RETRY_DELAY);
         }
 
         let has_failed = end.finding.as_ref().is_some_and(|it| it.severity == Severity::Error);
-        (has_failed && end.at.elapsed() >= self.pause).then(|| (self.pause * 2).min(LAST_RETRY))
+        (has_failed && end.at.elapsed() >= self.pause)
+            .then(|| (self.pause * 2).min(MAX_RETRY_DELAY))
     }
 
     fn has_head_start(&self) -> bool {
@@ -97,7 +98,7 @@ pub(super) async fn follow(caller: &Caller) {
     }
 }
 
-/// Runs the attempts side by side, so that a pipeline that waits holds up no other.
+/// Runs the attempts concurrently, so that a pipeline that waits does not block the others.
 async fn apply_files(caller: &Caller, interval: Duration) {
     let worker = &caller.operations.worker;
     let api = LocalApi { caller, operator: &() };
@@ -109,18 +110,24 @@ async fn apply_files(caller: &Caller, interval: Duration) {
 
     loop {
         let listed = if worker.leads() { worker.followed_files() } else { None };
-        let mut findings = listed.as_ref().map(|it| vanished(worker, &api, it)).unwrap_or_default();
+        let mut findings =
+            listed.as_ref().map(|it| missing_file_findings(worker, &api, it)).unwrap_or_default();
         let records = worker.pipeline_records();
         let files = pipeline_files(worker, listed.unwrap_or_default(), &attempts);
         let urgent = holding_files(&caller.operations);
         attempts.retain(|path, _| files.contains_key(path));
 
         for (path, file) in files {
-            let due = attempts.get(&path).map_or(Some(FIRST_RETRY), |it| it.next(&file, &records));
+            let due =
+                attempts.get(&path).map_or(Some(FIRST_RETRY_DELAY), |it| it.next(&file, &records));
             let Some(pause) = due else { continue };
-            let is_newer = file.obstacle.is_none() && changing.values().any(|it| *it == file.name);
+
+            // A file waits while another attempt has its head start. The exceptions are a newer version of a
+            // pipeline that is being changed, and a file that holds back tasks.
+            let supersedes_running =
+                file.obstacle.is_none() && changing.values().any(|it| *it == file.name);
             if attempts.values().any(FileAttempt::has_head_start)
-                && !is_newer
+                && !supersedes_running
                 && !urgent.contains(&path.display().to_string())
             {
                 continue;
@@ -132,7 +139,7 @@ async fn apply_files(caller: &Caller, interval: Duration) {
             changing.insert((path.clone(), began), file.name.clone());
             running.push(async move {
                 // The older version would create the remaining parts without the new exclusions.
-                if is_newer && let Some(name) = &file.name {
+                if supersedes_running && let Some(name) = &file.name {
                     interrupt_change(name).await;
                 }
                 (attempt(caller, &path, file).await, path, began)
@@ -281,7 +288,7 @@ fn unapplied(FileProblem { file, code, what, remedy }: FileProblem) -> Finding {
 }
 
 /// Reports the pipelines whose files were in the folder, and are gone.
-fn vanished(
+fn missing_file_findings(
     worker: &Worker,
     api: &dyn Server,
     files: &BTreeMap<PathBuf, Option<String>>,

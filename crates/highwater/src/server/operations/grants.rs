@@ -16,8 +16,8 @@ use super::Operations;
 use super::cutovers::RECORD_PREFIX;
 use super::platform::stored_connector;
 
-/// The time for which a result is reused while no connector or stream changes. A source can
-/// meanwhile begin another topic.
+/// The time for which a result is reused while no connector or stream changes. It is limited because a
+/// source can start writing to another topic without such a change.
 const MAX_AGE: Duration = Duration::from_millis(500);
 
 /// Makes the grants on pipelines follow the server's connectors and streams.
@@ -29,18 +29,18 @@ pub(in crate::server) fn resolve_pipeline_grants(
     let worker = operations.worker.clone();
     let kinds = operations.kinds.clone();
     let mut parts = Arc::default();
-    let mut found_at = Instant::now();
-    let mut found_for = None;
+    let mut cached_at = Instant::now();
+    let mut cached_inputs = None;
 
     read_pipelines_with(access, move || {
         let streams = streams.known_statuses();
         let topics: Vec<_> = streams.iter().map(|it| (it.name.clone(), it.topic.clone())).collect();
         let inputs = Some((revisions(&worker), topics));
 
-        if inputs != found_for || found_at.elapsed() >= MAX_AGE {
+        if inputs != cached_inputs || cached_at.elapsed() >= MAX_AGE {
             parts = Arc::new(find_parts(&worker, &streams, &kinds));
-            found_at = Instant::now();
-            found_for = inputs;
+            cached_at = Instant::now();
+            cached_inputs = inputs;
         }
         Arc::clone(&parts)
     });

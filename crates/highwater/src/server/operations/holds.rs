@@ -1,5 +1,5 @@
 //! Keeps tasks and streams from sending a column that this server's pipeline files exclude, until
-//! the leader has stored the exclusion (rule U11). Every server does so for itself.
+//! the leader has stored the exclusion (rule U11). Such a task or stream is "held". Each server holds its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -25,7 +25,7 @@ use crate::security::AccessRequest;
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// The pause before exclusions that could not be stored are tried again. That needs no login.
+/// The pause before exclusions that could not be stored are retried. A retry needs no database login.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The time for which a client's request waits for a held stream.
@@ -45,36 +45,38 @@ struct FileVersion {
 /// The files of one server, by path.
 pub(crate) struct ExclusionGuard<'a> {
     caller: &'a Caller,
-    own: Option<&'a FileRequest>,
+    run_file: Option<&'a FileRequest>,
     files: BTreeMap<String, FileVersion>,
 }
 
 impl<'a> ExclusionGuard<'a> {
-    /// Lets the tasks and streams of a new server start. `own` is the file of `highwater run`.
+    /// Lets the tasks and streams of a new server start. `run_file` is the file of `highwater run`.
     ///
     /// # Errors
     /// That file cannot be parsed, and no stored pipeline came from it.
     pub(super) async fn start(
         caller: &'a Caller,
-        own: Option<&'a FileRequest>,
+        run_file: Option<&'a FileRequest>,
     ) -> Result<Self, CommandError> {
         let worker = &caller.operations.worker;
-        if let Some(FileRequest { text, path, .. }) = own
+        if let Some(FileRequest { text, path, .. }) = run_file
             && pipelines_of_file(&worker.pipeline_records(), path).is_empty()
         {
             PipelineSpec::read(text, path)?;
         }
 
+        // Existing connectors must not start before the folder's files are known.
         while !is_folder_read(worker) && !worker.summaries().is_empty() {
             tokio::time::sleep(TICK / 10).await;
         }
 
-        let mut guard = Self { caller, own, files: BTreeMap::new() };
+        let mut guard = Self { caller, run_file, files: BTreeMap::new() };
         guard.read_files();
 
         // `run` may ask for consent next, and the stored pipeline must run meanwhile.
-        let own = own.and_then(|own| guard.files.get(&own.path)?.pending.as_ref());
-        if let Some(spec) = own
+        let run_file =
+            run_file.and_then(|run_file| guard.files.get(&run_file.path)?.pending.as_ref());
+        if let Some(spec) = run_file
             && worker.leads()
         {
             hide(caller, spec).await;
@@ -86,7 +88,7 @@ impl<'a> ExclusionGuard<'a> {
 
     /// Follows the files and the stored parts, until the future is dropped.
     pub(crate) async fn follow(mut self) -> Infallible {
-        let mut since = Instant::now();
+        let mut last_attempt = Instant::now();
         loop {
             tokio::time::sleep(TICK).await;
             self.read_files();
@@ -94,12 +96,12 @@ impl<'a> ExclusionGuard<'a> {
 
             let pending: Vec<_> = self.files.values().flat_map(|it| &it.pending).collect();
             if pending.is_empty() || !self.caller.operations.worker.leads() {
-                since = Instant::now();
-            } else if since.elapsed() >= RETRY_PAUSE {
+                last_attempt = Instant::now();
+            } else if last_attempt.elapsed() >= RETRY_PAUSE {
                 for spec in pending {
                     hide(self.caller, spec).await;
                 }
-                since = Instant::now();
+                last_attempt = Instant::now();
             }
         }
     }
@@ -107,8 +109,9 @@ impl<'a> ExclusionGuard<'a> {
     fn read_files(&mut self) {
         let followed = self.caller.operations.worker.followed_files().into_iter().flatten();
         let followed = followed.map(|(path, text)| (path.display().to_string(), text));
-        let own = self.own.map(|own| (own.path.clone(), Some(own.text.clone())));
-        let texts: BTreeMap<_, _> = own.into_iter().chain(followed).collect();
+        let run_file =
+            self.run_file.map(|run_file| (run_file.path.clone(), Some(run_file.text.clone())));
+        let texts: BTreeMap<_, _> = run_file.into_iter().chain(followed).collect();
 
         self.files.retain(|path, _| texts.contains_key(path));
         for (path, text) in texts {
@@ -121,16 +124,19 @@ impl<'a> ExclusionGuard<'a> {
         }
     }
 
+    /// Holds exactly the connectors and streams that would send an excluded column.
     async fn update(&mut self) {
         let Operations { worker, held, .. } = &*self.caller.operations;
         // After a failure, the present holds stay until the next tick.
-        let Ok(parts) = self.exposed().await else { return };
+        let Ok(parts) = self.find_exposed_parts().await else { return };
         if held.borrow().as_ref() == Some(&parts) {
             return;
         }
 
         let connectors = parts.iter().filter_map(|(part, file)| match part {
-            PartName::Connector(name) => Some((name.clone(), format!("Waiting {}", until(file)))),
+            PartName::Connector(name) => {
+                Some((name.clone(), format!("Waiting {}", hold_reason(file))))
+            }
             PartName::Stream(_) => None,
         });
         if hold_tasks(worker, TaskHolds::Only(connectors.collect())).await.is_ok() {
@@ -138,7 +144,9 @@ impl<'a> ExclusionGuard<'a> {
         }
     }
 
-    async fn exposed(&mut self) -> Result<HeldParts, CommandError> {
+    /// Returns the parts whose stored settings lack a file's exclusions. A file without such parts is no longer
+    /// pending.
+    async fn find_exposed_parts(&mut self) -> Result<HeldParts, CommandError> {
         let mut held = HeldParts::new();
         let specs: Vec<_> = self.files.values().filter_map(|it| it.pending.as_ref()).collect();
         if specs.is_empty() {
@@ -160,7 +168,7 @@ impl<'a> ExclusionGuard<'a> {
     }
 }
 
-fn until(file: &str) -> String {
+fn hold_reason(file: &str) -> String {
     format!("until the leader has stored the excluded columns of {file}")
 }
 
@@ -197,7 +205,7 @@ pub(super) async fn admit_client(
         return next.run(request).await;
     }
 
-    let what = format!("the stream waits {}", until("its pipeline file"));
+    let what = format!("the stream waits {}", hold_reason("its pipeline file"));
     let remedy = "connect again; if that fails too: highwater doctor";
     http_error(StatusCode::SERVICE_UNAVAILABLE, MISTAKE, &what, remedy)
 }

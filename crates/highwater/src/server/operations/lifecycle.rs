@@ -79,28 +79,28 @@ async fn resume(caller: Caller, Path(name): Path<String>) -> Response {
 }
 
 async fn plan(caller: Caller, body: Bytes) -> Response {
-    let file = terms_of(&body);
+    let file = file_terms(&body);
     let work = async move |context: Context<'_>| lifecycle::plan(context, &parsed(&body)?).await;
-    respond(reworded(file, planned(Pool::Checks, caller, work).await))
+    respond(reword_for_file(file, perform_with_plan(Pool::Checks, caller, work).await))
 }
 
 async fn apply(caller: Caller, body: Bytes) -> Response {
-    let file = terms_of(&body);
+    let file = file_terms(&body);
     let work = async move |context: Context<'_>| {
         lifecycle::apply(context, &parsed::<FileRequest>(&body)?).await
     };
-    respond(reworded(file, planned(Pool::Files, caller, work).await))
+    respond(reword_for_file(file, perform_with_plan(Pool::Files, caller, work).await))
 }
 
-/// Returns the wording for the file of a request, if that can be parsed.
-fn terms_of(body: &[u8]) -> Option<FileTerms> {
+/// Returns the terms with which advice refers to the request's pipeline file, or `None` if it cannot be parsed.
+fn file_terms(body: &[u8]) -> Option<FileTerms> {
     let FileRequest { text, path, .. } = parsed(body).ok()?;
     let spec = PipelineSpec::read(&text, &path).ok()?;
     Some(FileTerms::new(spec.name(), if path.is_empty() { "FILE" } else { &path }, BTreeMap::new()))
 }
 
-/// Puts the advice of a plan, or of its error, into the terms of its file.
-fn reworded(
+/// Rewords the advice in a plan or its error, so that it refers to the pipeline file.
+fn reword_for_file(
     file: Option<FileTerms>,
     result: Result<PipelinePlan, CommandError>,
 ) -> Result<PipelinePlan, CommandError> {
@@ -155,9 +155,9 @@ async fn cutover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Respo
 }
 
 /// Writes the warnings of recoveries to the server's log.
-struct Logged;
+struct WarningLogger;
 
-impl Operator for Logged {
+impl Operator for WarningLogger {
     fn report(&self, event: Event<'_>) {
         if let Event::Warning(text) = event {
             tracing::warn!("{text}");
@@ -167,7 +167,7 @@ impl Operator for Logged {
 
 /// Runs recoveries while this server is the leader.
 pub(super) async fn supervise_recoveries(caller: &Caller) -> std::convert::Infallible {
-    let api = LocalApi { caller, operator: &Logged };
+    let api = LocalApi { caller, operator: &WarningLogger };
     let platform = LocalPlatform::new(caller);
     let Operations { kinds, host, worker, .. } = &*caller.operations;
     let has_work = || {
@@ -183,6 +183,7 @@ pub(super) async fn supervise_recoveries(caller: &Caller) -> std::convert::Infal
                 .any(|(name, it)| recovery::has_work(it, exists(name)))
     };
     let context = Context::new(&api, &platform, kinds, &host.allowed_paths);
+    // `None` means that this server is not the leader.
     recovery::supervise(context, || worker.leads().then(has_work)).await
 }
 
@@ -219,10 +220,11 @@ async fn respond_with_plan(
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
 ) -> Response {
-    respond(planned(Pool::Checks, caller, work).await)
+    respond(perform_with_plan(Pool::Checks, caller, work).await)
 }
 
-async fn planned(
+/// Runs an operation that returns a plan. Checks the caller's rights first, and adds the notes without secrets.
+async fn perform_with_plan(
     pool: Pool,
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
@@ -233,7 +235,7 @@ async fn planned(
         plan.notes = notes.take().iter().map(|note| platform.redact(note)).collect();
         plan
     };
-    perform_and(pool, caller, work, finish).await
+    perform_and_finish(pool, caller, work, finish).await
 }
 
 /// Runs an operation that changes nothing and contacts no database.
@@ -241,18 +243,18 @@ async fn read<T: Send + 'static>(
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
 ) -> Result<T, CommandError> {
-    perform_and(Pool::Reads, caller, work, |answer, _, _| answer).await
+    perform_and_finish(Pool::Reads, caller, work, |answer, _, _| answer).await
 }
 
 async fn perform<T: Send + 'static>(
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
 ) -> Result<T, CommandError> {
-    perform_and(Pool::Checks, caller, work, |answer, _, _| answer).await
+    perform_and_finish(Pool::Checks, caller, work, |answer, _, _| answer).await
 }
 
 /// Runs an operation with the caller's rights. `finish` adds the operation's notes to its answer.
-async fn perform_and<T: Send + 'static>(
+async fn perform_and_finish<T: Send + 'static>(
     pool: Pool,
     caller: Caller,
     work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,

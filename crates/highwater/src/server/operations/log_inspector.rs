@@ -1,4 +1,5 @@
-//! Answers the questions of a pipeline's removal from the log and from the worker's records.
+//! Looks up who created and who reads a pipeline's topics, so that its removal deletes only its own. The sources
+//! are the log and the worker's records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -46,7 +46,8 @@ pub(crate) use lifecycle::TIME_LIMIT;
 const MAX_RUNNING: usize = 8;
 const MAX_READING: usize = 8;
 const MAX_APPLYING: usize = 128;
-/// The stack of a process's main thread, on which the commands run the same operations.
+/// The stack size of an operation's thread. It equals that of the main thread, on which the commands run the
+/// same operations.
 const STACK_BYTES: usize = 8 << 20;
 
 const BUSY: &str = "HTTP_BUSY";
@@ -135,15 +136,17 @@ impl Operations {
             CommandError::unchanged(Exit::Failed, BUSY, what)
                 .remedy("retry when another one has finished")
         };
-        let take = |permits: &Arc<Semaphore>, load: String| {
+        let try_acquire = |permits: &Arc<Semaphore>, load: String| {
             let permit = Arc::clone(permits).try_acquire_owned();
             permit.map_err(|_| busy(format!("the server already {load}")))
         };
         let permit = match pool {
             Pool::Checks => {
-                take(&self.running, format!("runs {MAX_RUNNING} checks or comparisons"))?
+                try_acquire(&self.running, format!("runs {MAX_RUNNING} checks or comparisons"))?
             }
-            Pool::Files => take(&self.applying, format!("applies {MAX_APPLYING} pipeline files"))?,
+            Pool::Files => {
+                try_acquire(&self.applying, format!("applies {MAX_APPLYING} pipeline files"))?
+            }
             Pool::Reads => {
                 let permit = Arc::clone(&self.reading).acquire_owned().await;
                 permit.map_err(|error| not_done(error.to_string()))?
@@ -178,7 +181,7 @@ impl OwnClient {
         LocalApi { caller: &self.0, operator }
     }
 
-    /// Lets the tasks and streams start that send nothing which a pipeline file excludes.
+    /// Lets the tasks and streams start, except those that would send a column that a pipeline file excludes.
     pub(super) async fn release<'a>(
         &'a self,
         file: Option<&'a FileRequest>,

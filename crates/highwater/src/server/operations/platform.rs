@@ -43,8 +43,8 @@ impl Caller {
 /// This server, as one caller may see it.
 pub(super) struct LocalPlatform<'a> {
     caller: &'a Caller,
-    /// Everything that was resolved, so that no answer repeats it. The key is the settings before and
-    /// after, because the leader resolves the same ones for as long as it runs.
+    /// The resolved secrets, which `redact` removes from answers. They are keyed by the settings before and after
+    /// resolution, so that the map does not grow while the leader resolves the same settings repeatedly.
     resolved: RefCell<BTreeMap<[Settings; 2], ResolvedSettings>>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> LocalPlatform<'a> {
         Self { caller, resolved: RefCell::default() }
     }
 
-    fn shows(&self, connector: &str) -> bool {
+    fn is_visible(&self, connector: &str) -> bool {
         self.caller.session.allows(Operation::DescribeConfigs, Resource::Connector(connector))
     }
 }
@@ -86,14 +86,14 @@ impl Platform for LocalPlatform<'_> {
     fn connectors(&self) -> Vec<StoredConnector> {
         let worker = &self.caller.operations.worker;
         let all = worker.summaries().into_iter();
-        all.filter(|it| self.shows(&it.name))
+        all.filter(|it| self.is_visible(&it.name))
             .filter_map(|it| stored_connector(worker, it))
             .collect()
     }
 
     fn records(&self) -> BTreeMap<String, Value> {
         let mut records = self.caller.operations.worker.pipeline_records();
-        records.retain(|name, _| !name.starts_with(RECORD_PREFIX) && self.shows(name));
+        records.retain(|name, _| !name.starts_with(RECORD_PREFIX) && self.is_visible(name));
         records
     }
 

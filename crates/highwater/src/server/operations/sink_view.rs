@@ -25,6 +25,7 @@ use super::caller::LocalApi;
 /// Enough for the transaction markers that can follow the last record of a trail.
 const FETCH_BYTES: u32 = 16 << 10;
 
+/// Returns a sink's settings and the sources that feed it. Fails if the connector is missing or is a source.
 pub(super) async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, CommandError> {
     if worker.summary(name).is_none() {
         let what = format!("Connector {name} not found");
@@ -48,11 +49,12 @@ pub(super) fn pipeline_of(
     sink: &str,
     inputs: &SinkInputs,
 ) -> Result<StoredPipeline, CommandError> {
-    let mut only = None;
+    // The feed is passed on only if it is the sink's only one, and its source and trail are known.
+    let mut single_feed = None;
     if let [Feed { source: Some(source), trail: Some(trail), class, descriptions, .. }] =
         &inputs.feeds[..]
     {
-        let feed = only.insert(SourceFeed::default());
+        let feed = single_feed.insert(SourceFeed::default());
         feed.name = source;
         feed.class = class;
         feed.trail = trail;
@@ -63,7 +65,7 @@ pub(super) fn pipeline_of(
         kinds,
         &Connector::new(sink, json!(inputs.settings.resolved)),
         inputs.settings.class,
-        only,
+        single_feed,
     )
 }
 

@@ -55,14 +55,14 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
         .route("/highwater/v1/connectors/{name}/verify", get(show).post(start).delete(cancel))
         .route("/highwater/v1/connectors/{name}/repair", get(show_repair).post(start_repair))
         .route("/highwater/v1/connectors/{name}/rebuild", get(rebuild::show).post(rebuild::start))
-        .layer(Extension(Arc::new(Jobs::default())))
+        .layer(Extension(Arc::new(ComparisonJobs::default())))
 }
 
 /// The newest comparison of each sink.
 #[derive(Default)]
-struct Jobs(Mutex<HashMap<String, Arc<Job>>>);
+struct ComparisonJobs(Mutex<HashMap<String, Arc<ComparisonJob>>>);
 
-struct Job {
+struct ComparisonJob {
     source: String,
     /// The revisions of the source and the sink at the start.
     revisions: [u64; 2],
@@ -83,13 +83,13 @@ struct JobStatus {
     findings: Option<Arc<Findings>>,
 }
 
-impl Progress for &Job {
+impl Progress for &ComparisonJob {
     fn say(&mut self, text: &str) {
         text.clone_into(&mut self.status.lock().step);
     }
 }
 
-impl Operator for Job {
+impl Operator for ComparisonJob {
     fn report(&self, event: Event<'_>) {
         let warnings = &mut self.status.lock().warnings;
         if let Event::Warning(text) = event
@@ -104,7 +104,7 @@ impl Operator for Job {
     }
 }
 
-impl Job {
+impl ComparisonJob {
     fn new(source: &str, revisions: [u64; 2], recheck_seconds: Option<u64>) -> Self {
         let (cancellation, status) = Default::default();
         Self {
@@ -121,7 +121,7 @@ impl Job {
         self.started_at.as_nanosecond().to_string()
     }
 
-    /// Returns false if the result may describe other connectors, tables or databases than today's.
+    /// Returns false if the result may describe other connectors, tables or databases than the current ones.
     fn is_current(&self, worker: &Worker, sink: &str) -> bool {
         self.revisions == [&self.source, sink].map(|name| worker.revision(name))
     }
@@ -172,9 +172,14 @@ impl Job {
     }
 }
 
-impl Jobs {
+impl ComparisonJobs {
     /// Adds a job, or returns the reason why it cannot start now. `exists` tests a sink's name.
-    fn add(&self, sink: &str, job: &Arc<Job>, exists: impl Fn(&str) -> bool) -> Result<(), String> {
+    fn add(
+        &self,
+        sink: &str,
+        job: &Arc<ComparisonJob>,
+        exists: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
         let mut jobs = self.0.lock();
         jobs.retain(|name, job| job.is_running() || exists(name));
         if jobs.get(sink).is_some_and(|job| job.is_running()) {
@@ -187,7 +192,7 @@ impl Jobs {
         Ok(())
     }
 
-    fn get(&self, sink: &str) -> Option<Arc<Job>> {
+    fn get(&self, sink: &str) -> Option<Arc<ComparisonJob>> {
         self.0.lock().get(sink).cloned()
     }
 }
@@ -220,13 +225,16 @@ fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Respo
     http_error(status, &code, &what, &remedy)
 }
 
-/// Compares the copy. `repaired` is an earlier comparison whose differences were repaired by key.
+/// Compares the copy with its source.
+///
+/// `is_as_is` means that the comparison does not wait for the sink to catch up. `repaired` is an earlier
+/// comparison whose differences were repaired by key; if possible, only those are checked again.
 async fn compare(
     caller: &Caller,
-    job: &Job,
+    job: &ComparisonJob,
     pipeline: &StoredPipeline,
     is_as_is: bool,
-    repaired: Option<&Job>,
+    repaired: Option<&ComparisonJob>,
 ) -> Result<FinishedComparison, CommandError> {
     let Operations { worker, host, .. } = &*caller.operations;
     let failed = |error: ConnectorError| {
@@ -281,9 +289,9 @@ async fn with_view<T>(
 /// Plans the repair of what the sink's newest comparison has found. Also returns that comparison.
 async fn plan_repair(
     caller: Caller,
-    jobs: &Jobs,
+    jobs: &ComparisonJobs,
     name: &str,
-) -> Result<(Arc<Job>, Plan), CommandError> {
+) -> Result<(Arc<ComparisonJob>, Plan), CommandError> {
     let operations = Arc::clone(&caller.operations);
     inputs(&operations.worker, name).await?;
     let job = jobs.get(name).filter(|job| job.is_current(&operations.worker, name));
@@ -304,7 +312,7 @@ async fn plan_repair(
 
 async fn show_repair(
     caller: Caller,
-    Extension(jobs): Extension<Arc<Jobs>>,
+    Extension(jobs): Extension<Arc<ComparisonJobs>>,
     Path(name): Path<String>,
 ) -> Result<Json<RepairPlan>, Response> {
     let (job, plan) = plan_repair(caller, &jobs, &name).await.map_err(refusal)?;
@@ -313,7 +321,7 @@ async fn show_repair(
 
 async fn start_repair(
     caller: Caller,
-    Extension(jobs): Extension<Arc<Jobs>>,
+    Extension(jobs): Extension<Arc<ComparisonJobs>>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Response, Response> {
@@ -333,7 +341,7 @@ async fn start_repair(
 
 async fn show(
     State(operations): State<Arc<Operations>>,
-    Extension(jobs): Extension<Arc<Jobs>>,
+    Extension(jobs): Extension<Arc<ComparisonJobs>>,
     Path(name): Path<String>,
 ) -> Result<Json<VerifyStatus>, Response> {
     let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
@@ -347,7 +355,7 @@ async fn show(
 
 async fn start(
     caller: Caller,
-    Extension(jobs): Extension<Arc<Jobs>>,
+    Extension(jobs): Extension<Arc<ComparisonJobs>>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Response, Response> {
@@ -357,10 +365,10 @@ async fn start(
 /// Starts a comparison, after the repair `plan` of an earlier one if there is one.
 async fn launch(
     caller: Caller,
-    jobs: &Jobs,
+    jobs: &ComparisonJobs,
     name: &str,
     VerifyRequest { recheck_seconds, as_is, .. }: VerifyRequest,
-    plan: Option<(Arc<Job>, Plan)>,
+    plan: Option<(Arc<ComparisonJob>, Plan)>,
 ) -> Result<Response, CommandError> {
     let operations = Arc::clone(&caller.operations);
     let inputs = inputs(&operations.worker, name).await?;
@@ -368,37 +376,37 @@ async fn launch(
     let pipeline = if as_is { pipeline.as_is() } else { pipeline };
     let source = pipeline.names().source;
     let revisions = [source, name].map(|name| operations.worker.revision(name));
-    let job = Arc::new(Job::new(source, revisions, recheck_seconds));
+    let job = Arc::new(ComparisonJob::new(source, revisions, recheck_seconds));
     jobs.add(name, &job, |sink| operations.worker.summary(sink).is_some()).map_err(|what| {
         CommandError::unchanged(Exit::Failed, BUSY, what)
             .remedy("wait for that comparison; or cancel it in the console, or with DELETE on its verify route")
     })?;
-    let running = Arc::clone(&job);
-    let ending = Arc::clone(&job);
+    let running_job = Arc::clone(&job);
+    let finished_job = Arc::clone(&job);
     let work = async move || {
         let steps = async {
             let mut repaired = None;
             if let Some((earlier, plan)) = plan {
                 repaired = is_by_key(&plan).then_some(earlier);
-                let api = LocalApi { caller: &caller, operator: &*running };
+                let api = LocalApi { caller: &caller, operator: &*running_job };
                 let sink = pipeline.names().sink;
                 with_view(api, sink, async |view| repair::run(view, plan).await).await?;
             }
-            compare(&caller, &running, &pipeline, as_is, repaired.as_deref()).await
+            compare(&caller, &running_job, &pipeline, as_is, repaired.as_deref()).await
         };
         tokio::select! {
             biased;
-            () = running.cancellation.notified() => Ok(FinishedComparison::default()),
+            () = running_job.cancellation.notified() => Ok(FinishedComparison::default()),
             result = within(TIME_LIMIT, steps) => result,
         }
     };
-    tokio::spawn(async move { ending.finish(operations.run(work).await.flatten()) });
+    tokio::spawn(async move { finished_job.finish(operations.run(work).await.flatten()) });
     Ok((StatusCode::ACCEPTED, Json(job.response())).into_response())
 }
 
 async fn cancel(
     State(operations): State<Arc<Operations>>,
-    Extension(jobs): Extension<Arc<Jobs>>,
+    Extension(jobs): Extension<Arc<ComparisonJobs>>,
     Path(name): Path<String>,
 ) -> Result<Json<VerifyStatus>, Response> {
     // The comparison of a sink that has been deleted can be cancelled too.
@@ -417,8 +425,8 @@ mod tests {
 
     use super::*;
 
-    fn job() -> Arc<Job> {
-        Arc::new(Job::new("shop", [1, 2], None))
+    fn job() -> Arc<ComparisonJob> {
+        Arc::new(ComparisonJob::new("shop", [1, 2], None))
     }
 
     #[test]
@@ -438,7 +446,7 @@ mod tests {
 
     #[test]
     fn comparisons_are_limited_for_each_sink_and_in_all() {
-        let jobs = Jobs::default();
+        let jobs = ComparisonJobs::default();
         let first = job();
         jobs.add("a", &first, |_| true).unwrap();
         assert!(jobs.add("a", &job(), |_| true).is_err());

@@ -14,23 +14,23 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use crate::host::{OpenFiles, checks};
 
 /// Bucket upper bounds of every histogram of seconds, ranging from a fast fsync to a slow response.
-const SECONDS: [f64; 14] =
+const SECONDS_BUCKETS: [f64; 14] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// Interval at which samples are folded into histograms. Otherwise they accumulate between scrapes.
-const UPKEEP: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Installs the Prometheus recorder and starts its upkeep task.
 pub(crate) fn record() -> Result<PrometheusHandle, BuildError> {
     let handle = PrometheusBuilder::new()
-        .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)?
+        .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS_BUCKETS)?
         .install_recorder()?;
     describe();
     gauge!("process_start_time_seconds").set(jiff::Timestamp::now().as_duration().as_secs_f64());
     let upkeep = handle.clone();
     tokio::spawn(async move {
         loop {
-            tokio::time::sleep(UPKEEP).await;
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
             upkeep.run_upkeep();
         }
     });
@@ -146,11 +146,13 @@ impl LogGauges {
     }
 
     /// Samples the log and its volume, and updates the gauges.
-    pub(crate) fn take(&self) {
+    pub(crate) fn sample(&self) {
         let mut states: BTreeMap<&str, u32> =
             ["online", "poisoned", "offline"].map(|state| (state, 0)).into();
         let topics = self.log.topics();
-        self.forget(topics.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect());
+        self.clear_deleted_topics(
+            topics.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect(),
+        );
         for topic in topics {
             let mut bytes = 0;
             for index in 0..topic.partitions {
@@ -159,7 +161,7 @@ impl LogGauges {
                 bytes += partition.size();
                 *states.entry(state(marks.state)).or_default() += 1;
                 let offsets = [marks.log_start, marks.log_end, marks.high_watermark];
-                of_partition(&topic.name, index, offsets.map(number));
+                set_partition_gauges(&topic.name, index, offsets.map(number));
             }
             gauge!("highwater_log_bytes", "topic" => topic.name).set(bytes as f64);
         }
@@ -178,20 +180,21 @@ impl LogGauges {
     }
 
     /// Removes the metrics of deleted topics from the Prometheus output, by setting them to NaN.
-    /// `there` maps each existing topic to its partition count.
-    fn forget(&self, there: BTreeMap<String, i32>) {
+    /// `existing` maps each existing topic to its partition count.
+    fn clear_deleted_topics(&self, existing: BTreeMap<String, i32>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        for (topic, partitions) in shown.iter().filter(|(topic, _)| !there.contains_key(*topic)) {
+        for (topic, partitions) in shown.iter().filter(|(topic, _)| !existing.contains_key(*topic))
+        {
             for index in 0..*partitions {
-                of_partition(topic, index, [f64::NAN; 3]);
+                set_partition_gauges(topic, index, [f64::NAN; 3]);
             }
             gauge!("highwater_log_bytes", "topic" => topic.clone()).set(f64::NAN);
         }
-        *shown = there;
+        *shown = existing;
     }
 }
 
-fn of_partition(topic: &str, index: i32, offsets: [f64; 3]) {
+fn set_partition_gauges(topic: &str, index: i32, offsets: [f64; 3]) {
     let names =
         ["highwater_log_start_offset", "highwater_log_end_offset", "highwater_log_high_watermark"];
     let labels = [("topic", topic.to_owned()), ("partition", index.to_string())];
@@ -203,10 +206,10 @@ fn of_partition(topic: &str, index: i32, offsets: [f64; 3]) {
 /// Renders the metrics in Prometheus text format. The recorder never drops a series, so those of
 /// deleted connectors and topics are set to NaN and omitted here.
 pub(crate) fn text(recorded: &PrometheusHandle) -> String {
-    without_ended(&recorded.render())
+    without_nan_series(&recorded.render())
 }
 
-fn without_ended(text: &str) -> String {
+fn without_nan_series(text: &str) -> String {
     text.split_inclusive('\n').filter(|line| !line.trim_end().ends_with(" NaN")).collect()
 }
 
@@ -225,7 +228,7 @@ const fn number(offset: i64) -> f64 {
 
 /// Samples the process's gauges. The memory and CPU gauges keep their values if `/proc` does not
 /// report them.
-pub(crate) fn of_process() {
+pub(crate) fn sample_process() {
     let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     gauge!("process_open_fds").set(number(i64::try_from(open).unwrap_or(i64::MAX)));
     gauge!("process_max_fds").set(OpenFiles::granted().limit() as f64);
@@ -262,7 +265,7 @@ mod tests {
     #[test]
     fn nan_series_are_omitted() {
         let text = "# TYPE a gauge\na{topic=\"x NaN\"} 1\na{topic=\"y\"} NaN\n\nb 2\n";
-        assert_eq!(without_ended(text), "# TYPE a gauge\na{topic=\"x NaN\"} 1\n\nb 2\n");
+        assert_eq!(without_nan_series(text), "# TYPE a gauge\na{topic=\"x NaN\"} 1\n\nb 2\n");
     }
 
     #[test]
@@ -277,7 +280,7 @@ mod tests {
         let measures = LogGauges::new(log.clone(), folder.path().to_owned());
         let recorder = PrometheusBuilder::new().build_recorder();
         let scrape = || {
-            metrics::with_local_recorder(&recorder, || measures.take());
+            metrics::with_local_recorder(&recorder, || measures.sample());
             text(&recorder.handle())
         };
         assert_eq!(scrape().matches("topic=\"gone\"").count(), 7);

@@ -56,9 +56,9 @@ const MOVED: [(&str, &str); 2] = [
 
 /// Maximum number of loggers, including modules. Each name uses memory for as long as the server
 /// runs.
-const MOST: usize = 256;
+const MAX_LOGGERS: usize = 256;
 /// Maximum length of a logger name, in bytes.
-const LONGEST: usize = 128;
+const MAX_NAME_BYTES: usize = 128;
 
 /// A callback that replaces the active log filter.
 type Apply = Box<dyn Fn(EnvFilter) + Send + Sync>;
@@ -100,9 +100,11 @@ impl Loggers for LogLevels {
 
     fn set(&self, name: &str, level: LogLevel) -> Vec<String> {
         let mut loggers = self.loggers.lock();
+
+        // A module that has no logger yet gets one, with the level of an ancestor.
         let parent = loggers.keys().find(|known| is_below(name, known));
         if let Some(parent) = parent.and_then(|parent| loggers.get(parent)).copied()
-            && loggers.len() < MOST
+            && loggers.len() < MAX_LOGGERS
             && is_path(name)
         {
             loggers.entry(name.to_owned()).or_insert(parent);
@@ -139,20 +141,22 @@ pub(crate) fn env_filter(directives: &str) -> EnvFilter {
 
 /// Returns true if `name` can be a module path. Other text could inject directives into the filter.
 fn is_path(name: &str) -> bool {
-    let fits = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '_' | ':');
-    name.len() <= LONGEST && name.chars().all(fits)
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | ':');
+    name.len() <= MAX_NAME_BYTES && name.chars().all(is_allowed)
 }
 
-/// Returns true if `name` is a descendant of the logger `above`, as a module is of its crate.
-fn is_below(name: &str, above: &str) -> bool {
-    name.strip_prefix(above).is_some_and(|rest| rest.starts_with("::"))
+/// Returns true if `name` is a descendant of the logger `ancestor`, as a module is of its crate.
+fn is_below(name: &str, ancestor: &str) -> bool {
+    name.strip_prefix(ancestor).is_some_and(|rest| rest.starts_with("::"))
 }
 
+/// Returns the most verbose level that the directives enable for `target`.
 fn level_of(targets: &Targets, target: &str) -> LogLevel {
-    let lets = |level: &LogLevel| {
+    let is_enabled = |level: &LogLevel| {
         level.name().parse().is_ok_and(|level| targets.would_enable(target, &level))
     };
-    LogLevel::ALL.into_iter().rev().find(lets).unwrap_or(LogLevel::Off)
+    LogLevel::ALL.into_iter().rev().find(is_enabled).unwrap_or(LogLevel::Off)
 }
 
 #[cfg(test)]
@@ -198,15 +202,15 @@ mod tests {
     #[test]
     fn logger_names_are_validated_and_limited_in_number() {
         let (levels, applied) = levels("info");
-        let long = format!("highwater::{}", "a".repeat(LONGEST));
+        let long = format!("highwater::{}", "a".repeat(MAX_NAME_BYTES));
         for name in ["highwater::a=trace,b", "highwater::[span]", "highwater::a b", &long] {
             assert_eq!(levels.set(name, LogLevel::Trace), Vec::<String>::new(), "{name}");
         }
         assert_eq!(applied.lock().as_str(), "");
-        for at in 0..MOST * 2 {
+        for at in 0..MAX_LOGGERS * 2 {
             levels.set(&format!("highwater::m{at}"), LogLevel::Trace);
         }
-        assert_eq!(levels.all().len(), MOST);
+        assert_eq!(levels.all().len(), MAX_LOGGERS);
     }
 
     #[test]

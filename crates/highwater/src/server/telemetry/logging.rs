@@ -20,12 +20,12 @@ pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CommandError>
         LogFormat::Json => {
             let lines =
                 lines.json().flatten_event(true).with_span_list(false).with_filter_reloading();
-            let apply = applied(lines.reload_handle());
+            let apply = filter_setter(lines.reload_handle());
             (lines.finish().try_init(), apply)
         }
         LogFormat::Text => {
             let lines = lines.with_ansi(std::io::stderr().is_terminal()).with_filter_reloading();
-            let apply = applied(lines.reload_handle());
+            let apply = filter_setter(lines.reload_handle());
             (lines.finish().try_init(), apply)
         }
     };
@@ -33,7 +33,7 @@ pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CommandError>
     Ok(LogLevels::new(&settings.log_level, apply))
 }
 
-fn applied<S: 'static>(
+fn filter_setter<S: 'static>(
     handle: reload::Handle<EnvFilter, S>,
 ) -> Box<dyn Fn(EnvFilter) + Send + Sync> {
     Box::new(move |filter| {

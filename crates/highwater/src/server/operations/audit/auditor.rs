@@ -26,11 +26,11 @@ use crate::server::operations::Operations;
 use crate::server::operations::caller::{Caller, LocalApi};
 use crate::server::operations::sink_view::SinkView;
 
-/// The member of a stored audit with its ledger. Another format needs another name, so that a
-/// release which cannot read it begins again.
+/// The JSON member of a stored audit that holds its ledger: the cursors and results for each table. A new
+/// format needs a new name, so that a release which cannot read it restarts the audit.
 const LEDGER: &str = "ledger";
 
-/// The facts whose change gives a failed step, or a rejected login, another attempt.
+/// The settings and task start times. When they change, a failed step or a rejected login is retried.
 #[derive(Default)]
 struct Circumstances {
     /// The settings of the source and of the sink.
@@ -111,7 +111,7 @@ impl Auditor {
             self.sessions.close();
         }
 
-        // A step can wait for long, so changed settings void the stored result before it begins.
+        // Store first: changed settings invalidate the stored result, and the step can take a long time.
         self.store(&view).await?;
 
         let now = Timestamp::now().as_millisecond();
@@ -134,7 +134,7 @@ impl Auditor {
         stored.as_ref().map(Arc::as_ptr) == self.stored.as_ref().map(Arc::as_ptr)
     }
 
-    /// Takes over the stored state and the current settings.
+    /// Reloads the stored state if it has changed, and adapts the audit to the current settings and statuses.
     fn refresh(&mut self, source: Option<&str>, sink_settings: Settings) {
         if !self.is_current() {
             self.load();
@@ -171,6 +171,7 @@ impl Auditor {
         if let Some(source) = worker.summary(source) {
             self.is_changed |= self.ledger.note_doubts(&source.status);
             let complaints = count_complaints(&source.status);
+            // The tables are listed again whenever the number of the source's warnings and stale tables changes.
             if std::mem::replace(&mut self.complaints, complaints) != complaints {
                 relist(&mut self.ledger);
             }

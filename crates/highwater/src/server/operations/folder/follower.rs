@@ -18,7 +18,7 @@ use super::{Caller, FileAttempt, FollowedFile, LocalApi, pipeline_files, unappli
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The time that the leader has to find the same file, and to say so.
+/// The time that the leader gets to find and report the same file before it counts as missing.
 const GRACE: Duration = Duration::from_secs(8);
 
 /// The comparison of this server's folder with the leader's.
@@ -56,9 +56,10 @@ impl FollowerCheck {
         mut files: BTreeMap<PathBuf, FollowedFile>,
     ) {
         let worker = &caller.operations.worker;
-        let own: BTreeSet<_> = files.values().map(fingerprint).collect();
-        let of_leader = files_of_leader(worker).unwrap_or_default();
-        files.retain(|_, file| !worker.leads() && !of_leader.contains(&fingerprint(file)));
+        let own_fingerprints: BTreeSet<_> = files.values().map(fingerprint).collect();
+        let leader_fingerprints = files_of_leader(worker).unwrap_or_default();
+        files
+            .retain(|_, file| !worker.leads() && !leader_fingerprints.contains(&fingerprint(file)));
 
         self.lacking.retain(|path, _| files.contains_key(path));
         self.problems.clear();
@@ -89,7 +90,7 @@ impl FollowerCheck {
             }
             self.problems.push(problem);
         }
-        share_files(worker, own, by_pipeline);
+        share_files(worker, own_fingerprints, by_pipeline);
     }
 }
 
@@ -99,6 +100,8 @@ fn fingerprint(file: &FollowedFile) -> String {
     format!("{} {:04x}", file.name.as_deref().unwrap_or_default(), hash & 0xffff)
 }
 
+/// Fails unless this version of the file is the one that was last applied.
+///
 /// Does not log in to a database, because the attempts of several servers could lock an account.
 async fn require_applied(
     caller: &Caller,
