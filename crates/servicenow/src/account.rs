@@ -22,12 +22,12 @@ const REMEMBERED: Duration = Duration::from_secs(60);
 /// The login state of one set of credentials, shared by all clients that use them.
 #[derive(Default)]
 pub(crate) struct Account {
-    state: Mutex<State>,
+    state: Mutex<LoginState>,
     trial: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-enum State {
+enum LoginState {
     #[default]
     Unknown,
     Accepted(Instant),
@@ -50,10 +50,12 @@ impl Account {
         Ok((!self.is_accepted(created)?).then_some(trial))
     }
 
+    /// Returns true if the credentials were accepted since `created`. Fails if they were recently rejected, and the
+    /// client was created before that or within [`SAME_START`] of it.
     fn is_accepted(&self, created: Instant) -> Result<bool, Refusal> {
         match &*self.state.lock() {
-            State::Accepted(at) => Ok(*at >= created),
-            State::Rejected(at, refusal)
+            LoginState::Accepted(at) => Ok(*at >= created),
+            LoginState::Rejected(at, refusal)
                 if created < *at + SAME_START && at.elapsed() < REMEMBERED =>
             {
                 Err(refusal.clone())
@@ -63,23 +65,23 @@ impl Account {
     }
 
     pub(crate) fn accept(&self) {
-        *self.state.lock() = State::Accepted(Instant::now());
+        *self.state.lock() = LoginState::Accepted(Instant::now());
     }
 
     pub(crate) fn reject(&self, refusal: &Refusal) {
-        *self.state.lock() = State::Rejected(Instant::now(), refusal.clone());
+        *self.state.lock() = LoginState::Rejected(Instant::now(), refusal.clone());
     }
 
     /// Marks the credentials as unverified, so that only one request tries them next. Called after
     /// a 401 for credentials that worked before.
     pub(crate) fn doubt(&self) {
         let mut state = self.state.lock();
-        if matches!(*state, State::Accepted(_)) {
-            *state = State::Unknown;
+        if matches!(*state, LoginState::Accepted(_)) {
+            *state = LoginState::Unknown;
         }
     }
 
     pub(crate) fn was_recently_rejected(&self) -> bool {
-        matches!(*self.state.lock(), State::Rejected(at, _) if at.elapsed() < REMEMBERED)
+        matches!(*self.state.lock(), LoginState::Rejected(at, _) if at.elapsed() < REMEMBERED)
     }
 }

@@ -17,7 +17,7 @@ use crate::row::{self, Row};
 use crate::transport::Unanswered;
 
 /// Maximum number of characters that are kept from an error message of the ServiceNow instance.
-const EXCERPT: usize = 500;
+const MAX_EXCERPT_CHARS: usize = 500;
 
 /// Upper limit for a `Retry-After` delay.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(86_400);
@@ -128,17 +128,20 @@ impl Answer {
     }
 
     /// Returns the row count from a response of ServiceNow's Aggregate API.
-    pub(crate) fn counted(self) -> Result<usize, Fault> {
+    pub(crate) fn aggregate_count(self) -> Result<usize, Fault> {
         let result: Value = self.parse()?;
-        result["stats"]["count"].as_str().and_then(|count| count.parse().ok()).ok_or_else(misshapen)
+        result["stats"]["count"]
+            .as_str()
+            .and_then(|count| count.parse().ok())
+            .ok_or_else(malformed_response)
     }
 
     pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Fault> {
-        serde_json::from_slice(&self.result).map_err(|_| misshapen())
+        serde_json::from_slice(&self.result).map_err(|_| malformed_response())
     }
 }
 
-pub(crate) fn misshapen() -> Fault {
+pub(crate) fn malformed_response() -> Fault {
     Fault::Lost("the response does not have the format that the API specifies".to_owned())
 }
 
@@ -156,7 +159,7 @@ struct Body<'a> {
 
 impl Body<'_> {
     /// Returns the error message in the body, or `None` if the body reports no error.
-    fn complaint(&self) -> Option<String> {
+    fn error_message(&self) -> Option<String> {
         let Self { error, error_description, status, .. } = self;
         let parts = [error, error_description, &error["message"], &error["detail"]];
         let parts = parts.into_iter().filter_map(Value::as_str).filter(|part| !part.is_empty());
@@ -165,7 +168,7 @@ impl Body<'_> {
 }
 
 /// Classifies a response as a success or a fault. `redact` removes secrets from its error message.
-pub(crate) fn judge(
+pub(crate) fn classify(
     response: Response<Bytes>,
     redact: impl Fn(String) -> String,
 ) -> Result<Answer, Fault> {
@@ -175,27 +178,31 @@ pub(crate) fn judge(
     let is_object = body.trim_ascii_start().starts_with(b"{");
     let parsed: Option<Body<'_>> = serde_json::from_slice(&body).ok().filter(|_| is_object);
     if is_object && parsed.is_none() {
+        // One invalid string can make the whole body unparsable, so retry with the strings repaired.
         let repaired = row::repair(&body);
         if repaired.as_bytes() != body {
-            return judge(Response::from_parts(head, repaired.into()), redact);
+            return classify(Response::from_parts(head, repaired.into()), redact);
         }
     }
 
     let parsed = parsed.unwrap_or_default();
-    let complaint = parsed.complaint();
+    let error_message = parsed.error_message();
     let request_id = text(headers, "x-transaction-id").map(Into::into);
     // A 201 status means that the row was created, even if the body is unusable.
-    if complaint.is_none() && matches!((status, parsed.result), (200, Some(_)) | (201 | 204, _)) {
+    if error_message.is_none() && matches!((status, parsed.result), (200, Some(_)) | (201 | 204, _))
+    {
         let result = body.slice_ref(parsed.result.map_or("", RawValue::get).as_bytes());
         let count = text(headers, "x-total-count").and_then(|count| count.parse().ok());
         return Ok(Answer { status, request_id, date: date(headers, "date"), count, body, result });
     }
 
-    let is_of_the_api = complaint.is_some();
-    let has_no_rows = is_of_the_api && parsed.result.is_none_or(|it| row::is_blank(it.get()));
-    let said = complaint.map_or_else(|| strange(status, is_object).to_owned(), redact);
-    let refusal = Refusal { status, excerpt: excerpt(&said), request_id };
+    let is_api_error = error_message.is_some();
+    let has_no_rows = is_api_error && parsed.result.is_none_or(|it| row::is_blank(it.get()));
+    let message =
+        error_message.map_or_else(|| describe_unexpected(status, is_object).to_owned(), redact);
+    let refusal = Refusal { status, excerpt: excerpt(&message), request_id };
     let why = refusal.to_string();
+    // The leading space lets `TRANSIENT_WORDS` match the first word too.
     let lower = format!(" {}", refusal.excerpt.to_lowercase());
     Err(match status {
         429 if retry_after(headers).is_some() => Fault::Parked,
@@ -208,20 +215,21 @@ pub(crate) fn judge(
         504 => Fault::Cancelled(why),
         408 | 499 => Fault::Lost(why),
         401 | 413 | 414 => Fault::Refused(refusal),
-        400..500 if is_of_the_api => Fault::Refused(refusal),
+        400..500 if is_api_error => Fault::Refused(refusal),
         // A proxy's 403 or 404 says nothing about the row.
         400..500 => Fault::NotDone(why),
-        500 if is_of_the_api => Fault::Failed(refusal),
+        500 if is_api_error => Fault::Failed(refusal),
         _ => Fault::Lost(why),
     })
 }
 
 /// Shortens a message from the instance to one line.
 pub(crate) fn excerpt(message: &str) -> String {
-    message.chars().filter(|letter| !letter.is_control()).take(EXCERPT).collect()
+    message.chars().filter(|letter| !letter.is_control()).take(MAX_EXCERPT_CHARS).collect()
 }
 
-const fn strange(status: u16, is_object: bool) -> &'static str {
+/// Describes a failed response whose body has no error message.
+const fn describe_unexpected(status: u16, is_object: bool) -> &'static str {
     match status {
         200 if is_object => "the JSON response is truncated or has no result",
         202 => "the request was queued and may never be processed",
@@ -257,7 +265,7 @@ mod tests {
 
     fn judged(status: u16, body: &'static str) -> Result<Answer, Fault> {
         let response = Response::builder().status(status).body(body.into()).unwrap();
-        judge(response, |text| text.replace("sesame", "***"))
+        classify(response, |text| text.replace("sesame", "***"))
     }
 
     #[test]

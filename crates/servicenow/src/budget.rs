@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The time whose requests may be sent without a pause.
+/// The size of a burst: the budget of this much time may be spent at once.
 const BURST: Duration = Duration::from_secs(300);
 
 /// The time until which the requests so far have used up the budget.
@@ -21,6 +21,7 @@ impl Budget {
         let pause = {
             let mut spent = self.0.lock();
             let now = Instant::now();
+            // Each request moves the time forward by its share of an hour.
             let until = spent.map_or(now, |until| until.max(now)) + HOUR / per_hour.max(1);
             spent.insert(until).duration_since(now).saturating_sub(BURST)
         };

@@ -49,14 +49,14 @@ impl Call {
     /// Adds a query parameter, unless its value is empty.
     pub(crate) fn with(mut self, name: &str, value: impl Display) -> Self {
         let value = value.to_string();
-        let joint = if self.target.contains('?') { "&" } else { "?" };
+        let separator = if self.target.contains('?') { "&" } else { "?" };
         if !value.is_empty() {
-            self.target.extend([joint, &pair(name, &value)]);
+            self.target.extend([separator, &pair(name, &value)]);
         }
         self
     }
 
-    pub(crate) fn sending(self, json: impl Display) -> Self {
+    pub(crate) fn with_body(self, json: impl Display) -> Self {
         Self { body: json.to_string().into(), ..self }
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::account::Account;
-use crate::answer::{self, Answer, Fault, Refusal, misshapen};
+use crate::answer::{self, Answer, Fault, Refusal, malformed_response};
 use crate::backoff::Backoff;
 use crate::budget::Budget;
 use crate::call::{Call, JSON};
@@ -33,11 +33,11 @@ pub(crate) struct Client {
     gate: Arc<Gate>,
     account: Arc<Account>,
     created: Instant,
-    at_once: Arc<Semaphore>,
+    max_in_flight: Arc<Semaphore>,
     token: tokio::sync::Mutex<Option<Token>>,
     clock: Mutex<Clock>,
     /// The error of the last request, or `None` if it succeeded.
-    trouble: Mutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
 }
 
 /// Permission to send one request, under both the instance's and the client's concurrency limits.
@@ -53,10 +53,10 @@ impl Client {
         gate: Arc<Gate>,
         account: Arc<Account>,
         counters: Counters,
-        at_once: usize,
+        max_in_flight: usize,
     ) -> Self {
-        let at_once = Arc::new(Semaphore::new(at_once));
-        let (token, clock, trouble) = Default::default();
+        let max_in_flight = Arc::new(Semaphore::new(max_in_flight));
+        let (token, clock, last_error) = Default::default();
         let created = Instant::now();
         Self {
             connection,
@@ -66,10 +66,10 @@ impl Client {
             gate,
             account,
             created,
-            at_once,
+            max_in_flight,
             token,
             clock,
-            trouble,
+            last_error,
         }
     }
 
@@ -85,13 +85,13 @@ impl Client {
     }
 
     /// Describes the remaining `Retry-After` wait, or returns `None` if requests may be sent.
-    pub(crate) fn parking(&self) -> Option<String> {
+    pub(crate) fn retry_after_note(&self) -> Option<String> {
         let left = self.gate.parked_for()?.as_secs() + 1;
         Some(format!("waiting another {left} s, as the instance requested with Retry-After"))
     }
 
-    pub(crate) fn trouble(&self) -> Option<String> {
-        self.trouble.lock().clone()
+    pub(crate) fn last_error(&self) -> Option<String> {
+        self.last_error.lock().clone()
     }
 
     /// Sends a list request with retries. Returns the rows, and their count before access rules are
@@ -131,17 +131,18 @@ impl Client {
 
     /// Waits until the concurrency limits allow a request, then makes one attempt to send `call`.
     pub(crate) async fn ask(&self, call: &Call) -> Result<Answer, Fault> {
-        self.ask_in(&self.turn().await, call).await
+        self.send_with_permit(&self.acquire_permit().await, call).await
     }
 
-    pub(crate) async fn turn(&self) -> RequestPermit {
+    /// Waits for the budget, both concurrency limits and any `Retry-After` time.
+    pub(crate) async fn acquire_permit(&self) -> RequestPermit {
         if let Some((budget, per_hour)) = &self.budget {
             budget.spend(*per_hour).await;
         }
         // The semaphore is never closed.
-        let _own = Arc::clone(&self.at_once).acquire_owned().await.ok();
+        let _own = Arc::clone(&self.max_in_flight).acquire_owned().await.ok();
         let _of_instance = self.gate.enter(self.connection.permits).await;
-        self.unparked().await;
+        self.wait_for_retry_after().await;
         RequestPermit { _of_instance, _own }
     }
 
@@ -149,38 +150,45 @@ impl Client {
     ///
     /// A 401 response is retried once if the OAuth token may have been revoked, or if the
     /// credentials worked before.
-    pub(crate) async fn ask_in(&self, _: &RequestPermit, call: &Call) -> Result<Answer, Fault> {
+    pub(crate) async fn send_with_permit(
+        &self,
+        _: &RequestPermit,
+        call: &Call,
+    ) -> Result<Answer, Fault> {
         let has_token = matches!(self.connection.login.scheme, Scheme::OAuth(_));
         let mut refused = None;
         loop {
             let trial = self.account.admit(self.created).await;
             let trial = trial.map_err(|refusal| Fault::Fatal(Error::Login(refusal)))?;
             let credential = match self.credential(refused.as_deref()).await {
-                Err(Fault::Fatal(Error::Login(refusal))) => return Err(self.rejected(refusal)),
+                Err(Fault::Fatal(Error::Login(refusal))) => return Err(self.fail_login(refusal)),
                 credential => credential?,
             };
             let head = self.head(call, &credential);
             let refusal = match self.exchange(head, call.body.clone(), &credential).await {
                 Err(Fault::Refused(refusal)) if refusal.status == 401 => refusal,
                 outcome => {
+                    // Any answer other than a 401, even a rejection, shows that the credentials are valid.
                     if trial.is_some() && matches!(outcome, Ok(_) | Err(Fault::Refused(_))) {
                         self.account.accept();
                     }
-                    return outcome.inspect(|answer| self.heard(answer));
+                    return outcome.inspect(|answer| self.record_success(answer));
                 }
             };
+
+            // `trial` is `None` if the credentials have worked before.
             if refused.is_none() && (has_token || trial.is_none()) {
                 self.account.doubt();
                 refused = Some(credential);
-            } else if has_token && self.has_run_out(&credential).await {
+            } else if has_token && self.is_token_expired(&credential).await {
                 return Err(Fault::NotDone("the token expired during the request".to_owned()));
             } else {
-                return Err(self.rejected(refusal));
+                return Err(self.fail_login(refusal));
             }
         }
     }
 
-    fn rejected(&self, refusal: Refusal) -> Fault {
+    fn fail_login(&self, refusal: Refusal) -> Fault {
         self.account.reject(&refusal);
         Fault::Fatal(Error::Login(refusal))
     }
@@ -195,10 +203,10 @@ impl Client {
         }
     }
 
-    fn heard(&self, answer: &Answer) {
+    fn record_success(&self, answer: &Answer) {
         self.gate.succeeded();
         if let Some(date) = answer.date {
-            self.clock.lock().hear(date);
+            self.clock.lock().observe_date(date);
         }
     }
 
@@ -210,16 +218,16 @@ impl Client {
     ) -> Result<Answer, Fault> {
         let request = head.header("accept", JSON).body(body);
         let request = request.map_err(|error| Fault::NotDone(error.to_string()))?;
-        self.unparked().await;
+        self.wait_for_retry_after().await;
         let outcome = match timeout(self.connection.timeout, self.transport.send(request)).await {
-            Ok(Ok(response)) => self.judge(response, credential),
+            Ok(Ok(response)) => self.classify(response, credential),
             Ok(Err(unanswered)) => Err(unanswered.into()),
             Err(_) => {
                 Err(Fault::Cancelled("no response within snow.http.request.timeout.ms".to_owned()))
             }
         };
         self.counters.request(&outcome);
-        *self.trouble.lock() = outcome.as_ref().err().map(Fault::to_string);
+        *self.last_error.lock() = outcome.as_ref().err().map(Fault::to_string);
         outcome
     }
 
@@ -227,7 +235,7 @@ impl Client {
     ///
     /// A 429 status lowers the concurrency limit if adaptive throttling is enabled. A `Retry-After`
     /// header on a 429 or 503 response pauses all requests to the instance.
-    pub(crate) fn judge(
+    pub(crate) fn classify(
         &self,
         response: Response<Bytes>,
         credential: &str,
@@ -239,10 +247,10 @@ impl Client {
         if let (429 | 503, Some(time)) = (status, answer::retry_after(response.headers())) {
             self.gate.park(time);
         }
-        answer::judge(response, |text| self.connection.login.redact(text, credential))
+        answer::classify(response, |text| self.connection.login.redact(text, credential))
     }
 
-    async fn unparked(&self) {
+    async fn wait_for_retry_after(&self) {
         while let Some(left) = self.gate.parked_for() {
             self.counters.add(counters::PARKED, left.as_secs_f64().round() as usize);
             sleep(left).await;
@@ -260,18 +268,20 @@ impl Client {
             Scheme::Certificate => return Ok(String::new()),
             Scheme::OAuth(oauth) => oauth,
         };
-        let mut held = self.token.lock().await;
-        let holds = |token: &&Token| Instant::now() < token.until && refused != Some(&token.bearer);
-        if let Some(token) = held.as_ref().filter(holds) {
+        let mut cached = self.token.lock().await;
+        let is_usable =
+            |token: &&Token| Instant::now() < token.until && refused != Some(&token.bearer);
+        if let Some(token) = cached.as_ref().filter(is_usable) {
             return Ok(token.bearer.clone());
         }
 
-        let refresh = held.take().and_then(|token| token.refresh);
+        let refresh = cached.take().and_then(|token| token.refresh);
         let token = match self.fetch_token(oauth, refresh.as_deref()).await {
+            // If the refresh token is rejected, fall back to the configured grant.
             Err(Fault::Fatal(_)) if refresh.is_some() => self.fetch_token(oauth, None).await,
             outcome => outcome,
         };
-        Ok(held.insert(token?).bearer.clone())
+        Ok(cached.insert(token?).bearer.clone())
     }
 
     /// Returns the most recently used value of the credential header.
@@ -282,9 +292,9 @@ impl Client {
         }
     }
 
-    async fn has_run_out(&self, credential: &str) -> bool {
-        let holds = |token: &Token| token.bearer == credential && Instant::now() < token.until;
-        !self.token.lock().await.as_ref().is_some_and(holds)
+    async fn is_token_expired(&self, credential: &str) -> bool {
+        let is_valid = |token: &Token| token.bearer == credential && Instant::now() < token.until;
+        !self.token.lock().await.as_ref().is_some_and(is_valid)
     }
 
     async fn fetch_token(&self, oauth: &OAuth, refresh: Option<&str>) -> Result<Token, Fault> {
@@ -293,7 +303,8 @@ impl Client {
         let unsigned = || Fault::NotDone("cannot sign the JWT".to_owned());
         let (form, secret) = oauth.form(refresh).ok_or_else(unsigned)?;
         let answer = self.exchange(head, form.into(), &secret).await;
-        let token = answer.and_then(|answer| Token::parse(&answer.body).ok_or_else(misshapen));
+        let token =
+            answer.and_then(|answer| Token::parse(&answer.body).ok_or_else(malformed_response));
         token.map_err(|fault| match fault {
             Fault::Refused(refusal) => Fault::Fatal(Error::Login(refusal)),
             Fault::Parked => Fault::Parked,

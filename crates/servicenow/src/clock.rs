@@ -47,7 +47,7 @@ pub(crate) struct Clock(VecDeque<(Duration, Instant)>);
 
 impl Clock {
     /// Records the `Date` header of a response that has just arrived.
-    pub(crate) fn hear(&mut self, date: SystemTime) {
+    pub(crate) fn observe_date(&mut self, date: SystemTime) {
         self.0.truncate(READINGS - 1);
         self.0.push_front((date.duration_since(UNIX_EPOCH).unwrap_or_default(), Instant::now()));
     }
@@ -56,7 +56,8 @@ impl Clock {
     /// instance's nodes disagree, the earliest time is used. Returns `None` before the first
     /// response.
     pub(crate) fn now(&self) -> Option<Second> {
-        let slowest = self.0.iter().map(|(date, heard)| *date + heard.elapsed()).min()?;
+        let slowest =
+            self.0.iter().map(|(date, received_at)| *date + received_at.elapsed()).min()?;
         slowest.as_secs().try_into().ok().map(Second)
     }
 }

@@ -32,7 +32,7 @@ const RENAMED: &[(&str, &str)] = &[
 
 /// The Kafka Connect configuration keys that are copied unchanged, separated by spaces. Keys below
 /// them, such as `transforms.x.type`, are copied too.
-const KEPT: &str = "name tasks topics key.converter value.converter header.converter transforms predicates \
+const COPIED: &str = "name tasks topics key.converter value.converter header.converter transforms predicates \
                     errors topic.creation producer.override consumer.override behavior.on.api.errors";
 
 /// The keys of Confluent's connector that have no equivalent and are dropped, separated by spaces.
@@ -76,8 +76,8 @@ pub fn translate(
     }
 
     for (key, value) in &rest {
-        if let Err(task) = new.take(key, value) {
-            new.0.tell(key, PropertyOutcome::Manual, task);
+        if let Err(manual_step) = new.translate_key(key, value) {
+            new.0.tell(key, PropertyOutcome::Manual, manual_step);
         }
     }
 
@@ -104,11 +104,11 @@ impl Translator {
         self.set("snow.sink.sys.id.value.field", "");
         self.set("snow.sink.unknown.field.behavior", "passthrough");
         let name = old.get("name").cloned().unwrap_or_default();
-        for (theirs, ours) in [("result", "success"), ("error", "error")] {
+        for (old_kind, new_kind) in [("result", "success"), ("error", "error")] {
             let topic = old
-                .remove(&format!("reporter.{theirs}.topic.name"))
-                .unwrap_or(format!("{name}-{ours}"));
-            self.set(&format!("reporter.{ours}.topic"), topic.replace("${connector}", &name));
+                .remove(&format!("reporter.{old_kind}.topic.name"))
+                .unwrap_or(format!("{name}-{new_kind}"));
+            self.set(&format!("reporter.{new_kind}.topic"), topic.replace("${connector}", &name));
         }
     }
 
@@ -124,11 +124,12 @@ impl Translator {
         }
     }
 
-    fn take(&mut self, key: &str, value: &str) -> Result<(), &'static str> {
+    /// Translates one key. An error says what the user must do manually.
+    fn translate_key(&mut self, key: &str, value: &str) -> Result<(), &'static str> {
         let number = || value.trim().parse::<u32>().map(u64::from).map_err(|_| "is not a number");
         let of_table = key.strip_prefix("table").and_then(|rest| rest.split_once('.'));
         if let Some((index, rest)) = of_table.filter(|(index, _)| index.parse::<u8>().is_ok()) {
-            return self.take_of_table(index, rest, value);
+            return self.translate_table_key(index, rest, value);
         }
 
         match (key, RENAMED.iter().find(|(old, _)| *old == key)) {
@@ -138,13 +139,13 @@ impl Translator {
             ("retry.max.times" | "max.retries", _) => {
                 self.set("snow.retry.max.attempts", number()? + 1)
             }
-            ("servicenow.table", _) => self.take_of_table("1", "name", value)?,
-            ("servicenow.since", _) => self.take_of_table("1", "start.timestamp", value)?,
+            ("servicenow.table", _) => self.translate_table_key("1", "name", value)?,
+            ("servicenow.since", _) => self.translate_table_key("1", "start.timestamp", value)?,
             _ if key.ends_with("view.variable.prefix") && !value.is_empty() => {
                 self.set("snow.table.t1.timestamp.field", format!("{value}_sys_updated_on"));
                 self.set("snow.table.t1.sys.id.field", format!("{value}_sys_id"));
             }
-            _ if is_below(KEPT, key) => self.set(key, value),
+            _ if is_below(COPIED, key) => self.set(key, value),
             _ if is_below(DROPPED, key) || value.is_empty() => {
                 self.0.tell(key, PropertyOutcome::Dropped, NOT_NEEDED)
             }
@@ -157,7 +158,12 @@ impl Translator {
         Ok(())
     }
 
-    fn take_of_table(&mut self, index: &str, key: &str, value: &str) -> Result<(), &'static str> {
+    fn translate_table_key(
+        &mut self,
+        index: &str,
+        key: &str,
+        value: &str,
+    ) -> Result<(), &'static str> {
         let mut set =
             |key: &str, value: &str| self.set(&format!("snow.table.t{index}.{key}"), value);
         match key {
@@ -190,6 +196,7 @@ impl Translator {
 const NOT_NEEDED: &str = "not needed";
 const UNKNOWN: &str = "has no known equivalent";
 
+/// Returns true if `key` is one of the space-separated `heads`, or starts with one and a dot.
 fn is_below(heads: &str, key: &str) -> bool {
     let mut rests = heads.split(' ').filter_map(|head| key.strip_prefix(head));
     rests.any(|rest| rest.is_empty() || rest.starts_with('.'))

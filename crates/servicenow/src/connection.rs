@@ -49,6 +49,7 @@ pub(crate) fn instance_name(url: &Url) -> String {
     [url.authority(), url.path().trim_end_matches('/')].concat()
 }
 
+/// Appends a path and query to the instance's URL, keeping that URL's own path.
 pub(crate) fn below(url: &Url, target: &str) -> String {
     format!("{}{target}", url.as_str().trim_end_matches('/'))
 }
@@ -59,8 +60,8 @@ fn url(config: &Config, key: &str) -> Result<Option<Url>, Problem> {
     let url =
         url.ok_or_else(|| Problem::new(key, "must be a URL that begins with https:// or http://"))?;
     // No path is appended to the token URL.
-    let fits_query = url.query().is_none() || key == keys::TOKEN_URL;
-    ensure(fits_query && url.fragment().is_none(), key, "must not contain ? or #")?;
+    let is_query_allowed = url.query().is_none() || key == keys::TOKEN_URL;
+    ensure(is_query_allowed && url.fragment().is_none(), key, "must not contain ? or #")?;
     ensure(
         !url.authority().contains('@'),
         key,

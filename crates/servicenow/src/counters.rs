@@ -106,6 +106,7 @@ impl Counters {
         Self(Vec::new()).by("connector", config.connector())
     }
 
+    /// Returns these labels with one more.
     pub(crate) fn by(&self, label: &'static str, value: &str) -> Self {
         Self(self.0.iter().cloned().chain([Label::new(label, value.to_owned())]).collect())
     }
@@ -120,7 +121,7 @@ impl Counters {
 
     /// Sets a table's gauges to NaN when this server stops reading the table. The server leaves
     /// gauges with the value NaN out of its metrics output.
-    pub(crate) fn gone(&self) {
+    pub(crate) fn clear_gauges(&self) {
         let of_rows = [DEDUP_KEYS, DEDUP_EXCESS, HIDDEN_COLUMNS, HIDDEN_ROWS, SCHEMA_VERSION];
         for name in [LAG, BACKFILL, PAGE_LIMIT].into_iter().chain(of_rows) {
             gauge!(name, self.0.clone()).set(f64::NAN);

@@ -80,15 +80,16 @@ impl Check {
     pub fn take(&mut self, json: &str) -> Result<(), String> {
         let value: Value = serde_json::from_str(json).map_err(|_| "is not valid JSON")?;
         let Table { id_column, time_column, .. } = &self.table;
-        let places = ["", "/payload", "/after", "/payload/after"];
+        let row_pointers = ["", "/payload", "/after", "/payload/after"];
         // A delete has no row. Its earlier records are reported as extra.
         if value.is_null() || (value["op"] == "d" && value.get("before").is_some()) {
             return Ok(());
         }
 
-        let row = places.into_iter().filter_map(|place| value.pointer(place)).find_map(|row| {
-            Some((plain(row.get(id_column)?).as_str()?, version(row, time_column)?))
-        });
+        let row =
+            row_pointers.into_iter().filter_map(|pointer| value.pointer(pointer)).find_map(|row| {
+                Some((plain(row.get(id_column)?).as_str()?, version(row, time_column)?))
+            });
         let (id, version) =
             row.ok_or_else(|| format!("is missing {id_column} or {time_column}"))?;
         let versions = self.delivered.entry(id.to_owned()).or_default();
@@ -118,38 +119,42 @@ impl Check {
         let mut reader = Reader::new(client, Arc::clone(&table), None);
         let failure = |it| table.failure(&it);
         let until = reader.open().await.map_err(failure)?.minus(grace.into());
-        let mut held = BTreeMap::new();
+        let mut table_rows = BTreeMap::new();
         while let Some(page) = reader.next_page().await.map_err(failure)? {
             for placed in page {
                 let count = placed.row().text(MOD_COUNT).and_then(|count| count.parse().ok());
-                held.insert(placed.cursor.id, (placed.cursor.second, count));
+                table_rows.insert(placed.cursor.id, (placed.cursor.second, count));
             }
-            progress(held.len());
+            progress(table_rows.len());
         }
 
         let mut report =
             Report { until: until.to_string(), duplicates: self.duplicates, ..Report::default() };
-        for (id, versions) in self.delivered.iter().filter(|(id, _)| !held.contains_key(*id)) {
+        // A row that is missing from the table is extra only if its newest record is in the compared range.
+        for (id, versions) in self.delivered.iter().filter(|(id, _)| !table_rows.contains_key(*id))
+        {
             let is_compared =
                 versions.iter().max().is_some_and(|it| (table.start..=until).contains(&it.0));
             report.extra.extend(is_compared.then(|| id.clone()));
         }
-        held.retain(|_, (second, _)| *second <= until);
-        Ok(report.of(held, &self.delivered))
+        table_rows.retain(|_, (second, _)| *second <= until);
+        Ok(report.of(table_rows, &self.delivered))
     }
 }
 
 impl Report {
     fn of(
         mut self,
-        held: BTreeMap<String, Version>,
+        table_rows: BTreeMap<String, Version>,
         delivered: &BTreeMap<String, Vec<Version>>,
     ) -> Self {
         let mut hash = Sha256::new();
-        let rows = held.len();
-        for (id, (second, count)) in held {
+        let rows = table_rows.len();
+        for (id, (second, count)) in table_rows {
             hash.update(format!("{id}\n"));
-            // Compare the count first, because a writer can backdate a row's timestamp.
+            // A record covers the row if it is at least as new. Compare the count first, because a
+            // writer can backdate a row's timestamp. If either count is missing, `or` makes both
+            // equal, and the timestamps decide.
             let covers = |it: &Version| (it.1.or(count), it.0) >= (count.or(it.1), second);
             match delivered.get(&id) {
                 None => self.missing.insert(id),

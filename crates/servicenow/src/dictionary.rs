@@ -9,9 +9,9 @@ use crate::error::Error;
 use crate::query::is_name;
 
 /// Maximum number of ancestor tables that are followed.
-const DEEPEST: usize = 32;
-const PAGE: usize = 1_000;
-const MOST_COLUMNS: usize = 20_000;
+const MAX_ANCESTORS: usize = 32;
+const PAGE_ROWS: usize = 1_000;
+const MAX_COLUMNS: usize = 20_000;
 
 /// The part of a table's definition that the user may read.
 #[derive(Debug, Default)]
@@ -67,13 +67,14 @@ impl Definition {
     async fn read_lineage(&mut self, client: &Client, table: &str) -> Result<Vec<String>, Error> {
         let mut tables = Vec::new();
         let mut next = table.to_owned();
-        while is_name(&next) && tables.len() <= DEEPEST {
+        while is_name(&next) && tables.len() <= MAX_ANCESTORS {
             let call = Call::list("sys_db_object", &format!("name={next}"), 1)
                 .with("sysparm_fields", "name,super_class,super_class.name");
             let (rows, _) = client.rows(&call).await?;
-            let Some(own) = rows.iter().find(|row| row.text("name") == Some(&next)) else { break };
+            let Some(hit) = rows.iter().find(|row| row.text("name") == Some(&next)) else { break };
             tables.push(std::mem::take(&mut next));
-            match (own.text("super_class"), own.text("super_class.name")) {
+            match (hit.text("super_class"), hit.text("super_class.name")) {
+                // An empty parent marks the base table, so the lineage is complete.
                 (Some(""), _) | (None, Some("")) => return Ok(tables),
                 (_, parent) => parent.unwrap_or_default().clone_into(&mut next),
             }
@@ -86,8 +87,8 @@ impl Definition {
         let query = format!("nameIN{}^elementISNOTEMPTY", tables.join(","));
         let mut visible = 0;
         let mut total = None;
-        for offset in (0..MOST_COLUMNS).step_by(PAGE) {
-            let call = Call::list("sys_dictionary", &format!("{query}^ORDERBYsys_id"), PAGE)
+        for offset in (0..MAX_COLUMNS).step_by(PAGE_ROWS) {
+            let call = Call::list("sys_dictionary", &format!("{query}^ORDERBYsys_id"), PAGE_ROWS)
                 .with("sysparm_offset", offset)
                 .with("sysparm_fields", "element,internal_type,active");
             let (rows, count) = client.rows(&call).await?;
@@ -101,13 +102,16 @@ impl Definition {
                 visible += 1;
             }
             total = count;
-            if count.map_or(rows.is_empty(), |count| count <= offset + PAGE) {
+            // Access rules can shorten a page, so a short page is not necessarily the last.
+            if count.map_or(rows.is_empty(), |count| count <= offset + PAGE_ROWS) {
                 break;
             }
         }
 
         if total.is_none() {
-            total = match client.read(&Call::count("sys_dictionary", &query), Answer::counted).await
+            total = match client
+                .read(&Call::count("sys_dictionary", &query), Answer::aggregate_count)
+                .await
             {
                 Err(Error::Refused(_)) => None,
                 count => Some(count?),

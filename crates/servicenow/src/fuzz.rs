@@ -25,7 +25,7 @@ fn answer(input: &[u8]) {
     let _ = Token::parse(input);
     let item = batch::item(&serde_json::from_slice(input).unwrap_or_default(), 0);
     let response = item.unwrap_or_else(|_| Response::new(Bytes::copy_from_slice(input)));
-    let _ = crate::answer::judge(response, |text| text).map(Answer::rows);
+    let _ = crate::answer::classify(response, |text| text).map(Answer::rows);
 }
 
 fn query(input: &[u8]) {

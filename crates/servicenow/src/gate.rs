@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 /// The number of successful requests after which the concurrency limit grows by one, if a 429
 /// response has lowered it.
-const RECOVERY: u32 = 50;
+const SUCCESSES_PER_INCREASE: u32 = 50;
 
 /// The limiter for concurrent requests to one ServiceNow instance. All tasks on this server share
 /// it, and it is kept when they stop.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
-    state: Mutex<State>,
+    state: Mutex<GateState>,
     /// A lock that the first waiting request holds, so that requests are admitted in order of
     /// arrival.
     queue: tokio::sync::Mutex<()>,
@@ -23,7 +23,7 @@ pub(crate) struct Gate {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct GateState {
     in_flight: usize,
     /// The reduced concurrency limit after a 429 response. `None` if the limit has never been
     /// reduced.
@@ -43,8 +43,10 @@ impl Drop for Permit {
 }
 
 impl Gate {
-    /// Waits until a request may be sent, and returns its permit. The concurrency limit is
+    /// Waits until fewer requests than the concurrency limit are in flight, and returns a permit. The limit is
     /// `permits`, or lower if the instance has recently answered 429.
+    ///
+    /// It does not wait for `Retry-After`. The caller checks [`Self::parked_for`] for that.
     pub(crate) async fn enter(self: &Arc<Self>, permits: usize) -> Permit {
         let _next = self.queue.lock().await;
         while !self.try_enter(permits) {
@@ -63,18 +65,20 @@ impl Gate {
     /// Halves the concurrency limit, to a minimum of one.
     pub(crate) fn throttle(&self, permits: usize) {
         let mut state = self.state.lock();
-        let now = permits.min(state.throttled.unwrap_or(permits));
-        (state.throttled, state.successes) = (Some((now / 2).max(1)), 0);
+        let limit = permits.min(state.throttled.unwrap_or(permits));
+        (state.throttled, state.successes) = (Some((limit / 2).max(1)), 0);
     }
 
+    /// Counts a successful request, and raises a reduced limit by one after every [`SUCCESSES_PER_INCREASE`] of them.
     pub(crate) fn succeeded(&self) {
         let mut state = self.state.lock();
-        state.successes = (state.successes + 1) % RECOVERY;
+        state.successes = (state.successes + 1) % SUCCESSES_PER_INCREASE;
         if state.successes == 0 {
             state.throttled = state.throttled.map(|permits| permits + 1);
         }
     }
 
+    /// Pauses all requests for `time`, unless they are already paused for longer.
     pub(crate) fn park(&self, time: Duration) {
         let mut state = self.state.lock();
         state.parked_until = state.parked_until.max(Some(Instant::now() + time));

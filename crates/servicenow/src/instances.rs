@@ -21,7 +21,7 @@ type Shared<K, V> = Arc<Mutex<HashMap<K, V>>>;
 /// limits. Cloning does not copy the state.
 #[derive(Clone)]
 pub struct Instances {
-    way: TransportKind,
+    transport_kind: TransportKind,
     /// Request limiters, by host and port.
     gates: Shared<String, Arc<Gate>>,
     /// The request budgets of comparisons, by host and port.
@@ -46,23 +46,27 @@ impl Instances {
     /// Creates the state for instances reached over HTTP. Certificate files must be inside the
     /// `allowed` folders.
     pub fn new(allowed: AllowedPaths) -> Self {
-        Self::by(TransportKind::Http(allowed))
+        Self::with_transport(TransportKind::Http(allowed))
     }
 
     /// Creates the state for instances reached through a custom transport, such as a simulator.
     /// Backoff has no random jitter, so that runs are reproducible.
     pub fn over(transport: Arc<dyn Transport>) -> Self {
-        Self::by(TransportKind::Given(transport))
+        Self::with_transport(TransportKind::Given(transport))
     }
 
-    fn by(way: TransportKind) -> Self {
+    fn with_transport(transport_kind: TransportKind) -> Self {
         let (gates, budgets, accounts, warnings, unsettled) = Default::default();
-        Self { way, gates, budgets, accounts, warnings, unsettled }
+        Self { transport_kind, gates, budgets, accounts, warnings, unsettled }
     }
 
-    /// Returns a client that has at most `at_once` requests in flight.
-    pub(crate) fn client(&self, config: &Config, at_once: usize) -> Result<Arc<Client>, Problem> {
-        self.new_client(config, at_once).map(Arc::new)
+    /// Returns a client that has at most `max_in_flight` requests in flight.
+    pub(crate) fn client(
+        &self,
+        config: &Config,
+        max_in_flight: usize,
+    ) -> Result<Arc<Client>, Problem> {
+        self.new_client(config, max_in_flight).map(Arc::new)
     }
 
     /// Returns a client whose requests count toward the instance's budget for comparisons.
@@ -78,9 +82,9 @@ impl Instances {
         Ok(Arc::new(client))
     }
 
-    fn new_client(&self, config: &Config, at_once: usize) -> Result<Client, Problem> {
+    fn new_client(&self, config: &Config, max_in_flight: usize) -> Result<Client, Problem> {
         let mut connection = Connection::read(config)?;
-        let transport = match &self.way {
+        let transport = match &self.transport_kind {
             TransportKind::Http(allowed) => Arc::new(Http::new(config, allowed)?),
             TransportKind::Given(transport) => {
                 connection.retries.jitter = || 0.5;
@@ -90,8 +94,9 @@ impl Instances {
         let authority = connection.url.authority().to_owned();
         let gate = Arc::clone(self.gates.lock().entry(authority).or_default());
         let mut accounts = self.accounts.lock();
+        // Forget the accounts that no client uses, unless their rejection must still be remembered.
         accounts.retain(|_, it| Arc::strong_count(it) > 1 || it.was_recently_rejected());
         let account = Arc::clone(accounts.entry(connection.login.digest).or_default());
-        Ok(Client::new(connection, transport, gate, account, Counters::of(config), at_once))
+        Ok(Client::new(connection, transport, gate, account, Counters::of(config), max_in_flight))
     }
 }

@@ -146,6 +146,6 @@ pub(crate) fn choice<T: DeserializeOwned>(config: &Config, key: &str) -> Result<
     serde_json::from_value(name.into()).map_err(|error| Problem::new(key, error.to_string()))
 }
 
-pub(crate) fn ensure(holds: bool, key: &str, otherwise: &str) -> Result<(), Problem> {
-    if holds { Ok(()) } else { Err(Problem::new(key, otherwise)) }
+pub(crate) fn ensure(condition: bool, key: &str, message: &str) -> Result<(), Problem> {
+    if condition { Ok(()) } else { Err(Problem::new(key, message)) }
 }

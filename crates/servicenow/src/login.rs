@@ -14,12 +14,12 @@ use crate::jwt::Signer;
 use crate::keys::{self, ensure};
 
 /// The time before an OAuth token expires at which a new token is requested.
-const EARLY: Duration = Duration::from_secs(30);
+const RENEWAL_MARGIN: Duration = Duration::from_secs(30);
 
 /// Lifetime of a token in seconds, if the token response states none. A stated lifetime is capped
-/// at `LONGEST_LIFETIME`.
-const LIFETIME: u64 = 1_800;
-const LONGEST_LIFETIME: u64 = 86_400;
+/// at `MAX_LIFETIME`.
+const DEFAULT_LIFETIME: u64 = 1_800;
+const MAX_LIFETIME: u64 = 86_400;
 
 const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 
@@ -65,17 +65,24 @@ impl Login {
             "oauth2" => Scheme::OAuth(OAuth::read(config, token_url)?),
             "certificate" => needed(config, keys::KEYSTORE).map(|_| Scheme::Certificate)?,
             _ => {
-                let both = [needed(config, keys::USERNAME)?, needed(config, keys::PASSWORD)?];
-                Scheme::Fixed(format!("Basic {}", BASE64_STANDARD.encode(both.join(":"))))
+                let user_and_password =
+                    [needed(config, keys::USERNAME)?, needed(config, keys::PASSWORD)?];
+                Scheme::Fixed(format!(
+                    "Basic {}",
+                    BASE64_STANDARD.encode(user_and_password.join(":"))
+                ))
             }
         };
+
         let secrets = [keys::PASSWORD, keys::API_KEY, keys::CLIENT_SECRET, keys::PROXY_PASSWORD];
         let secrets = secrets.into_iter().filter_map(|key| config.given(key));
+        // Each secret is also masked in its percent-encoded form. `split_off(1)` removes the pair's `=`.
         let secrets = secrets.flat_map(|it| [it.to_owned(), pair("", it).split_off(1)]).collect();
+
         let prefixes = ["snow.url", "snow.auth.", "snow.oauth.", "snow.tls.keystore."];
-        let own = config.keys().filter(|key| prefixes.iter().any(|it| key.starts_with(it)));
-        let own: Vec<_> = own.map(|key| config.text(key)).collect();
-        Ok(Self { scheme, header, digest: Sha256::digest(own.join("\0")).into(), secrets })
+        let identity = config.keys().filter(|key| prefixes.iter().any(|it| key.starts_with(it)));
+        let identity: Vec<_> = identity.map(|key| config.text(key)).collect();
+        Ok(Self { scheme, header, digest: Sha256::digest(identity.join("\0")).into(), secrets })
     }
 
     /// Removes secrets from an error message that ServiceNow returned. Both the configured secrets
@@ -135,13 +142,13 @@ impl Token {
         let body: Value = serde_json::from_slice(body).ok()?;
         let seconds =
             body["expires_in"].as_u64().or_else(|| body["expires_in"].as_str()?.parse().ok());
-        let life = Duration::from_secs(seconds.unwrap_or(LIFETIME).min(LONGEST_LIFETIME));
+        let life = Duration::from_secs(seconds.unwrap_or(DEFAULT_LIFETIME).min(MAX_LIFETIME));
         Some(Self {
             bearer: format!("Bearer {}", body["access_token"].as_str()?),
             refresh: body["refresh_token"].as_str().map(str::to_owned),
             // Use at least half the lifetime. The instance returns the same token until it expires,
             // so fetching one per request would be pointless.
-            until: Instant::now() + life.saturating_sub(EARLY).max(life / 2),
+            until: Instant::now() + life.saturating_sub(RENEWAL_MARGIN).max(life / 2),
         })
     }
 }

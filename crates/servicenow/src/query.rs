@@ -78,14 +78,14 @@ impl Term {
         let Self { column, test } = self;
         let searches =
             ["LIKE", "NOT LIKE", "STARTSWITH", "ENDSWITH", "*", "!*", "%", "CONTAINS", "DOES"];
-        let of_dates = ["ON", "NOTON", "RELATIVE", "DATEPART", "MORETHAN", "LESSTHAN"];
+        let date_operators = ["ON", "NOTON", "RELATIVE", "DATEPART", "MORETHAN", "LESSTHAN"];
         let between = || test.strip_prefix("BETWEEN")?.split('@').next();
         match test.strip_prefix(['<', '>']).map(|it| it.trim_start_matches('=')).or_else(between) {
             Some(value) => format!("{column}<{value}^{column}>{value}"),
             None if searches.iter().any(|operator| test.starts_with(operator)) => {
                 format!("{column}LIKEa^{column}NOT LIKEa")
             }
-            None if of_dates.iter().any(|operator| test.starts_with(operator)) => {
+            None if date_operators.iter().any(|operator| test.starts_with(operator)) => {
                 format!("{column}<2000-01-01^{column}>2001-01-01")
             }
             None => format!("{column}ISEMPTY^{column}ISNOTEMPTY"),
@@ -125,7 +125,7 @@ impl BaseQuery {
 
     fn add_branch(&mut self, text: &str) -> Result<(), String> {
         let mut branch = Branch::default();
-        let mut open = Vec::new();
+        let mut open_blocks = Vec::new();
         // GROUPBY only arranges a list on the screen.
         let has_effect = |term: &&str| !matches!(*term, "" | "EQ") && !term.starts_with("GROUPBY");
         for term in text.split('^').filter(has_effect) {
@@ -144,15 +144,19 @@ impl BaseQuery {
 
             let condition = term.strip_prefix("OR").unwrap_or(&term);
             let condition = condition.strip_prefix("GOTO").unwrap_or(condition);
-            open.extend(["RLQUERY", "SUBQUERY"].into_iter().find(|it| condition.starts_with(it)));
-            if open.is_empty() {
+            // The terms between RLQUERY or SUBQUERY and its END are about another table, so they are not parsed.
+            open_blocks
+                .extend(["RLQUERY", "SUBQUERY"].into_iter().find(|it| condition.starts_with(it)));
+            if open_blocks.is_empty() {
                 self.add_condition(condition)?;
             }
-            open.pop_if(|name| term.strip_prefix("END") == Some(*name));
+            open_blocks.pop_if(|name| term.strip_prefix("END") == Some(*name));
             branch.own.extend([&term, "^"]);
         }
         self.branches.push(branch);
-        open.pop().map_or(Ok(()), |name| Err(format!("has {name} without a matching END{name}")))
+        open_blocks
+            .pop()
+            .map_or(Ok(()), |name| Err(format!("has {name} without a matching END{name}")))
     }
 
     fn add_condition(&mut self, condition: &str) -> Result<(), String> {

@@ -46,6 +46,7 @@ pub(crate) fn repair(json: &[u8]) -> String {
             |at: usize| u16::from_str_radix(rest.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
         let (length, replacement) = match first {
             '\\' if is_in_string => match (unit(0), unit(6)) {
+                // A complete surrogate pair is kept, half of one is replaced, and any other escape is copied.
                 (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => (12, None),
                 (Some(0xD800..=0xDFFF), _) => (6, Some(char::REPLACEMENT_CHARACTER.to_string())),
                 _ => (1 + rest[1..].chars().next().map_or(0, char::len_utf8), None),

@@ -38,9 +38,9 @@ pub struct Request<'a> {
 }
 
 /// A source's tables with their stored offsets.
-pub struct Snapshots(Vec<Stored>);
+pub struct Snapshots(Vec<StoredTable>);
 
-struct Stored {
+struct StoredTable {
     table: Table,
     partition: Value,
     offset: Offset,
@@ -59,13 +59,15 @@ impl Snapshots {
     /// Fails if a table's configuration or offset is invalid.
     pub fn new(properties: &BTreeMap<String, String>, entries: &[Value]) -> Result<Self, Problem> {
         // Other keys may hold references, which only the server can resolve.
-        let mut own = properties.clone();
-        own.retain(|key, _| match key.strip_prefix(PREFIX).and_then(|it| it.split_once('.')) {
-            Some((_, name)) => IDENTIFYING.contains(&name),
-            None => key == "snow.tables" || key == keys::URL,
+        let mut identifying = properties.clone();
+        identifying.retain(|key, _| {
+            match key.strip_prefix(PREFIX).and_then(|it| it.split_once('.')) {
+                Some((_, name)) => IDENTIFYING.contains(&name),
+                None => key == "snow.tables" || key == keys::URL,
+            }
         });
         let config = ServiceNowSource::definition()
-            .parse(&own, &[])
+            .parse(&identifying, &[])
             .map_err(|mut problems| problems.swap_remove(0))?;
         // The server completes a partition that lacks the instance.
         let has_url = instance_url(&config).is_ok();
@@ -82,7 +84,7 @@ impl Snapshots {
                 Problem::new(&table.alias, format!("has an invalid offset: {why}"))
             })?;
             let partition = entry.map_or_else(|| partition.into(), |it| it["partition"].clone());
-            Ok(Stored { table, partition, offset })
+            Ok(StoredTable { table, partition, offset })
         };
         Table::all(&config)?.into_iter().map(stored).collect::<Result<_, _>>().map(Self)
     }
@@ -131,7 +133,7 @@ impl Snapshots {
 
     /// Returns the offset entries that cancel all running and waiting snapshots.
     pub fn cancel(&self) -> Vec<Value> {
-        let cancelled = |stored: &Stored| {
+        let cancelled = |stored: &StoredTable| {
             let active = stored.offset.snapshot.clone().filter(Snapshot::is_active)?;
             Some(stored.with(Snapshot { state: SnapshotState::Cancelled, ..active }))
         };
@@ -141,7 +143,7 @@ impl Snapshots {
     /// Returns the status of each table's latest snapshot, in the JSON form that database sources
     /// also use. If `names` is not empty, only tables with those names or aliases are included.
     pub fn report(&self, names: &[String]) -> Value {
-        let entry = |stored: &Stored| {
+        let entry = |stored: &StoredTable| {
             let Snapshot { request, state, rows, hidden_rows, reason, .. } =
                 stored.offset.snapshot.as_ref()?;
             let hidden = (*hidden_rows > 0).then(|| {
@@ -157,13 +159,13 @@ impl Snapshots {
             }))
         };
         let is_wanted =
-            |it: &&Stored| names.is_empty() || names.iter().any(|name| it.is_named(name));
+            |it: &&StoredTable| names.is_empty() || names.iter().any(|name| it.is_named(name));
         let tables: Vec<_> = self.0.iter().filter(is_wanted).filter_map(entry).collect();
         json!({ "tables": tables, "pending_requests": [] })
     }
 }
 
-impl Stored {
+impl StoredTable {
     fn is_named(&self, name: &str) -> bool {
         self.table.name == name || self.table.alias == name
     }

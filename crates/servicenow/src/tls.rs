@@ -11,7 +11,7 @@ use highwater_net::tls::{self, ClientConfig, Verification, pem};
 
 use crate::keys::{KEYSTORE, KEYSTORE_TYPE, TRUSTSTORE, TRUSTSTORE_TYPE};
 
-const CONVERT: &str = "convert a Java keystore with: keytool -importkeystore -srckeystore STORE \
+const CONVERSION_HINT: &str = "convert a Java keystore with: keytool -importkeystore -srckeystore STORE \
     -destkeystore store.p12 -deststoretype PKCS12 && openssl pkcs12 -in store.p12 -nodes -out store.pem";
 
 /// Rejects a keystore or truststore file whose configured type is not PEM.
@@ -21,7 +21,7 @@ const CONVERT: &str = "convert a Java keystore with: keytool -importkeystore -sr
 pub(crate) fn check_types(config: &Config) -> Result<(), Problem> {
     for (path, kind) in [(TRUSTSTORE, TRUSTSTORE_TYPE), (KEYSTORE, KEYSTORE_TYPE)] {
         if config.given(path).is_some() && config.text(kind) != "PEM" {
-            return Err(Problem::new(kind, format!("must be PEM; {CONVERT}")));
+            return Err(Problem::new(kind, format!("must be PEM; {CONVERSION_HINT}")));
         }
     }
     Ok(())
@@ -39,7 +39,11 @@ pub(crate) fn client_config(
     let identity = match read(config, KEYSTORE, allowed)? {
         Some(pem) => {
             let chain = certificates(KEYSTORE, &pem)?;
-            Some((chain, pem::private_key(&pem).ok_or_else(|| lacks(KEYSTORE, "unencrypted key"))?))
+            Some((
+                chain,
+                pem::private_key(&pem)
+                    .ok_or_else(|| missing_pem_item(KEYSTORE, "unencrypted key"))?,
+            ))
         }
         None => None,
     };
@@ -56,11 +60,11 @@ fn read(config: &Config, key: &str, allowed: &AllowedPaths) -> Result<Option<Vec
 }
 
 fn certificates(key: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Problem> {
-    pem::certificates(pem).map_err(|_| lacks(key, "certificate"))
+    pem::certificates(pem).map_err(|_| missing_pem_item(key, "certificate"))
 }
 
-fn lacks(key: &str, what: &str) -> Problem {
-    Problem::new(key, format!("contains no {what} in PEM format; {CONVERT}"))
+fn missing_pem_item(key: &str, what: &str) -> Problem {
+    Problem::new(key, format!("contains no {what} in PEM format; {CONVERSION_HINT}"))
 }
 
 fn unusable(key: &str, error: impl Display) -> Problem {

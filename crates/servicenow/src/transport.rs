@@ -12,7 +12,7 @@ use crate::{keys, tls};
 
 /// Idle timeout of pooled HTTP connections. It is short so that a request is not sent on a
 /// connection that the server is closing. The outcome of such a request would be unknown.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why a request received no response.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl Http {
             .connect_timeout(config.millis(keys::CONNECT_TIMEOUT))
             .user_agent(config.text(keys::USER_AGENT))
             .gzip(true)
-            .pool_idle_timeout(IDLE);
+            .pool_idle_timeout(IDLE_TIMEOUT);
         let builder = proxy(config)?.into_iter().fold(builder, reqwest::ClientBuilder::proxy);
         let client =
             builder.build().map_err(|error| Problem::new(keys::USER_AGENT, causes(error)))?;

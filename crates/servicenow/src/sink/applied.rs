@@ -64,6 +64,7 @@ pub(super) fn effect(sent: &str, cell: Option<&Value>, internal_type: &str) -> E
     }
 }
 
+/// Compares two texts, ignoring white space and case. The sent text `NULL` clears a column.
 fn is_same_text(sent: &str, shown: &str) -> bool {
     let letters = |text: &str| text.split_whitespace().collect::<String>().to_lowercase();
     letters(sent) == letters(shown) || (shown.is_empty() && sent == "NULL")
@@ -110,6 +111,7 @@ fn number(text: &str) -> Option<f64> {
         "false" | "no" | "" | "null" => Some(0.0),
         text => {
             let amount = text.get(currency(text).map_or(0, |code| code.len() + 1)..)?;
+            // Commas are accepted only as thousands separators.
             let mut groups = amount.split('.').next()?.split(',').skip(1);
             let amount = groups.all(|it| it.len() == 3).then(|| amount.replace(',', ""))?;
             amount.parse().ok().filter(|it: &f64| it.abs() < 1e15)

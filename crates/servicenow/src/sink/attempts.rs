@@ -61,6 +61,7 @@ impl<'a> Attempts<'a> {
         if self.internal_errors >= self.engine.client.connection.retries.attempts.max(2) {
             let failures = self.backoff.failures();
             self.await_instance().await?;
+            // The first test request succeeded, so the instance is healthy.
             if self.backoff.failures() == failures {
                 return Ok(Sent::Refused(refusal));
             }
@@ -103,14 +104,15 @@ impl<'a> Attempts<'a> {
 
     pub(super) async fn pause(&mut self, fault: &Fault) {
         let pause = self.backoff.after(fault);
-        self.say(format!("is being retried: {fault}"), None);
+        self.report_wait(format!("is being retried: {fault}"), None);
         sleep(pause).await;
     }
 
+    /// Waits until a request with an unknown outcome can no longer be running on the instance.
     pub(super) async fn settle(&mut self, fault: &Fault) {
         let time = self.backoff.after(fault).max(self.engine.settings.settle);
         self.engine.client.counters.add(counters::SETTLES, 1);
-        self.say(
+        self.report_wait(
             format!("is waiting {time:.0?} for a write with an unknown outcome to settle: {fault}"),
             None,
         );
@@ -133,7 +135,7 @@ impl<'a> Attempts<'a> {
     pub(super) async fn settle_earlier_run(&self, until: Instant) {
         let left = until.saturating_duration_since(Instant::now());
         if !left.is_zero() {
-            self.say(
+            self.report_wait(
                 format!("is waiting {left:.0?} for writes from an earlier run to settle"),
                 Some(until),
             );
@@ -141,9 +143,9 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    fn say(&self, why: String, held_until: Option<Instant>) {
+    fn report_wait(&self, why: String, held_until: Option<Instant>) {
         tracing::info!("{} {why}", self.job.subject());
         let is_exhausted = self.backoff.is_exhausted();
-        self.engine.waits(self.job, Wait { why, is_exhausted, held_until });
+        self.engine.record_wait(self.job, Wait { why, is_exhausted, held_until });
     }
 }

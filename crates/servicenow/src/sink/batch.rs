@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::answer::{Answer, Fault, misshapen};
+use crate::answer::{Answer, Fault, malformed_response};
 use crate::call::{Call, JSON};
 use crate::client::{Client, RequestPermit};
 use crate::error::Error;
@@ -21,12 +21,12 @@ use crate::error::Error;
 /// API's 5 MB limit. Larger requests are sent alone.
 const MAX_BATCHED_BODY_BYTES: usize = 32 << 10;
 
-type Item = (Call, oneshot::Sender<Result<Answer, Fault>>);
+type QueuedCall = (Call, oneshot::Sender<Result<Answer, Fault>>);
 
 pub(super) struct Batcher {
     client: Arc<Client>,
     size: usize,
-    items: mpsc::Sender<Item>,
+    items: mpsc::Sender<QueuedCall>,
     /// The background task that groups requests into batches. Dropping it also aborts the batches
     /// in flight.
     _gatherer: JoinSet<()>,
@@ -53,28 +53,30 @@ impl Batcher {
     }
 }
 
-async fn gather(client: Arc<Client>, mut waiting: mpsc::Receiver<Item>, size: usize) {
-    let mut under_way = JoinSet::new();
+async fn gather(client: Arc<Client>, mut waiting: mpsc::Receiver<QueuedCall>, size: usize) {
+    let mut running_batches = JoinSet::new();
     while let Some(first) = waiting.recv().await {
-        let turn = client.turn().await;
+        // Requests accumulate during the wait for a permit, and then form one batch.
+        let permit = client.acquire_permit().await;
         let items = [first].into_iter().chain(std::iter::from_fn(|| waiting.try_recv().ok()));
         // A request whose caller is gone belongs to a partition that has moved to another task.
         let items = items.filter(|(_, answer)| !answer.is_closed()).take(size).collect();
-        under_way.spawn(send(Arc::clone(&client), turn, items));
-        while under_way.try_join_next().is_some() {}
+        running_batches.spawn(send(Arc::clone(&client), permit, items));
+        // Discard the handles of finished batches.
+        while running_batches.try_join_next().is_some() {}
     }
 }
 
-async fn send(client: Arc<Client>, turn: RequestPermit, items: Vec<Item>) {
+async fn send(client: Arc<Client>, permit: RequestPermit, items: Vec<QueuedCall>) {
     let (calls, waiting): (Vec<_>, Vec<_>) = items.into_iter().unzip();
     let outcomes = match &calls[..] {
         [] => return,
-        [alone] => vec![client.ask_in(&turn, alone).await],
+        [alone] => vec![client.send_with_permit(&permit, alone).await],
         _ => {
-            let body = body(client.ask_in(&turn, &batch(&calls)).await);
+            let body = body(client.send_with_permit(&permit, &batch(&calls)).await);
             let credential = client.last_credential().await;
             let outcome =
-                |id| client.judge(item(body.as_ref().map_err(Fault::clone)?, id)?, &credential);
+                |id| client.classify(item(body.as_ref().map_err(Fault::clone)?, id)?, &credential);
             (0..calls.len()).map(outcome).collect()
         }
     };
@@ -90,14 +92,14 @@ fn batch(calls: &[Call]) -> Call {
     };
     let requests: Value = calls.iter().enumerate().map(request).collect();
     Call::new(Method::POST, "v1/batch")
-        .sending(json!({ "batch_request_id": "1", "rest_requests": requests }))
+        .with_body(json!({ "batch_request_id": "1", "rest_requests": requests }))
 }
 
 fn body(outcome: Result<Answer, Fault>) -> Result<Value, Fault> {
     match outcome {
         // The batch itself was rejected, which says nothing about its rows.
         Err(Fault::Refused(refusal)) => Err(Fault::Fatal(Error::Refused(refusal))),
-        outcome => serde_json::from_slice(&outcome?.body).map_err(|_| misshapen()),
+        outcome => serde_json::from_slice(&outcome?.body).map_err(|_| malformed_response()),
     }
 }
 
@@ -106,11 +108,11 @@ pub(crate) fn item(body: &Value, id: usize) -> Result<Response<Bytes>, Fault> {
     let id = id.to_string();
     let list = |name: &str| body[name].as_array().into_iter().flatten();
     match list("serviced_requests").find(|item| item["id"] == id) {
-        Some(item) => response(item).ok_or_else(misshapen),
+        Some(item) => response(item).ok_or_else(malformed_response),
         None if list("unserviced_requests").any(|other| *other == id) => {
             Err(Fault::NotDone("the batch timed out before this request was processed".to_owned()))
         }
-        None => Err(misshapen()),
+        None => Err(malformed_response()),
     }
 }
 

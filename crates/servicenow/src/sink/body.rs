@@ -66,10 +66,14 @@ impl Mapping {
             keys::DENYLIST,
             "cannot be combined with snow.sink.field.allowlist",
         )?;
-        let own = [keys::OPERATION_HEADER, keys::TABLE_HEADER, keys::ID_VALUE_FIELD]
+        let control_fields = [keys::OPERATION_HEADER, keys::TABLE_HEADER, keys::ID_VALUE_FIELD]
             .map(|it| config.text(it).trim());
         denied.extend(
-            RESERVED.into_iter().chain(own).filter(|it| !allowed.contains(*it)).map(Into::into),
+            RESERVED
+                .into_iter()
+                .chain(control_fields)
+                .filter(|it| !allowed.contains(*it))
+                .map(Into::into),
         );
         let rename = |item: &str| {
             item.split_once(':').map(|(from, to)| (from.trim().into(), to.trim().into()))
@@ -165,7 +169,7 @@ fn json(value: &Value, schema: Option<&Schema>) -> Json {
         Value::Decimal(value) => number(without_exponent(value)),
         Value::String(text) => (&**text).into(),
         Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
-        Value::Moment(millis) => moment(*millis, schema.and_then(Logical::of)).into(),
+        Value::Moment(millis) => format_time(*millis, schema.and_then(Logical::of)).into(),
         Value::Array(items) => items.iter().map(item).collect(),
         Value::Map(entries) => {
             entries.iter().map(|(key, value)| (name(key), item(value))).collect()
@@ -176,7 +180,7 @@ fn json(value: &Value, schema: Option<&Schema>) -> Json {
     }
 }
 
-fn moment(millis: i64, logical: Option<Logical>) -> String {
+fn format_time(millis: i64, logical: Option<Logical>) -> String {
     let text = Second(millis.div_euclid(1000)).to_string();
     match (logical, text.split_once(' ')) {
         (Some(Logical::Date), Some((part, _))) | (Some(Logical::Time), Some((_, part))) => {
@@ -187,9 +191,11 @@ fn moment(millis: i64, logical: Option<Logical>) -> String {
 }
 
 fn without_exponent(decimal: &Decimal) -> String {
+    // A negative scale is expanded to trailing zeros. A scale above 255 keeps the default format.
     let Ok(places @ 1..) = u8::try_from(decimal.scale).map(usize::from) else {
         return decimal.rescaled(decimal.scale.max(0)).as_ref().unwrap_or(decimal).to_string();
     };
+    // Pad with zeros, so that a digit precedes the point. A minus sign takes one more place.
     let width = places + 1 + usize::from(decimal.unscaled < 0.into());
     let mut digits = format!("{:0width$}", decimal.unscaled);
     digits.insert(digits.len() - places, '.');

@@ -18,7 +18,7 @@ use crate::row::Row;
 
 /// Maximum length in bytes of the value by which the sink looks up an existing row
 /// (`snow.sink.correlation.field`). The value must fit into a URL.
-const LONGEST_VALUE: usize = 1_000;
+const MAX_CORRELATION_BYTES: usize = 1_000;
 
 impl Writer<'_> {
     pub(super) async fn create(&mut self, write: &Write) -> Outcome {
@@ -29,6 +29,8 @@ impl Writer<'_> {
         }
     }
 
+    /// Creates a row that cannot be looked up afterwards. After an unknown outcome, the request is repeated only
+    /// with [`Creates::Repeated`]. Otherwise the record is rejected as ambiguous.
     async fn create_blindly(&mut self, write: &Write) -> Outcome {
         let repeats = matches!(self.engine.settings.creates, Creates::Repeated);
         let imports = self.engine.settings.uses_import_sets;
@@ -65,9 +67,10 @@ impl Writer<'_> {
     /// Creates a row whose `sys_id` is derived from the record. A retry uses the same `sys_id`, so
     /// it cannot create a second row, even if the first request is still running.
     async fn create_derived(&mut self, write: &Write) -> Outcome {
-        let own = write.body.get("sys_id").filter(|id| !id.is_empty());
-        let id =
-            own.cloned().unwrap_or_else(|| derived_id(&write.table, &self.job.record.original));
+        let record_id = write.body.get("sys_id").filter(|id| !id.is_empty());
+        let id = record_id
+            .cloned()
+            .unwrap_or_else(|| derived_id(&write.table, &self.job.record.original));
         loop {
             let sent = match self.post_as(write, &id).await? {
                 Sent::Done(answer) => return Ok(Written { id: Some(id), ..answer.into() }),
@@ -83,7 +86,7 @@ impl Writer<'_> {
                     self.attempts.pause(&fault).await
                 }
                 // Another record may have created the row with this ID.
-                _ if own.is_some() => return self.update(write, &id).await,
+                _ if record_id.is_some() => return self.update(write, &id).await,
                 _ => return Ok(Written { status: 200, id: Some(id), ..Written::default() }),
             }
         }
@@ -95,7 +98,8 @@ impl Writer<'_> {
     /// An earlier create request may still be running in ServiceNow. To avoid a duplicate row, the
     /// lookup waits until all such requests must have ended.
     async fn create_correlated(&mut self, write: &Write, column: &str) -> Outcome {
-        let value = write.body.get(column).filter(|it| is_literal(it) && it.len() <= LONGEST_VALUE);
+        let value =
+            write.body.get(column).filter(|it| is_literal(it) && it.len() <= MAX_CORRELATION_BYTES);
         let unusable =
             || Rejection::Record(format!("the record has no {column} value that can be looked up"));
         let value = value.ok_or_else(unusable)?;
@@ -116,7 +120,7 @@ impl Writer<'_> {
                 }
             };
             match self.attempts.send(&call).await? {
-                Sent::Done(answer) => return Ok(bearing(answer, column, value)?.into()),
+                Sent::Done(answer) => return Ok(check_identity(answer, column, value)?.into()),
                 Sent::Refused(refusal) => return Err(Rejection::Refused(refusal).into()),
                 Sent::Unknown(fault) => self.attempts.settle(&fault).await,
             }
@@ -128,7 +132,7 @@ impl Writer<'_> {
         let mut body = write.body.clone();
         body.insert("sys_id".to_owned(), id.to_owned());
         match self.attempts.send(&self.call(Method::POST, &write.table, &body)).await? {
-            Sent::Done(answer) => bearing(answer, "sys_id", id).map(Sent::Done),
+            Sent::Done(answer) => check_identity(answer, "sys_id", id).map(Sent::Done),
             sent => Ok(sent),
         }
     }
@@ -136,7 +140,7 @@ impl Writer<'_> {
 
 /// Checks that the returned row has `value` in `column`. The instance drops a value that the user
 /// may not set, and truncates one that is too long.
-fn bearing(answer: Answer, column: &str, value: &str) -> Result<Answer, Error> {
+fn check_identity(answer: Answer, column: &str, value: &str) -> Result<Answer, Error> {
     let row = Row::parse(&answer.result);
     match row.text("sys_id").filter(|_| row.text(column) != Some(value)) {
         Some(id) => Err(Error::IdentityIgnored { id: row_data(id), column: column.to_owned() }),

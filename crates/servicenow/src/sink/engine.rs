@@ -37,7 +37,7 @@ pub(super) struct Engine {
 pub(super) struct State {
     pub(super) lanes: Lanes,
     /// The running jobs, by job number.
-    pub(super) at_work: BTreeMap<u64, Work>,
+    pub(super) running_jobs: BTreeMap<u64, Work>,
     /// Pending acknowledgements for the records sent to the success and error topics. The sink's
     /// offsets do not advance until those records are stored.
     pub(super) receipts: Vec<Receipt>,
@@ -105,19 +105,20 @@ impl Engine {
         let mut state = self.state();
         let result = change(&mut state);
         if state.failure.is_some() {
+            // A failed task starts no further jobs.
             state.lanes.drain(|_| true);
         }
-        while state.at_work.len() < self.settings.in_flight * self.settings.batch_size
+        while state.running_jobs.len() < self.settings.in_flight * self.settings.batch_size
             && let Some(job) = state.lanes.begin()
         {
             let task = tokio::spawn(Arc::clone(self).work(Arc::clone(&job)).in_current_span());
-            state.at_work.insert(job.number, Work { job, wait: None, task });
+            state.running_jobs.insert(job.number, Work { job, wait: None, task });
         }
         result
     }
 
-    pub(super) fn waits(&self, job: &Job, wait: Wait) {
-        self.state().at_work.entry(job.number).and_modify(|work| work.wait = Some(wait));
+    pub(super) fn record_wait(&self, job: &Job, wait: Wait) {
+        self.state().running_jobs.entry(job.number).and_modify(|work| work.wait = Some(wait));
     }
 
     pub(super) fn keep_receipt(&self, receipt: Option<Receipt>) {
@@ -137,14 +138,14 @@ impl Engine {
     }
 
     async fn work(self: Arc<Self>, job: Arc<Job>) {
-        let ended = AssertUnwindSafe(self.handle(&job)).catch_unwind().await;
-        let ended =
-            ended.unwrap_or_else(|_| Err(Error::Panicked.about(ErrorKind::Sink, &job.subject())));
+        let result = AssertUnwindSafe(self.handle(&job)).catch_unwind().await;
+        let result =
+            result.unwrap_or_else(|_| Err(Error::Panicked.about(ErrorKind::Sink, &job.subject())));
         // Commit promptly after a create, because redelivering a create does the most harm.
         let is_urgent = job.write.as_ref().is_ok_and(|it| it.operation == Operation::Create);
         self.change(|state| {
-            state.at_work.remove(&job.number);
-            match ended {
+            state.running_jobs.remove(&job.number);
+            match result {
                 Ok(()) => state.lanes.complete(&job),
                 Err(error) => _ = state.failure.get_or_insert(error),
             }
@@ -158,9 +159,9 @@ impl Engine {
         let mut writer =
             Writer { engine: self, job, attempts: Attempts::new(self, job), definition: None };
         match writer.write().await {
-            Ok(written) => self.written(job, written),
+            Ok(written) => self.record_success(job, written),
             Err(WriteFailure::Rejected(it)) => {
-                self.rejected(job, &it, writer.attempts.backoff.failures()).await?
+                self.handle_rejection(job, &it, writer.attempts.backoff.failures()).await?
             }
             // The row was created, so the task stops after this record. Otherwise each restart
             // would create another row.
@@ -174,14 +175,14 @@ impl Engine {
         Ok(())
     }
 
-    fn written(&self, job: &Job, written: Written) {
+    fn record_success(&self, job: &Job, written: Written) {
         let operation = job.write.as_ref().map_or("", |write| write.operation.name());
         self.client.counters.by("operation", operation).add(counters::WRITES, 1);
         self.state().written += 1;
         self.keep_receipt(self.settings.reporter.success(job, written));
     }
 
-    async fn rejected(
+    async fn handle_rejection(
         &self,
         job: &Job,
         rejection: &Rejection,

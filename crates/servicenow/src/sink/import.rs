@@ -11,7 +11,7 @@ use super::outcome::{Outcome, Rejection, Written};
 use super::settings::OnUnapplied;
 use super::write::Write;
 use super::writer::Writer;
-use crate::answer::{Answer, Fault, Refusal, excerpt, misshapen};
+use crate::answer::{Answer, Fault, Refusal, excerpt, malformed_response};
 use crate::call::Call;
 
 /// The message with which an import reports that it ignored a row because nothing would change.
@@ -38,13 +38,15 @@ impl Transformed {
 }
 
 pub(super) fn call(write: &Write) -> Call {
-    Call::new(Method::POST, &format!("import/{}", write.table)).sending(json!(write.body))
+    Call::new(Method::POST, &format!("import/{}", write.table)).with_body(json!(write.body))
 }
 
 /// Parses the transform results of an import response. Fails if there are none, because it is then
 /// unknown whether the row was transformed.
 pub(super) fn results(answer: &Answer) -> Result<Vec<Transformed>, Fault> {
-    Some(answer.parse::<Vec<_>>()?).filter(|results| !results.is_empty()).ok_or_else(misshapen)
+    Some(answer.parse::<Vec<_>>()?)
+        .filter(|results| !results.is_empty())
+        .ok_or_else(malformed_response)
 }
 
 impl Writer<'_> {

@@ -17,8 +17,8 @@ use super::write::{Operation, Write};
 
 /// Maximum number of queued records. The limit is high because records arrive from one partition at
 /// a time, and the queue must hold several partitions to write them in parallel.
-pub(super) const MOST_RECORDS: usize = 10_000;
-pub(super) const MOST_BYTES: usize = 32 << 20;
+pub(super) const MAX_QUEUED_RECORDS: usize = 10_000;
+pub(super) const MAX_QUEUED_BYTES: usize = 32 << 20;
 
 /// The identity of a lane: a partition and an ordering key. The records of one lane are written in
 /// order, one at a time.
@@ -81,7 +81,7 @@ impl Job {
 }
 
 #[derive(Debug)]
-struct Partition {
+struct PartitionQueue {
     opened: Opened,
     /// The numbers of the partition's incomplete jobs.
     incomplete: BTreeSet<u64>,
@@ -96,12 +96,14 @@ struct Partition {
 
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
-    partitions: BTreeMap<TopicPartition, Partition>,
+    partitions: BTreeMap<TopicPartition, PartitionQueue>,
     /// The queued jobs of each lane (a partition and an ordering key), in write order. Only the
     /// first job of a lane can be ready, running or failed.
     lanes: BTreeMap<Lane, VecDeque<Arc<Job>>>,
     ready: BTreeMap<u64, Arc<Job>>,
+    /// The number of records queued so far, which numbers the jobs.
     accepted: u64,
+    /// The number of incomplete jobs, including running ones.
     pub(super) waiting: usize,
     bytes: usize,
     pub(super) is_paused: bool,
@@ -110,13 +112,13 @@ pub(super) struct Lanes {
 impl Lanes {
     pub(super) fn open(&mut self, name: &TopicPartition, opened: Opened) {
         let partition =
-            Partition { opened, incomplete: BTreeSet::new(), begun: 0, is_draining: false };
+            PartitionQueue { opened, incomplete: BTreeSet::new(), begun: 0, is_draining: false };
         self.partitions.insert(name.clone(), partition);
     }
 
     /// Queues a record. Returns false if the queue is full or the partition is not open.
     pub(super) fn push(&mut self, record: &SinkRecord, settings: &Settings) -> bool {
-        let has_room = self.waiting < MOST_RECORDS && self.bytes < MOST_BYTES;
+        let has_room = self.waiting < MAX_QUEUED_RECORDS && self.bytes < MAX_QUEUED_BYTES;
         let Some(partition) = self.partitions.get_mut(&record.original.from).filter(|_| has_room)
         else {
             return false;
@@ -181,7 +183,7 @@ impl Lanes {
 
     /// Returns true if a record that is queued after `job`, with the same ordering key, deletes the
     /// row that `write` targets.
-    pub(super) fn is_doomed(&self, job: &Job, write: &Write) -> bool {
+    pub(super) fn has_later_delete(&self, job: &Job, write: &Write) -> bool {
         let later = self.lanes.get(&job.lane).into_iter().flatten().flat_map(|later| &later.write);
         later
             .filter(|it| it.operation == Operation::Delete)
@@ -200,10 +202,11 @@ impl Lanes {
         durable
     }
 
-    pub(super) fn drain(&mut self, is_meant: impl Fn(&TopicPartition) -> bool) {
+    /// Marks the selected partitions as draining. See `Partition::is_draining`.
+    pub(super) fn drain(&mut self, is_selected: impl Fn(&TopicPartition) -> bool) {
         self.partitions
             .iter_mut()
-            .for_each(|(name, partition)| partition.is_draining |= is_meant(name));
+            .for_each(|(name, partition)| partition.is_draining |= is_selected(name));
     }
 
     pub(super) fn close(&mut self, partitions: &[TopicPartition]) {
@@ -215,6 +218,8 @@ impl Lanes {
     }
 }
 
+/// Returns a record's lane. With `snow.sink.ordering=key`, the ordering key is the row's identity, or else the
+/// record's key, or else its offset, which gives the record a lane of its own.
 fn lane(record: &LogRecord, write: Option<&Write>, settings: &Settings) -> Lane {
     if !settings.has_lanes_by_key {
         return (record.from.clone(), Bytes::new());

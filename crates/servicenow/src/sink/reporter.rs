@@ -12,7 +12,7 @@ use super::outcome::{Rejection, Written};
 
 /// Maximum size in bytes of the request body that a success or error report includes. A report that
 /// is too large for its topic would stop the task.
-const LONGEST_BODY: usize = 256 << 10;
+const MAX_BODY_BYTES: usize = 256 << 10;
 
 /// The prefix that OSO's ServiceNow connector puts before its `reporter.*` configuration keys.
 const OSO_PREFIX: &str = "snow.sink.";
@@ -99,7 +99,7 @@ impl Reporter {
         if self.has_body {
             let body = write.map(|write| json!(write.body));
             report["request_body"] =
-                body.filter(|body| body.to_string().len() <= LONGEST_BODY).into();
+                body.filter(|body| body.to_string().len() <= MAX_BODY_BYTES).into();
         }
         report
     }

@@ -220,12 +220,12 @@ fn operations(config: &Config) -> Result<Operations, Problem> {
 /// Returns a warning for each configuration key that is set but has no effect. These keys are not
 /// errors, for compatibility with OSO's ServiceNow connector.
 fn warnings(config: &Config) -> Vec<String> {
-    let of_modes = [
+    let mode_specific = [
         (keys::OPERATION_FIXED, "fixed", config.given(keys::OPERATION_FIXED).is_some()),
         (keys::OPERATION_REQUIRED, "header", config.flag(keys::OPERATION_REQUIRED)),
     ];
     let mut warnings = Vec::new();
-    for (key, mode, is_set) in of_modes {
+    for (key, mode, is_set) in mode_specific {
         if is_set && config.text(keys::OPERATION_MODE) != mode {
             warnings.push(format!("{key} is ignored without {}={mode}", keys::OPERATION_MODE));
         }
@@ -239,13 +239,13 @@ fn warnings(config: &Config) -> Vec<String> {
 
 fn uses_import_sets(config: &Config) -> Result<bool, Problem> {
     let is_used = config.text(keys::API) == "import_set";
-    let of_table_api = [
+    let table_api_only = [
         (keys::IDENTITY, "derived"),
         (keys::AMBIGUOUS, "correlation_lookup"),
         (keys::DISPLAY_INPUT, "true"),
         (keys::OPERATION_FIXED, "delete"),
     ];
-    match of_table_api.into_iter().find(|(key, value)| is_used && config.text(key) == *value) {
+    match table_api_only.into_iter().find(|(key, value)| is_used && config.text(key) == *value) {
         Some((key, value)) => {
             Err(Problem::new(key, format!("cannot be {value} with snow.sink.api=import_set")))
         }

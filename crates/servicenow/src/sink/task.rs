@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::engine::{Engine, State, Work};
 use super::keys;
-use super::lanes::{MOST_BYTES, MOST_RECORDS, Opened};
+use super::lanes::{MAX_QUEUED_BYTES, MAX_QUEUED_RECORDS, Opened};
 use super::reporter::Reporter;
 use super::settings::{OnErrors, Routing, Settings};
 use crate::answer::Fault;
@@ -30,10 +30,10 @@ use crate::keys::ensure;
 
 /// Maximum time to wait for running writes when the task stops or fails. It is shorter than the
 /// time that the worker allows the task for stopping.
-const DRAIN: Duration = Duration::from_secs(7);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Timeout of the test request that checks the login and the target table when the task starts.
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct WritingTask {
     instances: Instances,
@@ -67,16 +67,16 @@ impl WritingTask {
     /// Records that an interrupted write may still be running in ServiceNow. The next task on this
     /// server that receives the partition waits for that write to end.
     fn abandon(&self, work: &Work) {
-        let place = (self.config.connector().to_owned(), work.job.record.original.from.clone());
+        let key = (self.config.connector().to_owned(), work.job.record.original.from.clone());
         let mut unsettled = self.instances.unsettled.lock();
         unsettled.retain(|_, until| *until > Instant::now());
-        unsettled.insert(place, Instant::now() + self.settings.settle);
+        unsettled.insert(key, Instant::now() + self.settings.settle);
     }
 
     fn opened(&self, partition: &TopicPartition) -> Opened {
         let at = Instant::now();
-        let place = (self.config.connector().to_owned(), partition.clone());
-        let unsettled_until = match self.instances.unsettled.lock().get(&place) {
+        let key = (self.config.connector().to_owned(), partition.clone());
+        let unsettled_until = match self.instances.unsettled.lock().get(&key) {
             _ if self.settings.settles_all_at_start => at + self.settings.settle,
             abandoned => abandoned.copied().unwrap_or(at),
         };
@@ -100,7 +100,7 @@ impl Drop for WritingTask {
 /// Returns an error if the retries for a record that is being written have exceeded the
 /// `snow.retry.*` limits.
 fn exhaustion(state: &State) -> Option<ConnectorError> {
-    state.at_work.values().find_map(|work| {
+    state.running_jobs.values().find_map(|work| {
         let wait = work.wait.as_ref().filter(|wait| wait.is_exhausted)?;
         Some(
             Error::Unavailable(format!("the write {}", wait.why))
@@ -109,9 +109,10 @@ fn exhaustion(state: &State) -> Option<ConnectorError> {
     })
 }
 
-fn takes_more(State { failure, receipts, .. }: &State) -> bool {
+/// Returns false after a failure, or while too many reports wait to be published.
+fn accepts_records(State { failure, receipts, .. }: &State) -> bool {
     let bytes: usize = receipts.iter().map(|receipt| receipt.value.len()).sum();
-    failure.is_none() && receipts.len() < MOST_RECORDS && bytes < MOST_BYTES
+    failure.is_none() && receipts.len() < MAX_QUEUED_RECORDS && bytes < MAX_QUEUED_BYTES
 }
 
 /// Sends a test request, so that a wrong login or table is reported at startup instead of at the
@@ -123,7 +124,7 @@ async fn probe(client: &Client, routing: &Routing) -> Result<(), ConnectorError>
         Routing::ByHeader { allowed, .. } => allowed.first(),
     };
     let Some(table) = table else { return Ok(()) };
-    let error = match timeout(PROBE, client.ask(&Call::ping(table))).await {
+    let error = match timeout(PROBE_TIMEOUT, client.ask(&Call::ping(table))).await {
         Ok(Err(Fault::Fatal(error))) => error,
         Ok(Err(Fault::Refused(refusal))) if refusal.status == 400 => Error::Refused(refusal),
         _ => return Ok(()),
@@ -135,12 +136,12 @@ async fn probe(client: &Client, routing: &Routing) -> Result<(), ConnectorError>
 impl SinkTask for WritingTask {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<(), ConnectorError> {
         let Settings { on_errors, reporter, in_flight, .. } = &*self.settings;
-        let is_kept = *on_errors == OnErrors::Fail
+        let keeps_rejected = *on_errors == OnErrors::Fail
             || reporter.error_topic.is_some()
             || context.keeps_dead_letters();
-        let otherwise = "would drop records silently; set reporter.error.topic, or set errors.tolerance=all \
+        let message = "would drop records silently; set reporter.error.topic, or set errors.tolerance=all \
              and errors.deadletterqueue.topic.name";
-        ensure(is_kept, keys::ON_ERRORS, otherwise).map_err(invalid)?;
+        ensure(keeps_rejected, keys::ON_ERRORS, message).map_err(invalid)?;
         self.settings.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let client = self.instances.client(&self.config, *in_flight).map_err(invalid)?;
         probe(&client, &self.settings.routing).await?;
@@ -158,7 +159,7 @@ impl SinkTask for WritingTask {
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize, ConnectorError> {
         Ok(self.change(|state| {
-            let records = if takes_more(state) { records } else { &[] };
+            let records = if accepts_records(state) { records } else { &[] };
             records.iter().take_while(|record| state.lanes.push(record, &self.settings)).count()
         }))
     }
@@ -176,14 +177,14 @@ impl SinkTask for WritingTask {
     }
 
     fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
-        let State { lanes, at_work, .. } = &*self.engine.as_ref()?.state();
+        let State { lanes, running_jobs, .. } = &*self.engine.as_ref()?.state();
         let now = Instant::now();
         let is_held = |work: &Work| work.wait.as_ref().is_some_and(|it| it.held_until > Some(now));
         Some(SinkProgress {
             confirmed: lanes.durable(accepted),
             unconfirmed: Some(lanes.waiting),
             steps: 0,
-            is_holding: !at_work.is_empty() && at_work.values().all(is_held),
+            is_holding: !running_jobs.is_empty() && running_jobs.values().all(is_held),
         })
     }
 
@@ -201,9 +202,10 @@ impl SinkTask for WritingTask {
     }
 
     async fn drain(&mut self, partitions: &[TopicPartition]) {
-        let deadline = Instant::now() + DRAIN;
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
         self.change(|state| state.lanes.drain(|partition| partitions.contains(partition)));
-        let is_busy = |state: &mut State| state.at_work.values().any(|work| work.is_of(partitions));
+        let is_busy =
+            |state: &mut State| state.running_jobs.values().any(|work| work.is_of(partitions));
         while self.change(is_busy) && Instant::now() < deadline {
             sleep(Duration::from_millis(10)).await;
         }
@@ -213,28 +215,28 @@ impl SinkTask for WritingTask {
         self.change(|state| {
             state.lanes.close(partitions);
             state
-                .at_work
+                .running_jobs
                 .extract_if(.., |_, work| work.is_of(partitions))
                 .for_each(|(_, work)| self.abandon(&work));
         });
     }
 
     async fn stop(&mut self) {
-        self.change(|state| state.at_work.values().for_each(|work| self.abandon(work)));
+        self.change(|state| state.running_jobs.values().for_each(|work| self.abandon(work)));
         self.end();
     }
 
     fn activity(&self) -> String {
         let Some(engine) = &self.engine else { return "Opening the sink".to_owned() };
-        let State { lanes, at_work, written, rejected, .. } = &*engine.state();
+        let State { lanes, running_jobs, written, rejected, .. } = &*engine.state();
         let host = instance_name(&engine.client.connection.url);
         let waiting = lanes.waiting;
         let doing =
             format!("Writing to {host}: {written} written, {rejected} rejected, {waiting} waiting");
-        let slow = at_work
+        let slow = running_jobs
             .values()
             .find_map(|it| Some(format!("{} {}", it.job.subject(), it.wait.as_ref()?.why)));
-        [Some(doing), engine.client.parking().or(slow)]
+        [Some(doing), engine.client.retry_after_note().or(slow)]
             .into_iter()
             .flatten()
             .collect::<Vec<_>>()
@@ -243,13 +245,13 @@ impl SinkTask for WritingTask {
 
     fn facts(&self) -> Vec<Fact> {
         let Some(engine) = &self.engine else { return Vec::new() };
-        let State { lanes, at_work, written, rejected, unapplied, .. } = &*engine.state();
+        let State { lanes, running_jobs, written, rejected, unapplied, .. } = &*engine.state();
         let warnings: Vec<_> = self.settings.warnings.iter().chain(unapplied).cloned().collect();
         let mut facts = vec![
             ("written", written.to_string()),
             ("rejected", rejected.to_string()),
             ("waiting", lanes.waiting.to_string()),
-            ("at_work", at_work.len().to_string()),
+            ("at_work", running_jobs.len().to_string()),
         ];
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
         facts

@@ -33,7 +33,7 @@ impl Operation {
 
 /// The operation that a header or the configuration asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stated {
+enum StatedOperation {
     Exactly(Operation),
     Upsert,
     Nothing,
@@ -135,7 +135,7 @@ fn target(
     let stated = stated_operation(record, settings)?;
     let is_null = record.value.value.is_null();
     if settings.uses_import_sets {
-        return match stated == Stated::Exactly(Operation::Delete) || is_null {
+        return match stated == StatedOperation::Exactly(Operation::Delete) || is_null {
             true => Err("the Import Set API cannot delete rows".to_owned()),
             false => Ok((None, Operation::Create)),
         };
@@ -143,8 +143,8 @@ fn target(
 
     let id = id(record, value, settings)?;
     let operation = match (stated, &id) {
-        (Stated::Exactly(operation), _) => operation,
-        (Stated::Nothing, _) if is_null => {
+        (StatedOperation::Exactly(operation), _) => operation,
+        (StatedOperation::Nothing, _) if is_null => {
             check_tombstone(&record.original).map(|()| Operation::Delete)?
         }
         (_, Some(_)) => settings.update,
@@ -176,22 +176,23 @@ fn has_header(record: &SinkRecord, name: &str) -> bool {
     })
 }
 
-fn stated_operation(record: &SinkRecord, settings: &Settings) -> Result<Stated, String> {
+fn stated_operation(record: &SinkRecord, settings: &Settings) -> Result<StatedOperation, String> {
     let Operations { header: name, is_header_required, obeys_reports, fixed } =
         &settings.operations;
+    // On a report from another sink, the header describes a past write and is normally not obeyed.
     let is_command = has_header(record, name)
         && (*obeys_reports || !has_header(record, reporter::OFFSET_HEADER));
     if !is_command && !is_header_required {
-        return Ok(fixed.map_or(Stated::Nothing, Stated::Exactly));
+        return Ok(fixed.map_or(StatedOperation::Nothing, StatedOperation::Exactly));
     }
 
-    Ok(Stated::Exactly(match header(record, name).map(str::to_uppercase).as_deref() {
+    Ok(StatedOperation::Exactly(match header(record, name).map(str::to_uppercase).as_deref() {
         None => return Err(format!("header {name} is missing or is not text")),
         Some("CREATE" | "POST") => Operation::Create,
         Some("PATCH") => Operation::Patch,
         Some("PUT") => Operation::Put,
         Some("UPDATE") => settings.update,
-        Some("UPSERT") => return Ok(Stated::Upsert),
+        Some("UPSERT") => return Ok(StatedOperation::Upsert),
         Some("DELETE") => Operation::Delete,
         Some(other) => {
             return Err(format!(
@@ -261,6 +262,7 @@ fn check_no_id(
     Ok(())
 }
 
+/// Returns the row ID from the record's key, value or header. Conflicts follow `snow.sink.sys.id.precedence`.
 fn id(
     record: &SinkRecord,
     value: Option<&Fields>,
@@ -272,17 +274,17 @@ fn id(
 
     let key = body::fields(&record.key);
     let whole_key = body::text(&record.key.value).filter(|key| is_guid(key.trim()));
-    let of_key = field(key.as_ref(), &settings.id_key_field)?.or(whole_key);
-    let named = [of_key, field(value, &settings.id_value_field)?, header(record, ID_HEADER)]
+    let key_id = field(key.as_ref(), &settings.id_key_field)?.or(whole_key);
+    let candidates = [key_id, field(value, &settings.id_value_field)?, header(record, ID_HEADER)]
         .map(|id| id.map(str::trim).filter(|id| !id.is_empty()));
     // If the preferred place has no ID, the others must agree.
     if let (Precedence::Key, [Some(id), ..]) | (Precedence::Value, [_, Some(id), _]) =
-        (settings.precedence, named)
+        (settings.precedence, candidates)
     {
-        return checked(id).map(Some);
+        return normalize_id(id).map(Some);
     }
 
-    let mut ids = named.into_iter().flatten().map(checked);
+    let mut ids = candidates.into_iter().flatten().map(normalize_id);
     let Some(first) = ids.next().transpose()? else { return Ok(None) };
     if ids.any(|other| other.as_ref() != Ok(&first)) {
         return Err(
@@ -307,7 +309,7 @@ pub(super) fn is_guid(id: &str) -> bool {
 
 /// Validates and normalizes a `sys_id`. Besides GUIDs, instances have IDs such as `global` and
 /// `glide.maint`.
-fn checked(id: &str) -> Result<String, String> {
+fn normalize_id(id: &str) -> Result<String, String> {
     let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     if !is_plain || id.len() > 32 || id.starts_with('.') {
         return Err(format!("\"{id:.40}\" is not a valid sys_id"));

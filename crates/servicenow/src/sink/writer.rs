@@ -23,10 +23,10 @@ use crate::query::escaped;
 
 /// Maximum number of rows that a lookup by column value reads. More than one row can match, because
 /// the database's collation may treat different values as equal.
-const LOOK_UP: usize = 20;
+const MAX_LOOKUP_ROWS: usize = 20;
 
 /// Maximum number of field names listed in the error message for a rejected record.
-const NAMED: usize = 10;
+const MAX_NAMED_FIELDS: usize = 10;
 
 /// Maximum length in bytes of the URL parameter that lists the columns to return from a write. If
 /// the list would be longer, all columns are requested.
@@ -160,8 +160,9 @@ impl Writer<'_> {
                 return Err(Rejection::Refused(missing).into());
             }
             if self.engine.settings.not_found != NotFound::Create {
+                // On redelivery, a later record of this queue may already have deleted the row.
                 let is_repeat = self.job.may_be_repeat()
-                    && self.engine.state().lanes.is_doomed(self.job, write);
+                    && self.engine.state().lanes.has_later_delete(self.job, write);
                 return self.not_found(write, missing, is_repeat.then_some(id)).await;
             }
 
@@ -189,6 +190,7 @@ impl Writer<'_> {
                 Sent::Refused(refusal) => return Err(Rejection::Refused(refusal).into()),
                 Sent::Unknown(fault) => self.attempts.pause_or_settle(&fault).await,
             }
+            // The attempt with the unknown outcome may have deleted the row.
             is_repeat = true;
         }
     }
@@ -204,7 +206,7 @@ impl Writer<'_> {
         refusal: Refusal,
         deleted: Option<&str>,
     ) -> Outcome {
-        let passes = match (self.engine.settings.not_found, deleted) {
+        let counts_as_written = match (self.engine.settings.not_found, deleted) {
             (NotFound::Ignore | NotFound::Create, _) => true,
             (NotFound::Fail, None) => false,
             (NotFound::Fail, Some(id)) => {
@@ -212,7 +214,7 @@ impl Writer<'_> {
                 ids.len() + hidden == 0
             }
         };
-        if passes { Ok(refusal.into()) } else { Err(Rejection::Refused(refusal).into()) }
+        if counts_as_written { Ok(refusal.into()) } else { Err(Rejection::Refused(refusal).into()) }
     }
 
     /// Builds a write request that asks for the row's ID and the written columns in its response.
@@ -233,7 +235,7 @@ impl Writer<'_> {
                 "sysparm_input_display_value",
                 if settings.has_display_values { "true" } else { "" },
             )
-            .sending(json!(body))
+            .with_body(json!(body))
     }
 
     /// Looks up the rows whose `column` equals `value`.
@@ -247,7 +249,7 @@ impl Writer<'_> {
         value: &str,
     ) -> Result<MatchingRows, WriteFailure> {
         let query = format!("{column}={}", escaped(value));
-        let call = Call::list(&write.table, &query, LOOK_UP)
+        let call = Call::list(&write.table, &query, MAX_LOOKUP_ROWS)
             .with("sysparm_fields", format!("sys_id,{column}"));
         let (rows, count) = self.attempts.read(&call, Answer::rows).await?;
         if rows.iter().any(|row| row.text(column).is_none() || row.text("sys_id").is_none()) {
@@ -261,12 +263,16 @@ impl Writer<'_> {
         let ids = exact.filter_map(|row| row.text("sys_id")).map(str::to_owned).collect();
         let count = match count {
             Some(count) => count,
-            None => self.attempts.read(&Call::count(&write.table, &query), Answer::counted).await?,
+            None => {
+                self.attempts
+                    .read(&Call::count(&write.table, &query), Answer::aggregate_count)
+                    .await?
+            }
         };
         Ok(MatchingRows { ids, hidden: count.saturating_sub(rows.len()) })
     }
 }
 
 fn listed<'a>(names: impl Iterator<Item = &'a String>) -> String {
-    names.take(NAMED).map(|name| format!("{name:.80}")).collect::<Vec<_>>().join(", ")
+    names.take(MAX_NAMED_FIELDS).map(|name| format!("{name:.80}")).collect::<Vec<_>>().join(", ")
 }

@@ -9,5 +9,5 @@ pub(super) fn divide<'a>(aliases: &[&'a str], max: usize) -> Vec<Vec<&'a str>> {
     let owner = |alias| tasks.clone().max_by_key(|task| Sha256::digest(format!("{alias}#{task}")));
     let owners: Vec<_> = aliases.iter().map(|alias| (owner(alias), *alias)).collect();
     let of_task = |task| owners.iter().filter(move |it| it.0 == Some(task)).map(|it| it.1);
-    tasks.map(|task| Vec::from_iter(of_task(task))).filter(|own| !own.is_empty()).collect()
+    tasks.map(|task| Vec::from_iter(of_task(task))).filter(|group| !group.is_empty()).collect()
 }

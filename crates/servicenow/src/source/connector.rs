@@ -42,7 +42,7 @@ impl ServiceNowSource {
     }
 }
 
-fn narrowed(properties: &Properties, aliases: &[&str]) -> Properties {
+fn task_properties(properties: &Properties, aliases: &[&str]) -> Properties {
     let mut own = properties.clone();
     own.insert(keys::TASK_TABLES.to_owned(), aliases.join(","));
     own
@@ -50,7 +50,10 @@ fn narrowed(properties: &Properties, aliases: &[&str]) -> Properties {
 
 /// Validates an operator's request to change a table's offset. Returns the requested offset, or the
 /// reason for rejecting it and advice on what to do instead.
-fn judged(change: &OffsetChange, table: &Table) -> Result<Option<Offset>, (String, &'static str)> {
+fn validate_change(
+    change: &OffsetChange,
+    table: &Table,
+) -> Result<Option<Offset>, (String, &'static str)> {
     let read = |wanted: &SourceOffset| {
         let stray = wanted.stray_field(&offset::FIELDS, change.current.as_ref());
         stray.map_or_else(|| Offset::completed(wanted, table), Err)
@@ -63,7 +66,7 @@ fn judged(change: &OffsetChange, table: &Table) -> Result<Option<Offset>, (Strin
     };
     let moves = cursors(&current).into_iter().zip(cursors(&wanted));
     for (kind, (from, to)) in ["rows", "deletes"].into_iter().zip(moves) {
-        // A cursor without an ID is positioned after its whole second.
+        // Make the cursors comparable. One without an ID is positioned after its whole second, so `true` sorts last.
         let [from, to] = [from, to].map(|cursor| match cursor {
             Some(Cursor { second, id }) => (second, id.is_empty(), id),
             None => (table.start.minus(1), true, String::new()),
@@ -112,13 +115,13 @@ impl SourceConnector for ServiceNowSource {
         max: u32,
     ) -> Result<Vec<Properties>, ConnectorError> {
         let divided = assignment::divide(&config.list(keys::TABLES), max as usize);
-        Ok(divided.iter().map(|aliases| narrowed(properties, aliases)).collect())
+        Ok(divided.iter().map(|aliases| task_properties(properties, aliases)).collect())
     }
 
     fn readers(&self, properties: &Properties, config: &Config) -> Vec<Properties> {
         match &config.list(keys::TASK_TABLES)[..] {
             [_] => Vec::new(),
-            several => several.iter().map(|alias| narrowed(properties, &[alias])).collect(),
+            several => several.iter().map(|alias| task_properties(properties, &[alias])).collect(),
         }
     }
 
@@ -145,7 +148,7 @@ impl SourceConnector for ServiceNowSource {
     }
 
     fn explain(&self, offset: &SourceOffset) -> Vec<String> {
-        let says = |time| {
+        let describe_rows = |time| {
             format!(
                 "Rows up to {time} UTC count as delivered; a restart rereads the overlap before that time."
             )
@@ -153,7 +156,7 @@ impl SourceConnector for ServiceNowSource {
         let deletes = |time| format!("Deletes up to {time} UTC count as delivered.");
         let rows = offset.text("timestamp");
         let deleted = offset.text("deletes_timestamp");
-        rows.map(says).into_iter().chain(deleted.map(deletes)).collect()
+        rows.map(describe_rows).into_iter().chain(deleted.map(deletes)).collect()
     }
 
     async fn check_offset_change(
@@ -164,7 +167,7 @@ impl SourceConnector for ServiceNowSource {
         let table = &Table::first(config).map_err(invalid)?;
         let refused =
             |what, remedy: &str| Ok(OffsetDecision::Refused { what, remedy: remedy.into() });
-        let wanted = match judged(change, table) {
+        let wanted = match validate_change(change, table) {
             Ok(wanted) => wanted,
             Err((what, remedy)) => return refused(what, remedy),
         };
@@ -202,7 +205,8 @@ impl SourceConnector for ServiceNowSource {
         let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
         let offset = self.check_offset_change(config, &change).await?.accepted()?;
         let table = Table::first(config).map_err(invalid)?;
-        let skips = judged(&OffsetChange { allow_skip: false, ..change }, &table).is_err();
+        // The move skips rows exactly if it would be rejected without `--allow-skip`.
+        let skips = validate_change(&OffsetChange { allow_skip: false, ..change }, &table).is_err();
         Ok(move_plan::described(&table, offset, skips))
     }
 
@@ -213,28 +217,29 @@ impl SourceConnector for ServiceNowSource {
     ) -> Result<Vec<Finding>, ConnectorError> {
         let table = &Table::first(config).map_err(invalid)?;
         let client = &self.instances.client(config, 1).map_err(invalid)?;
-        let vetting = TableValidator { client, table };
+        let validator = TableValidator { client, table };
         let failure = |error| table.failure(&error);
-        let sample = vetting.sample().await.map_err(failure)?;
-        vetting.probe(&sample).await.map_err(failure)?;
-        let hidden = vetting.hidden_columns(&sample).await;
+        let sample = validator.sample().await.map_err(failure)?;
+        validator.probe(&sample).await.map_err(failure)?;
+        let hidden = validator.hidden_columns(&sample).await;
         // The running task has seen more rows than a sample can.
         let name = (config.connector().to_owned(), table.alias.clone());
         let mut findings = self.instances.warnings.lock().get(&name).cloned().unwrap_or_default();
-        let hidden_rows = vetting.hidden_rows().await;
-        let mut of_deletes = Vec::new();
+        let hidden_rows = validator.hidden_rows().await;
+        let mut delete_findings = Vec::new();
         if let Some(audit) = &table.audit() {
-            let vetting = TableValidator { client, table: audit };
-            vetting.sample().await.map_err(|error| failure(Error::Deletes(Box::new(error))))?;
-            let hidden_rows = vetting.hidden_rows().await;
-            of_deletes = Omissions { hidden_rows, ..Omissions::default() }.findings(audit);
+            let validator = TableValidator { client, table: audit };
+            validator.sample().await.map_err(|error| failure(Error::Deletes(Box::new(error))))?;
+            let hidden_rows = validator.hidden_rows().await;
+            delete_findings = Omissions { hidden_rows, ..Omissions::default() }.findings(audit);
         }
 
-        // This comes last, because another request would wait until the search has ended.
+        // This search can be slow and comes last, because any later request would have to wait for it.
         let future_rows = future_rows_soon(client, table).await.unwrap_or(0);
         let omissions = Omissions { hidden_rows, future_rows, ..Omissions::default() };
         let mut sampled = omissions.findings(table);
-        sampled.extend(of_deletes);
+        sampled.extend(delete_findings);
+        // Leave out what the running task has already reported.
         sampled.retain(|new| findings.iter().all(|known| known.remedy != new.remedy));
         findings.extend(sampled);
         if !hidden.is_empty() {

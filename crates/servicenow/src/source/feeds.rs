@@ -37,13 +37,14 @@ pub(super) enum Event {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
+/// The state of one reader. A sweep is one poll of the table, and a reader rests between sweeps.
 enum Stage {
     Unopened,
     Sweeping,
     Resting,
 }
 
-struct Scheduled {
+struct ScheduledReader {
     feed: Feed,
     reader: Reader,
     stage: Stage,
@@ -53,7 +54,7 @@ struct Scheduled {
 pub(super) struct Feeds {
     client: Arc<Client>,
     table: Arc<Table>,
-    queue: VecDeque<Scheduled>,
+    queue: VecDeque<ScheduledReader>,
 }
 
 impl Feeds {
@@ -63,7 +64,8 @@ impl Feeds {
         readers: Vec<(Feed, Reader)>,
     ) -> Self {
         let due = Instant::now();
-        let scheduled = |(feed, reader)| Scheduled { feed, reader, stage: Stage::Unopened, due };
+        let scheduled =
+            |(feed, reader)| ScheduledReader { feed, reader, stage: Stage::Unopened, due };
         Self { client, table, queue: readers.into_iter().map(scheduled).collect() }
     }
 
@@ -73,16 +75,17 @@ impl Feeds {
     /// Nothing is sent before the table's startup checks have passed. The next page is requested
     /// only when the channel has room for it.
     pub(super) async fn run(mut self, events: mpsc::Sender<Result<Event, Error>>) {
-        while let Ok(room) = events.reserve().await {
+        while let Ok(permit) = events.reserve().await {
             let event = self.next().await;
             let has_failed = event.is_err();
-            room.send(event);
+            permit.send(event);
             if has_failed {
                 return;
             }
         }
     }
 
+    /// Runs one step of the reader that is due first.
     async fn next(&mut self) -> Result<Event, Error> {
         let first = (0..self.queue.len()).min_by_key(|at| self.queue[*at].due);
         let mut next = first.and_then(|at| self.queue.remove(at)).ok_or(Error::Panicked)?;
@@ -135,7 +138,7 @@ pub(super) fn deleted_id(audit: &PositionedRow) -> String {
     audit.row().text(DELETED_ID).unwrap_or_default().to_owned()
 }
 
-impl Scheduled {
+impl ScheduledReader {
     /// Advances this reader by at most one page of rows, and returns the rows. Returns `None` if
     /// the reader is a snapshot that has finished.
     async fn step(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {

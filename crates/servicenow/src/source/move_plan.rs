@@ -40,6 +40,7 @@ pub(super) fn wanted(
 ///
 /// Returns `None` if the offsets were stored for different queries.
 pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+    // A cursor without an ID is positioned after its whole second, so `true` sorts last.
     fn cursor<'a>(offset: &'a SourceOffset, prefix: &str) -> Option<(&'a str, bool, &'a str)> {
         let id = offset.text(&format!("{prefix}sys_id")).unwrap_or_default();
         Some((offset.text(&format!("{prefix}timestamp"))?, id.is_empty(), id))

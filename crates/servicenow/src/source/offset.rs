@@ -189,8 +189,8 @@ impl Offset {
             text("timestamp").and(text("sys_id"))?;
         }
 
-        let named = text("phase")?;
-        let phase = [Phase::Backfill, Phase::Stream].into_iter().find(|it| it.name() == named);
+        let phase_name = text("phase")?;
+        let phase = [Phase::Backfill, Phase::Stream].into_iter().find(|it| it.name() == phase_name);
         Ok(Self {
             cursor: cursor(stored, "")?,
             phase: phase.ok_or("the offset phase is neither backfill nor stream")?,
@@ -272,6 +272,7 @@ pub(super) fn resumption(table: &Table, stored: Option<&Cursor>) -> RowBoundary 
         Some(cursor) if table.overlap == 0 && !cursor.id.is_empty() => {
             RowBoundary::at(cursor, table)
         }
+        // A cursor before the configured start time is not moved forward to it.
         Some(cursor) if cursor.second < table.start => {
             RowBoundary::End(cursor.second.minus(table.overlap))
         }

@@ -60,22 +60,22 @@ pub(super) async fn fetch(
     client: &Client,
     table: &Table,
     window: &Window,
-    ask: PageRequest,
+    request: PageRequest,
 ) -> Result<Page, Fault> {
     let Table { time_column: time, id_column: id, .. } = table;
-    let limit = ask.limit;
+    let limit = request.limit;
     let query = table.query.and(&window.terms(time, id));
     let call = table.list(&format!("{query}^ORDERBY{time}^ORDERBY{id}"), limit);
-    let call = call.with("sysparm_no_count", !ask.counts);
-    let answer = list(client, table, &call, ask.counts.then_some(&query)).await?;
+    let call = call.with("sysparm_no_count", !request.counts);
+    let answer = list(client, table, &call, request.counts.then_some(&query)).await?;
     let texts = answer.row_texts()?;
-    let count = answer.count.filter(|_| ask.counts);
+    let count = answer.count.filter(|_| request.counts);
     drop(answer);
     let evidence = Evidence { limit, rows: texts.len(), count, reach: None };
-    place(texts, table, window, evidence).await.map_err(Fault::Fatal)
+    build_page(texts, table, window, evidence).await.map_err(Fault::Fatal)
 }
 
-/// Sends a request that lists rows. `counted` is the request's query if the caller also needs the
+/// Sends a request that lists rows. `count_query` is the request's query if the caller also needs the
 /// total number of matching rows.
 ///
 /// That number normally comes from the `X-Total-Count` header, but a gateway may remove the header.
@@ -84,13 +84,14 @@ pub(super) async fn list(
     client: &Client,
     table: &Table,
     call: &Call,
-    counted: Option<&String>,
+    count_query: Option<&String>,
 ) -> Result<Answer, Fault> {
     let answer = client.ask(call).await?;
-    let Some(query) = counted.filter(|_| answer.count.is_none()) else { return Ok(answer) };
+    let Some(query) = count_query.filter(|_| answer.count.is_none()) else { return Ok(answer) };
     // Count first, then read. Rows that leave the window in between make the count too high, which
     // costs only a request. The opposite order could lose rows.
-    let count = client.ask(&table.scoped(Call::count(&table.name, query))).await?.counted()?;
+    let count =
+        client.ask(&table.scoped(Call::count(&table.name, query))).await?.aggregate_count()?;
     Ok(Answer { count: Some(count), ..client.ask(call).await? })
 }
 
@@ -116,11 +117,11 @@ pub(super) async fn oversized(
     table: &Table,
     window: &Window,
 ) -> Result<Page, Fault> {
-    let ask = PageRequest { limit: 1, counts: false };
-    let mut page = fetch(client, &table.cursors_only(), window, ask).await?;
+    let request = PageRequest { limit: 1, counts: false };
+    let mut page = fetch(client, &table.cursors_only(), window, request).await?;
     let PositionedRow { cursor: Cursor { second, id }, version, .. } =
         page.rows.pop().ok_or(Fault::TooLarge)?;
-    // The first row may be another one by now.
+    // The first row may have changed since the failed request, so confirm that this row is too large.
     let terms = format!("{}={}^{}={second}", table.id_column, escaped(&id), table.time_column);
     let is_culprit = matches!(client.ask(&table.list(&terms, 1)).await, Err(Fault::TooLarge));
     let error =
@@ -132,7 +133,8 @@ pub(super) async fn oversized(
     }
 }
 
-async fn place(
+/// Parses the rows of a page, and checks that they are in order and inside `window`. Sets `evidence.reach`.
+async fn build_page(
     texts: Vec<Box<RawValue>>,
     table: &Table,
     window: &Window,
@@ -151,6 +153,7 @@ async fn place(
         tokio::task::coop::consume_budget().await;
         let row = Row::parse(json.get().as_bytes());
         let cursor = match cursor(&row, table) {
+            // A page of only bad rows would give no position to continue from, so its last row is not skipped.
             Err(error) if table.skips_bad_rows && skipped + 1 < page.evidence.limit.max(2) => {
                 page.skipped.get_or_insert(error);
                 page.skipped_versions.push(dedup::version(&row, table));

@@ -1,4 +1,4 @@
-//! Polls one ServiceNow table repeatedly for new and changed rows.
+//! Polls one ServiceNow table repeatedly for new and changed rows. One poll is called a sweep.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const VALIDATION_TTL: Duration = Duration::from_secs(600);
 
 /// The number of successful page requests after which the page size is doubled, if a failure has
 /// reduced it below the configured size.
-const RECOVERY: u32 = 16;
+const PAGES_PER_INCREASE: u32 = 16;
 
 /// The tolerated clock difference between the nodes of a ServiceNow instance, in seconds. A row's
 /// timestamp may be this far ahead of the instance's reported time.
@@ -57,18 +57,20 @@ pub(crate) struct Reader {
     /// Later polls keep querying the time after this timestamp, even if it was empty before, so
     /// that they find rows that became visible late. The query is cheap while no newer rows exist.
     anchor: Option<Second>,
+    /// The latest row timestamp that the current poll reads.
     horizon: Second,
     sweep: Sweep,
     /// The outcome of the previous page request, such as whether the read position advanced or the
     /// page must be requested again.
-    verdict: PageOutcome,
-    ask: PageRequest,
+    last_outcome: PageOutcome,
+    page_request: PageRequest,
     /// True if the current poll avoids requesting the total row count, because a query with a count
     /// was too slow. A count is still requested when a page does not show whether more rows follow.
-    spares_counts: bool,
+    avoids_counts: bool,
     good_pages: u32,
     dedup: Dedup,
-    vetted: Option<Instant>,
+    /// The time at which the time zone and query were last validated with a row of a page.
+    validated_at: Option<Instant>,
     /// The time of the last validation attempt that found no row to test the time zone and query
     /// with. `None` once validation has succeeded.
     probed_in_vain: Option<Instant>,
@@ -86,7 +88,7 @@ pub(crate) struct Reader {
     last_checked: Option<(RowBoundary, usize, Option<usize>)>,
     /// The versions of the rows that the last page skipped. Later polls can skip them again.
     pub(super) skipped_versions: Vec<u128>,
-    pub(super) standing: watch::Sender<ReadStatus>,
+    pub(super) read_status: watch::Sender<ReadStatus>,
 }
 
 impl Reader {
@@ -97,19 +99,19 @@ impl Reader {
             anchor: stored.map(|stored| stored.second),
             horizon: settled.second(),
             sweep: Sweep::new(settled.clone(), settled.second()),
-            verdict: PageOutcome::Advanced,
-            ask: PageRequest { limit: table.batch_size, counts: true },
-            spares_counts: false,
+            last_outcome: PageOutcome::Advanced,
+            page_request: PageRequest { limit: table.batch_size, counts: true },
+            avoids_counts: false,
             good_pages: 0,
             dedup: Dedup::default(),
-            vetted: None,
+            validated_at: None,
             probed_in_vain: None,
             future_checked: None,
             unseen_columns: table.columns.clone(),
             counted_until: None,
             last_checked: None,
             skipped_versions: Vec::new(),
-            standing: watch::Sender::default(),
+            read_status: watch::Sender::default(),
             settled,
             client,
             table,
@@ -124,20 +126,20 @@ impl Reader {
         Ok(self.horizon)
     }
 
-    fn vetting(&self) -> TableValidator<'_> {
+    fn validator(&self) -> TableValidator<'_> {
         TableValidator { client: &self.client, table: &self.table }
     }
 
     /// Reads sample rows and validates the table's settings against them. The first response also
     /// gives the instance's time.
     async fn probe(&mut self) -> Result<(), Error> {
-        let sample = self.vetting().sample().await?;
+        let sample = self.validator().sample().await?;
         self.unseen_columns.retain(|column| sample.iter().all(|row| !row.0.contains_key(column)));
         if !self.table.probes {
             return Ok(());
         }
-        self.probed_in_vain = (!self.vetting().probe(&sample).await?).then(Instant::now);
-        let hidden = self.vetting().hidden_columns(&sample).await;
+        self.probed_in_vain = (!self.validator().probe(&sample).await?).then(Instant::now);
+        let hidden = self.validator().hidden_columns(&sample).await;
         self.counters.set(counters::HIDDEN_COLUMNS, hidden.len());
         if !hidden.is_empty() {
             tracing::warn!(table = self.table.name, ?hidden, "access rules hide columns");
@@ -165,23 +167,25 @@ impl Reader {
         }
         self.horizon = self.horizon_now()?.min(self.table.end.unwrap_or(Second(i64::MAX)));
         self.sweep = Sweep::new(self.settled.clone(), self.horizon);
-        (self.ask.counts, self.spares_counts) = (true, false);
+        (self.page_request.counts, self.avoids_counts) = (true, false);
         Ok(())
     }
 
     /// Ends a poll that has read its whole range. Returns the pause before the next poll.
     pub(super) fn end_sweep(&mut self) -> Result<Duration, Error> {
+        // The next poll starts at the newest row, but no later than the start of the overlap. If no row has been
+        // found, `min` yields `None`, and the start does not move.
         let settled = self.anchor.min(Some(self.horizon.minus(self.table.overlap)));
         if let Some(second) = settled.filter(|second| *second >= self.settled.second()) {
             self.settled = RowBoundary::End(second);
         }
         self.forget_before(self.settled.next_second());
         self.counted_until = Some(self.horizon);
-        let took = self.horizon_now()?.0 - self.horizon.0;
-        let has_caught_up = took <= self.table.interval.as_secs() as i64 + 1;
-        self.standing.send_modify(|standing| {
-            standing.phase = if has_caught_up { Phase::Stream } else { Phase::Backfill };
-            standing.read_until = Some(self.horizon);
+        let elapsed_seconds = self.horizon_now()?.0 - self.horizon.0;
+        let has_caught_up = elapsed_seconds <= self.table.interval.as_secs() as i64 + 1;
+        self.read_status.send_modify(|read_status| {
+            read_status.phase = if has_caught_up { Phase::Stream } else { Phase::Backfill };
+            read_status.read_until = Some(self.horizon);
         });
         Ok(if has_caught_up { self.table.interval } else { Duration::ZERO })
     }
@@ -204,8 +208,8 @@ impl Reader {
         let is_due = self.future_checked.is_none_or(|at| at.elapsed() > VALIDATION_TTL);
         if self.table.warns_of_future_rows && is_due {
             self.future_checked = Some(Instant::now());
-            if let Some(count) = self.vetting().future_rows().await {
-                self.note(|omissions| omissions.future_rows = count);
+            if let Some(count) = self.validator().future_rows().await {
+                self.update_omissions(|omissions| omissions.future_rows = count);
             }
         }
     }
@@ -213,18 +217,20 @@ impl Reader {
     /// Fetches the next page and returns its rows, except those that were already emitted. Returns
     /// `None` at the end of the current poll.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
-        let Some((window, page)) = self.vetted_page().await? else { return Ok(None) };
+        let Some((window, page)) = self.validated_page().await? else { return Ok(None) };
         self.check_columns(&page)?;
         let Page { mut rows, evidence, skipped, skipped_versions, .. } = page;
         self.skipped_versions = skipped_versions;
-        let shown = evidence.rows;
-        let placed = rows.len();
-        let was_long = shown > evidence.limit / 2;
-        self.verdict = self.sweep.take(window.clone(), evidence.clone())?;
-        self.ask.counts =
-            !(was_long || self.spares_counts) || self.verdict != PageOutcome::Advanced;
+        let returned = evidence.rows;
+        let valid = rows.len();
+        let was_long = returned > evidence.limit / 2;
+        self.last_outcome = self.sweep.record_page(window.clone(), evidence.clone())?;
+        // A count is expensive. The next request needs none if this page advanced, and was either more than half
+        // full or counts have been too slow.
+        self.page_request.counts =
+            !(was_long || self.avoids_counts) || self.last_outcome != PageOutcome::Advanced;
         self.anchor = self.anchor.max(rows.last().map(|last| last.cursor.second));
-        if self.verdict == PageOutcome::Halved {
+        if self.last_outcome == PageOutcome::Halved {
             // There is more than a page of hidden rows, so avoid searching through them at every
             // poll.
             self.anchor = self.anchor.max(Some(self.horizon));
@@ -232,7 +238,7 @@ impl Reader {
         }
 
         let hidden = self.count_hidden(window.from, &evidence).await;
-        self.note(|omissions| {
+        self.update_omissions(|omissions| {
             omissions.hidden_rows += hidden;
             omissions.skipped = omissions.skipped.take().or(skipped.map(|it| it.to_string()));
         });
@@ -241,8 +247,8 @@ impl Reader {
         self.forget_before(self.sweep.from.next_second().min(overlap_begins));
         self.report([
             ("emitted", rows.len()),
-            ("repeated", placed - rows.len()),
-            ("skipped", shown - placed),
+            ("repeated", valid - rows.len()),
+            ("skipped", returned - valid),
         ]);
         Ok(Some(rows))
     }
@@ -259,7 +265,7 @@ impl Reader {
         if let Some(column) = self.unseen_columns.first() {
             return Err(Error::ColumnHidden(column.clone()));
         }
-        self.note(|it| {
+        self.update_omissions(|it| {
             it.missing_column = it.missing_column.take().or(missing.keys().next().cloned())
         });
         Ok(())
@@ -275,13 +281,14 @@ impl Reader {
         let to = self.sweep.from.clone();
         let expected = count.map_or(limit, |count| count.min(limit));
         let checked = Some((from.clone(), rows, count));
+        // An earlier poll has already counted the hidden rows up to `counted_until`.
         let is_counted = self.counted_until.is_some_and(|until| to.second() <= until);
         if rows >= expected || from == to || is_counted || self.last_checked == checked {
             return 0;
         }
         self.last_checked = checked;
-        let counted = self.counted_until.filter(|until| *until >= from.second());
-        let passed = Window { from: counted.map_or(from, RowBoundary::End), to };
+        let counted_end = self.counted_until.filter(|until| *until >= from.second());
+        let passed = Window { from: counted_end.map_or(from, RowBoundary::End), to };
         let terms = passed.terms(&self.table.time_column, &self.table.id_column);
         let unconfirmed = count.map_or(0, |_| expected - rows);
         page::hidden_rows(&self.client, &self.table, &terms, limit).await.unwrap_or(unconfirmed)
@@ -289,8 +296,8 @@ impl Reader {
 
     /// Updates the record of rows and columns that could not be delivered, and logs each kind of
     /// omission once.
-    fn note(&self, update: impl FnOnce(&mut Omissions)) {
-        self.standing.send_modify(|ReadStatus { omissions, .. }| {
+    fn update_omissions(&self, update: impl FnOnce(&mut Omissions)) {
+        self.read_status.send_modify(|ReadStatus { omissions, .. }| {
             let before = omissions.findings(&self.table);
             update(omissions);
             for finding in omissions.findings(&self.table) {
@@ -303,20 +310,23 @@ impl Reader {
 
     /// Returns the next page, after validating that the instance interprets the time zone and query
     /// terms correctly.
-    async fn vetted_page(&mut self) -> Result<Option<(Window, Page)>, Error> {
+    async fn validated_page(&mut self) -> Result<Option<(Window, Page)>, Error> {
         let mut backoff = self.client.connection.retries.begin();
         while let Some((window, page)) = self.page().await? {
-            let is_due = self.vetted.is_none_or(|at| at.elapsed() > VALIDATION_TTL);
-            let Some(witness) = page.rows.iter().find(|row| is_due && is_literal(&row.cursor.id))
+            let is_due = self.validated_at.is_none_or(|at| at.elapsed() > VALIDATION_TTL);
+            let Some(sample_row) =
+                page.rows.iter().find(|row| is_due && is_literal(&row.cursor.id))
             else {
                 return Ok(Some((window, page)));
             };
-            if self.vetting().vet(&witness.cursor).await? {
-                (self.vetted, self.probed_in_vain) = (Some(Instant::now()), None);
+            if self.validator().check_witness(&sample_row.cursor).await? {
+                (self.validated_at, self.probed_in_vain) = (Some(Instant::now()), None);
                 return Ok(Some((window, page)));
             }
-            let changed =
-                format!("row {} was not found when looked up again by its ID", witness.cursor.id);
+            let changed = format!(
+                "row {} was not found when looked up again by its ID",
+                sample_row.cursor.id
+            );
             self.client.pause(&mut backoff, Fault::NotDone(changed)).await?;
         }
         Ok(None)
@@ -325,30 +335,33 @@ impl Reader {
     async fn page(&mut self) -> Result<Option<(Window, Page)>, Error> {
         let mut backoff = self.client.connection.retries.begin();
         let mut is_repeat = false;
-        let needed = if let PageOutcome::NeedsLimit(limit) = self.verdict { limit } else { 1 };
+        let needed = if let PageOutcome::NeedsLimit(limit) = self.last_outcome { limit } else { 1 };
         while let Some(window) = self.sweep.window() {
-            let ask = PageRequest { limit: self.ask.limit.max(needed), ..self.ask };
-            let fetched = match page::fetch(&self.client, &self.table, &window, ask).await {
-                Err(Fault::TooLarge) if ask.limit == 1 => {
+            let page_request =
+                PageRequest { limit: self.page_request.limit.max(needed), ..self.page_request };
+            let fetched = match page::fetch(&self.client, &self.table, &window, page_request).await
+            {
+                Err(Fault::TooLarge) if page_request.limit == 1 => {
                     page::oversized(&self.client, &self.table, &window).await
                 }
                 fetched => fetched,
             };
             let fault = match fetched {
                 Ok(page) => {
-                    self.good_pages = (self.good_pages + 1) % RECOVERY;
+                    self.good_pages = (self.good_pages + 1) % PAGES_PER_INCREASE;
                     if self.good_pages == 0 {
-                        self.ask.limit = self.table.batch_size.min(2 * self.ask.limit);
+                        self.page_request.limit =
+                            self.table.batch_size.min(2 * self.page_request.limit);
                     }
                     return Ok(Some((window, page)));
                 }
                 Err(fault) => fault,
             };
             let is_slow = matches!(fault, Fault::Overlong(_) | Fault::Cancelled(_));
-            if is_slow && ask.counts && self.verdict == PageOutcome::Advanced {
+            if is_slow && page_request.counts && self.last_outcome == PageOutcome::Advanced {
                 // The count may be what is slow, and a page with rows needs no count.
-                (self.ask.counts, self.spares_counts) = (false, true);
-            } else if self.ask_for_less(&fault, ask.limit > needed, is_repeat) {
+                (self.page_request.counts, self.avoids_counts) = (false, true);
+            } else if self.reduce_request(&fault, page_request.limit > needed, is_repeat) {
                 is_repeat = true;
             } else {
                 self.client.pause(&mut backoff, fault).await?;
@@ -360,7 +373,9 @@ impl Reader {
     /// Makes the next request smaller after a failure: fewer rows if the response was too large, or
     /// a shorter time range if the query was too slow. Returns false if the request cannot be made
     /// smaller.
-    fn ask_for_less(&mut self, fault: &Fault, can_shrink: bool, is_repeat: bool) -> bool {
+    fn reduce_request(&mut self, fault: &Fault, can_shrink: bool, is_repeat: bool) -> bool {
+        // A cancelled query narrows the range first, and reduces the page only if that is impossible or has not
+        // helped. An incomplete response reduces the page first.
         let (is_narrowed, shrinks) = match fault {
             Fault::Cancelled(_) => {
                 let is_narrowed = self.sweep.narrow();
@@ -378,8 +393,8 @@ impl Reader {
         }
 
         if shrinks {
-            (self.ask.limit, self.good_pages) = (self.ask.limit / 2, 0);
-            tracing::warn!(%fault, limit = self.ask.limit, "reducing the page size");
+            (self.page_request.limit, self.good_pages) = (self.page_request.limit / 2, 0);
+            tracing::warn!(%fault, limit = self.page_request.limit, "reducing the page size");
         }
         is_narrowed || shrinks
     }
@@ -401,9 +416,9 @@ impl Reader {
             self.counters.by("fate", fate).add(counters::ROWS, count);
         }
         self.counters.add(counters::PAGES, 1);
-        self.counters.set(counters::PAGE_LIMIT, self.ask.limit);
-        self.standing.send_modify(|standing| {
-            standing.read_until = standing.read_until.max(Some(self.sweep.from.second()));
+        self.counters.set(counters::PAGE_LIMIT, self.page_request.limit);
+        self.read_status.send_modify(|read_status| {
+            read_status.read_until = read_status.read_until.max(Some(self.sweep.from.second()));
         });
     }
 }

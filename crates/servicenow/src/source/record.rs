@@ -78,7 +78,7 @@ impl Records {
             false => self
                 .rows
                 .value(&cells, &self.table)
-                .and_then(|it| self.wrapped(it, is_delete, &time)),
+                .and_then(|it| self.wrap_in_envelope(it, is_delete, &time)),
         };
         let hw = Hw {
             generation: self.generation,
@@ -121,7 +121,8 @@ impl Records {
         headers.map(|(name, value)| Header { name: name.into(), value }).into()
     }
 
-    fn wrapped(
+    /// Wraps a row in a change event envelope, if the table is configured to have one.
+    fn wrap_in_envelope(
         &mut self,
         row: SchemaAndValue,
         is_delete: bool,
@@ -145,6 +146,7 @@ impl Records {
     }
 
     fn envelope(&mut self, row: &Schema) -> &Schema {
+        // Discard the cached schema if the row schema has changed.
         self.envelope.take_if(|(version, _)| *version != self.rows.version);
         let (_, schema) = self.envelope.get_or_insert_with(|| {
             let schemas = [row, row, &self.source, &self.text, &self.number].map(Schema::clone);

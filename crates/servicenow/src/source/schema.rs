@@ -15,7 +15,7 @@ use crate::row::{Row, stored};
 pub(super) const NAMESPACE: &str = "sh.oso.servicenow";
 
 /// Maximum number of fields in a struct.
-const WIDEST: usize = 10_000;
+const MAX_FIELDS: usize = 10_000;
 
 #[derive(Clone, Debug)]
 pub(super) enum Mode {
@@ -86,8 +86,10 @@ impl RowSchema {
 
     pub(super) fn value(&mut self, row: &Row, table: &Table) -> Result<SchemaAndValue, String> {
         if matches!(table.mode, Mode::Schemaless) {
-            let shown = if table.has_oso_shapes { shown_as_oso } else { shown };
-            let entry = |(name, it): (&String, _)| (Value::text(&**name), shown(name, it, table));
+            let schemaless_cell =
+                if table.has_oso_shapes { schemaless_cell_as_oso } else { schemaless_cell };
+            let entry =
+                |(name, it): (&String, _)| (Value::text(&**name), schemaless_cell(name, it, table));
             return Ok(SchemaAndValue::schemaless(Value::map(row.0.iter().map(entry))));
         }
 
@@ -99,6 +101,8 @@ impl RowSchema {
                 return Err(format!("column {name} is not declared"));
             }
             values.push(self.field(name, displayed(name, cell, table).unwrap_or(stored(cell)))?);
+            // The display value gets a field of its own. OSO's format has it only in `strings` mode, and only if it
+            // does not already replace the stored value.
             let has_companion = !table.has_oso_shapes
                 || (table.cells != Cells::Displayed && matches!(table.mode, Mode::Strings));
             if let Some(displayed) = cell.get("display_value").filter(|_| has_companion) {
@@ -111,7 +115,7 @@ impl RowSchema {
     /// Converts a cell to the type of the schema field `name`. Returns the field's index and the
     /// converted value. An unknown field is first added to the schema as a string.
     fn field(&mut self, name: &str, cell: &Json) -> Result<(usize, Value), String> {
-        if !self.fields.contains_key(name) && self.fields.len() < WIDEST {
+        if !self.fields.contains_key(name) && self.fields.len() < MAX_FIELDS {
             self.fields.insert(name.to_owned(), Schema::new(Type::String).optional(true));
             self.schema = None;
         }
@@ -162,7 +166,7 @@ fn displayed<'a>(column: &str, cell: &'a Json, table: &Table) -> Option<&'a Json
 
 /// Converts a cell into a value of a schemaless record, in the format that OSO's ServiceNow
 /// connector writes.
-fn shown_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
+fn schemaless_cell_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
     let is_bare = cell["display_value"].is_null() && cell["link"].is_null();
     if is_bare || table.cells == Cells::Displayed {
         return plain(displayed(column, cell, table).unwrap_or(stored(cell)));
@@ -172,7 +176,7 @@ fn shown_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
 
 /// Converts a cell into a value of a schemaless record. With `display.value=true`, the response
 /// contains both the stored and the display value, and only the display value is kept.
-fn shown(column: &str, cell: &Json, table: &Table) -> Value {
+fn schemaless_cell(column: &str, cell: &Json, table: &Table) -> Value {
     match (cell.get("display_value").filter(|_| table.cells == Cells::Displayed), cell.get("link"))
     {
         (None, _) => plain(cell),

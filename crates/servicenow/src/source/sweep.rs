@@ -20,7 +20,7 @@ const TRUSTED_PAGE: usize = 1_000;
 
 /// Maximum number of rows requested in one page. Pages grow to this size only when a range of rows
 /// cannot be split further. The value is the Table API's default limit.
-const LONGEST_PAGE: usize = 10_000;
+const MAX_PAGE_ROWS: usize = 10_000;
 
 /// The number of successful queries after which an empty result doubles the time range of queries,
 /// once a slow query has shortened it.
@@ -122,7 +122,8 @@ impl Sweep {
         }
     }
 
-    pub(super) fn take(
+    /// Advances the read position as far as the page for `window` proves, and says what to request next.
+    pub(super) fn record_page(
         &mut self,
         window: Window,
         evidence: Evidence,
@@ -132,20 +133,23 @@ impl Sweep {
         // Rows can change between the instance's count and its page, so rely on the count only if
         // it agrees with the rows, or if there is no other evidence.
         match (reach.filter(|reach| *reach != self.from), count) {
-            (_, Some(count)) if count == rows && rows < limit => self.pass(window),
+            // The page holds every row of the range.
+            (_, Some(count)) if count == rows && rows < limit => self.advance_past(window),
+            // The range is complete up to the page's last row. Earlier splits are no longer needed.
             (Some(reach), _) => {
                 self.from = reach;
                 self.ends.truncate(1);
             }
             (None, None) => return Ok(PageOutcome::Uncounted),
-            (None, Some(count)) if count <= limit.min(self.trusted) => self.pass(window),
+            // All rows of the range fitted in the page, so those that were not returned are hidden.
+            (None, Some(count)) if count <= limit.min(self.trusted) => self.advance_past(window),
             (None, Some(count)) => return self.halve(window, count, limit),
         }
         self.widen(rows == 0 && count == Some(0));
         Ok(PageOutcome::Advanced)
     }
 
-    fn pass(&mut self, window: Window) {
+    fn advance_past(&mut self, window: Window) {
         self.ends.pop_if(|end| *end == window.to);
         self.from = window.to;
     }
@@ -156,12 +160,12 @@ impl Sweep {
                 self.ends.push(middle);
                 Ok(PageOutcome::Halved)
             }
-            None if count > LONGEST_PAGE => {
+            None if count > MAX_PAGE_ROWS => {
                 Err(Error::Unprovable { second: window.to.second(), count })
             }
             None if count > limit => Ok(PageOutcome::NeedsLimit(count)),
             None => {
-                self.pass(window);
+                self.advance_past(window);
                 Ok(PageOutcome::Advanced)
             }
         }

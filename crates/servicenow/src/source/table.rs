@@ -19,7 +19,7 @@ use crate::query::{BaseQuery, is_name};
 pub(crate) const MOD_COUNT: &str = "sys_mod_count";
 pub(super) const DELETED_ID: &str = "documentkey";
 pub(crate) const PREFIX: &str = "snow.table.";
-const MOST_TABLES: usize = 100;
+const MAX_TABLES: usize = 100;
 
 /// The kind of value that cells contain: stored, displayed or both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +67,7 @@ pub(crate) struct Table {
     /// Number of seconds before the last read position that are read again, to catch rows that
     /// became visible late.
     pub(crate) overlap: i64,
+    /// Number of seconds by which polls stay behind the instance's clock.
     pub(crate) lag: i64,
     pub(crate) dedup_bound: usize,
     pub(crate) skips_bad_rows: bool,
@@ -88,7 +89,7 @@ impl Table {
     pub(crate) fn all(config: &Config) -> Result<Vec<Self>, Problem> {
         let aliases = config.list(keys::TABLES);
         ensure(
-            (1..=MOST_TABLES).contains(&aliases.len()),
+            (1..=MAX_TABLES).contains(&aliases.len()),
             keys::TABLES,
             "must have 1 to 100 aliases",
         )?;
@@ -106,10 +107,10 @@ impl Table {
                 keys::TABLES,
                 "contains a duplicate alias",
             )?;
-            let is_alone =
+            let is_distinct =
                 tables.iter().all(|it| it.topic != table.topic || !it.shares_offset(&table));
             ensure(
-                is_alone,
+                is_distinct,
                 &format!("{PREFIX}{alias}.topic"),
                 "is already the topic of another alias with the same table and query",
             )?;
@@ -127,44 +128,54 @@ impl Table {
 
     fn read(config: &Config, alias: &str) -> Result<Self, Problem> {
         let prefix = format!("{PREFIX}{alias}.");
-        let own = config.below(&prefix).or(config.below(&format!("{PREFIX}<alias>.")));
-        let in_full =
+        // A key with the literal `<alias>` holds the default for every table.
+        let table_config = config.below(&prefix).or(config.below(&format!("{PREFIX}<alias>.")));
+        let with_full_key =
             |problem: Problem| Problem { key: format!("{prefix}{}", problem.key), ..problem };
-        let wrong = |key, why| in_full(Problem::new(key, why));
-        let own_or = |key, shared| {
-            Some(count(&own, key)).filter(|it| *it > 0).unwrap_or(count(config, shared))
+        let invalid_key = |key, why| with_full_key(Problem::new(key, why));
+        // A table's count of 0 means that the connector's setting applies.
+        let count_or_shared = |key, shared| {
+            Some(count(&table_config, key)).filter(|it| *it > 0).unwrap_or(count(config, shared))
         };
-        let start = Second::parse(own.text("start.timestamp").trim());
-        let table_name = name(&own, "name").map_err(in_full)?;
-        let classes = [vec![&*table_name], own.list("deletes.child.tables")].concat();
-        let has_deletes = own.flag("deletes");
+        let start = Second::parse(table_config.text("start.timestamp").trim());
+        let table_name = name(&table_config, "name").map_err(with_full_key)?;
+        let classes = [vec![&*table_name], table_config.list("deletes.child.tables")].concat();
+        let has_deletes = table_config.flag("deletes");
         let key = "deletes.child.tables";
         let why = "must contain table names, and requires deletes=true";
         ensure(classes[1..].iter().all(|it| has_deletes && is_name(it)), key, why)
-            .map_err(in_full)?;
+            .map_err(with_full_key)?;
         let table = Self {
             alias: alias.to_owned(),
             instance: instance_name(&instance_url(config)?),
             name: table_name.clone(),
             end: None,
-            topic: own.text("topic").trim().into(),
-            start: start
-                .ok_or_else(|| wrong("start.timestamp", "must be yyyy-MM-dd HH:mm:ss".into()))?,
-            time_column: name(&own, "timestamp.field").map_err(in_full)?,
-            id_column: name(&own, "sys.id.field").map_err(in_full)?,
-            query: BaseQuery::parse(own.text("query")).map_err(|why| wrong("query", why))?,
-            fingerprint: fingerprint(&table_name, own.text("query"), own.flag("query.domain")),
-            columns: own.list("fields").into_iter().map(str::to_owned).collect(),
-            cells: match own.text("display.value") {
+            topic: table_config.text("topic").trim().into(),
+            start: start.ok_or_else(|| {
+                invalid_key("start.timestamp", "must be yyyy-MM-dd HH:mm:ss".into())
+            })?,
+            time_column: name(&table_config, "timestamp.field").map_err(with_full_key)?,
+            id_column: name(&table_config, "sys.id.field").map_err(with_full_key)?,
+            query: BaseQuery::parse(table_config.text("query"))
+                .map_err(|why| invalid_key("query", why))?,
+            fingerprint: fingerprint(
+                &table_name,
+                table_config.text("query"),
+                table_config.flag("query.domain"),
+            ),
+            columns: table_config.list("fields").into_iter().map(str::to_owned).collect(),
+            cells: match table_config.text("display.value") {
                 "true" => Cells::Displayed,
                 "all" => Cells::Both,
                 _ => Cells::Stored,
             },
-            excludes_links: own.flag("exclude.reference.link"),
-            keeps_domain: own.flag("query.domain"),
-            category: own.text("query.category").trim().to_owned(),
-            batch_size: own_or("batch.size", keys::BATCH_SIZE),
-            interval: Duration::from_millis(own_or("poll.interval.ms", keys::POLL_INTERVAL) as u64),
+            excludes_links: table_config.flag("exclude.reference.link"),
+            keeps_domain: table_config.flag("query.domain"),
+            category: table_config.text("query.category").trim().to_owned(),
+            batch_size: count_or_shared("batch.size", keys::BATCH_SIZE),
+            interval: Duration::from_millis(
+                count_or_shared("poll.interval.ms", keys::POLL_INTERVAL) as u64,
+            ),
             overlap: config.int(keys::OVERLAP),
             lag: config.int(keys::SAFETY_LAG),
             dedup_bound: count(config, keys::DEDUP_WINDOW),
@@ -176,7 +187,7 @@ impl Table {
             has_oso_shapes: config.class().starts_with("sh.oso."),
             deleted_classes: classes.into_iter().filter(|_| has_deletes).map(Into::into).collect(),
         };
-        table.check().map_err(in_full)?;
+        table.check().map_err(with_full_key)?;
         Ok(table)
     }
 
@@ -184,8 +195,13 @@ impl Table {
         let Self { time_column: time, id_column: id, columns, .. } = self;
         ensure(!self.topic.is_empty(), "topic", "is required")?;
         ensure(time != id, "timestamp.field", "must differ from sys.id.field")?;
-        let has_own_rows = self.deleted_classes.is_empty() || self.has_unique_ids();
-        ensure(has_own_rows, "deletes", "requires sys.id.field=sys_id, so a view cannot have it")?;
+        // A delete is recorded under the row's `sys_id`, so that must be the key.
+        let are_deletes_valid = self.deleted_classes.is_empty() || self.has_unique_ids();
+        ensure(
+            are_deletes_valid,
+            "deletes",
+            "requires sys.id.field=sys_id, so a view cannot have it",
+        )?;
         let has_both = columns.is_empty() || (columns.contains(time) && columns.contains(id));
         ensure(has_both, "fields", &format!("must include {time} and {id}"))
     }
@@ -296,7 +312,7 @@ fn fingerprint(table: &str, query: &str, keeps_domain: bool) -> String {
 ///
 /// An unlisted alias that has a `name` key is accepted as a disabled table, as in OSO's connector.
 fn check_aliases(config: &Config, aliases: &[&str]) -> Result<(), Problem> {
-    let is_of = |key: &str, alias: &str| {
+    let is_known_key = |key: &str, alias: &str| {
         let rest = key.strip_prefix(&format!("{PREFIX}{alias}."));
         rest.is_some_and(|rest| keys::KEYS.iter().any(|it| it.name.ends_with(&format!(">.{rest}"))))
     };
@@ -310,6 +326,6 @@ fn check_aliases(config: &Config, aliases: &[&str]) -> Result<(), Problem> {
             key,
             &format!("uses the alias {alias}, which is not listed in snow.tables"),
         )?;
-        ensure(is_of(key, alias), key, "is not a known key")
+        ensure(is_known_key(key, alias), key, "is not a known key")
     })
 }

@@ -31,23 +31,24 @@ use crate::instances::Instances;
 use crate::query::is_literal;
 
 /// Maximum time that a poll waits for a page.
-const POLL: Duration = Duration::from_millis(150);
+const POLL_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Maximum time that starting a task waits for the table's validation. The wait lets obvious
 /// configuration errors be reported when the connector is created.
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of records in one poll.
-const AT_ONCE: usize = 256;
+const MAX_POLL_RECORDS: usize = 256;
 
 pub(super) struct TableTask {
     instances: Instances,
     config: Config,
     table: Arc<Table>,
-    run: Option<Run>,
+    run: Option<TableRun>,
 }
 
-struct Run {
+/// The state of a task that has been started.
+struct TableRun {
     table: Arc<Table>,
     client: Arc<Client>,
     counters: Counters,
@@ -57,16 +58,19 @@ struct Run {
     /// task.
     feeds: JoinSet<()>,
     /// The read status of the table's inserts and updates.
-    standing: watch::Receiver<ReadStatus>,
+    read_status: watch::Receiver<ReadStatus>,
     /// The table's readers. Each entry gives what the reader reads (changes, deletes or a
     /// snapshot), its table settings and its current status.
     readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
     config_warnings: Vec<Finding>,
     events: mpsc::Receiver<Result<Event, Error>>,
+    /// The feed from which `page` came.
     feed: Feed,
+    /// The rows of the current page that have not been emitted yet.
     page: VecDeque<PositionedRow>,
     /// The offset after the last emitted record.
     emitted: Offset,
+    /// The offset that was last stored, from which a restart would resume.
     stored: Offset,
 }
 
@@ -91,7 +95,7 @@ fn readers(
         Reader::new(Arc::clone(client), Arc::new(table), cursor.as_ref())
     };
     let changes = reader(table.clone(), &stored.cursor);
-    changes.standing.send_modify(|standing| standing.phase = stored.phase);
+    changes.read_status.send_modify(|read_status| read_status.phase = stored.phase);
     let mut readers = vec![(Feed::Changes, changes)];
     readers.extend(table.audit().map(|audit| (Feed::Deletes, reader(audit, &stored.deletes))));
     if let Some(snapshot) = stored.snapshot.as_ref().filter(|it| it.is_active()) {
@@ -100,19 +104,19 @@ fn readers(
     Ok(readers)
 }
 
-impl Run {
-    /// Stores the offset of the last emitted record, then waits up to `patience` for the next page
+impl TableRun {
+    /// Stores the offset of the last emitted record, then waits up to `max_wait` for the next page
     /// of rows. Storing the offset first means that a crash repeats at most one page.
-    async fn turn_page(&mut self, patience: Duration) -> Result<(), ConnectorError> {
+    async fn store_offset_and_receive(&mut self, max_wait: Duration) -> Result<(), ConnectorError> {
         if self.emitted.cursor.is_some() {
-            self.emitted.phase = self.standing.borrow().phase;
+            self.emitted.phase = self.read_status.borrow().phase;
         }
         self.count_hidden();
         if self.stored != self.emitted {
             self.store.store(&self.emitted.offset()).await?;
             self.stored = self.emitted.clone();
         }
-        let Ok(event) = timeout(patience, self.events.recv()).await else { return Ok(()) };
+        let Ok(event) = timeout(max_wait, self.events.recv()).await else { return Ok(()) };
         match event.unwrap_or(Err(Error::Panicked)).map_err(|error| self.table.failure(&error))? {
             Event::Page(feed, rows) => (self.feed, self.page) = (feed, rows.into()),
             Event::SnapshotEnded(error) => self.end_snapshot(error),
@@ -124,8 +128,8 @@ impl Run {
     /// number would otherwise be lost at a restart, which does not count those rows again.
     fn count_hidden(&mut self) {
         let Offset { cursor, hidden_rows, snapshot, .. } = &mut self.emitted;
-        for (feed, _, standing) in &self.readers {
-            let hidden = standing.borrow().omissions.hidden_rows;
+        for (feed, _, read_status) in &self.readers {
+            let hidden = read_status.borrow().omissions.hidden_rows;
             if let (Feed::Snapshot, Some(snapshot)) = (feed, &mut *snapshot) {
                 snapshot.hidden_rows = hidden.max(snapshot.hidden_rows);
             }
@@ -150,7 +154,7 @@ impl Run {
     }
 
     /// Returns the offset to store once `row`, a row of the current page, has been emitted.
-    fn after(&self, row: &PositionedRow) -> Offset {
+    fn offset_after(&self, row: &PositionedRow) -> Offset {
         let mut offset = self.emitted.clone();
         let cursor = match (self.feed, &mut offset.snapshot) {
             (Feed::Snapshot, Some(snapshot)) => {
@@ -159,7 +163,7 @@ impl Run {
             }
             (Feed::Deletes, _) => &mut offset.deletes,
             _ => {
-                offset.phase = self.standing.borrow().phase;
+                offset.phase = self.read_status.borrow().phase;
                 &mut offset.cursor
             }
         };
@@ -172,11 +176,12 @@ impl Run {
 
     /// Converts the current page's rows into records. If a row is invalid, the rows before it are
     /// returned, and the next call fails at that row.
-    fn items(&mut self) -> Result<Vec<SourceItem>, Error> {
+    fn take_items(&mut self) -> Result<Vec<SourceItem>, Error> {
         let mut items = Vec::new();
+        // A restart from the stored offset would read the rows from this second on again.
         let repeats_from = resumption(&self.table, self.stored.cursor.as_ref()).next_second();
-        while let Some(row) = self.page.front().filter(|_| items.len() < AT_ONCE) {
-            let offset = self.after(row);
+        while let Some(row) = self.page.front().filter(|_| items.len() < MAX_POLL_RECORDS) {
+            let offset = self.offset_after(row);
             match self.records.make(self.feed, row, offset.clone(), repeats_from) {
                 Ok(record) => items.push(SourceItem::Values(record)),
                 Err(error) if items.is_empty() => return Err(error),
@@ -193,8 +198,8 @@ impl Run {
     /// Rows that access rules hid from a snapshot are included in the entry for the table's changed
     /// rows, not in the snapshot's entry.
     fn omissions(&self) -> impl Iterator<Item = (&Table, Omissions)> {
-        self.readers.iter().map(|(feed, table, standing)| {
-            let own = standing.borrow().omissions.clone();
+        self.readers.iter().map(|(feed, table, read_status)| {
+            let own = read_status.borrow().omissions.clone();
             let hidden_rows = match feed {
                 Feed::Changes => own.hidden_rows.max(self.emitted.hidden_rows),
                 Feed::Deletes => own.hidden_rows,
@@ -208,19 +213,20 @@ impl Run {
         self.omissions().flat_map(|(table, omissions)| omissions.findings(table)).collect()
     }
 
+    /// Returns the number of seconds by which the reader of changes is behind the instance's clock.
     fn lag(&self) -> Option<usize> {
-        let until = self.standing.borrow().read_until?;
+        let until = self.read_status.borrow().read_until?;
         Some((self.client.now().ok()?.0 - until.0).try_into().unwrap_or(0))
     }
 
-    fn measure(&self) {
+    fn update_gauges(&self) {
         for (table, omissions) in self.omissions() {
             let counters = self.client.counters.by("alias", &table.alias);
             counters.set(counters::HIDDEN_ROWS, omissions.hidden_rows);
         }
         self.lag().inspect(|lag| self.counters.set(counters::LAG, *lag));
         self.counters
-            .set(counters::BACKFILL, (self.standing.borrow().phase == Phase::Backfill).into());
+            .set(counters::BACKFILL, (self.read_status.borrow().phase == Phase::Backfill).into());
         self.counters.set(counters::SCHEMA_VERSION, self.records.schema_version());
     }
 }
@@ -239,16 +245,17 @@ impl SourceTask for TableTask {
         let client = self.instances.client(&self.config, 1).map_err(invalid)?;
         let readers = readers(&client, &table, &stored).map_err(|error| table.failure(&error))?;
         let watched = |(feed, reader): &(Feed, Reader)| {
-            (*feed, Arc::clone(&reader.table), reader.standing.subscribe())
+            (*feed, Arc::clone(&reader.table), reader.read_status.subscribe())
         };
         let watched: Vec<_> = readers.iter().map(watched).collect();
         let feeds = Feeds::new(Arc::clone(&client), Arc::clone(&table), readers);
         let (sender, events) = mpsc::channel(1);
-        let run = self.run.insert(Run {
+        let run = self.run.insert(TableRun {
             counters: client.counters.by("alias", &table.alias),
             records: Records::new(Arc::clone(&table), start.generation),
             feeds: JoinSet::new(),
-            standing: watched[0].2.clone(),
+            // The first reader is always the reader of changes.
+            read_status: watched[0].2.clone(),
             readers: watched,
             config_warnings: warnings::of_aliases(&self.config, &table),
             feed: Feed::Changes,
@@ -261,18 +268,18 @@ impl SourceTask for TableTask {
             stored,
         });
         run.feeds.spawn(feeds.run(sender).in_current_span());
-        run.turn_page(PROBE).await
+        run.store_offset_and_receive(PROBE_TIMEOUT).await
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceItem>, ConnectorError> {
         let name = self.name();
         let Some(run) = &mut self.run else { return Ok(Vec::new()) };
         if run.page.is_empty() {
-            run.turn_page(POLL).await?;
+            run.store_offset_and_receive(POLL_TIMEOUT).await?;
             self.instances.warnings.lock().insert(name, run.findings());
         }
-        run.measure();
-        run.items().map_err(|error| self.table.failure(&error))
+        run.update_gauges();
+        run.take_items().map_err(|error| self.table.failure(&error))
     }
 
     /// Does nothing, because ServiceNow does not need to be told which rows have been committed.
@@ -284,7 +291,7 @@ impl SourceTask for TableTask {
         if let Some(mut run) = self.run.take() {
             run.feeds.shutdown().await;
             for (_, table, _) in &run.readers {
-                run.client.counters.by("alias", &table.alias).gone();
+                run.client.counters.by("alias", &table.alias).clear_gauges();
             }
             self.instances.warnings.lock().remove(&self.name());
         }
@@ -297,25 +304,27 @@ impl SourceTask for TableTask {
     fn activity(&self) -> String {
         let name = &self.table.name;
         let Some(run) = &self.run else { return format!("Not reading {name}") };
-        let ReadStatus { phase, read_until, .. } = run.standing.borrow().clone();
-        let doing = match (read_until, phase) {
+        let ReadStatus { phase, read_until, .. } = run.read_status.borrow().clone();
+        let progress = match (read_until, phase) {
             (None, _) => format!("Waiting for the first page of {name}"),
             (Some(until), Phase::Backfill) => {
                 format!("Catching up with {name}, read up to {until} UTC")
             }
             (Some(until), Phase::Stream) => format!("Polling {name}, read up to {until} UTC"),
         };
-        let waiting =
-            run.client.parking().or(run.client.trouble().map(|why| format!("retrying: {why}")));
+        let waiting = run
+            .client
+            .retry_after_note()
+            .or(run.client.last_error().map(|why| format!("retrying: {why}")));
         let snapshot = run.emitted.snapshot.as_ref().filter(|it| it.is_active());
         let snapshot = snapshot.map(|it| format!("its snapshot has read {} rows", it.rows));
-        [Some(doing), snapshot, waiting].into_iter().flatten().collect::<Vec<_>>().join("; ")
+        [Some(progress), snapshot, waiting].into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
     fn facts(&self) -> Vec<Fact> {
         let Some(run) = &self.run else { return Vec::new() };
         let lag = run.lag().map_or_else(|| "unknown".to_owned(), |lag| lag.to_string());
-        let phase = run.standing.borrow().phase.name().to_owned();
+        let phase = run.read_status.borrow().phase.name().to_owned();
         let line = |it: &Finding| format!("{}: {}; {}", it.code, it.what, it.remedy);
         let warnings: Vec<_> =
             run.config_warnings.iter().chain(&run.findings()).map(line).collect();

@@ -67,9 +67,9 @@ pub(crate) fn value(schema: &Schema, text: &str) -> Option<Value> {
 /// Parses a decimal number that may use commas as thousands separators, such as `1,234.5`. Rejects
 /// a decimal comma, as in `1,5`, which would otherwise be read as 15.
 fn number(text: &str) -> Option<Decimal> {
-    let (whole, behind) = text.split_once('.').unwrap_or((text, ""));
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_grouped =
-        whole.split(',').skip(1).all(|group| group.len() == 3) && !behind.contains(',');
+        whole.split(',').skip(1).all(|group| group.len() == 3) && !fraction.contains(',');
     text.replace(',', "").parse().ok().filter(|_| is_grouped)
 }
 

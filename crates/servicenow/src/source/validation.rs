@@ -23,14 +23,14 @@ use crate::query::{Term, escaped, is_literal};
 use crate::row::Row;
 
 /// Number of rows that are sampled to find one known row for the validation queries.
-const SAMPLE: usize = 20;
+const SAMPLE_ROWS: usize = 20;
 
 /// Timeout for counting the rows that access rules hide. If a large table exceeds it, the count is
 /// skipped so that the rest of the health check can finish.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Maximum offset of a time zone from UTC, in quarter hours.
-const QUARTERS: i32 = 60;
+const MAX_ZONE_QUARTERS: i32 = 60;
 
 #[derive(Clone, Copy)]
 pub(super) struct TableValidator<'a> {
@@ -42,7 +42,7 @@ impl TableValidator<'_> {
     /// Returns a sample of the table's rows, without applying the configured query. Retries with a
     /// single row if the response is too large or too slow.
     pub(super) async fn sample(self) -> Result<Vec<Row>, Error> {
-        self.sample_of(SAMPLE).await
+        self.sample_of(SAMPLE_ROWS).await
     }
 
     pub(super) async fn sample_of(self, mut limit: usize) -> Result<Vec<Row>, Error> {
@@ -54,7 +54,7 @@ impl TableValidator<'_> {
                 Err(Fault::Overlong(_) | Fault::Cancelled(_) | Fault::TooLarge) if limit > 1 => {
                     limit = 1
                 }
-                // The clock still needs a response.
+                // Even one row is too large, but the estimate of the instance's clock needs a response.
                 Err(Fault::TooLarge) => return self.cursors("", 1).await.map(|_| Vec::new()),
                 Err(fault) => self.client.pause(&mut backoff, fault).await?,
             }
@@ -68,37 +68,41 @@ impl TableValidator<'_> {
     /// the first rows.
     pub(super) async fn probe(self, sample: &[Row]) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
-        let sample = if sample.is_empty() { &self.cursors("", 50 * SAMPLE).await? } else { sample };
+        let sample =
+            if sample.is_empty() { &self.cursors("", 50 * SAMPLE_ROWS).await? } else { sample };
         if let Some(hidden) = [time_column, id_column].into_iter().find(|it| lacks(sample, it)) {
             return Err(Error::ColumnHidden(hidden.clone()));
         }
         let mut cursors = sample.iter().filter_map(|row| page::cursor(row, self.table).ok());
         match cursors.find(|cursor| is_literal(&cursor.id)) {
-            Some(witness) => self.vet(&witness).await,
+            Some(witness) => self.check_witness(&witness).await,
             None => Ok(false),
         }
     }
 
     /// Tests the time zone and the query terms against the known row `witness`. Returns false if
     /// that row changed meanwhile, which makes the test inconclusive.
-    pub(super) async fn vet(self, witness: &Cursor) -> Result<bool, Error> {
-        let objection = self.objection(witness).await?;
-        let is_unchanged = self.finds(witness, "").await?;
-        objection.filter(|_| is_unchanged).map_or(Ok(is_unchanged), Err)
+    pub(super) async fn check_witness(self, witness: &Cursor) -> Result<bool, Error> {
+        let find_query_problem = self.find_query_problem(witness).await?;
+        let is_unchanged = self.finds_witness(witness, "").await?;
+        find_query_problem.filter(|_| is_unchanged).map_or(Ok(is_unchanged), Err)
     }
 
-    async fn objection(self, witness: &Cursor) -> Result<Option<Error>, Error> {
+    /// Returns the error for the first test that fails with `witness`, if any.
+    async fn find_query_problem(self, witness: &Cursor) -> Result<Option<Error>, Error> {
         let Table { time_column, id_column, query, .. } = self.table;
         let range =
             |column: &String, value| Term { column: column.clone(), test: format!(">{value}") };
-        let own = [
+        // The reader adds range conditions on these two columns to every query.
+        let range_terms = [
             range(time_column, witness.second.to_string()),
             range(id_column, escaped(&witness.id)),
         ];
         let mut tried = BTreeSet::new();
-        for term in own.iter().chain(&query.terms) {
+        // A term's contradiction matches no row. If the witness is found, the term was ignored.
+        for term in range_terms.iter().chain(&query.terms) {
             if tried.insert(term.contradiction())
-                && self.finds(witness, &term.contradiction()).await?
+                && self.finds_witness(witness, &term.contradiction()).await?
             {
                 return Ok(Some(Error::QueryIgnored(format!(
                     "conditions on {} are ignored",
@@ -110,12 +114,15 @@ impl TableValidator<'_> {
         // With `glide.invalid_query.returns_no_rows`, an unrecognized term matches nothing instead
         // of being dropped.
         for column in query.terms.iter().map(|term| &term.column).collect::<BTreeSet<_>>() {
-            if !self.finds(witness, &format!("{column}ISEMPTY^OR{column}ISNOTEMPTY")).await? {
+            if !self
+                .finds_witness(witness, &format!("{column}ISEMPTY^OR{column}ISNOTEMPTY"))
+                .await?
+            {
                 return Ok(Some(Error::QueryIgnored(format!("column {column} is not recognized"))));
             }
         }
 
-        if self.finds(witness, &format!("{time_column}={}", witness.second)).await? {
+        if self.finds_witness(witness, &format!("{time_column}={}", witness.second)).await? {
             return Ok(None);
         }
         Ok(Some(Error::TimeZone { minutes: self.zone(witness).await? }))
@@ -123,12 +130,16 @@ impl TableValidator<'_> {
 
     /// Returns the offset from UTC, in minutes, at which the instance interprets times in queries.
     async fn zone(self, witness: &Cursor) -> Result<i32, Error> {
-        let mut low = -QUARTERS;
-        let mut high = QUARTERS;
+        // Binary search in quarter hours (900 s) for the earliest query time that finds the witness.
+        let mut low = -MAX_ZONE_QUARTERS;
+        let mut high = MAX_ZONE_QUARTERS;
         while low < high {
             let middle = low + (high - low) / 2;
             let time = witness.second.plus(i64::from(900 * middle));
-            match self.finds(witness, &format!("{}<={time}", self.table.time_column)).await? {
+            match self
+                .finds_witness(witness, &format!("{}<={time}", self.table.time_column))
+                .await?
+            {
                 true => high = middle,
                 false => low = middle + 1,
             }
@@ -137,12 +148,14 @@ impl TableValidator<'_> {
     }
 
     /// Returns true if the known row `witness` matches these query terms and is unchanged.
-    async fn finds(self, witness: &Cursor, terms: &str) -> Result<bool, Error> {
+    async fn finds_witness(self, witness: &Cursor, terms: &str) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
-        let joint = if terms.is_empty() { "" } else { "^" };
+        let separator = if terms.is_empty() { "" } else { "^" };
         // If many rows share the witness's ID, the witness is among the newest.
-        let query =
-            format!("{id_column}={}{joint}{terms}^ORDERBYDESC{time_column}", escaped(&witness.id));
+        let query = format!(
+            "{id_column}={}{separator}{terms}^ORDERBYDESC{time_column}",
+            escaped(&witness.id)
+        );
         let rows = self.cursors(&query, 10_000).await?;
         Ok(rows.iter().any(|row| page::cursor(row, self.table).is_ok_and(|it| it == *witness)))
     }
@@ -159,7 +172,7 @@ impl TableValidator<'_> {
     /// if that cannot be determined.
     pub(super) async fn hidden_rows(self) -> usize {
         let table = self.table;
-        let limit = self.table.batch_size.min(50 * SAMPLE);
+        let limit = self.table.batch_size.min(50 * SAMPLE_ROWS);
         let terms = format!("{}>={}", table.time_column, table.start);
         let count = async || page::hidden_rows(self.client, table, &terms, limit).await.ok();
         let check = async {
@@ -174,17 +187,17 @@ impl TableValidator<'_> {
         timeout(COUNT_TIMEOUT, check).await.ok().flatten().unwrap_or(0)
     }
 
-    /// Counts up to a page of rows whose timestamp is further ahead than the instance's nodes can
-    /// disagree. Returns `None` if the request cannot be sent soon, or fails.
+    /// Counts up to a page of rows whose timestamp is further ahead than the clock skew between the
+    /// instance's nodes can explain. Returns `None` if the request cannot be sent soon, or fails.
     pub(super) async fn future_rows(self) -> Option<usize> {
         let table = self.table.cursors_only();
         let from = self.client.now().ok()?.plus(SKEW);
         let query = table.query.and(&format!("{}>{from}", table.time_column));
-        let call = table.list(&query, 50 * SAMPLE).with("sysparm_no_count", true);
+        let call = table.list(&query, 50 * SAMPLE_ROWS).with("sysparm_no_count", true);
         // An abandoned request would free its permit while the instance still works on it.
-        let turn = timeout(COUNT_TIMEOUT, self.client.turn()).await.ok()?;
-        let answer = self.client.ask_in(&turn, &call).await;
-        drop(turn);
+        let permit = timeout(COUNT_TIMEOUT, self.client.acquire_permit()).await.ok()?;
+        let answer = self.client.send_with_permit(&permit, &call).await;
+        drop(permit);
         let (rows, _) = answer.and_then(Answer::rows).ok()?;
         let is_ahead = |row: &&Row| page::cursor(row, &table).is_ok_and(|it| it.second > from);
         Some(rows.iter().filter(is_ahead).count())

@@ -86,17 +86,21 @@ impl Window {
     /// A range can start at an ID in the middle of a second. The terms select the rest of that
     /// second and the following seconds together, so that ServiceNow scans only one index range.
     pub(super) fn terms(&self, time: &str, id: &str) -> String {
-        let inside = |side: char, test: &str, Cursor { second, id: value }: &Cursor| {
-            format!("{time}{side}={second}^{time}{side}{second}^OR{id}{test}{}", escaped(value))
+        // For `>`, this is `time >= second AND (time > second OR id TEST value)`.
+        let bound = |time_test: char, id_test: &str, Cursor { second, id: value }: &Cursor| {
+            format!(
+                "{time}{time_test}={second}^{time}{time_test}{second}^OR{id}{id_test}{}",
+                escaped(value)
+            )
         };
         let from = match &self.from {
-            RowBoundary::Before(at) => inside('>', ">=", at),
-            RowBoundary::After(at) => inside('>', ">", at),
+            RowBoundary::Before(at) => bound('>', ">=", at),
+            RowBoundary::After(at) => bound('>', ">", at),
             RowBoundary::End(_) => format!("{time}>={}", self.from.next_second()),
         };
         match &self.to {
-            RowBoundary::Before(at) => format!("{from}^{}", inside('<', "<", at)),
-            RowBoundary::After(at) => format!("{from}^{}", inside('<', "<=", at)),
+            RowBoundary::Before(at) => format!("{from}^{}", bound('<', "<", at)),
+            RowBoundary::After(at) => format!("{from}^{}", bound('<', "<=", at)),
             RowBoundary::End(second) => format!("{from}^{time}<={second}"),
         }
     }
@@ -127,6 +131,8 @@ impl Window {
 fn between(low: &str, high: Option<&str>) -> Option<String> {
     let low = digits(low);
     let high = high.map_or([RADIX - 1; DIGITS], digits);
+
+    // Add the two numbers digit by digit, then halve the sum by long division.
     let mut middle = [0; DIGITS];
     let mut carry = 0;
     for at in (0..DIGITS).rev() {

@@ -1,4 +1,7 @@
 //! Finds the selected tables, and reads their definitions.
+//!
+//! A ServiceNow table can extend another, which then returns the rows of both. A row's *class* is
+//! the most specific table that it belongs to. The *dictionary* describes the fields of each table.
 
 use std::collections::BTreeSet;
 
@@ -30,21 +33,21 @@ pub(super) const DELETED_CLASS: &str = "tablename";
 /// The field that has a row's own class, in a table that can be extended.
 pub(super) const CLASS: &str = "sys_class_name";
 
-const MOST_TABLES: usize = 100;
+const MAX_TABLES: usize = 100;
 
 /// Maximum number of table names in one query, which must fit into a URL.
 pub(super) const NAMES_AT_ONCE: usize = 50;
 
 /// Maximum number of tables that extend one table.
-const MOST_CLASSES: usize = 5_000;
+const MAX_CLASSES: usize = 5_000;
 
-fn unusable(what: String) -> ConnectorError {
+fn invalid_selection(what: String) -> ConnectorError {
     let remedy = "name 1 to 100 tables, such as --tables incident,sys_user";
     ConnectorError::stop("SNOW_TABLES", ErrorKind::Configuration, what, remedy)
 }
 
 /// Returns the table that a pattern spells out, if it has no wildcard.
-fn literal(pattern: &str) -> Option<String> {
+fn literal_table_name(pattern: &str) -> Option<String> {
     let name = pattern.strip_prefix(SCHEMA)?.trim_start_matches('\\').strip_prefix('.')?;
     is_name(name).then(|| name.to_owned())
 }
@@ -68,20 +71,25 @@ pub(super) async fn selected(
     client: &Client,
     settings: &Settings,
 ) -> Result<BTreeSet<String>, ConnectorError> {
-    let mut names: BTreeSet<_> = settings.included.iter().filter_map(|it| literal(it)).collect();
-    if settings.included.iter().any(|pattern| literal(pattern).is_none()) {
+    let mut names: BTreeSet<_> =
+        settings.included.iter().filter_map(|it| literal_table_name(it)).collect();
+    if settings.included.iter().any(|pattern| literal_table_name(pattern).is_none()) {
         let all = all_tables(client, settings).await;
         names.extend(all.map_err(|error| settings.failure("sys_db_object", &error))?);
     }
     let plain: Vec<_> = names.iter().map(|name| qualified(name).plain()).collect();
     if let Some(pattern) = settings.filter.include.unmatched(&plain).first() {
-        return Err(unusable(format!("the pattern {pattern} in {TABLES} matches no table")));
+        return Err(invalid_selection(format!(
+            "the pattern {pattern} in {TABLES} matches no table"
+        )));
     }
     names.retain(|name| settings.filter.accepts(&qualified(name).plain()));
     match names.len() {
-        0 => Err(unusable("no table is selected, and ServiceNow has no default".to_owned())),
-        1..=MOST_TABLES => Ok(names),
-        count => Err(unusable(format!("{TABLES} selects {count} tables"))),
+        0 => {
+            Err(invalid_selection("no table is selected, and ServiceNow has no default".to_owned()))
+        }
+        1..=MAX_TABLES => Ok(names),
+        count => Err(invalid_selection(format!("{TABLES} selects {count} tables"))),
     }
 }
 
@@ -142,7 +150,8 @@ impl Observed {
         Self::read_again(client, settings, name, &[]).await
     }
 
-    /// Reads a table whose fields may be `known`. One whole row then suffices, unless it is hidden.
+    /// Reads a table's definition and a sample of its rows. If its fields are already `known`, the
+    /// sample is a single row, unless access rules hide that row.
     pub(super) async fn read_again(
         client: &Client,
         settings: &Settings,
@@ -152,8 +161,8 @@ impl Observed {
         let mut table = settings.table(name)?;
         let validator = TableValidator { client, table: &table };
         let mut sample = if known.is_empty() { Vec::new() } else { validator.sample_of(1).await? };
-        let is_short = !sample.is_empty();
-        if !is_short {
+        let is_single_row = !sample.is_empty();
+        if !is_single_row {
             sample = validator.sample().await?;
         }
 
@@ -162,7 +171,7 @@ impl Observed {
             other => Ok(other?),
         };
         let mut shown = names_in(&sample);
-        if is_short {
+        if is_single_row {
             // An access rule may hide a field in that row alone.
             let listed = dictionary.iter().flat_map(Definition::active);
             let expected = listed.chain(known.iter().map(|field| &field.name));
@@ -178,11 +187,11 @@ impl Observed {
             return Err(Error::ColumnHidden(ID.to_owned()));
         }
 
-        let has = |field: &str| {
+        let has_field = |field: &str| {
             shown.contains(field) || dictionary.iter().any(|it| it.columns.contains_key(field))
         };
         // Tables whose rows are only inserted, such as sys_journal_field, have no time of update.
-        if has(CREATED) && !has(UPDATED) {
+        if has_field(CREATED) && !has_field(UPDATED) {
             CREATED.clone_into(&mut table.time_column);
         }
         Ok(Self { table, dictionary, sample, shown, once_omitted: BTreeSet::new() })
@@ -192,13 +201,16 @@ impl Observed {
     pub(super) fn omits(&self, field: &str, settings: &Settings) -> bool {
         let types = settings.list(OMITTED_TYPES);
         let declared = self.dictionary.as_ref().ok().and_then(|it| it.columns.get(field));
-        let has_type = match declared.filter(|kind| !kind.is_empty()) {
+        // If the dictionary no longer shows a field's type, a field that was omitted stays omitted.
+        let has_omitted_type = match declared.filter(|kind| !kind.is_empty()) {
             Some(kind) => types.contains(&kind.as_str()),
             None if self.once_omitted.contains(field) => !types.is_empty(),
             // Without the dictionary, only the name shows that `user_password` is a password.
             None => types.contains(&"password") && field.ends_with("password"),
         };
-        has_type && field != ID && !settings.lists(REQUESTED_FIELDS, &self.table.name, field)
+        has_omitted_type
+            && field != ID
+            && !settings.lists(REQUESTED_FIELDS, &self.table.name, field)
     }
 
     /// Returns the inactive fields that rows lack.
@@ -206,7 +218,7 @@ impl Observed {
         self.dictionary.as_ref().map(|it| &it.inactive - &self.shown).unwrap_or_default()
     }
 
-    /// Returns the fields to request. The list is empty for all, which also reveals new fields.
+    /// Returns the fields to request. An empty list requests all fields, which also reveals new ones.
     pub(super) fn needed(&self, settings: &Settings) -> Vec<String> {
         let Some(definition) = self.dictionary.as_ref().ok().filter(|it| it.gap.is_none()) else {
             return Vec::new();
@@ -216,7 +228,7 @@ impl Observed {
             [ID, UPDATED, CREATED, CLASS].contains(&field)
                 || self.table.name == journal::TABLE
                 || !(self.omits(field, settings)
-                    || settings.ruled(&self.table.name, field).is_excluded)
+                    || settings.column_rules(&self.table.name, field).is_excluded)
         };
 
         let needed: Vec<_> = all.iter().copied().filter(|it| is_needed(it)).cloned().collect();
@@ -252,16 +264,16 @@ pub(super) struct Hierarchy {
 pub(super) async fn classes(client: &Client, table: &str) -> Result<Hierarchy, Error> {
     let mut all = BTreeSet::from([table.to_owned()]);
     let mut parents = vec![table.to_owned()];
-    while !parents.is_empty() && all.len() < MOST_CLASSES {
-        let asked = parents.split_off(parents.len().saturating_sub(NAMES_AT_ONCE));
-        let query = format!("super_class.nameIN{}", asked.join(","));
-        let call = Call::list("sys_db_object", &query, MOST_CLASSES);
+    while !parents.is_empty() && all.len() < MAX_CLASSES {
+        let batch = parents.split_off(parents.len().saturating_sub(NAMES_AT_ONCE));
+        let query = format!("super_class.nameIN{}", batch.join(","));
+        let call = Call::list("sys_db_object", &query, MAX_CLASSES);
         let rows = match client.rows(&call.with("sysparm_fields", "name,super_class.name")).await {
             Err(Error::Refused(_)) => return Ok(Hierarchy { classes: all, is_readable: false }),
             other => other?.0,
         };
         // The instance drops a term that the user may not query.
-        let is_child = |row: &&Row| asked.iter().any(|it| row.text("super_class.name") == Some(it));
+        let is_child = |row: &&Row| batch.iter().any(|it| row.text("super_class.name") == Some(it));
         for name in rows.iter().filter(is_child).filter_map(|row| row.text("name")) {
             if is_name(name) && all.insert(name.to_owned()) {
                 parents.push(name.to_owned());
@@ -271,7 +283,8 @@ pub(super) async fn classes(client: &Client, table: &str) -> Result<Hierarchy, E
     Ok(Hierarchy { classes: all, is_readable: true })
 }
 
-/// Returns the settings that read the deletes of these classes, and possibly of others.
+/// Returns the settings that read the deletes of these classes. If their names do not fit into one
+/// query, all deletes are read, and the caller must filter them.
 pub(super) fn deletes(table: &Table, classes: &BTreeSet<String>) -> Option<Table> {
     let mut table = table.clone();
     table.deleted_classes = classes.iter().cloned().collect();

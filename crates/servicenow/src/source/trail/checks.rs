@@ -17,14 +17,14 @@ use crate::error::Error;
 use crate::source::validation::TableValidator;
 
 /// Number of tables that are checked at a time.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_CHECKS: usize = 4;
 
 fn warning(code: &'static str, what: String, reason: &str, remedy: impl Into<String>) -> Finding {
     Finding::new(Severity::Warning, code, what, reason, remedy)
 }
 
-/// Returns true for an error that has nothing to do with one table.
-pub(super) const fn is_general(error: &Error) -> bool {
+/// Returns true for an error that affects the whole instance rather than one table.
+pub(super) const fn is_instance_wide(error: &Error) -> bool {
     matches!(error, Error::Unavailable(_) | Error::Login(_))
 }
 
@@ -34,10 +34,13 @@ pub(super) fn hidden_fields<'a>(observed: &'a Observed, settings: &Settings) -> 
     let listed = dictionary.iter().flat_map(Definition::active);
     let hidden = listed.filter(|it| !shown.is_empty() && !shown.contains(*it));
     hidden
-        .filter(|it| !observed.omits(it, settings) && !settings.ruled(&table.name, it).is_excluded)
+        .filter(|it| {
+            !observed.omits(it, settings) && !settings.column_rules(&table.name, it).is_excluded
+        })
         .collect()
 }
 
+/// Returns warnings about field types and fields that the user cannot read.
 pub(super) fn of_definition(observed: &Observed, settings: &Settings) -> Vec<Finding> {
     let Observed { table, dictionary, .. } = observed;
     let name = &table.name;
@@ -59,6 +62,7 @@ pub(super) fn of_definition(observed: &Observed, settings: &Settings) -> Vec<Fin
     });
     let hidden = hidden_fields(observed, settings);
     let hidden = hidden.first().map(|first| missing_field(name, first, hidden.len() - 1));
+    // Only a complete definition proves that the table has no update timestamp.
     let is_proven = dictionary.as_ref().is_ok_and(|it| it.gap.is_none());
     let inserts_only = (table.time_column != UPDATED && !is_proven).then(|| {
         warning(
@@ -122,14 +126,14 @@ pub(super) fn unknown_classes(
 pub(super) const HIDDEN_DELETES: &str = "access rules hide rows of sys_audit_delete";
 
 /// The result of one table's checks.
-struct Checked {
+struct TableCheck {
     findings: Vec<Finding>,
     observed: Observed,
     /// The reason that some deletes may be missed.
     missed_deletes: Option<Finding>,
 }
 
-async fn check(client: &Client, settings: &Settings, name: &str) -> Result<Checked, Error> {
+async fn check(client: &Client, settings: &Settings, name: &str) -> Result<TableCheck, Error> {
     let observed = Observed::read(client, settings, name).await?;
     let validator = TableValidator { client, table: &observed.table };
     validator.probe(&observed.sample).await?;
@@ -145,7 +149,7 @@ async fn check(client: &Client, settings: &Settings, name: &str) -> Result<Check
     } else {
         check_deletes(client, settings, &observed).await?
     };
-    Ok(Checked { findings, observed, missed_deletes })
+    Ok(TableCheck { findings, observed, missed_deletes })
 }
 
 async fn check_deletes(
@@ -158,7 +162,7 @@ async fn check_deletes(
         let validator = TableValidator { client, table };
         let unreadable = match async { validator.probe(&validator.sample().await?).await }.await {
             Ok(_) => (validator.hidden_rows().await > 0).then(|| HIDDEN_DELETES.to_owned()),
-            Err(error) if is_general(&error) => return Err(error),
+            Err(error) if is_instance_wide(&error) => return Err(error),
             Err(error) => Some(Error::Deletes(Box::new(error)).to_string()),
         };
         if let Some(why) = unreadable {
@@ -172,11 +176,12 @@ async fn check_deletes(
     let unrecorded =
         DeleteRules::read(client, &related).await?.finding(name, &hierarchy.classes, lineage);
     let unknown = unknown_classes(name, &hierarchy, &observed.fields(&[], settings));
+    // Report one finding, and prefer a warning to a note.
     Ok(unrecorded.into_iter().chain(unknown).min_by_key(|it| it.severity == Severity::Note))
 }
 
 /// Names the fields whose values a copy does not get as the instance shows them.
-fn left_out(tables: &[Observed], settings: &Settings) -> Vec<Finding> {
+fn uncopied_value_notes(tables: &[Observed], settings: &Settings) -> Vec<Finding> {
     let mut journals = Vec::new();
     let mut omitted = Vec::new();
     let mut amounts = Vec::new();
@@ -185,7 +190,7 @@ fn left_out(tables: &[Observed], settings: &Settings) -> Vec<Finding> {
         for Field { name, .. } in observed.all_fields(&[], settings) {
             let declared = observed.dictionary.as_ref().ok().and_then(|it| it.columns.get(&name));
             let list = match declared.map_or("", String::as_str) {
-                _ if settings.ruled(table, &name).is_excluded => continue,
+                _ if settings.column_rules(table, &name).is_excluded => continue,
                 _ if observed.omits(&name, settings) => &mut omitted,
                 "currency" | "price" => &mut amounts,
                 "" if journal::STOCK_FIELDS.contains(&name.as_str()) => &mut journals,
@@ -232,25 +237,28 @@ fn left_out(tables: &[Observed], settings: &Settings) -> Vec<Finding> {
 }
 
 pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, ConnectorError> {
-    let client = settings.client(AT_ONCE)?;
+    let client = settings.client(MAX_CONCURRENT_CHECKS)?;
     let names = catalog::selected(&client, settings).await?;
     let results = join_all(names.iter().map(|name| check(&client, settings, name))).await;
     let mut findings = Vec::new();
     let mut fields = Vec::new();
-    let mut has_deletes = Vec::new();
+    let mut tables_without_finding = Vec::new();
     let mut tables = Vec::new();
     for (name, result) in names.iter().zip(results) {
         match result {
-            Err(error) if is_general(&error) => return Err(settings.failure(name, &error)),
+            Err(error) if is_instance_wide(&error) => return Err(settings.failure(name, &error)),
             Err(error) => findings.push(Finding::from_error(&settings.failure(name, &error))),
             Ok(checked) => {
                 findings.extend(checked.findings);
-                let own = checked.observed.all_fields(&[], settings).into_iter().map(|it| it.name);
-                fields.extend(own.chain(checked.observed.inactive()).map(|field| (name, field)));
+                let field_names =
+                    checked.observed.all_fields(&[], settings).into_iter().map(|it| it.name);
+                fields.extend(
+                    field_names.chain(checked.observed.inactive()).map(|field| (name, field)),
+                );
                 tables.push(checked.observed);
                 match checked.missed_deletes {
                     Some(finding) => findings.push(finding),
-                    None => has_deletes.push(&**name),
+                    None => tables_without_finding.push(&**name),
                 }
             }
         }
@@ -258,27 +266,29 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
 
     let note =
         |what, reason, remedy| Finding::new(Severity::Note, "SOURCE_DELETES", what, reason, remedy);
-    findings.extend((!has_deletes.is_empty()).then(|| match settings.shared.skipped.delete {
+    findings.extend((!tables_without_finding.is_empty()).then(|| match settings.shared.skipped.delete {
         true => note(
             "deletes are not captured, because of skipped.operations".to_owned(),
             "deleted rows remain in copies",
             "to capture them, remove d from skipped.operations",
         ),
         false => note(
-            format!("deletes are captured from sys_audit_delete for {}", has_deletes.join(", ")),
+            format!("deletes are captured from sys_audit_delete for {}", tables_without_finding.join(", ")),
             "the instance records none for the table cleaner, or for scripts that turn off the workflow",
             "highwater verify finds rows that were deleted without a record",
         ),
     }));
-    findings.extend(left_out(&tables, settings));
+    findings.extend(uncopied_value_notes(&tables, settings));
     findings.extend(unmatched(settings, &fields));
     Ok(findings)
 }
 
-/// Warns of each rule that names none of the `fields` (rule U5).
+/// Warns of each column setting that matches none of the `fields`, which are pairs of table and
+/// field name (rule U5 in `docs/reference/invariants.md`).
 fn unmatched(settings: &Settings, fields: &[(&String, String)]) -> Vec<Finding> {
-    let full = |(table, field): &(&String, String)| format!("{}.{field}", qualified(table).plain());
-    let names: Vec<_> = fields.iter().map(full).collect();
+    let full_name =
+        |(table, field): &(&String, String)| format!("{}.{field}", qualified(table).plain());
+    let names: Vec<_> = fields.iter().map(full_name).collect();
     let rules = settings.shared.options.columns.unmatched(&names).into_iter().map(|pattern| {
         let what = format!("the column pattern {pattern} matches no captured column");
         let remedy = "write it as public.table.field";

@@ -31,12 +31,13 @@ pub(super) struct DeleteRules {
     attributes: BTreeMap<String, String>,
 }
 
-fn lists(list: &str, item: &str) -> bool {
+/// Returns true if a comma-separated list has `item`, either alone or as `item=true`.
+fn list_contains(list: &str, item: &str) -> bool {
     list.split(',').any(|it| it.replace(' ', "").trim_end_matches("=true") == item)
 }
 
-/// Returns one field of the visible rows by their names.
-async fn by_name(
+/// Maps the `name` of each matching row to its `field`. The map is empty if access is refused.
+async fn read_field_by_name(
     client: &Client,
     table: &str,
     query: &str,
@@ -58,23 +59,25 @@ impl DeleteRules {
         let mut attributes = BTreeMap::new();
         for names in tables.chunks(NAMES_AT_ONCE) {
             let query = format!("nameIN{}^elementISEMPTY", names.join(","));
-            attributes.extend(by_name(client, "sys_dictionary", &query, "attributes").await?);
+            attributes
+                .extend(read_field_by_name(client, "sys_dictionary", &query, "attributes").await?);
         }
 
         let query = format!("nameIN{AUDITED},{IGNORED}");
         Ok(Self {
             attributes,
-            properties: by_name(client, "sys_properties", &query, "value").await?,
+            properties: read_field_by_name(client, "sys_properties", &query, "value").await?,
         })
     }
 
     fn has_attribute(&self, table: &str) -> bool {
-        self.attributes.get(table).is_some_and(|list| lists(list, ATTRIBUTE))
+        self.attributes.get(table).is_some_and(|list| list_contains(list, ATTRIBUTE))
     }
 
     /// Returns the proven reason why a class has no recorded deletes, and the remedy.
-    fn obstacle(&self, class: &str) -> Option<(String, String)> {
-        let is_in = |property: &str| self.properties.get(property).map(|list| lists(list, class));
+    fn why_unrecorded(&self, class: &str) -> Option<(String, String)> {
+        let is_in =
+            |property: &str| self.properties.get(property).map(|list| list_contains(list, class));
         if self.has_attribute(class) {
             Some((
                 format!("it has the attribute {ATTRIBUTE}"),
@@ -92,17 +95,18 @@ impl DeleteRules {
         }
     }
 
-    /// Returns `None` only if the deletes of the table and of all its `classes` are recorded. `lineage`
-    /// has the tables that it extends.
+    /// Returns a finding unless the deletes of the table and of all its `classes` are known to be
+    /// recorded. `lineage` has the tables that it extends.
     pub(super) fn finding(
         &self,
         table: &str,
         classes: &BTreeSet<String>,
         lineage: &[String],
     ) -> Option<Finding> {
-        let finding = |is_expected: bool, what: String, remedy: &str| {
+        // The first argument is true if deletes are probably recorded, but that cannot be verified.
+        let finding = |is_likely_recorded: bool, what: String, remedy: &str| {
             // Journal entries are rarely deleted, and recording that would burden the instance.
-            let severity = if is_expected || table == journal::TABLE {
+            let severity = if is_likely_recorded || table == journal::TABLE {
                 Severity::Note
             } else {
                 Severity::Warning
@@ -113,12 +117,12 @@ impl DeleteRules {
             Some(Finding::new(severity, "SOURCE_DELETES", what, reason, remedy))
         };
 
-        if let Some((why, remedy)) = self.obstacle(table) {
+        if let Some((why, remedy)) = self.why_unrecorded(table) {
             return finding(false, format!("deletes are not captured for {table}: {why}"), &remedy);
         }
 
         let unrecorded: Vec<_> =
-            classes.iter().filter_map(|it| Some((it, self.obstacle(it)?))).collect();
+            classes.iter().filter_map(|it| Some((it, self.why_unrecorded(it)?))).collect();
         if let [(class, (why, remedy)), others @ ..] = &unrecorded[..] {
             let mut what =
                 format!("deletes are not captured for the rows of {table} in {class}: {why}");
@@ -129,7 +133,7 @@ impl DeleteRules {
         }
 
         if table.starts_with("sys_") && !self.properties.contains_key(AUDITED) {
-            let is_default = lists(AUDITED_BY_DEFAULT, table);
+            let is_default = list_contains(AUDITED_BY_DEFAULT, table);
             let what = if is_default {
                 format!(
                     "deletes of {table} are captured if it is still in {AUDITED}, which the user cannot read"

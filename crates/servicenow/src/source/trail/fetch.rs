@@ -18,10 +18,12 @@ use crate::source::window::Cursor;
 
 /// Returns queries that together select these rows, and possibly others.
 fn queries(listed: &[Cursor], time_column: &str) -> Vec<String> {
-    let (plain, odd): (Vec<_>, Vec<_>) = listed.iter().partition(|it| is_listable(&it.id));
-    let ids: Vec<_> = plain.iter().map(|it| it.id.clone()).collect();
+    // A row whose ID cannot be put into an `IN` list is selected by its timestamp.
+    let (listable, unlistable): (Vec<_>, Vec<_>) =
+        listed.iter().partition(|it| is_listable(&it.id));
+    let ids: Vec<_> = listable.iter().map(|it| it.id.clone()).collect();
     let seconds: BTreeSet<_> =
-        odd.iter().map(|it| format!("{time_column}={}", it.second)).collect();
+        unlistable.iter().map(|it| format!("{time_column}={}", it.second)).collect();
     ids.chunks(IDS_AT_ONCE).map(with_ids).chain(seconds).collect()
 }
 
@@ -67,9 +69,11 @@ impl Trail {
     ) -> Result<()> {
         let column = polled.table.time_column.clone();
         let version = |row: &Row| Version::of(row, &column);
-        page.retain(|it| !polled.versions.take(&it.cursor.id, version(&it.row()).as_ref()));
+        // Skip the versions that a snapshot, a scan for future rows or an earlier fetch has delivered.
+        page.retain(|it| !polled.versions.forget(&it.cursor.id, version(&it.row()).as_ref()));
 
         let mut rows: Vec<_> = page.iter().map(PositionedRow::row).collect();
+        // With versions, the listing has only a few columns, so the whole rows must be fetched.
         if polled.has_versions() {
             let chosen = self.choose(polled, std::mem::take(&mut rows)).await?;
             let ids: BTreeSet<_> = chosen.iter().filter_map(|it| it.row.text(ID)).collect();
@@ -80,7 +84,9 @@ impl Trail {
             for listed in &page {
                 let expected = version(&listed.row());
                 let is_stale = |row: &Row| {
-                    version(row).zip(expected.as_ref()).is_some_and(|(own, it)| own.precedes(it))
+                    version(row)
+                        .zip(expected.as_ref())
+                        .is_some_and(|(fetched, it)| fetched.precedes(it))
                 };
                 match found.remove(&listed.cursor.id) {
                     Some(Some(row)) if !is_stale(&row) => {
@@ -97,7 +103,7 @@ impl Trail {
         }
 
         let now = self.now()?;
-        self.admit(polled, &rows).await?;
+        self.refresh_if_needed(polled, &rows).await?;
         for chosen in self.choose(polled, rows).await? {
             let time = chosen.row.text(&column).and_then(Second::parse);
             self.write_row(polled, &chosen, time.map(|time| time.min(now)))?;

@@ -78,10 +78,11 @@ impl FieldType {
                 is_number.then_some(text)?.into()
             }
             Self::Float => text.parse::<f64>().ok().filter(|it| it.is_finite())?.to_string().into(),
-            // The clock's type ends before the last day of 9999, which often stands for "never".
+            // `Second` cannot parse the last day of 9999, which often means "never".
             Self::Date if text == "9999-12-31" => text.into(),
             Self::Date => instant(&format!("{text} 00:00:00")).map(|_| text)?.into(),
             Self::Instant => {
+                // For the same reason, validate the last days of 9999 as those of 9998.
                 instant(&text.replacen("9999-12-3", "9998-12-3", 1))?;
                 format!("{text}+00").into()
             }
@@ -138,7 +139,7 @@ impl Field {
     }
 }
 
-/// Returns a table's fields, given those that are `known`, and the names that rows have `shown`.
+/// Returns a table's fields, from those already `known` and the names `shown` in its rows.
 ///
 /// A field that only the dictionary lists is hidden from the user, and is left out. A text field
 /// stays text, because a copy may have values that fit no other type.
@@ -152,6 +153,7 @@ pub(super) fn merged(
         let internal_type = dictionary?.columns.get(name).filter(|it| !it.is_empty())?;
         Some(FieldType::of(internal_type))
     };
+    // A field was deleted only if both a complete dictionary and a nonempty sample lack it.
     let is_deleted = |name: &String| {
         dictionary.is_some_and(|it| it.gap.is_none() && !it.columns.contains_key(name))
             && !(shown.is_empty() || shown.contains(name) || name == ID)
@@ -161,8 +163,11 @@ pub(super) fn merged(
         let kind = declared(name).or(before).filter(|_| !stays_text);
         Field { name: name.to_owned(), kind: kind.unwrap_or(FieldType::Text) }
     };
+
     let kept = known.iter().filter(|old| !is_deleted(&old.name));
     let mut fields: Vec<_> = kept.map(|old| field(&old.name, Some(old.kind))).collect();
+
+    // Without any row to show the fields, rely on the dictionary.
     let listed = dictionary.filter(|_| shown.is_empty()).into_iter();
     let listed = listed.flat_map(Definition::active).filter(|name| is_name(name));
     for name in std::iter::once(ID).chain(shown.iter().chain(listed).map(String::as_str)) {
@@ -179,10 +184,10 @@ pub(super) fn merged(
 /// condition, because a whole snapshot would remove the rows that access rules have come to hide.
 pub(super) fn outdated_rows(old: &[Field], new: &[Field]) -> Option<String> {
     /// Maximum number of terms, which must fit into a URL.
-    const TERMS: usize = 20;
+    const MAX_TERMS: usize = 20;
     let changed: Vec<_> = new.iter().filter(|it| !old.contains(it)).map(|it| &*it.name).collect();
-    let is_short = changed.len() <= TERMS && changed.iter().all(|name| is_name(name));
-    let names = if is_short { changed } else { vec![ID] };
+    let fits_in_query = changed.len() <= MAX_TERMS && changed.iter().all(|name| is_name(name));
+    let names = if fits_in_query { changed } else { vec![ID] };
     let terms: Vec<_> = names.iter().map(|name| format!("{name}ISNOTEMPTY")).collect();
     (!terms.is_empty()).then(|| terms.join("^OR"))
 }

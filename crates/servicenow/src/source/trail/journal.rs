@@ -31,8 +31,8 @@ const ENTRY_CLASS: &str = "name";
 const ENTRY_FIELD: &str = "element";
 const ENTRY_RECORD: &str = "element_id";
 
-/// The columns that show where an entry belongs.
-pub(super) const PLACE: [&str; 3] = [ENTRY_CLASS, ENTRY_FIELD, ENTRY_RECORD];
+/// The columns that name the table, field and record to which an entry belongs.
+pub(super) const OWNER_COLUMNS: [&str; 3] = [ENTRY_CLASS, ENTRY_FIELD, ENTRY_RECORD];
 
 /// A row to deliver, with its field if it is a journal entry.
 pub(super) struct ChosenRow {
@@ -54,25 +54,27 @@ struct Owner {
 impl Owner {
     /// Returns whether an entry is this table's, or `None` if only its record can tell. The instance
     /// may store an incident's entry under `task`.
-    fn has(&self, entry: &Row) -> Option<bool> {
-        let [class, field, _] = PLACE.map(|column| entry.text(column).unwrap_or_default());
+    fn owns(&self, entry: &Row) -> Option<bool> {
+        let [class, field, _] = OWNER_COLUMNS.map(|column| entry.text(column).unwrap_or_default());
         if self.fields.as_ref().is_some_and(|fields| !fields.contains(field)) {
             return Some(false);
         }
         if self.classes.contains(class) {
             return Some(true);
         }
+        // An entry stored under a table that this one extends may or may not be its own.
         self.lineage.as_ref()?.iter().all(|table| table != class).then_some(false)
     }
 
-    /// Returns the IDs of the table's records among those of the undecided `entries`.
+    /// Looks up the records of the `entries` for which [`Self::owns`] is undecided, and returns the
+    /// IDs of those that are in this table.
     async fn records(
         &self,
         client: &Client,
         settings: &Settings,
         entries: &[Row],
     ) -> Result<BTreeSet<String>, Error> {
-        let undecided = entries.iter().filter(|entry| self.has(entry).is_none());
+        let undecided = entries.iter().filter(|entry| self.owns(entry).is_none());
         let ids = undecided.filter_map(|entry| entry.text(ENTRY_RECORD));
         let ids: BTreeSet<_> = ids.filter(|id| is_listable(id)).map(str::to_owned).collect();
 
@@ -124,10 +126,10 @@ impl Journal {
             names.extend(classes.iter().chain(lineage.iter().flatten()).map(String::as_str));
         }
 
-        let is_open = settings.has_whole_journal()
+        let is_unfiltered = settings.has_whole_journal()
             || names.len() > NAMES_AT_ONCE
             || self.owners.iter().any(|owner| owner.lineage.is_none());
-        let text = if is_open {
+        let text = if is_unfiltered {
             String::new()
         } else {
             format!("{ENTRY_CLASS}IN{}", Vec::from_iter(names).join(","))
@@ -135,8 +137,8 @@ impl Journal {
         BaseQuery::parse(&text).map_err(Error::QueryIgnored)
     }
 
-    /// Returns a digest of each delivered class and field with its masks. Copies lack the earlier
-    /// entries of a new one.
+    /// Returns a digest for each delivered combination of class, field and masks. A new digest
+    /// means that copies lack earlier entries, which must then be read again.
     pub(super) fn scope(&self, settings: &Settings) -> BTreeSet<String> {
         let mut scope = BTreeSet::new();
         if settings.has_whole_journal() {
@@ -144,6 +146,7 @@ impl Journal {
         }
 
         let stock = BTreeSet::from(STOCK_FIELDS.map(str::to_owned));
+        // Masks are identified by their effect on a long text.
         let probe = "x".repeat(4_096);
         for Owner { name, fields, classes, .. } in &self.owners {
             for field in fields.as_ref().unwrap_or(&stock) {
@@ -172,7 +175,7 @@ fn masks(settings: &Settings, owners: &[&str], class: &str, field: &str) -> Opti
     }
 
     let mut masks = Vec::new();
-    for column in tables.iter().map(|table| settings.ruled(table, field)) {
+    for column in tables.iter().map(|table| settings.column_rules(table, field)) {
         if column.is_excluded {
             return None;
         }
@@ -189,8 +192,8 @@ fn masked(text: &str, masks: &[Mask]) -> Option<String> {
     masks.iter().try_fold(text.to_owned(), |text, mask| mask.of_text(&text))
 }
 
-/// Applies the rules to an entry of the captured tables `owners`.
-fn ruled(settings: &Settings, mut owners: Vec<&str>, mut row: Row) -> Option<ChosenRow> {
+/// Masks an entry of the captured tables `owners`, or returns `None` if it is not delivered.
+fn apply_rules(settings: &Settings, mut owners: Vec<&str>, mut row: Row) -> Option<ChosenRow> {
     let class = row.text(ENTRY_CLASS)?.to_owned();
     let name = row.text(ENTRY_FIELD)?.to_owned();
     let masks = masks(settings, &owners, &class, &name)?;
@@ -223,7 +226,7 @@ pub(super) async fn choose(
         return Ok(rows.into_iter().map(|row| ChosenRow { row, field: None }).collect());
     };
     if let Some(column) =
-        PLACE.into_iter().find(|it| rows.iter().any(|row| !row.0.contains_key(*it)))
+        OWNER_COLUMNS.into_iter().find(|it| rows.iter().any(|row| !row.0.contains_key(*it)))
     {
         return Err(Error::ColumnHidden(column.to_owned()));
     }
@@ -233,7 +236,7 @@ pub(super) async fn choose(
         let records = owner.records(client, settings, &rows).await?;
         for (row, tables) in rows.iter().zip(&mut tables) {
             let has_record = row.text(ENTRY_RECORD).is_some_and(|id| records.contains(id));
-            if owner.has(row).unwrap_or(has_record) {
+            if owner.owns(row).unwrap_or(has_record) {
                 tables.push(owner.name.as_str());
             }
         }
@@ -241,6 +244,6 @@ pub(super) async fn choose(
     Ok(rows
         .into_iter()
         .zip(tables)
-        .filter_map(|(row, owners)| ruled(settings, owners, row))
+        .filter_map(|(row, owners)| apply_rules(settings, owners, row))
         .collect())
 }

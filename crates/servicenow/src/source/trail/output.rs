@@ -56,7 +56,7 @@ pub(super) fn warn(
 }
 
 /// Returns the delivered, active fields that some of the rows lack.
-fn lacking(polled: &Polled, rows: &[Row]) -> Result<Vec<String>> {
+fn missing_fields(polled: &Polled, rows: &[Row]) -> Result<Vec<String>> {
     let columns = polled.schema()?.columns().iter().filter(|column| !column.is_excluded);
     let active = columns.map(|column| &column.name).filter(|it| !polled.inactive.contains_key(*it));
     Ok(active.filter(|it| rows.iter().any(|row| !row.0.contains_key(*it))).cloned().collect())
@@ -99,6 +99,7 @@ impl Trail {
         let after = polled.image(row);
         let from = self.context.output.records.len();
         let skipped = self.context.shared().skipped;
+        // A row is new if it was never modified, or if the table is polled by the time of creation.
         let is_new = row.text(crate::source::table::MOD_COUNT) == Some("0")
             || polled.table.time_column != UPDATED;
         match is_new {
@@ -109,12 +110,12 @@ impl Trail {
             _ => Ok(()),
         }?;
 
-        self.name_field(chosen, from);
+        self.add_journal_header(chosen, from);
         Ok(())
     }
 
-    /// Names the field of a journal entry in its records, which begin at the index `from`.
-    pub(super) fn name_field(&mut self, chosen: &ChosenRow, from: usize) {
+    /// Adds a header with a journal entry's field to its records, which begin at the index `from`.
+    pub(super) fn add_journal_header(&mut self, chosen: &ChosenRow, from: usize) {
         let Some(field) = &chosen.field else { return };
         for record in &mut self.context.output.records[from..] {
             record.headers.push((JournalField::HEADER, field.to_string().into()));
@@ -143,20 +144,26 @@ impl Trail {
     }
 
     /// Reads the table's definition again if `rows` do not fit its fields.
-    pub(super) async fn admit(&mut self, polled: &mut Polled, rows: &[Row]) -> Result<()> {
+    pub(super) async fn refresh_if_needed(
+        &mut self,
+        polled: &mut Polled,
+        rows: &[Row],
+    ) -> Result<()> {
+        // A row fits if each of its cells is either valid for a known field or omitted by type.
         let fits = |row: &Row| {
             let cells = polled.fields.iter().filter_map(|it| Some((it, row.0.get(&it.name)?)));
             let omitted = polled.omitted.iter().filter(|name| row.0.contains_key(*name)).count();
             cells.filter(|(field, cell)| field.value(cell).is_ok()).count() + omitted == row.0.len()
         };
         // A field that rows begin to lack may have become inactive.
-        let is_known = lacking(polled, rows)?.iter().all(|name| polled.lacking.contains(name));
+        let is_known =
+            missing_fields(polled, rows)?.iter().all(|name| polled.lacking.contains(name));
         if !is_known || !rows.iter().all(fits) {
             self.refresh(polled, rows).await?;
         }
         self.note_classes(polled, rows);
 
-        let lacking = lacking(polled, rows)?;
+        let lacking = missing_fields(polled, rows)?;
         polled.lacking.extend(lacking.iter().cloned());
         if let [first, others @ ..] = &lacking[..] {
             let finding = checks::missing_field(&polled.name.table, first, others.len());
@@ -200,6 +207,7 @@ impl Trail {
         self.describe(polled)
     }
 
+    /// Updates which fields are requested, omitted by type, and inactive.
     fn note_unread_fields(&mut self, polled: &mut Polled, observed: &Observed) {
         let settings = &self.context.settings;
         polled.table.columns = observed.needed(settings);
@@ -214,9 +222,10 @@ impl Trail {
         }
 
         // Rows that were written while a field was inactive lack its value.
-        let mut others = polled.fields.clone();
-        others.retain(|it| !(before.contains_key(&it.name) && observed.shown.contains(&it.name)));
-        let condition = fields::outdated_rows(&others, &polled.fields);
+        let mut unchanged = polled.fields.clone();
+        unchanged
+            .retain(|it| !(before.contains_key(&it.name) && observed.shown.contains(&it.name)));
+        let condition = fields::outdated_rows(&unchanged, &polled.fields);
         self.read_again(polled, condition, "a field is active again");
     }
 
@@ -267,10 +276,10 @@ impl Trail {
 
     fn change_fields(&mut self, polled: &mut Polled, fields: Vec<Field>) {
         let old = std::mem::replace(&mut polled.fields, fields);
-        let has = |name: &String| polled.fields.iter().any(|field| field.name == *name);
+        let is_current = |name: &String| polled.fields.iter().any(|field| field.name == *name);
         self.context.state.change_table(&polled.name, |state| {
             state.dropped.extend(old.iter().map(|field| field.name.clone()));
-            state.dropped.retain(|name| !has(name));
+            state.dropped.retain(|name| !is_current(name));
             state.fields.clone_from(&polled.fields);
         });
         self.context.warnings.clear(MISSING_FIELD, &polled.name.table);

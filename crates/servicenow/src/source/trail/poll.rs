@@ -1,4 +1,7 @@
 //! Polls one table in rounds: its definition, its future rows, its changes, and its deletes.
+//!
+//! A *future row* has a timestamp ahead of the instance's clock. A *barrier* is a time up to which
+//! all changes are requested. A table *passes* it by completing a round that began after that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,26 +40,28 @@ const FUTURE_PAUSE: u32 = 2;
 const REMEMBERED_GAPS: usize = 10_000;
 
 /// A reader, and the progress of its current poll.
-struct Feed {
+struct SteppedReader {
     reader: Reader,
+    /// Whether the reader has been opened, which happens in its first step.
     is_open: bool,
     is_sweeping: bool,
 }
 
-enum Step {
+enum PollStep {
     Rows(Vec<PositionedRow>),
     /// The poll is complete up to this second.
     End(Option<Second>),
 }
 
-impl Feed {
+impl SteppedReader {
     fn new(client: &Arc<Client>, table: Table, until: i64) -> Self {
         let cursor = Cursor { second: Second(until), id: String::new() };
         let reader = Reader::new(Arc::clone(client), Arc::new(table), Some(&cursor));
         Self { reader, is_open: false, is_sweeping: false }
     }
 
-    async fn step(&mut self) -> Result<Step, Error> {
+    /// Returns the next page of the current poll, or its end. Starts a poll if none is in progress.
+    async fn step(&mut self) -> Result<PollStep, Error> {
         if !self.is_open {
             self.reader.open().await?;
             (self.is_open, self.is_sweeping) = (true, true);
@@ -65,12 +70,12 @@ impl Feed {
         }
         if self.is_sweeping {
             if let Some(rows) = self.reader.next_page().await? {
-                return Ok(Step::Rows(rows));
+                return Ok(PollStep::Rows(rows));
             }
             self.reader.end_sweep()?;
             self.is_sweeping = false;
         }
-        Ok(Step::End(self.reader.standing.borrow().read_until))
+        Ok(PollStep::End(self.reader.read_status.borrow().read_until))
     }
 }
 
@@ -94,6 +99,7 @@ pub(super) struct Polled {
     pub(super) name: QualifiedName,
     pub(super) table: Table,
     pub(super) fields: Vec<Field>,
+    /// The inactive fields, each with the table's position when that was noticed.
     pub(super) inactive: BTreeMap<String, Second>,
     /// The fields that are left out because of their type.
     pub(super) omitted: BTreeSet<String>,
@@ -104,13 +110,14 @@ pub(super) struct Polled {
     /// The schema of the table's records, once this task has described it.
     pub(super) schema: Option<TableSchema>,
     pub(super) versions: Versions,
-    changes: Feed,
+    changes: SteppedReader,
     /// The reader of `sys_audit_delete`, unless the user cannot read it.
-    deletes: Option<Feed>,
+    deletes: Option<SteppedReader>,
     classes: BTreeSet<String>,
     /// The versions of the skipped rows that have a gap record.
     gaps: BTreeSet<u128>,
     stage: Stage,
+    /// The time of the next step. The `_due` fields below schedule the optional parts of a round.
     pub(super) due: Instant,
     pub(super) definition_due: Instant,
     deletes_due: Instant,
@@ -139,7 +146,7 @@ impl Polled {
             journal: None,
             schema: None,
             versions: Versions(state.future.clone()),
-            changes: Feed::new(client, table.cursors_only(), state.changes.second),
+            changes: SteppedReader::new(client, table.cursors_only(), state.changes.second),
             deletes: None,
             classes: state.classes.clone(),
             gaps: BTreeSet::new(),
@@ -163,8 +170,8 @@ impl Polled {
         Image { fields: &self.fields, row, missing: Cell::Unavailable, inactive: &self.inactive }
     }
 
-    /// Returns true if a narrow listing tells a row's versions apart. Without a count, only the values
-    /// distinguish two updates of one second.
+    /// Returns true if the timestamp and `sys_mod_count` tell a row's versions apart. Without that
+    /// count, only the values distinguish two updates within one second.
     pub(super) fn has_versions(&self) -> bool {
         self.table.time_column != UPDATED
             || self.fields.iter().any(|field| field.name == MOD_COUNT)
@@ -177,11 +184,12 @@ impl Polled {
         if !self.has_versions() {
             table.columns.clear();
         } else if self.journal.is_some() {
-            table.columns.extend(journal::PLACE.map(str::to_owned));
+            table.columns.extend(journal::OWNER_COLUMNS.map(str::to_owned));
         }
         table
     }
 
+    /// Makes the reader forget `row`, so that it is returned again if a later poll lists it.
     pub(super) fn list_again(&mut self, row: &PositionedRow) {
         self.changes.reader.forget(row);
     }
@@ -189,19 +197,19 @@ impl Polled {
     /// Continues the poll of changes with another timestamp field.
     pub(super) fn poll_by(&mut self, client: &Arc<Client>, column: &str) {
         column.clone_into(&mut self.table.time_column);
-        self.changes = Feed::new(client, self.table.cursors_only(), self.read_until.0);
+        self.changes = SteppedReader::new(client, self.table.cursors_only(), self.read_until.0);
         self.versions.0.clear();
         self.future_due = Instant::now();
     }
 
     /// Returns the barrier that a round would pass if it began `now`.
-    fn passable(&self, barrier: Option<Second>, now: Option<Second>) -> Option<Second> {
+    fn passable_barrier(&self, barrier: Option<Second>, now: Option<Second>) -> Option<Second> {
         let horizon = now.map(|now| now.minus(self.table.lag + 1));
         barrier.filter(|_| self.passed < barrier && barrier <= horizon)
     }
 
     pub(super) fn has_work(&self, barrier: Option<Second>, now: Option<Second>) -> bool {
-        self.due <= Instant::now() || self.passable(barrier, now).is_some()
+        self.due <= Instant::now() || self.passable_barrier(barrier, now).is_some()
     }
 
     /// Remembers a row that was delivered outside the poll of changes.
@@ -238,7 +246,7 @@ impl Trail {
 
     async fn begin_round(&mut self, polled: &mut Polled) -> Result<Stage> {
         let now = self.now()?;
-        polled.barrier = polled.passable(self.barrier, Some(now));
+        polled.barrier = polled.passable_barrier(self.barrier, Some(now));
         let is_due = |at: Instant| at <= Instant::now();
         let is_forced = polled.barrier.is_some();
         if is_forced || is_due(polled.definition_due) {
@@ -286,7 +294,8 @@ impl Trail {
     fn open_deletes(&self, polled: &mut Polled) {
         let state = self.context.state.tables().get(&polled.name);
         let audit = catalog::deletes(&polled.table, &polled.classes).zip(state);
-        polled.deletes = audit.map(|(it, state)| Feed::new(&self.client, it, state.deletes.second));
+        polled.deletes =
+            audit.map(|(it, state)| SteppedReader::new(&self.client, it, state.deletes.second));
     }
 
     /// Follows the deletes of the classes of `rows`, which the hierarchy may hide. The rows have
@@ -329,7 +338,7 @@ impl Trail {
         }
 
         let rows: Vec<_> = self.fetch(polled, &changed).await?.into_values().flatten().collect();
-        self.admit(polled, &rows).await?;
+        self.refresh_if_needed(polled, &rows).await?;
         rows.iter().for_each(|row| polled.remember(row));
         for chosen in self.choose(polled, rows).await? {
             self.write_row(polled, &chosen, None)?;
@@ -350,15 +359,15 @@ impl Trail {
         let name = polled.name.table.clone();
         polled.changes.reader.table = Arc::new(polled.listing());
         let page = match self.request(&name, polled.changes.step()).await? {
-            Step::Rows(page) => page,
-            Step::End(horizon) => {
+            PollStep::Rows(page) => page,
+            PollStep::End(horizon) => {
                 let horizon = horizon.unwrap_or(polled.read_until);
                 let overlap = polled.table.overlap;
                 polled.read_until = horizon;
                 polled.versions.forget_until(horizon);
                 let pass = |it: &mut TableState| it.changes.pass_poll(horizon.0, overlap);
                 self.context.state.change_table(&polled.name, pass);
-                let omissions = polled.changes.reader.standing.borrow().omissions.clone();
+                let omissions = polled.changes.reader.read_status.borrow().omissions.clone();
                 warn(&mut self.context, "omissions", &name, omissions.findings(&polled.table));
                 return Ok(Stage::Deletes);
             }
@@ -388,9 +397,9 @@ impl Trail {
         let name = polled.name.table.clone();
         let Some(feed) = &mut polled.deletes else { return Ok(Stage::Resting) };
         let mut page = match self.watch(feed.step()).await {
-            Ok(Step::Rows(page)) => page,
-            Ok(Step::End(horizon)) => {
-                let is_hiding = feed.reader.standing.borrow().omissions.hidden_rows > 0;
+            Ok(PollStep::Rows(page)) => page,
+            Ok(PollStep::End(horizon)) => {
+                let is_hiding = feed.reader.read_status.borrow().omissions.hidden_rows > 0;
                 let finding = is_hiding.then(|| checks::no_deletes(&name, checks::HIDDEN_DELETES));
                 warn(&mut self.context, "deletes", &name, finding);
                 let horizon = horizon.map_or(0, |it| it.0);
@@ -399,7 +408,7 @@ impl Trail {
                 self.context.state.change_table(&polled.name, pass);
                 return Ok(Stage::Resting);
             }
-            Err(error) if checks::is_general(&error) => {
+            Err(error) if checks::is_instance_wide(&error) => {
                 return Err(self.context.settings.failure(&name, &error));
             }
             // The position stays, so the deletes arrive once the user may read them.
@@ -414,6 +423,7 @@ impl Trail {
         page.retain(|it| {
             it.row().text(DELETED_CLASS).is_some_and(|it| polled.classes.contains(it))
         });
+        // A delete record has only the row's ID.
         for audit in self.request(&name, still_deleted(&client, &polled.table, page)).await? {
             let id = deleted_id(&audit);
             polled.versions.0.remove(&id);

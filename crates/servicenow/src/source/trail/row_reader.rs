@@ -24,6 +24,7 @@ use crate::query::{BaseQuery, is_literal};
 use crate::row::Row;
 use crate::source::feeds::IDS_AT_ONCE;
 
+/// The [`RowReader`] with which a copy is compared with the instance.
 pub(super) struct Comparison {
     settings: Settings,
     /// The settings with all the connector's tables, although only some may be compared.
@@ -64,6 +65,7 @@ impl Comparison {
         settings: Settings,
         descriptions: &[TableDescription],
     ) -> Result<Self, ConnectorError> {
+        // When the pairs are collected, each table's newest description replaces the older ones.
         let mut oldest_first: Vec<_> = descriptions.iter().collect();
         oldest_first.sort_by_key(|description| description.version);
         let fields = oldest_first.into_iter().map(|TableDescription { table, columns, .. }| {
@@ -103,7 +105,7 @@ impl Comparison {
         if table == journal::TABLE { self.journal.as_ref() } else { None }
     }
 
-    /// Passes those rows of the next page to `take` that the copy receives.
+    /// Reads the next page, and calls `take` with each of its rows that the copy receives.
     async fn page(&self, scan: &mut Scan, take: &mut dyn FnMut(&Row)) -> Result<(), Error> {
         let rows = scan.next_page(&self.client).await?;
         let journal = self.journal_of(&scan.table.name);
@@ -130,7 +132,7 @@ impl Comparison {
         let mut table = self.settings.table(name)?;
         let mut needed: BTreeSet<_> = columns.iter().copied().chain([ID]).collect();
         if let Some(journal) = self.journal_of(name) {
-            needed.extend(journal::PLACE);
+            needed.extend(journal::OWNER_COLUMNS);
             table.query = journal.query(&self.settings)?;
         }
         table.columns = needed.into_iter().map(str::to_owned).collect();
@@ -140,6 +142,7 @@ impl Comparison {
             RowChoice::Page { after, rows } => {
                 table.batch_size = table.batch_size.min(rows.max(1));
                 let mut scan = Scan::new(table, after.first().map(String::as_str));
+                // A request can end without progress, so repeat it until the scan has advanced.
                 while !scan.is_complete() && scan.last_id().as_ref() == after.first() {
                     self.page(&mut scan, take).await?;
                 }

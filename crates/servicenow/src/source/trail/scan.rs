@@ -19,7 +19,7 @@ use crate::source::window::{Cursor, RowBoundary, Window};
 const ANY_TIME: Second = Second(0);
 
 /// Maximum length of a request's path and query. The instance rejects a URL of about 8,192 bytes.
-const MAX_TARGET: usize = 7_800;
+const MAX_TARGET_BYTES: usize = 7_800;
 
 pub(super) struct Scan {
     pub(super) table: Table,
@@ -41,6 +41,7 @@ fn cursor(id: &str) -> Cursor {
     Cursor { second: ANY_TIME, id: id.to_owned() }
 }
 
+/// Returns the query terms that select the IDs in a window.
 fn terms(Window { from, to }: &Window) -> String {
     let term = |boundary: &RowBoundary, test| match boundary {
         RowBoundary::After(at) => Some(format!("{ID}{test}{}", escaped(&at.id))),
@@ -94,6 +95,7 @@ impl Scan {
             let id = row.text(ID).ok_or_else(|| Error::ColumnHidden(ID.to_owned()))?;
             let at = cursor(id);
             let from = evidence.reach.as_ref().unwrap_or(&window.from);
+            // A row that is out of order or outside the window shows that the query was ignored.
             if from.precedes(&at) == Some(false) || window.to.precedes(&at) == Some(true) {
                 return Err(Error::QueryIgnored(format!("conditions on {ID} are ignored")));
             }
@@ -102,11 +104,11 @@ impl Scan {
             }
         }
 
-        let Evidence { limit, count, rows: shown, .. } = evidence;
-        self.outcome = self.sweep.take(window.clone(), evidence)?;
-        self.counts = shown < limit || self.outcome != PageOutcome::Advanced;
+        let Evidence { limit, count, rows: returned, .. } = evidence;
+        self.outcome = self.sweep.record_page(window.clone(), evidence)?;
+        self.counts = returned < limit || self.outcome != PageOutcome::Advanced;
         let passed = Window { to: self.sweep.from.clone(), ..window };
-        if shown < count.map_or(limit, |it| it.min(limit)) && passed.from != passed.to {
+        if returned < count.map_or(limit, |it| it.min(limit)) && passed.from != passed.to {
             // A page is also short at the end of the table, and if the instance caps its size.
             let hidden = page::hidden_rows(client, &self.table, &terms(&passed), limit).await;
             self.may_lack_rows |= hidden.as_ref().map_or(count.is_some(), |rows| *rows > 0);
@@ -115,6 +117,7 @@ impl Scan {
         Ok(rows)
     }
 
+    /// Requests the first page of `window`, and retries with a cheaper request if that fails.
     async fn fetch(
         &mut self,
         client: &Client,
@@ -122,13 +125,13 @@ impl Scan {
     ) -> Result<(Vec<Row>, Evidence), Error> {
         let mut backoff = client.connection.retries.begin();
         let query = self.table.query.and(&terms(window));
-        let needed = if let PageOutcome::NeedsLimit(limit) = self.outcome { limit } else { 1 };
+        let min_limit = if let PageOutcome::NeedsLimit(limit) = self.outcome { limit } else { 1 };
         loop {
-            let limit = self.limit.max(needed);
+            let limit = self.limit.max(min_limit);
             let counts = self.counts;
             let call = self.table.list(&format!("{query}^ORDERBY{ID}"), limit);
             let call = call.with("sysparm_no_count", !counts);
-            if call.target.len() > MAX_TARGET && !self.table.columns.is_empty() {
+            if call.target.len() > MAX_TARGET_BYTES && !self.table.columns.is_empty() {
                 // The list of fields only spares the instance work.
                 self.table.columns.clear();
                 continue;
@@ -144,15 +147,16 @@ impl Scan {
                 Err(Fault::Overlong(_) | Fault::Cancelled(_))
                     if counts && self.outcome == PageOutcome::Advanced =>
                 {
+                    // First give up the count, unless the sweep needs it to advance.
                     self.counts = false;
                 }
                 Err(Fault::Overlong(_) | Fault::Cancelled(_) | Fault::TooLarge)
-                    if limit > needed =>
+                    if limit > min_limit =>
                 {
                     self.limit = limit / 2;
                 }
                 Err(Fault::TooLarge) if self.has_gaps && limit == 1 => {
-                    self.skipped = self.oversized(client, &query).await?;
+                    self.skipped = self.find_oversized_row(client, &query).await?;
                     if self.skipped.is_some() {
                         self.limit = self.table.batch_size;
                         return Ok((
@@ -171,9 +175,9 @@ impl Scan {
         }
     }
 
-    /// Returns the first row of `query` if it is too large and may be skipped. The first row may be
-    /// another one by now.
-    async fn oversized(&self, client: &Client, query: &str) -> Result<Option<Row>, Error> {
+    /// Returns the ID and timestamp of the first row of `query` if it is too large and may be
+    /// skipped. Its size is checked again, because another row may have become the first.
+    async fn find_oversized_row(&self, client: &Client, query: &str) -> Result<Option<Row>, Error> {
         let call = self.table.cursors_only().list(&format!("{query}^ORDERBY{ID}"), 1);
         let row = client.rows(&call.with("sysparm_no_count", true)).await?.0.pop();
         let Some(id) = row.as_ref().and_then(|row| row.text(ID)) else { return Ok(None) };

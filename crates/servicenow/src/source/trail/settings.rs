@@ -126,7 +126,7 @@ impl AsRef<SourceSettings> for Settings {
 }
 
 /// Adds `snow.url`, and the defaults of the keys that a trail does not offer.
-fn completed(config: &Config) -> Result<Config, Problem> {
+fn with_derived_keys(config: &Config) -> Result<Config, Problem> {
     let host = config.text(HOST).trim().trim_matches(['[', ']']);
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".-_:".contains(letter);
     let scheme = if config.text(TLS) == "disable" { "http" } else { "https" };
@@ -141,7 +141,7 @@ fn completed(config: &Config) -> Result<Config, Problem> {
     Ok(config.clone().or(defaults).with(URL, &url))
 }
 
-fn compiled(config: &Config, key: &str) -> Result<Patterns, Problem> {
+fn compile_patterns(config: &Config, key: &str) -> Result<Patterns, Problem> {
     Patterns::new(&patterns(config.text(key)), false).map_err(|error| {
         Problem::new(key, format!("contains an invalid regular expression: {error}"))
     })
@@ -149,15 +149,15 @@ fn compiled(config: &Config, key: &str) -> Result<Patterns, Problem> {
 
 fn filter(config: &Config) -> Result<NameFilter, Problem> {
     Ok(NameFilter {
-        include: compiled(config, TABLES)?,
-        exclude: compiled(config, EXCLUDED_TABLES)?,
+        include: compile_patterns(config, TABLES)?,
+        exclude: compile_patterns(config, EXCLUDED_TABLES)?,
     })
 }
 
 /// Returns the first invalid setting that belongs to one key.
 pub(super) fn problem(config: &Config) -> Option<Problem> {
     let check = || {
-        let config = completed(config)?;
+        let config = with_derived_keys(config)?;
         Connection::read(&config)?;
         filter(&config)?;
         DIALECT.options(&config)
@@ -167,7 +167,7 @@ pub(super) fn problem(config: &Config) -> Option<Problem> {
 
 impl Settings {
     pub(super) fn read(config: &Config) -> Result<Self, ConnectorError> {
-        let config = completed(config).map_err(invalid)?;
+        let config = with_derived_keys(config).map_err(invalid)?;
         let options = DIALECT.options(&config).map_err(invalid)?;
         Ok(Self {
             shared: SourceSettings::new(&config, options, &DIALECT)?,
@@ -181,8 +181,8 @@ impl Settings {
         })
     }
 
-    pub(super) fn client(&self, at_once: usize) -> Result<Arc<Client>, ConnectorError> {
-        self.instances.client(&self.config, at_once).map_err(invalid)
+    pub(super) fn client(&self, max_in_flight: usize) -> Result<Arc<Client>, ConnectorError> {
+        self.instances.client(&self.config, max_in_flight).map_err(invalid)
     }
 
     /// Returns a client for comparisons, which waits for their budget of requests.
@@ -230,13 +230,14 @@ impl Settings {
     }
 
     /// Returns a text field with the exclusion or mask that the configuration gives it.
-    pub(super) fn ruled(&self, table: &str, field: &str) -> ColumnSchema {
+    pub(super) fn column_rules(&self, table: &str, field: &str) -> ColumnSchema {
         let mut column = ColumnSchema::new(field, LogicalType::Text, true);
         self.shared.options.columns.apply(&format!("{SCHEMA}.{table}"), &mut column, None);
         column
     }
 
-    /// Returns the settings with the stored connector's lists, which `highwater verify --tables` replaces.
+    /// Returns the settings with the connector's own table lists. These differ from those in `self`
+    /// if `highwater verify --tables` has replaced them.
     pub(super) fn of_connector(&self) -> Result<Self, ConnectorError> {
         Self::read(&self.config.below(JournalField::SOURCE_PREFIX).or(self.config.clone()))
     }
@@ -244,7 +245,7 @@ impl Settings {
     /// Returns the tables and the excluded columns of the copy that a row reader is compared with.
     pub(super) fn copy_lists(&self) -> Result<(NameFilter, Patterns), Problem> {
         let copy = self.config.below(JournalField::COPY_PREFIX);
-        Ok((filter(&copy)?, compiled(&copy, "column.exclude.list")?))
+        Ok((filter(&copy)?, compile_patterns(&copy, "column.exclude.list")?))
     }
 
     pub(super) fn failure(&self, table: &str, error: &Error) -> ConnectorError {

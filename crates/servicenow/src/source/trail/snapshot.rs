@@ -43,13 +43,14 @@ impl source::Cursor for Progress {
 }
 
 /// The scan of a job, which is valid until anything else changes that job.
-pub(super) struct Running {
+pub(super) struct RunningScan {
     table: String,
     job: Job<Progress>,
     scan: Scan,
 }
 
 impl Trail {
+    /// Reads and writes the next page of the table's snapshot job, and stores the job's progress.
     pub(super) async fn read_snapshot(&mut self, polled: &mut Polled) -> Result<()> {
         if polled.schema.is_none() {
             self.refresh(polled, &[]).await?;
@@ -69,7 +70,7 @@ impl Trail {
 
         let rows = match self.watch(scan.next_page(&client)).await {
             Ok(rows) => rows,
-            Err(error) if job.is_optional() && !checks::is_general(&error) => {
+            Err(error) if job.is_optional() && !checks::is_instance_wide(&error) => {
                 self.context.jobs.end(&polled.name, Ending::Failed, Some(error.to_string()));
                 return Ok(());
             }
@@ -80,7 +81,7 @@ impl Trail {
             self.context.warnings.clear(MISSING_FIELD, &name);
         }
 
-        self.admit(polled, &rows).await?;
+        self.refresh_if_needed(polled, &rows).await?;
         // A new description can replace the job.
         if self.context.jobs.job(&polled.name) != Some(&job) {
             return Ok(());
@@ -116,7 +117,7 @@ impl Trail {
 
         match scan.is_complete() {
             true => self.context.jobs.end(&polled.name, Ending::Completed, None),
-            false => self.running = Some(Running { table: name, job, scan }),
+            false => self.running = Some(RunningScan { table: name, job, scan }),
         }
         Ok(())
     }
@@ -126,14 +127,14 @@ impl Trail {
         polled: &mut Polled,
         job: &mut Job<Progress>,
         rows: &[ChosenRow],
-        is_last: bool,
+        is_last_page: bool,
     ) -> Result<()> {
         let stamp = &mut Stamp::new(self.next_position());
         let is_repeat = !job.is_first && !job.is_baseline();
         let read = TableRead { is_partial: !job.replaces(), is_repeat, has_key: true };
-        let is_first = job.cursor.began.is_none();
+        let is_first_page = job.cursor.began.is_none();
         let point = job.cursor.began.get_or_insert_with(|| stamp.point.clone()).clone();
-        if is_first {
+        if is_first_page {
             if let Some(op) = source::before_first_row(self.context.shared(), read).op(&point) {
                 self.write_mark(polled, op, stamp, job)?;
             }
@@ -154,15 +155,15 @@ impl Trail {
             }
         }
 
-        let is_final = self.context.jobs.waiting_count() == 1;
-        let last = if is_final { SnapshotMark::Last } else { SnapshotMark::LastOfTable };
+        let is_last_table = self.context.jobs.waiting_count() == 1;
+        let last = if is_last_table { SnapshotMark::Last } else { SnapshotMark::LastOfTable };
         for (number, chosen) in (1..).zip(rows) {
             job.rows += 1;
-            let last = (is_last && number == rows.len()).then_some(last);
+            let last = (is_last_page && number == rows.len()).then_some(last);
             let mark = self.context.jobs.row_mark(job, job.rows, last);
             let from = self.context.output.records.len();
             self.write_read(polled, Op::Read(polled.image(&chosen.row)), stamp, mark)?;
-            self.name_field(chosen, from);
+            self.add_journal_header(chosen, from);
             // After any other snapshot, consumers of changes still expect the row's change.
             if job.is_first {
                 polled.remember(&chosen.row);
@@ -170,7 +171,7 @@ impl Trail {
         }
 
         match source::after_last_row(self.context.shared(), read).op(&point) {
-            Some(op) if is_last => self.write_mark(polled, op, stamp, job),
+            Some(op) if is_last_page => self.write_mark(polled, op, stamp, job),
             _ => Ok(()),
         }
     }

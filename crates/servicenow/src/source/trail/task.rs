@@ -25,7 +25,7 @@ use super::output::warn;
 use super::poll::Polled;
 use super::row_reader::Comparison;
 use super::settings::{self, DIALECT, Settings, qualified};
-use super::snapshot::{Progress, Running};
+use super::snapshot::{Progress, RunningScan};
 use super::{checks, url};
 use crate::client::Client;
 use crate::clock::Second;
@@ -45,7 +45,7 @@ pub(crate) struct Trail {
     pub(super) sequence: u64,
     /// The instance's time at the newest barrier.
     pub(super) barrier: Option<Second>,
-    pub(super) running: Option<Running>,
+    pub(super) running: Option<RunningScan>,
 }
 
 #[async_trait]
@@ -288,8 +288,8 @@ impl Trail {
             if let Ok(result) = tokio::time::timeout(WATCH_INTERVAL, &mut work).await {
                 return result;
             }
-            let retry = || self.client.trouble().map(|why| format!("retrying: {why}"));
-            if let Some(delay) = self.client.parking().or_else(retry) {
+            let retry = || self.client.last_error().map(|why| format!("retrying: {why}"));
+            if let Some(delay) = self.client.retry_after_note().or_else(retry) {
                 self.context.show_activity(delay);
             }
         }

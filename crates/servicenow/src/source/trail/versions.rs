@@ -11,8 +11,8 @@ use crate::source::table::MOD_COUNT;
 
 /// Maximum number of rows per table that are remembered, and that are stored for a restart. Further
 /// rows are delivered again.
-const REMEMBERED: usize = 200_000;
-const STORED: usize = 2_000;
+const MAX_REMEMBERED: usize = 200_000;
+const MAX_STORED: usize = 2_000;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
@@ -41,7 +41,7 @@ impl Versions {
     pub(super) fn remember(&mut self, id: &str, version: Option<Version>, passed: Second) {
         self.0.remove(id);
         if let Some(version) = version.filter(|it| it.second > passed.0)
-            && self.0.len() < REMEMBERED
+            && self.0.len() < MAX_REMEMBERED
         {
             self.0.insert(id.to_owned(), version);
         }
@@ -53,7 +53,7 @@ impl Versions {
 
     /// Forgets a row that the poll of changes has reached. Returns true if that version was
     /// delivered. Without a count, two versions of one second cannot be told apart.
-    pub(super) fn take(&mut self, id: &str, version: Option<&Version>) -> bool {
+    pub(super) fn forget(&mut self, id: &str, version: Option<&Version>) -> bool {
         self.0.remove(id).is_some_and(|known| known.count.is_some() && Some(&known) == version)
     }
 
@@ -67,7 +67,7 @@ impl Versions {
     }
 
     pub(super) fn stored(&self, now: Second) -> BTreeMap<String, Version> {
-        let future = self.0.iter().filter(|(_, version)| version.second > now.0).take(STORED);
+        let future = self.0.iter().filter(|(_, version)| version.second > now.0).take(MAX_STORED);
         future.map(|(id, version)| (id.clone(), version.clone())).collect()
     }
 }
@@ -84,7 +84,7 @@ mod tests {
         {
             let mut versions = Versions::default();
             versions.remember("a", Some(version(delivered)), Second(9));
-            assert_eq!(versions.take("a", Some(&version(polled))), is_skipped);
+            assert_eq!(versions.forget("a", Some(&version(polled))), is_skipped);
             assert!(versions.0.is_empty());
         }
     }
