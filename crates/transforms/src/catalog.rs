@@ -17,7 +17,7 @@ use crate::options::{Problems, wrong};
 use crate::record_part::RecordPart;
 use crate::transform::Transform;
 
-type Make = fn(RecordPart, &Config) -> Result<Box<dyn Transform>, Problems>;
+type Constructor = fn(RecordPart, &Config) -> Result<Box<dyn Transform>, Problems>;
 
 /// A catalog entry for a transform: its simple name, whether it has `$Key` and `$Value` variants,
 /// its configuration keys and its constructor.
@@ -25,44 +25,45 @@ type Make = fn(RecordPart, &Config) -> Result<Box<dyn Transform>, Problems>;
 pub struct Kind {
     package: &'static str,
     name: &'static str,
-    placed: bool,
+    /// Whether the class has `$Key` and `$Value` variants.
+    has_parts: bool,
     keys: fn() -> Vec<ConfigKey>,
-    make: Make,
+    make: Constructor,
 }
 
-const fn placed(name: &'static str, keys: fn() -> Vec<ConfigKey>, make: Make) -> Kind {
-    Kind { package: CONNECT, name, placed: true, keys, make }
+const fn with_parts(name: &'static str, keys: fn() -> Vec<ConfigKey>, make: Constructor) -> Kind {
+    Kind { package: CONNECT, name, has_parts: true, keys, make }
 }
 
-const fn plain(name: &'static str, keys: fn() -> Vec<ConfigKey>, make: Make) -> Kind {
-    Kind { package: CONNECT, name, placed: false, keys, make }
+const fn plain(name: &'static str, keys: fn() -> Vec<ConfigKey>, make: Constructor) -> Kind {
+    Kind { package: CONNECT, name, has_parts: false, keys, make }
 }
 
 const fn debezium(
     package: &'static str,
     name: &'static str,
     keys: fn() -> Vec<ConfigKey>,
-    make: Make,
+    make: Constructor,
 ) -> Kind {
-    Kind { package, name, placed: false, keys, make }
+    Kind { package, name, has_parts: false, keys, make }
 }
 
 /// Kafka Connect's transforms, then Debezium's, each in alphabetical order.
 pub const TRANSFORMS: &[Kind] = &[
-    placed("Cast", cast::keys, cast::make),
+    with_parts("Cast", cast::keys, cast::make),
     plain("DropHeaders", drop_headers::keys, drop_headers::make),
-    placed("ExtractField", extract_field::keys, extract_field::make),
+    with_parts("ExtractField", extract_field::keys, extract_field::make),
     plain("Filter", Vec::new, filter::make),
-    placed("Flatten", flatten::keys, flatten::make),
-    placed("HeaderFrom", header_from::keys, header_from::make),
-    placed("HoistField", hoist_field::keys, hoist_field::make),
-    placed("InsertField", insert_field::keys, insert_field::make),
+    with_parts("Flatten", flatten::keys, flatten::make),
+    with_parts("HeaderFrom", header_from::keys, header_from::make),
+    with_parts("HoistField", hoist_field::keys, hoist_field::make),
+    with_parts("InsertField", insert_field::keys, insert_field::make),
     plain("InsertHeader", insert_header::keys, insert_header::make),
-    placed("MaskField", mask_field::keys, mask_field::make),
+    with_parts("MaskField", mask_field::keys, mask_field::make),
     plain("RegexRouter", regex_router::keys, regex_router::make),
-    placed("ReplaceField", replace_field::keys, replace_field::make),
-    placed("SetSchemaMetadata", set_schema_metadata::keys, set_schema_metadata::make),
-    placed("TimestampConverter", timestamp_converter::keys, timestamp_converter::make),
+    with_parts("ReplaceField", replace_field::keys, replace_field::make),
+    with_parts("SetSchemaMetadata", set_schema_metadata::keys, set_schema_metadata::make),
+    with_parts("TimestampConverter", timestamp_converter::keys, timestamp_converter::make),
     plain("TimestampRouter", timestamp_router::keys, timestamp_router::make),
     plain("ValueToKey", value_to_key::keys, value_to_key::make),
     debezium(
@@ -99,8 +100,8 @@ const PARTITIONS: &str = "io.debezium.transforms.partitions.";
 impl Kind {
     /// Returns the transform's class name, or the names of its `$Key` and `$Value` variants.
     pub fn classes(&self) -> Vec<String> {
-        let Self { package, name, placed, .. } = self;
-        if *placed {
+        let Self { package, name, has_parts, .. } = self;
+        if *has_parts {
             vec![format!("{package}{name}$Key"), format!("{package}{name}$Value")]
         } else {
             vec![format!("{package}{name}")]
@@ -110,7 +111,7 @@ impl Kind {
 
 /// Looks up a transform by its qualified or simple class name.
 fn find(class: &str) -> Option<(&'static Kind, RecordPart)> {
-    let (name, place) = match class.split_once('$') {
+    let (name, part) = match class.split_once('$') {
         Some((name, "Key")) => (name, Some(RecordPart::Key)),
         Some((name, "Value")) => (name, Some(RecordPart::Value)),
         Some(_) => return None,
@@ -119,12 +120,13 @@ fn find(class: &str) -> Option<(&'static Kind, RecordPart)> {
     let kind = TRANSFORMS
         .iter()
         .find(|kind| kind.name == name.strip_prefix(kind.package).unwrap_or(name))?;
-    (kind.placed == place.is_some()).then_some((kind, place.unwrap_or(RecordPart::Value)))
+    // The suffix is required if the class has variants, and not allowed otherwise.
+    (kind.has_parts == part.is_some()).then_some((kind, part.unwrap_or(RecordPart::Value)))
 }
 
 /// Returns a transform class's simple name, and whether the class applies to the key or the value.
 pub(crate) fn identify(class: &str) -> Option<(&'static str, RecordPart)> {
-    find(class).map(|(kind, place)| (kind.name, place))
+    find(class).map(|(kind, part)| (kind.name, part))
 }
 
 /// Returns a transform's configuration keys without their prefix, or `None` for an unknown class.
@@ -141,7 +143,7 @@ pub fn new_transform(
     class: &str,
     options: &BTreeMap<String, String>,
 ) -> Result<Box<dyn Transform>, Problems> {
-    let Some((kind, place)) = find(class) else {
+    let Some((kind, part)) = find(class) else {
         let classes: Vec<String> = TRANSFORMS.iter().flat_map(Kind::classes).collect();
         let known: Vec<&str> =
             classes.iter().filter_map(|class| class.rsplit('.').next()).collect();
@@ -150,5 +152,5 @@ pub fn new_transform(
             format!("is not a known transform; valid transforms are {}", known.join(", ")),
         ));
     };
-    (kind.make)(place, &ConfigDef::new((kind.keys)()).parse_known(options)?)
+    (kind.make)(part, &ConfigDef::new((kind.keys)()).parse_known(options)?)
 }

@@ -37,6 +37,7 @@ impl TransformError {
     }
 }
 
+/// One transform of a chain, with its condition and the checks of its effect.
 #[derive(Debug)]
 struct Link {
     name: String,
@@ -74,7 +75,8 @@ impl Link {
 
     fn applies_to(&self, record: &Record) -> bool {
         let Some(condition) = &self.condition else { return true };
-        // A mask for one table's topic must not let that table pass in a trail.
+        // In a trail, all tables share one topic. A mask whose predicate names one table's topic
+        // must still apply there, or that table's values would leak.
         condition.holds(record)
             || self.hiding.is_some() && !condition.negate && condition.table(record).is_some()
     }
@@ -94,12 +96,12 @@ impl Link {
     }
 
     fn check_hiding(&self, hiding: &Hiding, record: &Record) -> Result<(), DataError> {
-        let what = if let Some(field) = hiding.copied(record) {
+        let what = if let Some(field) = hiding.copied_field(record) {
             format!(
                 "cannot hide {field}: an earlier transform has renamed or copied the row; list this \
                  transform before that one"
             )
-        } else if let Some(field) = hiding.missed(record) {
+        } else if let Some(field) = hiding.missed_field(record) {
             format!(
                 "cannot hide {field}: a record has that field only below the top level, in unparsed text or in \
                  another spelling; list the exact name of a top-level field, or of a column of a change event, \
@@ -118,13 +120,14 @@ impl Link {
         }
 
         let mut warnings = self.observer.warnings();
-        // Tombstones, and records that are marked for dropping, may rightly be rare.
-        let is_expected = |condition: &&Condition| match condition.predicate {
+        // Warn only if the predicate is expected to match. Tombstones, and records that are marked
+        // for dropping, may rightly be rare.
+        let should_match = |condition: &&Condition| match condition.predicate {
             Predicate::TopicNameMatches(_) => true,
             Predicate::HasHeaderKey(_) => self.profile.kind != "Filter",
             Predicate::RecordIsTombstone => self.hiding.is_some(),
         };
-        if let Some(Condition { name, .. }) = self.condition.as_ref().filter(is_expected)
+        if let Some(Condition { name, .. }) = self.condition.as_ref().filter(should_match)
             && self.observer.is_always_excluded()
         {
             warnings
@@ -156,11 +159,12 @@ struct Condition {
 
 impl Condition {
     /// For a record from a topic that all tables share, returns the per-table topic name that the
-    /// predicate would have matched, if any. It is used to warn about such predicates.
+    /// predicate would have matched, if any.
     fn table(&self, record: &Record) -> Option<String> {
         if !matches!(self.predicate, Predicate::TopicNameMatches(_)) {
             return None;
         }
+        // Comparing with `negate` undoes the negation that `holds` applies.
         let matches = |topic: &String| self.holds(&Record::new(topic.as_str())) != self.negate;
         table_topics(record).into_iter().find(matches)
     }
@@ -186,12 +190,12 @@ impl Chain {
     pub fn new(config: &BTreeMap<String, String>) -> Result<Self, Vec<Problem>> {
         let (predicates, mut problems) = predicates(config);
         let mut links = Vec::new();
-        let (names, more) = names(config, TRANSFORMS);
-        problems.extend(more);
+        let (names, new_problems) = names(config, TRANSFORMS);
+        problems.extend(new_problems);
         for name in &names {
             match link(config, name, &predicates) {
                 Ok(link) => links.push(link),
-                Err(more) => problems.extend(more),
+                Err(new_problems) => problems.extend(new_problems),
             }
         }
 
@@ -200,16 +204,18 @@ impl Chain {
             return Err(problems);
         }
 
+        // Tell each observer which fields the whole chain hides.
         let hidden: Vec<_> =
-            links.iter().map(|it| (it.profile.place, it.profile.hidden.clone())).collect();
+            links.iter().map(|it| (it.profile.part, it.profile.hidden.clone())).collect();
         for link in &mut links {
-            hidden.iter().for_each(|(place, names)| link.observer.hidden_by_chain(*place, names));
+            hidden.iter().for_each(|(part, names)| link.observer.hidden_by_chain(*part, names));
         }
 
+        // Tell each transform that hides fields where the earlier ones have copied rows.
         let mut rest = links.as_mut_slice();
         while let [earlier, later @ ..] = rest {
             let hidings = later.iter_mut().filter_map(|link| link.hiding.as_mut());
-            hidings.for_each(|hiding| hiding.follow(&earlier.profile));
+            hidings.for_each(|hiding| hiding.note_row_copies(&earlier.profile));
             rest = later;
         }
 
@@ -222,8 +228,7 @@ impl Chain {
     /// strings. [`Self::mismatches`] then reports transforms that cannot handle them.
     pub fn expect_shapes(&mut self, mut key: Shape, mut value: Shape) {
         for Link { profile, mismatch, .. } in &mut self.links {
-            *mismatch =
-                profile.mismatch(if profile.place == RecordPart::Key { key } else { value });
+            *mismatch = profile.mismatch(if profile.part == RecordPart::Key { key } else { value });
             (key, value) =
                 (profile.reshape(RecordPart::Key, key), profile.reshape(RecordPart::Value, value));
         }
@@ -369,12 +374,12 @@ fn predicates(config: &BTreeMap<String, String>) -> (BTreeMap<String, Predicate>
     for name in names {
         let prefix = format!("{PREDICATES}.{name}.");
         let options = options(config, &prefix);
-        let made = class(&options, &prefix).and_then(|class| {
+        let predicate_result = class(&options, &prefix).and_then(|class| {
             Predicate::new(class, &options).map_err(|problems| prefixed(&prefix, problems))
         });
-        match made {
+        match predicate_result {
             Ok(predicate) => drop(predicates.insert(name, predicate)),
-            Err(more) => problems.extend(more),
+            Err(new_problems) => problems.extend(new_problems),
         }
     }
     (predicates, problems)

@@ -42,38 +42,38 @@ impl FieldPath {
 
     /// Returns the field at this path in `schema`.
     pub(crate) fn field<'a>(&self, schema: &'a Schema) -> Option<&'a Field> {
-        let (last, before) = self.steps.split_last()?;
-        let mut at = schema;
-        for step in before {
-            at = &at.fields()?.get(step)?.schema;
+        let (last, parents) = self.steps.split_last()?;
+        let mut current = schema;
+        for step in parents {
+            current = &current.fields()?.get(step)?.schema;
         }
-        at.fields()?.get(last)
+        current.fields()?.get(last)
     }
 
     /// Returns the value at this path in a struct, or null if the path does not exist.
     pub(crate) fn in_struct(&self, row: &Struct, replace_null: bool) -> Result<Value, DataError> {
-        let mut at = row;
-        let Some((last, before)) = self.steps.split_last() else { return Ok(Value::Null) };
-        for step in before {
-            match at.read(step, replace_null) {
+        let mut current = row;
+        let Some((last, parents)) = self.steps.split_last() else { return Ok(Value::Null) };
+        for step in parents {
+            match current.read(step, replace_null) {
                 None | Some(Value::Null) => return Ok(Value::Null),
-                Some(value) => at = struct_of(value)?,
+                Some(value) => current = struct_of(value)?,
             }
         }
-        Ok(at.read(last, replace_null).cloned().unwrap_or_default())
+        Ok(current.read(last, replace_null).cloned().unwrap_or_default())
     }
 
     /// Returns the value at this path in a map, or null if the path does not exist.
     pub(crate) fn in_map(&self, map: &Map) -> Result<Value, DataError> {
-        let mut at = map;
-        let Some((last, before)) = self.steps.split_last() else { return Ok(Value::Null) };
-        for step in before {
-            match at.get(&name(step)) {
+        let mut current = map;
+        let Some((last, parents)) = self.steps.split_last() else { return Ok(Value::Null) };
+        for step in parents {
+            match current.get(&name(step)) {
                 None | Some(Value::Null) => return Ok(Value::Null),
-                Some(value) => at = map_of(value)?,
+                Some(value) => current = map_of(value)?,
             }
         }
-        Ok(at.get(&name(last)).cloned().unwrap_or_default())
+        Ok(current.get(&name(last)).cloned().unwrap_or_default())
     }
 }
 
@@ -83,26 +83,26 @@ fn steps(path: &str) -> Option<Vec<String>> {
     let mut steps = Vec::new();
     let mut rest = path;
     loop {
-        let behind = match rest.strip_prefix('`') {
+        let after_dot = match rest.strip_prefix('`') {
             None => match rest.split_once('.') {
                 None => {
                     steps.push(rest.to_owned());
                     return Some(steps);
                 }
-                Some((step, behind)) => {
+                Some((step, after_dot)) => {
                     steps.push(step.to_owned());
-                    Some(behind)
+                    Some(after_dot)
                 }
             },
             Some(quoted) => {
-                let (step, behind) = quoted_step(quoted)?;
+                let (step, after_dot) = quoted_step(quoted)?;
                 steps.push(step);
-                behind
+                after_dot
             }
         };
-        match behind {
+        match after_dot {
             None => return Some(steps),
-            Some(behind) => rest = behind,
+            Some(after_dot) => rest = after_dot,
         }
     }
 }
@@ -120,9 +120,9 @@ fn quoted_step(text: &str) -> Option<(String, Option<&str>)> {
                 step.push_str(before);
                 return (!escaped).then_some((step, None));
             }
-            Some(behind) if !escaped => {
+            Some(after_dot) if !escaped => {
                 step.push_str(before);
-                return Some((step, Some(behind)));
+                return Some((step, Some(after_dot)));
             }
             Some(_) => {
                 step.push_str(before.strip_suffix('\\').unwrap_or(before));

@@ -55,14 +55,14 @@ pub(crate) fn list(config: &Config, key: &str) -> Vec<String> {
 }
 
 /// Reads a list option that must not be empty.
-pub(crate) fn some_list(config: &Config, key: &str) -> Result<Vec<String>, Problems> {
+pub(crate) fn non_empty_list(config: &Config, key: &str) -> Result<Vec<String>, Problems> {
     let items = list(config, key);
     if items.is_empty() { Err(wrong(key, "must contain at least one entry")) } else { Ok(items) }
 }
 
 /// Rejects the obsolete option `key` if it is set, unless `redundant` is true. Pass true if its
 /// value agrees with the option that replaced it, `replacement`.
-pub(crate) fn superseded(
+pub(crate) fn reject_obsolete(
     config: &Config,
     key: &str,
     replacement: &str,

@@ -18,7 +18,7 @@ impl Pattern {
     /// # Errors
     /// Fails if the expression is invalid or needs a feature that this linear-time engine lacks.
     pub(crate) fn new(pattern: &str) -> Result<Self, String> {
-        if let Some(name) = beyond(pattern) {
+        if let Some(name) = find_unsupported(pattern) {
             return Err(format!("uses {name}, which is not supported"));
         }
         let build =
@@ -58,7 +58,7 @@ impl Pattern {
 
 /// Returns the name of the first Java construct in `pattern` that is unsupported or has a different
 /// meaning here.
-fn beyond(pattern: &str) -> Option<&'static str> {
+fn find_unsupported(pattern: &str) -> Option<&'static str> {
     let mut letters = pattern.chars().peekable();
     let mut in_class = false;
     let mut quantified = false;
@@ -82,7 +82,8 @@ fn beyond(pattern: &str) -> Option<&'static str> {
             '[' => in_class = true,
             ']' => in_class = false,
             '(' if !in_class => {
-                if let Some(name) = group(&letters.clone().take(3).collect::<String>()) {
+                if let Some(name) = unsupported_group(&letters.clone().take(3).collect::<String>())
+                {
                     return Some(name);
                 }
             }
@@ -94,7 +95,8 @@ fn beyond(pattern: &str) -> Option<&'static str> {
     None
 }
 
-fn group(head: &str) -> Option<&'static str> {
+/// Names the unsupported kind of group, if any, that starts with `head` after its parenthesis.
+fn unsupported_group(head: &str) -> Option<&'static str> {
     if head.starts_with("?=") || head.starts_with("?!") {
         Some("look-ahead")
     } else if head.starts_with("?<=") || head.starts_with("?<!") {

@@ -62,7 +62,7 @@ pub(crate) fn new_struct(schema: &Schema) -> Result<Struct, DataError> {
 }
 
 /// Returns `value`, or the field's default if `value` is null and `replace_null` is set.
-pub(crate) fn filled(field: &Field, value: &Value, replace_null: bool) -> Value {
+pub(crate) fn value_or_default(field: &Field, value: &Value, replace_null: bool) -> Value {
     if value.is_null() && replace_null {
         field.schema.default_value().clone()
     } else {

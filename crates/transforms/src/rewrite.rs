@@ -9,11 +9,12 @@ use crate::pattern::Pattern;
 #[derive(Debug)]
 pub(crate) struct Rewrite {
     pattern: Pattern,
-    replacement: Vec<Part>,
+    replacement: Vec<ReplacementPart>,
 }
 
+/// A piece of a replacement: literal text, or a capture group by number or by name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Part {
+enum ReplacementPart {
     Text(String),
     Group(usize),
     Named(String),
@@ -32,10 +33,10 @@ impl Rewrite {
     pub(crate) fn apply(&self, name: &str) -> Option<String> {
         self.pattern.matches(name).then(|| {
             self.pattern.replace_first(name, |captures| {
-                let text = |part: &Part| match part {
-                    Part::Text(text) => text.clone(),
-                    Part::Group(number) => group(captures.get(*number)),
-                    Part::Named(name) => group(captures.name(name)),
+                let text = |part: &ReplacementPart| match part {
+                    ReplacementPart::Text(text) => text.clone(),
+                    ReplacementPart::Group(number) => group(captures.get(*number)),
+                    ReplacementPart::Named(name) => group(captures.name(name)),
                 };
                 self.replacement.iter().map(text).collect()
             })
@@ -50,12 +51,12 @@ fn group(found: Option<regex::Match<'_>>) -> String {
 /// Parses a regex replacement string as Java does. A backslash escapes the next character.
 ///
 /// After `$`, digits are read for as long as they form the number of an existing group.
-fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
+fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<ReplacementPart>, String> {
     let mut parts = Vec::new();
     let mut letters = replacement.chars().peekable();
     while let Some(letter) = letters.next() {
         let part = match letter {
-            '\\' => Part::Text(letters.next().ok_or("ends in a backslash")?.to_string()),
+            '\\' => ReplacementPart::Text(letters.next().ok_or("ends in a backslash")?.to_string()),
             '$' if letters.next_if_eq(&'{').is_some() => {
                 let name: String = letters.by_ref().take_while(|letter| *letter != '}').collect();
                 if !pattern.has_group(&name) {
@@ -63,7 +64,7 @@ fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
                         "refers to group {name:?}, which the expression does not define"
                     ));
                 }
-                Part::Named(name)
+                ReplacementPart::Named(name)
             }
             '$' => {
                 let digit = |letter: char| {
@@ -73,10 +74,10 @@ fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
                     .next()
                     .and_then(digit)
                     .ok_or("has a $ that is not followed by a group reference")?;
-                while let Some(more) = letters.peek().copied().and_then(digit)
-                    && number * 10 + more < pattern.groups()
+                while let Some(next_digit) = letters.peek().copied().and_then(digit)
+                    && number * 10 + next_digit < pattern.groups()
                 {
-                    number = number * 10 + more;
+                    number = number * 10 + next_digit;
                     letters.next();
                 }
 
@@ -85,9 +86,9 @@ fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
                         "refers to group {number}, which the expression does not define"
                     ));
                 }
-                Part::Group(number)
+                ReplacementPart::Group(number)
             }
-            letter => Part::Text(letter.to_string()),
+            letter => ReplacementPart::Text(letter.to_string()),
         };
         parts.push(part);
     }

@@ -11,21 +11,21 @@ use crate::options::Problems;
 use crate::predicate::predicate_keys;
 
 /// Options that every transform accepts in addition to those of its class.
-const OF_TRANSFORMS: [&str; 4] = ["type", "predicate", "negate", "plugin.version"];
-const OF_PREDICATES: [&str; 2] = ["type", "plugin.version"];
+const COMMON_TRANSFORM_OPTIONS: [&str; 4] = ["type", "predicate", "negate", "plugin.version"];
+const COMMON_PREDICATE_OPTIONS: [&str; 2] = ["type", "plugin.version"];
 
 /// Returns a problem for each unknown key under `transforms.` and `predicates.`.
 pub(crate) fn stray_keys(config: &BTreeMap<String, String>) -> Problems {
     let option_of_transform = |class: &str| {
-        let own = transform_keys(class)?.into_iter().map(|key| key.name);
-        Some(OF_TRANSFORMS.into_iter().chain(own).collect())
+        let class_options = transform_keys(class)?.into_iter().map(|key| key.name);
+        Some(COMMON_TRANSFORM_OPTIONS.into_iter().chain(class_options).collect())
     };
     let option_of_predicate = |class: &str| {
-        let own = predicate_keys(class)?.into_iter().map(|key| key.name);
-        Some(OF_PREDICATES.into_iter().chain(own).collect())
+        let class_options = predicate_keys(class)?.into_iter().map(|key| key.name);
+        Some(COMMON_PREDICATE_OPTIONS.into_iter().chain(class_options).collect())
     };
-    let mut problems = of_list(config, TRANSFORMS, &option_of_transform);
-    problems.extend(of_list(config, PREDICATES, &option_of_predicate));
+    let mut problems = check_list(config, TRANSFORMS, &option_of_transform);
+    problems.extend(check_list(config, PREDICATES, &option_of_predicate));
     problems
 }
 
@@ -33,18 +33,18 @@ pub(crate) fn stray_keys(config: &BTreeMap<String, String>) -> Problems {
 /// separately.
 type Options<'a> = &'a dyn Fn(&str) -> Option<Vec<&'static str>>;
 
-fn of_list(config: &BTreeMap<String, String>, list: &str, options: Options<'_>) -> Problems {
+fn check_list(config: &BTreeMap<String, String>, list: &str, options: Options<'_>) -> Problems {
     let (names, _) = names(config, list);
     let prefix = format!("{list}.");
     let keys = config.range(prefix.clone()..).map(|(key, _)| key);
     let keys = keys.map_while(|key| Some((key, key.strip_prefix(&prefix)?)));
     keys.filter_map(|(key, rest)| {
         let message = match split(rest, &names) {
-            None => unnamed(rest, list, &names),
+            None => unlisted_name_message(rest, list, &names),
             Some((name, option)) => {
                 let class =
                     config.get(&format!("{prefix}{name}.type")).map_or("", |class| class.trim());
-                unknown(option, &format!("{prefix}{name}."), &options(class)?)?
+                unknown_option_message(option, &format!("{prefix}{name}."), &options(class)?)?
             }
         };
         Some(Problem::new(key, message))
@@ -61,22 +61,24 @@ fn split<'a>(rest: &'a str, names: &'a [String]) -> Option<(&'a str, &'a str)> {
     names.iter().filter_map(part).max_by_key(|(name, _)| name.len())
 }
 
-fn unnamed(rest: &str, list: &str, names: &[String]) -> String {
-    let said = rest.split('.').next().unwrap_or_default();
-    match nearest(said, names.iter().map(String::as_str)) {
-        Some(right) => {
-            format!("belongs to {said:?}, which is not listed in {list}; did you mean {right}?")
+fn unlisted_name_message(rest: &str, list: &str, names: &[String]) -> String {
+    let written = rest.split('.').next().unwrap_or_default();
+    match nearest(written, names.iter().map(String::as_str)) {
+        Some(suggestion) => {
+            format!(
+                "belongs to {written:?}, which is not listed in {list}; did you mean {suggestion}?"
+            )
         }
-        None => format!("belongs to {said:?}, which is not listed in {list}"),
+        None => format!("belongs to {written:?}, which is not listed in {list}"),
     }
 }
 
-fn unknown(option: &str, prefix: &str, known: &[&str]) -> Option<String> {
+fn unknown_option_message(option: &str, prefix: &str, known: &[&str]) -> Option<String> {
     if known.contains(&option) {
         return None;
     }
     Some(match nearest(option, known.iter().copied()) {
-        Some(right) => format!("is not a known option; did you mean {prefix}{right}?"),
+        Some(suggestion) => format!("is not a known option; did you mean {prefix}{suggestion}?"),
         None => format!("is not a known option; valid options are {}", known.join(", ")),
     })
 }

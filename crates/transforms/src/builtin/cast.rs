@@ -8,9 +8,9 @@ use highwater_data::{
 };
 
 use crate::number;
-use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list, wrong};
+use crate::options::{Problems, REPLACE_NULL, non_empty_list, replace_null, required, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const SPEC: &str = "spec";
@@ -29,7 +29,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct Cast {
-    place: RecordPart,
+    part: RecordPart,
     spec: Spec,
     replace_null: bool,
     memo: SchemaMemo,
@@ -41,30 +41,30 @@ enum Spec {
     Fields(HashMap<String, Type>),
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
-    let spec = spec(&some_list(config, SPEC)?).map_err(|what| wrong(SPEC, what))?;
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+    let spec = parse_spec(&non_empty_list(config, SPEC)?).map_err(|what| wrong(SPEC, what))?;
     let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
-    Ok(Box::new(Cast { place, spec, replace_null, memo }))
+    Ok(Box::new(Cast { part, spec, replace_null, memo }))
 }
 
-fn spec(items: &[String]) -> Result<Spec, String> {
+fn parse_spec(items: &[String]) -> Result<Spec, String> {
     let mut fields = HashMap::new();
     for item in items {
         match item.split(':').map(str::trim).collect::<Vec<_>>().as_slice() {
-            [name] if items.len() == 1 => return Ok(Spec::Whole(target(name)?)),
+            [name] if items.len() == 1 => return Ok(Spec::Whole(parse_type(name)?)),
             [_] => {
                 return Err("cannot combine a type for the whole key or value with other entries"
                     .to_owned());
             }
-            [field, name] => drop(fields.insert((*field).to_owned(), target(name)?)),
+            [field, name] => drop(fields.insert((*field).to_owned(), parse_type(name)?)),
             _ => return Err(format!("contains {item:?}, which is not a field:type pair")),
         }
     }
     Ok(Spec::Fields(fields))
 }
 
-fn target(name: &str) -> Result<Type, String> {
+fn parse_type(name: &str) -> Result<Type, String> {
     Ok(match name.to_ascii_lowercase().as_str() {
         "int8" => Type::Int8,
         "int16" => Type::Int16,
@@ -80,7 +80,7 @@ fn target(name: &str) -> Result<Type, String> {
 
 impl Transform for Cast {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         if old.value.is_null() {
             return Ok(Some(record));
         }
@@ -88,26 +88,26 @@ impl Transform for Cast {
         let new = match (&self.spec, &old.schema) {
             (Spec::Whole(kind), None) => SchemaAndValue::schemaless(cast(None, &old.value, kind)?),
             (Spec::Whole(kind), Some(schema)) => {
-                let new = self.memo.get(schema, || whole(schema, kind))?;
+                let new = self.memo.get(schema, || cast_schema(schema, kind))?;
                 SchemaAndValue::of(new, cast(Some(schema), &old.value, kind)?)
             }
             (Spec::Fields(fields), None) => {
-                SchemaAndValue::schemaless(in_map(map_of(&old.value)?, fields)?)
+                SchemaAndValue::schemaless(cast_map(map_of(&old.value)?, fields)?)
             }
             (Spec::Fields(fields), Some(schema)) => {
                 let row = struct_of(&old.value)?;
-                let new = self.memo.get(schema, || of_fields(schema, fields))?;
-                let value = in_struct(row, &new, fields, self.replace_null)?;
+                let new = self.memo.get(schema, || cast_field_schemas(schema, fields))?;
+                let value = cast_struct(row, &new, fields, self.replace_null)?;
                 SchemaAndValue::of(new, value)
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }
 
 /// Casts the fields of a schemaless map. As in Connect, a listed field that is missing is added as
 /// null.
-fn in_map(map: &Map, fields: &HashMap<String, Type>) -> Result<Value, DataError> {
+fn cast_map(map: &Map, fields: &HashMap<String, Type>) -> Result<Value, DataError> {
     let mut new = map.clone();
     for (field, kind) in fields {
         let value = map.get(&name(field)).unwrap_or(&Value::Null);
@@ -116,42 +116,45 @@ fn in_map(map: &Map, fields: &HashMap<String, Type>) -> Result<Value, DataError>
     Ok(Value::Map(new.into()))
 }
 
-fn in_struct(
+fn cast_struct(
     row: &Struct,
     schema: &Schema,
     fields: &HashMap<String, Type>,
     replace_null: bool,
 ) -> Result<Value, DataError> {
     let mut new = new_struct(schema)?;
-    for (place, (field, value)) in row.entries().enumerate() {
-        let value = filled(field, value, replace_null);
+    for (index, (field, value)) in row.entries().enumerate() {
+        let value = value_or_default(field, value, replace_null);
         let value = match fields.get(&*field.name) {
             Some(kind) => cast(Some(&field.schema), &value, kind)?,
             None => value,
         };
-        new.put_at(place, value)?;
+        new.put_at(index, value)?;
     }
     Ok(new.into())
 }
 
-fn whole(schema: &Schema, kind: &Type) -> Result<Schema, DataError> {
+fn cast_schema(schema: &Schema, kind: &Type) -> Result<Schema, DataError> {
     let default = cast(Some(schema), schema.default_value(), kind)?;
     Ok(Schema::like(kind.clone(), schema).optional(schema.is_optional()).with_default(default))
 }
 
-fn of_fields(schema: &Schema, fields: &HashMap<String, Type>) -> Result<Schema, DataError> {
+fn cast_field_schemas(
+    schema: &Schema,
+    fields: &HashMap<String, Type>,
+) -> Result<Schema, DataError> {
     if !schema.default_value().is_null() {
         return Err(DataError::unfit("cannot cast a struct that has a default value"));
     }
     let mut new = Fields::default();
     for field in schema.fields().map(Fields::iter).unwrap_or_default() {
-        let of = match fields.get(&*field.name) {
+        let field_schema = match fields.get(&*field.name) {
             None => field.schema.clone(),
             Some(kind) => Schema::new(kind.clone())
                 .optional(field.schema.is_optional())
                 .with_default(cast(Some(&field.schema), field.schema.default_value(), kind)?),
         };
-        new.add(field.name.clone(), of);
+        new.add(field.name.clone(), field_schema);
     }
     Ok(Schema::like(Type::Struct(new), schema).optional(schema.is_optional()))
 }
@@ -186,12 +189,12 @@ fn cast(schema: Option<&Schema>, value: &Value, kind: &Type) -> Result<Value, Da
         Type::Int64 => Value::Int64(number::narrow(plain)?),
         Type::Float32 => Value::Float32(number::float(plain)?),
         Type::Float64 => Value::Float64(number::double(plain)?),
-        Type::Boolean => Value::Boolean(truth(plain)?),
+        Type::Boolean => Value::Boolean(to_boolean(plain)?),
         _ => Value::text(text::of(plain)?),
     })
 }
 
-fn truth(value: &Value) -> Result<bool, DataError> {
+fn to_boolean(value: &Value) -> Result<bool, DataError> {
     match value {
         Value::Boolean(value) => Ok(*value),
         Value::String(text) => Ok(text.eq_ignore_ascii_case("true")),

@@ -2,7 +2,7 @@
 
 use highwater_config::{Config, ConfigKey, KeyType};
 
-use crate::options::{Problems, required, some_list};
+use crate::options::{Problems, non_empty_list, required};
 use crate::record::Record;
 use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
@@ -19,7 +19,7 @@ struct DropHeaders {
 }
 
 pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
-    Ok(Box::new(DropHeaders { names: some_list(config, HEADERS)? }))
+    Ok(Box::new(DropHeaders { names: non_empty_list(config, HEADERS)? }))
 }
 
 impl Transform for DropHeaders {

@@ -19,21 +19,21 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct ExtractField {
-    place: RecordPart,
+    part: RecordPart,
     path: FieldPath,
     name: String,
     replace_null: bool,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let name = config.text(FIELD).to_owned();
     let path = FieldPath::new(config, FIELD, &name)?;
-    Ok(Box::new(ExtractField { place, path, name, replace_null: config.flag(REPLACE_NULL) }))
+    Ok(Box::new(ExtractField { part, path, name, replace_null: config.flag(REPLACE_NULL) }))
 }
 
 impl Transform for ExtractField {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         let new = match (&old.schema, &old.value) {
             (None, Value::Null) => SchemaAndValue::default(),
             (None, value) => SchemaAndValue::schemaless(self.path.in_map(map_of(value)?)?),
@@ -48,6 +48,6 @@ impl Transform for ExtractField {
                 SchemaAndValue::of(field.schema.clone(), value)
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }

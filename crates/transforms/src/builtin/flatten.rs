@@ -10,7 +10,7 @@ use highwater_data::{
 
 use crate::options::{Problems, optional};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const DELIMITER: &str = "delimiter";
@@ -26,19 +26,19 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct Flatten {
-    place: RecordPart,
+    part: RecordPart,
     delimiter: String,
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let delimiter = config.text(DELIMITER).to_owned();
-    Ok(Box::new(Flatten { place, delimiter, memo: SchemaMemo::default() }))
+    Ok(Box::new(Flatten { part, delimiter, memo: SchemaMemo::default() }))
 }
 
 impl Transform for Flatten {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         if old.value.is_null() {
             return Ok(Some(record));
         }
@@ -46,23 +46,23 @@ impl Transform for Flatten {
         let new = match &old.schema {
             None => {
                 let mut flat = Map::new();
-                self.map(map_of(&old.value)?, "", &mut flat)?;
+                self.flatten_map(map_of(&old.value)?, "", &mut flat)?;
                 SchemaAndValue::schemaless(Value::Map(flat.into()))
             }
             Some(schema) => {
                 let row = struct_of(&old.value)?;
                 let new = self.memo.get(schema, || self.schema(schema))?;
                 let mut flat = new_struct(&new)?;
-                self.row(row, "", &mut flat)?;
+                self.flatten_row(row, "", &mut flat)?;
                 SchemaAndValue::of(new, flat.into())
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }
 
 impl Flatten {
-    fn name(&self, prefix: &str, name: &str) -> Arc<str> {
+    fn join_name(&self, prefix: &str, name: &str) -> Arc<str> {
         if prefix.is_empty() {
             Arc::from(name)
         } else {
@@ -70,14 +70,14 @@ impl Flatten {
         }
     }
 
-    fn map(&self, map: &Map, prefix: &str, flat: &mut Map) -> Result<(), DataError> {
+    fn flatten_map(&self, map: &Map, prefix: &str, flat: &mut Map) -> Result<(), DataError> {
         for (key, value) in map {
             let Value::String(key) = key else {
                 return Err(DataError::unfit("a map key is not a string"));
             };
-            let name = self.name(prefix, key);
+            let name = self.join_name(prefix, key);
             match value {
-                Value::Map(inner) => self.map(inner, &name, flat)?,
+                Value::Map(inner) => self.flatten_map(inner, &name, flat)?,
                 Value::Struct(_) | Value::Moment(_) | Value::Decimal(_) => {
                     let kind = value.kind_name();
                     return Err(DataError::unfit(format!(
@@ -106,14 +106,15 @@ impl Flatten {
         flat: &mut Fields,
     ) -> Result<(), DataError> {
         for field in schema.fields().map(Fields::iter).unwrap_or_default() {
-            let name = self.name(prefix, &field.name);
+            let name = self.join_name(prefix, &field.name);
             let optional = optional || field.schema.is_optional();
-            let own = field.schema.default_value();
+            // A field without a default of its own takes it from the default of its struct.
+            let own_default = field.schema.default_value();
             let default = match default {
-                Value::Struct(row) if own.is_null() => {
+                Value::Struct(row) if own_default.is_null() => {
                     row.read(&field.name, true).unwrap_or(&Value::Null)
                 }
-                _ => own,
+                _ => own_default,
             };
             match field.schema.kind() {
                 Type::Struct(_) => {
@@ -128,19 +129,21 @@ impl Flatten {
                 _ => {}
             }
 
-            let of = Schema::like(field.schema.kind().clone(), &field.schema);
-            if !flat.add(name.clone(), of.optional(optional).with_default(default.clone())) {
+            let field_schema = Schema::like(field.schema.kind().clone(), &field.schema);
+            if !flat
+                .add(name.clone(), field_schema.optional(optional).with_default(default.clone()))
+            {
                 return Err(DataError::unfit(format!("two fields would both be named {name:?}")));
             }
         }
         Ok(())
     }
 
-    fn row(&self, row: &Struct, prefix: &str, flat: &mut Struct) -> Result<(), DataError> {
+    fn flatten_row(&self, row: &Struct, prefix: &str, flat: &mut Struct) -> Result<(), DataError> {
         for (field, value) in row.entries() {
-            let name = self.name(prefix, &field.name);
-            match (field.schema.kind(), filled(field, value, true)) {
-                (Type::Struct(_), Value::Struct(inner)) => self.row(&inner, &name, flat)?,
+            let name = self.join_name(prefix, &field.name);
+            match (field.schema.kind(), value_or_default(field, value, true)) {
+                (Type::Struct(_), Value::Struct(inner)) => self.flatten_row(&inner, &name, flat)?,
                 (Type::Struct(_), _) => {}
                 (_, value) => flat.put(&name, value)?,
             }

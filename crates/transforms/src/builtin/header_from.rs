@@ -7,9 +7,9 @@ use highwater_data::{
     DataError, Fields, Header, Map, Schema, SchemaAndValue, SchemaMemo, Struct, Type, Value,
 };
 
-use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list, wrong};
+use crate::options::{Problems, REPLACE_NULL, non_empty_list, replace_null, required, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
@@ -31,7 +31,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct HeaderFrom {
-    place: RecordPart,
+    part: RecordPart,
     fields: Vec<String>,
     headers: Vec<Arc<str>>,
     moves: bool,
@@ -39,9 +39,9 @@ struct HeaderFrom {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
-    let fields = some_list(config, FIELDS)?;
-    let headers = some_list(config, HEADERS)?;
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+    let fields = non_empty_list(config, FIELDS)?;
+    let headers = non_empty_list(config, HEADERS)?;
     if fields.len() != headers.len() {
         return Err(wrong(HEADERS, format!("must have as many entries as {FIELDS}")));
     }
@@ -53,20 +53,20 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     let headers = headers.into_iter().map(Arc::from).collect();
     let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
-    Ok(Box::new(HeaderFrom { place, fields, headers, moves, replace_null, memo }))
+    Ok(Box::new(HeaderFrom { part, fields, headers, moves, replace_null, memo }))
 }
 
 impl Transform for HeaderFrom {
     fn apply(&self, mut record: Record) -> Applied {
-        let old = self.place.of(&record).clone();
+        let old = self.part.of(&record).clone();
         let (found, rest) = match &old.schema {
-            None => self.of_map(map_of(&old.value)?),
-            Some(schema) => self.of_struct(schema, struct_of(&old.value)?)?,
+            None => self.extract_from_map(map_of(&old.value)?),
+            Some(schema) => self.extract_from_struct(schema, struct_of(&old.value)?)?,
         };
         let headers = self.headers.iter().cloned().zip(found);
         record.headers.extend(headers.map(|(name, value)| Header { name, value }));
         Ok(Some(match rest {
-            Some(rest) => self.place.put(record, rest),
+            Some(rest) => self.part.put(record, rest),
             None => record,
         }))
     }
@@ -74,10 +74,10 @@ impl Transform for HeaderFrom {
 
 /// The values extracted for the headers, and the key or value without those fields. The second
 /// element is `None` if the fields are copied instead of moved.
-type Taken = (Vec<SchemaAndValue>, Option<SchemaAndValue>);
+type Extracted = (Vec<SchemaAndValue>, Option<SchemaAndValue>);
 
 impl HeaderFrom {
-    fn of_map(&self, map: &Map) -> Taken {
+    fn extract_from_map(&self, map: &Map) -> Extracted {
         let value = |field: &String| map.get(&name(field)).cloned().unwrap_or_default();
         let found =
             self.fields.iter().map(|field| SchemaAndValue::schemaless(value(field))).collect();
@@ -89,7 +89,7 @@ impl HeaderFrom {
         (found, rest)
     }
 
-    fn of_struct(&self, schema: &Schema, row: &Struct) -> Result<Taken, DataError> {
+    fn extract_from_struct(&self, schema: &Schema, row: &Struct) -> Result<Extracted, DataError> {
         let mut found = Vec::new();
         for name in &self.fields {
             let field = row.schema().fields().and_then(|fields| fields.get(name));
@@ -103,22 +103,22 @@ impl HeaderFrom {
             return Ok((found, None));
         }
 
-        let new = self.memo.get(schema, || Ok(self.without(schema)))?;
+        let new = self.memo.get(schema, || Ok(self.schema_without_fields(schema)))?;
         let mut rest = new_struct(&new)?;
-        for (field, value) in row.entries().filter(|(field, _)| !self.takes(&field.name)) {
-            rest.put(&field.name, filled(field, value, self.replace_null))?;
+        for (field, value) in row.entries().filter(|(field, _)| !self.is_listed(&field.name)) {
+            rest.put(&field.name, value_or_default(field, value, self.replace_null))?;
         }
         Ok((found, Some(SchemaAndValue::of(new, rest.into()))))
     }
 
-    fn takes(&self, field: &str) -> bool {
+    fn is_listed(&self, field: &str) -> bool {
         self.fields.iter().any(|name| name == field)
     }
 
-    fn without(&self, schema: &Schema) -> Schema {
+    fn schema_without_fields(&self, schema: &Schema) -> Schema {
         let mut fields = Fields::default();
         for field in schema.fields().map(Fields::iter).unwrap_or_default() {
-            if !self.takes(&field.name) {
+            if !self.is_listed(&field.name) {
                 fields.add(field.name.clone(), field.schema.clone());
             }
         }

@@ -20,19 +20,19 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct HoistField {
-    place: RecordPart,
+    part: RecordPart,
     field: Arc<str>,
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let field = Arc::from(config.text(FIELD));
-    Ok(Box::new(HoistField { place, field, memo: SchemaMemo::default() }))
+    Ok(Box::new(HoistField { part, field, memo: SchemaMemo::default() }))
 }
 
 impl Transform for HoistField {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record).clone();
+        let old = self.part.of(&record).clone();
         let new = match old.schema {
             None => SchemaAndValue::schemaless(Value::map([(name(&self.field), old.value)])),
             Some(_) if self.field.is_empty() => {
@@ -47,6 +47,6 @@ impl Transform for HoistField {
                 SchemaAndValue::of(wrapped, row.into())
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }

@@ -8,7 +8,7 @@ use highwater_data::{
 
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const TOPIC: &str = "topic.field";
@@ -38,17 +38,17 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct InsertField {
-    place: RecordPart,
-    fields: Vec<Inserted>,
+    part: RecordPart,
+    fields: Vec<InsertedField>,
     replace_null: bool,
     memo: SchemaMemo,
 }
 
 #[derive(Debug)]
-struct Inserted {
+struct InsertedField {
     name: String,
     optional: bool,
-    what: InsertedValue,
+    content: InsertedValue,
 }
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ enum InsertedValue {
     Text(String),
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let mut fields = Vec::new();
     let all = [
         (TOPIC, InsertedValue::Topic),
@@ -69,14 +69,15 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
         (TIMESTAMP, InsertedValue::Timestamp),
         (STATIC, InsertedValue::Text(config.text(STATIC_VALUE).to_owned())),
     ];
-    for (key, what) in all {
+    for (key, content) in all {
         let Some(name) = config.given(key).map(str::to_owned) else { continue };
         if key == STATIC && config.given(STATIC_VALUE).is_none() {
             return Err(wrong(STATIC_VALUE, format!("is required when {STATIC} is set")));
         }
+        // The suffix `!` marks a required field, and `?` an optional one, which is the default.
         let required = name.ends_with('!');
         let name = name.strip_suffix(['!', '?']).map(ToOwned::to_owned).unwrap_or(name);
-        fields.push(Inserted { name, optional: !required, what });
+        fields.push(InsertedField { name, optional: !required, content });
     }
 
     if fields.is_empty() {
@@ -85,7 +86,7 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
 
     let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
-    Ok(Box::new(InsertField { place, fields, replace_null, memo }))
+    Ok(Box::new(InsertField { part, fields, replace_null, memo }))
 }
 
 impl InsertedValue {
@@ -121,7 +122,7 @@ impl InsertedValue {
 
 impl Transform for InsertField {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         if old.value.is_null() {
             return Ok(Some(record));
         }
@@ -130,7 +131,7 @@ impl Transform for InsertField {
             None => {
                 let mut map = map_of(&old.value)?.clone();
                 for field in &self.fields {
-                    let value = field.what.value(&record, false)?;
+                    let value = field.content.value(&record, false)?;
                     if !value.is_null() {
                         map.insert(name(&field.name), value);
                     }
@@ -144,15 +145,15 @@ impl Transform for InsertField {
                 SchemaAndValue::of(new, value)
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }
 
 impl InsertField {
     fn schema(&self, schema: &Schema) -> Result<Schema, DataError> {
         let mut fields = schema.fields().cloned().unwrap_or_default();
-        for Inserted { name, optional, what } in &self.fields {
-            if !Fields::add(&mut fields, name.as_str(), what.schema().optional(*optional)) {
+        for InsertedField { name, optional, content } in &self.fields {
+            if !Fields::add(&mut fields, name.as_str(), content.schema().optional(*optional)) {
                 return Err(DataError::unfit(format!("field {name:?} already exists")));
             }
         }
@@ -161,11 +162,11 @@ impl InsertField {
 
     fn row(&self, row: &Struct, schema: &Schema, record: &Record) -> Result<Value, DataError> {
         let mut new = new_struct(schema)?;
-        for (place, (field, value)) in row.entries().enumerate() {
-            new.put_at(place, filled(field, value, self.replace_null))?;
+        for (index, (field, value)) in row.entries().enumerate() {
+            new.put_at(index, value_or_default(field, value, self.replace_null))?;
         }
         for field in &self.fields {
-            let value = field.what.value(record, true)?;
+            let value = field.content.value(record, true)?;
             // Metadata that the record lacks is omitted, even if the field is required.
             if !value.is_null() {
                 new.put(&field.name, value)?;

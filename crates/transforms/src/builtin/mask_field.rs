@@ -6,9 +6,9 @@ use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Decimal, SchemaAndValue, Struct, Value};
 
 use crate::number;
-use crate::options::{Problems, REPLACE_NULL, optional, replace_null, required, some_list};
+use crate::options::{Problems, REPLACE_NULL, non_empty_list, optional, replace_null, required};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
@@ -30,16 +30,16 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct MaskField {
-    place: RecordPart,
+    part: RecordPart,
     fields: Vec<String>,
     replacement: Option<String>,
     replace_null: bool,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(MaskField {
-        place,
-        fields: some_list(config, FIELDS)?,
+        part,
+        fields: non_empty_list(config, FIELDS)?,
         replacement: config.given(REPLACEMENT).map(str::to_owned),
         replace_null: config.flag(REPLACE_NULL),
     }))
@@ -47,7 +47,7 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
 
 impl Transform for MaskField {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         let value = match &old.schema {
             None => {
                 let mut map = map_of(&old.value)?.clone();
@@ -63,17 +63,17 @@ impl Transform for MaskField {
             Value::Struct(row) => Some(row.schema().clone()),
             _ => None,
         };
-        Ok(Some(self.place.put(record, SchemaAndValue { schema, value })))
+        Ok(Some(self.part.put(record, SchemaAndValue { schema, value })))
     }
 }
 
 impl MaskField {
     fn row(&self, row: &Struct) -> Result<Value, DataError> {
         let mut new = new_struct(row.schema())?;
-        for (place, (field, value)) in row.entries().enumerate() {
-            let value = filled(field, value, self.replace_null);
-            let masked = self.fields.iter().any(|name| **name == *field.name);
-            new.put_at(place, if masked { self.masked(&value)? } else { value })?;
+        for (index, (field, value)) in row.entries().enumerate() {
+            let value = value_or_default(field, value, self.replace_null);
+            let is_masked = self.fields.iter().any(|name| **name == *field.name);
+            new.put_at(index, if is_masked { self.masked(&value)? } else { value })?;
         }
         Ok(new.into())
     }
@@ -81,14 +81,14 @@ impl MaskField {
     fn masked(&self, value: &Value) -> Result<Value, DataError> {
         match &self.replacement {
             _ if value.is_null() => Ok(Value::Null),
-            None => nothing(value),
-            Some(replacement) => replaced(value, replacement),
+            None => empty_value(value),
+            Some(replacement) => parse_replacement(value, replacement),
         }
     }
 }
 
 /// Returns the zero or empty value of the same type as `value`.
-fn nothing(value: &Value) -> Result<Value, DataError> {
+fn empty_value(value: &Value) -> Result<Value, DataError> {
     Ok(match value {
         Value::Boolean(_) => Value::Boolean(false),
         Value::Int8(_) => Value::Int8(0),
@@ -109,7 +109,7 @@ fn nothing(value: &Value) -> Result<Value, DataError> {
     })
 }
 
-fn replaced(value: &Value, replacement: &str) -> Result<Value, DataError> {
+fn parse_replacement(value: &Value, replacement: &str) -> Result<Value, DataError> {
     let text = Value::String(Arc::from(replacement));
     Ok(match value {
         Value::Int8(_) => Value::Int8(number::narrow(&text)?),

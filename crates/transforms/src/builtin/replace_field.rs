@@ -10,7 +10,7 @@ use highwater_data::{
 
 use crate::options::{Problems, REPLACE_NULL, list, optional, replace_null, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const EXCLUDE: &str = "exclude";
@@ -29,7 +29,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct ReplaceField {
-    place: RecordPart,
+    part: RecordPart,
     exclude: Vec<String>,
     include: Vec<String>,
     renames: HashMap<String, Arc<str>>,
@@ -37,7 +37,7 @@ struct ReplaceField {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let mut renames = HashMap::new();
     for pair in list(config, RENAMES) {
         match pair.split(':').collect::<Vec<_>>().as_slice() {
@@ -54,7 +54,7 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     }
 
     Ok(Box::new(ReplaceField {
-        place,
+        part,
         exclude: list(config, EXCLUDE),
         include: list(config, INCLUDE),
         renames,
@@ -65,7 +65,7 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
 
 impl Transform for ReplaceField {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         if old.value.is_null() {
             return Ok(Some(record));
         }
@@ -78,7 +78,7 @@ impl Transform for ReplaceField {
                 SchemaAndValue::of(new, value)
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }
 
@@ -117,8 +117,8 @@ impl ReplaceField {
     fn row(&self, row: &Struct, schema: &Schema) -> Result<Value, DataError> {
         let mut new = new_struct(schema)?;
         let kept = row.entries().filter(|(field, _)| self.keeps(&field.name));
-        for (place, (field, value)) in kept.enumerate() {
-            new.put_at(place, filled(field, value, self.replace_null))?;
+        for (index, (field, value)) in kept.enumerate() {
+            new.put_at(index, value_or_default(field, value, self.replace_null))?;
         }
         Ok(new.into())
     }

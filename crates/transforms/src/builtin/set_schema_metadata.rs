@@ -7,7 +7,7 @@ use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Struct, Valu
 
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, new_struct};
+use crate::record_part::{RecordPart, new_struct, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const NAME: &str = "schema.name";
@@ -30,14 +30,14 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct SetSchemaMetadata {
-    place: RecordPart,
+    part: RecordPart,
     name: Option<Arc<str>>,
     version: Option<i32>,
     replace_null: bool,
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let name = config.given(NAME).map(str::to_owned).map(Arc::from);
     let version = config
         .given(VERSION)
@@ -49,12 +49,12 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     }
     let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
-    Ok(Box::new(SetSchemaMetadata { place, name, version, replace_null, memo }))
+    Ok(Box::new(SetSchemaMetadata { part, name, version, replace_null, memo }))
 }
 
 impl Transform for SetSchemaMetadata {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         let schema = match &old.schema {
             None if old.value.is_null() => return Ok(Some(record)),
             None => {
@@ -73,15 +73,15 @@ impl Transform for SetSchemaMetadata {
             Value::Struct(row) => self.copied(row, &renamed)?,
             value => value.clone(),
         };
-        Ok(Some(self.place.put(record, SchemaAndValue::of(renamed, value))))
+        Ok(Some(self.part.put(record, SchemaAndValue::of(renamed, value))))
     }
 }
 
 impl SetSchemaMetadata {
     fn copied(&self, row: &Struct, schema: &Schema) -> Result<Value, DataError> {
         let mut copy = new_struct(schema)?;
-        for (place, (field, value)) in row.entries().enumerate() {
-            copy.put_at(place, filled(field, value, self.replace_null))?;
+        for (index, (field, value)) in row.entries().enumerate() {
+            copy.put_at(index, value_or_default(field, value, self.replace_null))?;
         }
         Ok(copy.into())
     }

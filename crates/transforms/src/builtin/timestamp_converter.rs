@@ -8,7 +8,7 @@ use highwater_data::{
 
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, required, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
+use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const FIELD: &str = "field";
@@ -41,9 +41,9 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct TimestampConverter {
-    place: RecordPart,
+    part: RecordPart,
     field: Option<String>,
-    target: Form,
+    target: TimestampForm,
     format: Option<DateFormat>,
     precision: Precision,
     replace_null: bool,
@@ -51,7 +51,7 @@ struct TimestampConverter {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Form {
+enum TimestampForm {
     Text,
     Unix,
     Date,
@@ -67,19 +67,19 @@ enum Precision {
     Nanoseconds,
 }
 
-pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(part: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let target = match config.text(TARGET) {
-        "string" => Form::Text,
-        "unix" => Form::Unix,
-        "Date" => Form::Date,
-        "Time" => Form::Time,
-        "Timestamp" => Form::Timestamp,
+        "string" => TimestampForm::Text,
+        "unix" => TimestampForm::Unix,
+        "Date" => TimestampForm::Date,
+        "Time" => TimestampForm::Time,
+        "Timestamp" => TimestampForm::Timestamp,
         _ => return Err(wrong(TARGET, "must be string, unix, Date, Time or Timestamp")),
     };
     let format =
         config.given(FORMAT).map(str::to_owned).map(|format| DateFormat::new(&format)).transpose();
     let format = format.map_err(|what| wrong(FORMAT, what))?;
-    if target == Form::Text && format.is_none() {
+    if target == TimestampForm::Text && format.is_none() {
         return Err(wrong(FORMAT, "is required when the target type is string"));
     }
 
@@ -96,16 +96,16 @@ pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transfo
     let field = config.given(FIELD).map(str::to_owned);
     let replace_null = config.flag(REPLACE_NULL);
     let memo = SchemaMemo::default();
-    Ok(Box::new(TimestampConverter { place, field, target, format, precision, replace_null, memo }))
+    Ok(Box::new(TimestampConverter { part, field, target, format, precision, replace_null, memo }))
 }
 
 impl Transform for TimestampConverter {
     fn apply(&self, record: Record) -> Applied {
-        let old = self.place.of(&record);
+        let old = self.part.of(&record);
         let new = match (&self.field, &old.schema) {
-            (None, None) => SchemaAndValue::schemaless(self.inferred(&old.value)?),
+            (None, None) => SchemaAndValue::schemaless(self.convert_schemaless(&old.value)?),
             (None, Some(schema)) => {
-                let value = self.converted(form_of(schema)?, &old.value)?;
+                let value = self.convert(form_of(schema)?, &old.value)?;
                 SchemaAndValue::of(self.memo.get(schema, || Ok(self.target_schema(schema)))?, value)
             }
             (Some(_), _) if old.value.is_null() && old.schema.is_none() => return Ok(Some(record)),
@@ -121,18 +121,18 @@ impl Transform for TimestampConverter {
                 SchemaAndValue::of(new, value)
             }
         };
-        Ok(Some(self.place.put(record, new)))
+        Ok(Some(self.part.put(record, new)))
     }
 }
 
 /// Returns the timestamp representation that a schema describes.
-fn form_of(schema: &Schema) -> Result<Form, DataError> {
+fn form_of(schema: &Schema) -> Result<TimestampForm, DataError> {
     match (Logical::of(schema), schema.kind()) {
-        (Some(Logical::Timestamp), _) => Ok(Form::Timestamp),
-        (Some(Logical::Date), _) => Ok(Form::Date),
-        (Some(Logical::Time), _) => Ok(Form::Time),
-        (_, Type::String) => Ok(Form::Text),
-        (_, Type::Int64) => Ok(Form::Unix),
+        (Some(Logical::Timestamp), _) => Ok(TimestampForm::Timestamp),
+        (Some(Logical::Date), _) => Ok(TimestampForm::Date),
+        (Some(Logical::Time), _) => Ok(TimestampForm::Time),
+        (_, Type::String) => Ok(TimestampForm::Text),
+        (_, Type::Int64) => Ok(TimestampForm::Unix),
         (_, kind) => {
             Err(DataError::unfit(format!("schema type {} is not a timestamp type", kind.name())))
         }
@@ -142,11 +142,11 @@ fn form_of(schema: &Schema) -> Result<Form, DataError> {
 impl TimestampConverter {
     fn target_schema(&self, old: &Schema) -> Schema {
         let schema = match self.target {
-            Form::Text => Type::String.into(),
-            Form::Unix => Type::Int64.into(),
-            Form::Date => Logical::Date.schema(),
-            Form::Time => Logical::Time.schema(),
-            Form::Timestamp => Logical::Timestamp.schema(),
+            TimestampForm::Text => Type::String.into(),
+            TimestampForm::Unix => Type::Int64.into(),
+            TimestampForm::Date => Logical::Date.schema(),
+            TimestampForm::Time => Logical::Time.schema(),
+            TimestampForm::Timestamp => Logical::Timestamp.schema(),
         };
         schema.optional(old.is_optional())
     }
@@ -156,10 +156,10 @@ impl TimestampConverter {
             schema.fields().ok_or_else(|| DataError::unfit("the schema is not a struct schema"))?;
         let mut fields = Fields::default();
         for field in old.iter() {
-            let converted = *field.name == *name;
-            let of =
-                if converted { self.target_schema(&field.schema) } else { field.schema.clone() };
-            fields.add(field.name.clone(), of);
+            let is_target = *field.name == *name;
+            let field_schema =
+                if is_target { self.target_schema(&field.schema) } else { field.schema.clone() };
+            fields.add(field.name.clone(), field_schema);
         }
 
         let new = Schema::like(Type::Struct(fields), schema).optional(schema.is_optional());
@@ -175,29 +175,29 @@ impl TimestampConverter {
     fn map(&self, map: &Map, field: &str) -> Result<Value, DataError> {
         let mut new = map.clone();
         let value = map.get(&name(field)).unwrap_or(&Value::Null);
-        new.insert(name(field), self.inferred(value)?);
+        new.insert(name(field), self.convert_schemaless(value)?);
         Ok(Value::Map(new.into()))
     }
 
     fn row(&self, row: &Struct, schema: &Schema, name: &str) -> Result<Value, DataError> {
         let mut new = new_struct(schema)?;
-        for (place, (field, value)) in row.entries().enumerate() {
-            let mut value = filled(field, value, self.replace_null);
+        for (index, (field, value)) in row.entries().enumerate() {
+            let mut value = value_or_default(field, value, self.replace_null);
             if *field.name == *name {
-                value = self.converted(form_of(&field.schema)?, &value)?;
+                value = self.convert(form_of(&field.schema)?, &value)?;
             }
-            new.put_at(place, value)?;
+            new.put_at(index, value)?;
         }
         Ok(new.into())
     }
 
     /// Converts a schemaless timestamp, inferring its representation from the value's type.
-    fn inferred(&self, value: &Value) -> Result<Value, DataError> {
+    fn convert_schemaless(&self, value: &Value) -> Result<Value, DataError> {
         let form = match value {
             Value::Null => return Ok(Value::Null),
-            Value::Moment(_) => Form::Timestamp,
-            Value::Int64(_) => Form::Unix,
-            Value::String(_) => Form::Text,
+            Value::Moment(_) => TimestampForm::Timestamp,
+            Value::Int64(_) => TimestampForm::Unix,
+            Value::String(_) => TimestampForm::Text,
             value => {
                 return Err(DataError::unfit(format!(
                     "cannot convert {} to a timestamp",
@@ -205,15 +205,18 @@ impl TimestampConverter {
                 )));
             }
         };
-        self.converted(form, value)
+        self.convert(form, value)
     }
 
-    fn converted(&self, form: Form, value: &Value) -> Result<Value, DataError> {
+    fn convert(&self, form: TimestampForm, value: &Value) -> Result<Value, DataError> {
         let ms = match (form, value) {
             (_, Value::Null) => return Ok(Value::Null),
-            (Form::Text, Value::String(text)) => self.read(text)?,
-            (Form::Unix, Value::Int64(count)) => self.precision.milliseconds(*count)?,
-            (Form::Date | Form::Time | Form::Timestamp, Value::Moment(ms)) => *ms,
+            (TimestampForm::Text, Value::String(text)) => self.parse_text(text)?,
+            (TimestampForm::Unix, Value::Int64(count)) => self.precision.milliseconds(*count)?,
+            (
+                TimestampForm::Date | TimestampForm::Time | TimestampForm::Timestamp,
+                Value::Moment(ms),
+            ) => *ms,
             (_, value) => {
                 return Err(DataError::unfit(format!(
                     "cannot convert {} to a timestamp",
@@ -222,15 +225,16 @@ impl TimestampConverter {
             }
         };
         Ok(match self.target {
-            Form::Text => Value::text(self.written(ms)?),
-            Form::Unix => Value::Int64(self.precision.count(ms)?),
-            Form::Date => Value::Moment(ms - ms.rem_euclid(DAY)),
-            Form::Time => Value::Moment(ms.rem_euclid(DAY)),
-            Form::Timestamp => Value::Moment(ms),
+            TimestampForm::Text => Value::text(self.format_millis(ms)?),
+            TimestampForm::Unix => Value::Int64(self.precision.count(ms)?),
+            // A date is the start of the day, and a time is the rest.
+            TimestampForm::Date => Value::Moment(ms - ms.rem_euclid(DAY)),
+            TimestampForm::Time => Value::Moment(ms.rem_euclid(DAY)),
+            TimestampForm::Timestamp => Value::Moment(ms),
         })
     }
 
-    fn read(&self, text: &str) -> Result<i64, DataError> {
+    fn parse_text(&self, text: &str) -> Result<i64, DataError> {
         let read = self.format.as_ref().and_then(|format| format.parse(text));
         read.ok_or_else(|| {
             let length = text.chars().count();
@@ -238,7 +242,7 @@ impl TimestampConverter {
         })
     }
 
-    fn written(&self, ms: i64) -> Result<String, DataError> {
+    fn format_millis(&self, ms: i64) -> Result<String, DataError> {
         let text = self.format.as_ref().and_then(|format| format.format(ms));
         text.ok_or_else(|| DataError::unfit("the timestamp is outside the years 1583 to 9999"))
     }
@@ -247,7 +251,7 @@ impl TimestampConverter {
 impl Precision {
     fn milliseconds(self, count: i64) -> Result<i64, DataError> {
         match self {
-            Self::Seconds => count.checked_mul(1000).ok_or_else(beyond),
+            Self::Seconds => count.checked_mul(1000).ok_or_else(overflow_error),
             Self::Milliseconds => Ok(count),
             Self::Microseconds => Ok(count / 1000),
             Self::Nanoseconds => Ok(count / 1_000_000),
@@ -258,12 +262,12 @@ impl Precision {
         match self {
             Self::Seconds => Ok(ms / 1000),
             Self::Milliseconds => Ok(ms),
-            Self::Microseconds => ms.checked_mul(1000).ok_or_else(beyond),
-            Self::Nanoseconds => ms.checked_mul(1_000_000).ok_or_else(beyond),
+            Self::Microseconds => ms.checked_mul(1000).ok_or_else(overflow_error),
+            Self::Nanoseconds => ms.checked_mul(1_000_000).ok_or_else(overflow_error),
         }
     }
 }
 
-fn beyond() -> DataError {
+fn overflow_error() -> DataError {
     DataError::unfit("the timestamp exceeds 64 bits after unit conversion")
 }

@@ -4,7 +4,7 @@ use highwater_config::{Config, ConfigKey, KeyType};
 use highwater_data::{DataError, Fields, Schema, SchemaAndValue, SchemaMemo, Type, Value};
 
 use crate::field_path::{FieldPath, syntax};
-use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list};
+use crate::options::{Problems, REPLACE_NULL, non_empty_list, replace_null, required};
 use crate::record::Record;
 use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
@@ -29,7 +29,7 @@ struct ValueToKey {
 pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let field = |name: String| Ok((name.clone(), FieldPath::new(config, FIELDS, &name)?));
     let fields =
-        some_list(config, FIELDS)?.into_iter().map(field).collect::<Result<_, Problems>>()?;
+        non_empty_list(config, FIELDS)?.into_iter().map(field).collect::<Result<_, Problems>>()?;
     let replace_null = config.flag(REPLACE_NULL);
     Ok(Box::new(ValueToKey { fields, replace_null, memo: SchemaMemo::default() }))
 }
@@ -58,8 +58,8 @@ impl Transform for ValueToKey {
             let row = struct_of(&record.value.value)?;
             let schema = self.memo.get(row.schema(), || self.schema(row.schema()))?;
             let mut key = new_struct(&schema)?;
-            for (place, (_, path)) in self.fields.iter().enumerate() {
-                key.put_at(place, path.in_struct(row, self.replace_null)?)?;
+            for (index, (_, path)) in self.fields.iter().enumerate() {
+                key.put_at(index, path.in_struct(row, self.replace_null)?)?;
             }
             SchemaAndValue::of(schema, key.into())
         };

@@ -72,11 +72,10 @@ impl Encoding {
             }
             Json::Object(members) => match members.keys().next() {
                 // A DBRef is an ordinary document, although its field names begin with $.
-                Some(tag) if tag.starts_with('$') && tag != "$ref" => {
-                    wrapped(members).ok_or_else(|| {
+                Some(tag) if tag.starts_with('$') && tag != "$ref" => read_wrapper(members)
+                    .ok_or_else(|| {
                         DataError::unfit(format!("a value of type {tag} cannot be converted"))
-                    })?
-                }
+                    })?,
                 _ => self.fields(members)?,
             },
         })
@@ -89,7 +88,7 @@ fn scalar(schema: impl Into<Schema>, value: Value) -> Bson {
 
 /// Reads a value such as `{"$numberLong": "7"}`. Returns `None` if it is invalid or has no Connect
 /// type.
-fn wrapped(members: &Document) -> Option<Bson> {
+fn read_wrapper(members: &Document) -> Option<Bson> {
     let (tag, content) = members.iter().next()?;
     let text = |json: &Json| Some(scalar(Type::String, Value::text(json.as_str()?)));
     let moment = |millis| scalar(Logical::Timestamp.schema(), Value::Moment(millis));
@@ -128,14 +127,15 @@ fn schema_of(values: &[&Bson], name: &str) -> Result<Schema, DataError> {
         match value {
             Bson::Null => {}
             Bson::Scalar(schema, _) => scalars.push(schema),
-            Bson::Array(own) => items.get_or_insert_default().extend(own),
-            Bson::Document(own) => {
+            Bson::Array(nested) => items.get_or_insert_default().extend(nested),
+            Bson::Document(nested) => {
                 let fields = fields.get_or_insert_default();
-                own.iter().for_each(|(name, value)| fields.entry(name).or_default().push(value));
+                nested.iter().for_each(|(name, value)| fields.entry(name).or_default().push(value));
             }
         }
     }
 
+    // The values must all be scalars of one type, all arrays, or all documents. Only nulls give a string.
     scalars.dedup();
     let schema = match (&scalars[..], items, fields) {
         ([], None, None) => Type::String.into(),
@@ -161,16 +161,17 @@ fn schema_of(values: &[&Bson], name: &str) -> Result<Schema, DataError> {
 fn value_of(bson: &Bson, schema: &Schema) -> Result<Value, DataError> {
     Ok(match (bson, schema.kind()) {
         (Bson::Scalar(_, value), _) => value.clone(),
-        (Bson::Array(items), Type::Array(Some(item))) => {
-            Value::array(items.iter().map(|own| value_of(own, item)).collect::<Result<_, _>>()?)
-        }
+        (Bson::Array(items), Type::Array(Some(item))) => Value::array(
+            items.iter().map(|element| value_of(element, item)).collect::<Result<_, _>>()?,
+        ),
         (Bson::Document(members), Type::Struct(fields)) => {
             let mut row = new_struct(schema)?;
-            let mut is_set = std::collections::HashSet::new();
+            let mut seen_names = std::collections::HashSet::new();
             for (name, member) in members {
-                let field = fields.get(name).filter(|_| is_set.insert(name)).ok_or_else(|| {
-                    DataError::unfit(format!("two fields have the adjusted name {name:?}"))
-                })?;
+                let field =
+                    fields.get(name).filter(|_| seen_names.insert(name)).ok_or_else(|| {
+                        DataError::unfit(format!("two fields have the adjusted name {name:?}"))
+                    })?;
                 row.put(name, value_of(member, &field.schema)?)?;
             }
             row.into()

@@ -24,8 +24,8 @@ pub(super) fn envelope(record: &Record) -> Option<Arc<Struct>> {
 /// Returns a field's schema and its value, which stays null even if the schema has a default.
 pub(super) fn find<'a>(row: &'a Struct, name: &str) -> Option<(&'a Schema, &'a Value)> {
     let fields = row.schema().fields()?;
-    let place = fields.place(name)?;
-    Some((&fields.iter().nth(place)?.schema, row.at(place)))
+    let index = fields.place(name)?;
+    Some((&fields.iter().nth(index)?.schema, row.at(index)))
 }
 
 /// Returns the schema and value of a field that must exist. Null stays null.

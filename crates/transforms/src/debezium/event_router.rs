@@ -8,7 +8,7 @@ use highwater_data::{DataError, Header, Schema, SchemaAndValue, Struct, Value};
 use super::envelope::{AFTER, OP, child, copy, envelope, mistyped, source_text, stored, text};
 use super::json_payload::JsonExpander;
 use super::schemas::{NameAdjustment, SchemaPool};
-use crate::options::{Problems, optional, superseded, wrong};
+use crate::options::{Problems, optional, reject_obsolete, wrong};
 use crate::record::Record;
 use crate::record_part::{RecordPart, new_struct};
 use crate::rewrite::Rewrite;
@@ -87,13 +87,13 @@ enum Placement {
 
 /// An entry of `table.fields.additional.placement`.
 #[derive(Debug)]
-struct Additional {
+struct AdditionalField {
     column: String,
     placement: Placement,
     name: Arc<str>,
 }
 
-impl Additional {
+impl AdditionalField {
     fn parse(entry: &str) -> Option<Self> {
         let mut parts = entry.split(':').map(str::trim);
         let column = parts.next()?;
@@ -110,22 +110,22 @@ impl Additional {
 
 /// The names of the columns that every outbox table has.
 #[derive(Debug)]
-struct Columns {
+struct OutboxColumns {
     id: String,
     key: String,
     payload: String,
     route: String,
 }
 
-impl Columns {
-    /// Reads the outbox table's column names from the configuration. If `oracle` is true, the
+impl OutboxColumns {
+    /// Reads the outbox table's column names from the configuration. If `is_oracle` is true, the
     /// default names are converted to upper case.
-    fn new(config: &Config, oracle: bool) -> Self {
+    fn new(config: &Config, is_oracle: bool) -> Self {
         let keys = keys();
         let [id, key, payload, route] = [ID, KEY, PAYLOAD, ROUTE_BY].map(|option| {
             let name = config.text(option);
             let is_default = keys.iter().any(|key| key.name == option && key.default == Some(name));
-            if oracle && is_default { name.to_ascii_uppercase() } else { name.to_owned() }
+            if is_oracle && is_default { name.to_ascii_uppercase() } else { name.to_owned() }
         });
         Self { id, key, payload, route }
     }
@@ -133,11 +133,11 @@ impl Columns {
 
 #[derive(Debug)]
 struct EventRouter {
-    columns: Columns,
-    oracle_columns: Columns,
+    columns: OutboxColumns,
+    oracle_columns: OutboxColumns,
     timestamp: Option<String>,
     version: Option<String>,
-    additional: Vec<Additional>,
+    additional: Vec<AdditionalField>,
     ignore_missing: bool,
     on_update: String,
     expander: Option<JsonExpander>,
@@ -148,13 +148,13 @@ struct EventRouter {
 
 pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     for (old, new) in RENAMED {
-        superseded(config, old, new, config.text(old) == config.text(new))?;
+        reject_obsolete(config, old, new, config.text(old) == config.text(new))?;
     }
 
     let ignore_missing = config.text(MISSING) == "ignore";
-    superseded(config, OLD_MISSING, MISSING, config.flag(OLD_MISSING) != ignore_missing)?;
+    reject_obsolete(config, OLD_MISSING, MISSING, config.flag(OLD_MISSING) != ignore_missing)?;
     let parse = |entry| {
-        Additional::parse(entry).ok_or_else(|| {
+        AdditionalField::parse(entry).ok_or_else(|| {
             wrong(
                 PLACEMENT,
                 format!(
@@ -164,8 +164,8 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
         })
     };
     Ok(Box::new(EventRouter {
-        columns: Columns::new(config, false),
-        oracle_columns: Columns::new(config, true),
+        columns: OutboxColumns::new(config, false),
+        oracle_columns: OutboxColumns::new(config, true),
         timestamp: config.given(TIMESTAMP).map(str::to_owned),
         version: config.given(VERSION).map(str::to_owned),
         additional: config.list(PLACEMENT).into_iter().map(parse).collect::<Result<_, _>>()?,
@@ -190,6 +190,7 @@ impl Transform for EventRouter {
 
         let Some(envelope) = envelope(&record) else { return Ok(Some(record)) };
         let topic = &*record.topic;
+        // Deletes (`d`) and updates (`u`) of outbox rows produce no message.
         match (text(&envelope, OP)?, self.on_update.as_str()) {
             (Some("d"), _) => {}
             (Some("u"), "warn") => tracing::warn!(topic, "an update of an outbox row was dropped"),
@@ -216,8 +217,8 @@ impl EventRouter {
         let row = child(envelope, AFTER)?.ok_or_else(|| {
             DataError::unfit("the event has no new row; skip truncates of the outbox table")
         })?;
-        let oracle = source_text(envelope, "connector") == Some("oracle");
-        let columns = if oracle { &self.oracle_columns } else { &self.columns };
+        let is_oracle = source_text(envelope, "connector") == Some("oracle");
+        let columns = if is_oracle { &self.oracle_columns } else { &self.columns };
         let route = text(row, &columns.route)?
             .ok_or_else(|| mistyped(&columns.route, "a string", &Value::Null))?;
         let payload = self.payload(row, &columns.payload, &record.topic)?;
@@ -226,12 +227,14 @@ impl EventRouter {
         record.timestamp = self.timestamp(envelope, row)?;
         record.key = copy(row, &columns.key)?;
         record.headers.push(Header { name: "id".into(), value: copy(row, &columns.id)? });
-        let empty = match &payload.value {
+
+        // Like Java's `trim`, this treats every character up to U+0020 as blank.
+        let is_payload_empty = match &payload.value {
             Value::String(text) => text.chars().all(|letter| letter <= ' '),
             other => other.is_null(),
         };
         let mut fields = vec![(Arc::from("payload"), payload.clone())];
-        for Additional { column, placement, name } in &self.additional {
+        for AdditionalField { column, placement, name } in &self.additional {
             if self.ignore_missing && row.get(column).is_none() {
                 continue;
             }
@@ -245,7 +248,7 @@ impl EventRouter {
             }
         }
 
-        record.value = if empty && self.tombstones {
+        record.value = if is_payload_empty && self.tombstones {
             SchemaAndValue::default()
         } else if self.additional.iter().any(|field| field.placement == Placement::Envelope) {
             self.wrap(row, route, fields)?
@@ -310,6 +313,7 @@ impl EventRouter {
         route: &str,
         fields: Vec<(Arc<str>, SchemaAndValue)>,
     ) -> Result<SchemaAndValue, DataError> {
+        // Insert the route before the last part of the row's schema name.
         let name = match row.schema().name().map(|name| (name, name.rsplit_once('.'))) {
             Some((_, Some((namespace, last)))) => format!("{namespace}.{route}.{last}"),
             Some((name, None)) => format!("{route}.{name}"),
@@ -323,8 +327,8 @@ impl EventRouter {
         let schema = self.schemas.intern(schema);
         let mut value = new_struct(&schema)?;
         // Putting by position makes a duplicate name fail instead of replacing a value.
-        for (place, (_, field)) in fields.into_iter().enumerate() {
-            value.put_at(place, field.value)?;
+        for (index, (_, field)) in fields.into_iter().enumerate() {
+            value.put_at(index, field.value)?;
         }
         Ok(SchemaAndValue::of(schema, value.into()))
     }

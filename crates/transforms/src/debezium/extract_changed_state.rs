@@ -21,10 +21,12 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
+/// A header that lists column names.
 #[derive(Debug)]
 struct ColumnList {
     header: Arc<str>,
     schema: Schema,
+    /// Whether the header lists the changed columns rather than the unchanged ones.
     changed: bool,
 }
 
@@ -47,7 +49,7 @@ impl Transform for ExtractChangedRecordState {
         let Some(envelope) = envelope(&record) else { return Ok(Some(record)) };
         let rows = child(&envelope, BEFORE)?.zip(child(&envelope, AFTER)?);
         for list in &self.0 {
-            // Other operations get empty lists.
+            // Only an update has both rows. Other operations get empty lists.
             let names = rows.into_iter().flat_map(|(before, after)| {
                 after
                     .entries()

@@ -91,7 +91,7 @@ impl Transform for ExtractNewDocumentState {
         let id: Json = text(struct_of(&record.key.value)?, "id")?
             .and_then(|id| serde_json::from_str(id).ok())
             .ok_or_else(|| DataError::unfit("the key's field id is not JSON"))?;
-        record.key = self.converted(&Document::from_iter([("id".to_owned(), id.clone())]), None)?;
+        record.key = self.to_struct(&Document::from_iter([("id".to_owned(), id.clone())]), None)?;
         let Some(event) = event else {
             return Ok((self.mode == "rewrite-with-tombstone").then_some(record));
         };
@@ -110,10 +110,11 @@ impl Transform for ExtractNewDocumentState {
             return Ok((self.mode != "drop").then_some(record));
         }
 
-        let mut state = match image(&event, if is_delete { BEFORE } else { AFTER })? {
+        let mut state = match parse_document_field(&event, if is_delete { BEFORE } else { AFTER })?
+        {
             Some(state) => state,
             None if is_delete => Document::new(),
-            None => self.updated(&event, &id)?,
+            None => self.updated_fields(&event, &id)?,
         };
         if rewrites {
             state.insert("__deleted".to_owned(), is_delete.into());
@@ -123,7 +124,7 @@ impl Transform for ExtractNewDocumentState {
         }
 
         let name = event.schema().name().map(|name| name.trim_end_matches(".Envelope"));
-        record.value = self.with_metadata(self.converted(&state, name)?, &event)?;
+        record.value = self.with_metadata(self.to_struct(&state, name)?, &event)?;
         match &self.flatten {
             Some((flatten, _)) => flatten.apply(record),
             None => Ok(Some(record)),
@@ -137,7 +138,7 @@ impl Transform for ExtractNewDocumentState {
 }
 
 impl ExtractNewDocumentState {
-    fn converted(&self, state: &Document, name: Option<&str>) -> Result<SchemaAndValue, DataError> {
+    fn to_struct(&self, state: &Document, name: Option<&str>) -> Result<SchemaAndValue, DataError> {
         let name = name.map(|name| self.encoding.names.schema_name(name));
         let (schema, value) = self.encoding.convert(state, name.as_deref())?;
         Ok(SchemaAndValue::of(self.schemas.intern(schema), value))
@@ -145,11 +146,11 @@ impl ExtractNewDocumentState {
 
     /// Returns the fields that an update without a full document has changed. A removed field is
     /// null, so that a sink does not keep its old value.
-    fn updated(&self, event: &Struct, id: &Json) -> Result<Document, DataError> {
+    fn updated_fields(&self, event: &Struct, id: &Json) -> Result<Document, DataError> {
         let Some((_, Value::Struct(update))) = find(event, "updateDescription") else {
             return Err(DataError::unfit("the event has neither a document nor an update"));
         };
-        let mut state = image(update, "updatedFields")?.unwrap_or_default();
+        let mut state = parse_document_field(update, "updatedFields")?.unwrap_or_default();
         if let Some((_, Value::Array(removed))) = find(update, "removedFields") {
             state.extend(removed.iter().filter_map(|name| match name {
                 Value::String(name) => Some((name.to_string(), Json::Null)),
@@ -189,7 +190,7 @@ impl ExtractNewDocumentState {
 }
 
 /// Parses a field that holds a document as text. Returns `None` if it is null or missing.
-fn image(parent: &Struct, name: &str) -> Result<Option<Document>, DataError> {
+fn parse_document_field(parent: &Struct, name: &str) -> Result<Option<Document>, DataError> {
     match find(parent, name) {
         Some((_, Value::String(text))) => document(text).map(Some),
         Some((schema, _)) if *schema.kind() != Type::String => {

@@ -8,9 +8,9 @@ use highwater_data::{DataError, Header, Schema, SchemaAndValue, SchemaMemo, Stru
 use super::envelope::{AFTER, BEFORE, child, copy, envelope, text};
 use super::metadata_field::{MetadataField, copy_schema};
 use super::schemas::{SchemaPool, fields_of, struct_like, widened};
-use crate::options::{Problems, REPLACE_NULL, optional, replace_null, superseded};
+use crate::options::{Problems, REPLACE_NULL, optional, reject_obsolete, replace_null};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, new_struct, struct_of};
+use crate::record_part::{RecordPart, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 pub(super) const MODE: &str = "delete.tombstone.handling.mode";
@@ -120,25 +120,28 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
 /// Debezium 3.6 silently ignores them.
 pub(super) fn check_obsolete(config: &Config) -> Result<(), Problems> {
     let mode = config.text(MODE).trim_start_matches("delete-to-");
+    // Find the mode that the obsolete options ask for. One that is not set agrees with `mode`.
     let deletes = config.given(OLD_DELETES).unwrap_or(if mode.starts_with("rewrite") {
         "rewrite"
     } else {
         "drop"
     });
-    let tombstones = config
+    let keeps_tombstones = config
         .given(OLD_TOMBSTONES)
         .map_or(mode == "rewrite-with-tombstone", |drop| drop == "false");
-    let wanted = match (deletes, tombstones) {
+    let wanted = match (deletes, keeps_tombstones) {
         ("rewrite", true) => "rewrite-with-tombstone",
         ("rewrite", false) => "rewrite",
         ("drop", false) => "drop",
         _ => "tombstone",
     };
     for key in [OLD_DELETES, OLD_TOMBSTONES] {
-        superseded(config, key, &format!("{MODE}={wanted}"), wanted == mode)?;
+        reject_obsolete(config, key, &format!("{MODE}={wanted}"), wanted == mode)?;
     }
-    superseded(config, OLD_SOURCE_FIELDS, ADD_FIELDS, false)?;
-    superseded(config, OLD_OPERATION, "add.headers=op", !config.flag(OLD_OPERATION))
+
+    // No value of `add.source.fields` is accepted.
+    reject_obsolete(config, OLD_SOURCE_FIELDS, ADD_FIELDS, false)?;
+    reject_obsolete(config, OLD_OPERATION, "add.headers=op", !config.flag(OLD_OPERATION))
 }
 
 impl Transform for ExtractNewRecordState {
@@ -148,7 +151,7 @@ impl Transform for ExtractNewRecordState {
         }
 
         let Some(envelope) = envelope(&record) else { return Ok(Some(record)) };
-        let (row, deleted) = match child(&envelope, AFTER)? {
+        let (row, is_delete) = match child(&envelope, AFTER)? {
             Some(after) => (after, false),
             None => match child(&envelope, BEFORE)? {
                 Some(before) => (before, true),
@@ -156,7 +159,7 @@ impl Transform for ExtractNewRecordState {
                 None => return Ok(None),
             },
         };
-        record.value = match (deleted, self.deletes) {
+        record.value = match (is_delete, self.deletes) {
             (false, _) => self.flatten(&envelope, row, &self.after)?,
             (true, Deletes::Rewrite) => self.flatten(&envelope, row, &self.before)?,
             (true, Deletes::NullRow) => copy(&envelope, AFTER)?,
@@ -173,7 +176,7 @@ impl Transform for ExtractNewRecordState {
 
         // For other operations than a delete, Debezium routes after it has replaced nulls.
         let routed = match &record.value.value {
-            Value::Struct(flat) if !deleted => flat,
+            Value::Struct(flat) if !is_delete => flat,
             _ => row,
         };
         if let Some(column) = &self.route_by
@@ -181,7 +184,7 @@ impl Transform for ExtractNewRecordState {
         {
             record.topic = topic.into();
         }
-        self.drop_fields(&mut record, deleted)?;
+        self.drop_fields(&mut record, is_delete)?;
         Ok(Some(record))
     }
 
@@ -208,15 +211,15 @@ impl ExtractNewRecordState {
     ) -> Result<SchemaAndValue, DataError> {
         let schema = image.schemas.get(envelope.schema(), || self.flat_schema(envelope, row))?;
         let mut flat = widened(row, &schema, self.replace_null)?;
-        let mut place = row.schema().fields().map_or(0, |fields| fields.len());
+        let mut index = row.schema().fields().map_or(0, |fields| fields.len());
         if self.deletes == Deletes::Rewrite {
-            flat.put_at(place, image.deleted.clone())?;
-            place += 1;
+            flat.put_at(index, image.deleted.clone())?;
+            index += 1;
         }
         for field in &self.fields {
             if let Some((_, value)) = field.read(envelope)? {
-                flat.put_at(place, value.clone())?;
-                place += 1;
+                flat.put_at(index, value.clone())?;
+                index += 1;
             }
         }
         Ok(SchemaAndValue::of(schema, flat.into()))
@@ -235,7 +238,8 @@ impl ExtractNewRecordState {
         struct_like(row.schema(), fields)
     }
 
-    fn drop_fields(&self, record: &mut Record, deleted: bool) -> Result<(), DataError> {
+    /// Removes the fields that the header named by `drop.fields.header.name` lists.
+    fn drop_fields(&self, record: &mut Record, is_delete: bool) -> Result<(), DataError> {
         let Some(name) = &self.drop_header else { return Ok(()) };
         let header = record.headers.iter().find(|header| *header.name == **name);
         let names = match header.map(|header| &header.value.value) {
@@ -244,40 +248,43 @@ impl ExtractNewRecordState {
             Some(Value::Array(names)) => names,
             Some(_) => return Err(DataError::unfit(format!("header {name:?} is not an array"))),
         };
-        let listed = |field: &str| {
+        let is_listed = |field: &str| {
             names.iter().any(|name| matches!(name, Value::String(name) if **name == *field))
         };
         if self.drop_from_key {
-            self.remove(&mut record.key, listed)?;
+            self.remove(&mut record.key, is_listed)?;
         }
 
         // For a delete, Debezium adds the metadata after it has removed the fields.
-        let kept = |field: &str| deleted && self.fields.iter().any(|added| *added.name == *field);
-        self.remove(&mut record.value, |field| listed(field) && !kept(field))
+        let is_added_metadata =
+            |field: &str| is_delete && self.fields.iter().any(|added| *added.name == *field);
+        self.remove(&mut record.value, |field| is_listed(field) && !is_added_metadata(field))
     }
 
     fn remove(
         &self,
         part: &mut SchemaAndValue,
-        listed: impl Fn(&str) -> bool,
+        is_listed: impl Fn(&str) -> bool,
     ) -> Result<(), DataError> {
         if part.value.is_null() {
             return Ok(());
         }
 
         let row = struct_of(&part.value)?;
-        let stays = |name: &str, schema: &Schema| {
-            !listed(name) || self.keep_required && !schema.is_optional()
+        let is_kept = |name: &str, schema: &Schema| {
+            !is_listed(name) || self.keep_required && !schema.is_optional()
         };
-        if self.keep_required && row.entries().all(|(field, _)| stays(&field.name, &field.schema)) {
+        if self.keep_required && row.entries().all(|(field, _)| is_kept(&field.name, &field.schema))
+        {
             return Ok(());
         }
 
-        let fields = fields_of(row.schema()).filter(|(name, schema)| stays(name, schema));
+        let fields = fields_of(row.schema()).filter(|(name, schema)| is_kept(name, schema));
         let schema = self.reduced_schemas.intern(struct_like(row.schema(), fields)?);
         let mut rest = new_struct(&schema)?;
-        for (field, value) in row.entries().filter(|(field, _)| stays(&field.name, &field.schema)) {
-            rest.put(&field.name, filled(field, value, true))?;
+        for (field, value) in row.entries().filter(|(field, _)| is_kept(&field.name, &field.schema))
+        {
+            rest.put(&field.name, value_or_default(field, value, true))?;
         }
         *part = SchemaAndValue::of(schema, rest.into());
         Ok(())

@@ -6,7 +6,7 @@ use highwater_data::{DataError, Schema, SchemaAndValue, Struct, Type, Value};
 use super::schemas::{SchemaPool, fields_of, struct_like};
 use crate::options::{Problems, required, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, new_struct, struct_of};
+use crate::record_part::{RecordPart, new_struct, struct_of, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const HEADERS: &str = "headers";
@@ -85,7 +85,7 @@ impl Transform for HeaderToValue {
             .collect();
         if !insertions.is_empty() {
             let schema = self.schemas.intern(extended_schema(row.schema(), &insertions)?);
-            let value = extended(Some(row), &schema, &insertions)?;
+            let value = extended_value(Some(row), &schema, &insertions)?;
             record.value = SchemaAndValue::of(schema, value);
         }
         if self.moves {
@@ -95,7 +95,8 @@ impl Transform for HeaderToValue {
     }
 }
 
-fn below<'a>(insertions: &[Insertion<'a>], parent: &str) -> Vec<Insertion<'a>> {
+/// Returns the insertions inside the field `parent`, with their paths made relative to it.
+fn insertions_below<'a>(insertions: &[Insertion<'a>], parent: &str) -> Vec<Insertion<'a>> {
     let inner = |&(path, header): &Insertion<'a>| {
         Some((path.strip_prefix(parent)?.strip_prefix('.')?, header))
     };
@@ -107,7 +108,7 @@ fn below<'a>(insertions: &[Insertion<'a>], parent: &str) -> Vec<Insertion<'a>> {
 fn extended_schema(schema: &Schema, insertions: &[Insertion<'_>]) -> Result<Schema, DataError> {
     let mut fields: Vec<_> = fields_of(schema).collect();
     for (name, schema) in &mut fields {
-        let inner = below(insertions, name);
+        let inner = insertions_below(insertions, name);
         if !inner.is_empty() {
             if schema.fields().is_none() {
                 return Err(DataError::unfit(format!("field {name:?} is not a struct")));
@@ -127,30 +128,35 @@ fn extended_schema(schema: &Schema, insertions: &[Insertion<'_>]) -> Result<Sche
     for (parent, _) in insertions.iter().filter_map(|(path, _)| path.split_once('.')) {
         if fields.iter().all(|(name, _)| **name != *parent) {
             let empty = Schema::new(Type::Struct(Default::default()));
-            let schema = extended_schema(&empty, &below(insertions, parent))?;
+            let schema = extended_schema(&empty, &insertions_below(insertions, parent))?;
             fields.push((parent.into(), schema.optional(true)));
         }
     }
     struct_like(schema, fields)
 }
 
-fn extended(
+/// Builds a struct of the extended `schema` from the values of `old` and the inserted headers.
+fn extended_value(
     old: Option<&Struct>,
     schema: &Schema,
     insertions: &[Insertion<'_>],
 ) -> Result<Value, DataError> {
     let mut row = new_struct(schema)?;
     let mut old_values = old.into_iter().flat_map(Struct::entries);
-    for (place, (name, schema)) in fields_of(schema).enumerate() {
-        let old = old_values.next().map(|(field, value)| filled(field, value, true));
-        let inner = below(insertions, &name);
+    for (index, (name, schema)) in fields_of(schema).enumerate() {
+        // The old fields come first in the schema, so `old` is `None` for a new field.
+        let old = old_values.next().map(|(field, value)| value_or_default(field, value, true));
+        let inner = insertions_below(insertions, &name);
         let value = match (insertions.iter().rfind(|(path, _)| **path == *name), old) {
             (Some((_, header)), _) => header.value.clone(),
+            // A null stays null, even if it is a struct into which headers were to be inserted.
             (None, Some(Value::Null)) => continue,
             (None, Some(value)) if inner.is_empty() => value,
-            (None, old) => extended(old.as_ref().map(struct_of).transpose()?, &schema, &inner)?,
+            (None, old) => {
+                extended_value(old.as_ref().map(struct_of).transpose()?, &schema, &inner)?
+            }
         };
-        row.put_at(place, value)?;
+        row.put_at(index, value)?;
     }
     Ok(row.into())
 }

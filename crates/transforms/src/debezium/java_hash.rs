@@ -6,8 +6,9 @@ use num_bigint::Sign;
 /// Computes Java's `hashCode` of a value. Returns `None` for a struct, whose hash code differs
 /// between JVM processes.
 pub(super) fn hash_code(value: &Value) -> Option<i32> {
+    // The formulas and constants are those of the Java class library.
     let step = |hash: i32, next: i32| hash.wrapping_mul(31).wrapping_add(next);
-    let halves = |number: i64| (number ^ (number >> 32)) as i32;
+    let xor_halves = |number: i64| (number ^ (number >> 32)) as i32;
     Some(match value {
         Value::Null => 0,
         Value::Boolean(true) => 1231,
@@ -15,11 +16,11 @@ pub(super) fn hash_code(value: &Value) -> Option<i32> {
         Value::Int8(number) => (*number).into(),
         Value::Int16(number) => (*number).into(),
         Value::Int32(number) => *number,
-        Value::Int64(number) | Value::Moment(number) => halves(*number),
+        Value::Int64(number) | Value::Moment(number) => xor_halves(*number),
         Value::Float32(number) if number.is_nan() => 0x7fc0_0000,
         Value::Float32(number) => number.to_bits().cast_signed(),
         Value::Float64(number) if number.is_nan() => 0x7ff8_0000,
-        Value::Float64(number) => halves(number.to_bits().cast_signed()),
+        Value::Float64(number) => xor_halves(number.to_bits().cast_signed()),
         Value::String(text) => text.encode_utf16().map(i32::from).fold(0, step),
         // Binary columns are ByteBuffers, which hash from the end.
         Value::Bytes(bytes) => {

@@ -7,7 +7,7 @@ use super::envelope::{AFTER, BEFORE, envelope, field};
 use super::schemas::{NameAdjustment, SchemaPool, fields_of, struct_like, widened};
 use crate::options::{Problems, optional, required, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled, new_struct, struct_of};
+use crate::record_part::{RecordPart, new_struct, struct_of, value_or_default};
 use crate::rewrite::Rewrite;
 use crate::transform::{Applied, Transform};
 
@@ -138,14 +138,14 @@ impl ByLogicalTableRouter {
                 struct_like(old, fields)
             })?;
         let mut new = new_struct(&schema)?;
-        for (place, ((field, value), (_, schema))) in
+        for (index, ((field, value), (_, schema))) in
             envelope.entries().zip(fields_of(&schema)).enumerate()
         {
             let value = match value {
                 Value::Struct(row) if is_row(&field.name) => widened(row, &schema, false)?.into(),
-                value => filled(field, value, true),
+                value => value_or_default(field, value, true),
             };
-            new.put_at(place, value)?;
+            new.put_at(index, value)?;
         }
         Ok(SchemaAndValue::of(schema, new.into()))
     }

@@ -34,6 +34,7 @@ impl MetadataField {
         let (path, alias) = entry.split_once(':').unwrap_or((entry, ""));
         let (parent, field) = match path.split_once('.') {
             Some((parent, field)) => (Some(parent), field),
+            // Without a struct name, the field's name decides where it is looked up.
             None => match path {
                 OP | "ts_ms" | "ts_us" | "ts_ns" => (None, path),
                 "id" | "total_order" | "data_collection_order" => (Some("transaction"), path),
@@ -64,6 +65,7 @@ impl MetadataField {
         let Some(parent) = &self.parent else { return Ok(outer()) };
         Ok(match field(envelope, parent)? {
             (_, Value::Struct(parent)) => find(parent, &self.field).or_else(outer),
+            // The parent is null, so the value is null, but the field still needs its schema.
             (schema, _) => {
                 let inner = schema.fields().and_then(|fields| fields.get(&self.field));
                 let schema = inner.map(|field| &field.schema).or_else(|| Some(outer()?.0));

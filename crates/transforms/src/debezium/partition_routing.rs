@@ -54,6 +54,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
 impl Transform for PartitionRouting {
     fn apply(&self, mut record: Record) -> Applied {
         let Some(envelope) = envelope(&record) else { return Ok(Some(record)) };
+        // Truncates (`t`) and messages (`m`) have no row. A delete (`d`) has only the old one.
         let change = match text(&envelope, OP)? {
             Some("t" | "m") => return Ok(Some(record)),
             Some("d") => BEFORE,
@@ -72,6 +73,7 @@ impl Transform for PartitionRouting {
         }
 
         if let Some(sum) = sum {
+            // Clear the sign bit, so that the partition is not negative.
             record.partition = Some((sum & i32::MAX) % i32::MAX % self.partitions);
         }
         Ok(Some(record))

@@ -8,7 +8,7 @@ use highwater_data::{DataError, Fields, Schema, Struct, Type};
 use parking_lot::Mutex;
 
 use crate::options::optional;
-use crate::record_part::{filled, new_struct};
+use crate::record_part::{new_struct, value_or_default};
 
 /// A field of a schema that is being built.
 pub(super) type NewField = (Arc<str>, Schema);
@@ -41,10 +41,10 @@ pub(super) fn widened(
     replace_null: bool,
 ) -> Result<Struct, DataError> {
     let mut new = new_struct(schema)?;
-    for (place, (field, value)) in row.entries().enumerate() {
-        let value = filled(field, value, replace_null);
+    for (index, (field, value)) in row.entries().enumerate() {
+        let value = value_or_default(field, value, replace_null);
         if !value.is_null() {
-            new.put_at(place, value)?;
+            new.put_at(index, value)?;
         }
     }
     Ok(new)
@@ -64,8 +64,8 @@ impl SchemaPool {
     /// Returns the pooled instance of a schema.
     pub(super) fn intern(&self, schema: Schema) -> Schema {
         let mut recent = self.0.lock();
-        let place = recent.iter().position(|other| *other == schema);
-        let schema = place.and_then(|place| recent.remove(place)).unwrap_or(schema);
+        let index = recent.iter().position(|other| *other == schema);
+        let schema = index.and_then(|index| recent.remove(index)).unwrap_or(schema);
         recent.truncate(POOL_SIZE - 1);
         recent.push_front(schema.clone());
         schema
@@ -81,6 +81,7 @@ pub(super) enum NameAdjustment {
 }
 
 impl NameAdjustment {
+    /// Defines the option `name`, which selects an adjustment.
     pub(super) const fn key(name: &'static str) -> ConfigKey {
         optional(
             name,
@@ -106,16 +107,16 @@ impl NameAdjustment {
         self.adjust(name, false)
     }
 
-    fn adjust(self, name: &str, dots: bool) -> String {
+    fn adjust(self, name: &str, allows_dots: bool) -> String {
         if self == Self::None {
             return name.to_owned();
         }
 
         let mut new = String::new();
-        for (place, unit) in name.encode_utf16().enumerate() {
+        for (index, unit) in name.encode_utf16().enumerate() {
             let letter = char::from_u32(unit.into()).unwrap_or_default();
-            let inner = letter.is_ascii_digit() || dots && letter == '.';
-            if letter.is_ascii_alphabetic() || inner && place > 0 {
+            let is_valid_after_start = letter.is_ascii_digit() || allows_dots && letter == '.';
+            if letter.is_ascii_alphabetic() || is_valid_after_start && index > 0 {
                 new.push(letter);
             } else if self == Self::AvroUnicode {
                 // Debezium pads only codes of one or two digits.

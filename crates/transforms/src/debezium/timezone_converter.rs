@@ -13,7 +13,7 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use super::envelope::{AFTER, BEFORE, SOURCE, child, envelope, source_text};
 use crate::options::{Problems, optional, required, wrong};
 use crate::record::Record;
-use crate::record_part::{RecordPart, filled};
+use crate::record_part::{RecordPart, value_or_default};
 use crate::transform::{Applied, Transform};
 
 const ZONE: &str = "converted.timezone";
@@ -43,6 +43,7 @@ struct TimezoneConverter {
     include: bool,
     topics: Rules,
     tables: Rules,
+    /// The rules without a prefix, whose name can be that of a topic or a table.
     either: Rules,
 }
 
@@ -86,6 +87,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
     Ok(Box::new(TimezoneConverter { zone, include, topics, tables, either }))
 }
 
+/// Parses a region name, or an offset of at most 18 hours.
 fn zone(name: &str) -> Option<TimeZone> {
     if !name.starts_with(['+', '-']) {
         return TimeZone::get(name).ok().filter(|zone| !zone.is_unknown());
@@ -107,18 +109,20 @@ impl Transform for TimezoneConverter {
         ];
         let (fields, include) = match rules.iter().find_map(|&(rules, name)| rules.get(name?)) {
             Some(fields) if !fields.is_empty() => (fields.as_slice(), self.include),
+            // The whole table is included, or it is not excluded: convert all fields by excluding none.
             rule if rule.is_some() == self.include => (&[][..], false),
             _ => return Ok(Some(record)),
         };
         let mut new = Struct::clone(&old);
         for part in [BEFORE, AFTER, SOURCE] {
-            let listed: Vec<&str> = fields.iter().filter_map(|path| within(path, part)).collect();
+            let listed: Vec<&str> =
+                fields.iter().filter_map(|path| field_in_part(path, part)).collect();
             // The source block is converted only if a rule names one of its fields.
             if let Ok(Some(row)) = child(&old, part)
                 && (part != SOURCE || !listed.is_empty())
             {
-                let selected = |name: &str| listed.contains(&name) == include;
-                new.put(part, self.convert_row(row, part == SOURCE, selected)?)?;
+                let is_selected = |name: &str| listed.contains(&name) == include;
+                new.put(part, self.convert_row(row, part == SOURCE, is_selected)?)?;
             }
         }
         record.value.value = Value::Struct(Arc::new(new));
@@ -128,7 +132,7 @@ impl Transform for TimezoneConverter {
 
 /// Returns the field name in `path` if the path applies to `part`, which is `before`, `after` or
 /// `source`. A path without such a prefix applies to `before` and `after`.
-fn within<'a>(path: &'a str, part: &str) -> Option<&'a str> {
+fn field_in_part<'a>(path: &'a str, part: &str) -> Option<&'a str> {
     match path.split_once('.') {
         Some((parent @ (BEFORE | AFTER | SOURCE), field)) => (parent == part).then_some(field),
         _ => (part != SOURCE).then_some(path),
@@ -140,14 +144,15 @@ impl TimezoneConverter {
         &self,
         row: &Struct,
         is_source: bool,
-        selected: impl Fn(&str) -> bool,
+        is_selected: impl Fn(&str) -> bool,
     ) -> Result<Value, DataError> {
         let mut new = row.clone();
-        for (place, (field, value)) in row.entries().enumerate() {
-            if selected(&field.name)
-                && let Some(value) = self.convert(field, &filled(field, value, true), is_source)?
+        for (index, (field, value)) in row.entries().enumerate() {
+            if is_selected(&field.name)
+                && let Some(value) =
+                    self.convert(field, &value_or_default(field, value, true), is_source)?
             {
-                new.put_at(place, value)?;
+                new.put_at(index, value)?;
             }
         }
         Ok(new.into())
@@ -160,6 +165,7 @@ impl TimezoneConverter {
         value: &Value,
         is_source: bool,
     ) -> Result<Option<Value>, DataError> {
+        // The timestamps of the source block have no schema name, so their field name identifies them.
         let kind = match field.schema.name() {
             Some(name) => &**name,
             None if is_source => &*field.name,

@@ -25,7 +25,7 @@ const KEY_HEADERS: [&str; 2] = ["__debezium.newkey", "__debezium.oldkey"];
 /// The fields that one transform hides.
 #[derive(Debug)]
 pub(crate) struct Hiding {
-    place: RecordPart,
+    part: RecordPart,
     fields: Vec<String>,
     /// Whether the fields are masked. Otherwise they are removed.
     masks: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Hiding {
 }
 
 /// A column of a change event, and the name under which the transform lists it.
-struct Column<'a> {
+struct ListedColumn<'a> {
     name: &'a str,
     listed: &'a str,
 }
@@ -51,7 +51,7 @@ impl Hiding {
     /// Collects the fields that a transform masks or removes. Returns `None` if it hides nothing.
     pub(crate) fn new(profile: &Profile) -> Option<Self> {
         (!profile.hidden.is_empty()).then(|| Self {
-            place: profile.place,
+            part: profile.part,
             fields: profile.hidden.clone(),
             masks: profile.kind == "MaskField",
             envelopes: SchemaMemo::default(),
@@ -60,17 +60,19 @@ impl Hiding {
     }
 
     /// Notes where an earlier transform of the chain has renamed or copied rows.
-    pub(crate) fn follow(&mut self, earlier: &Profile) {
-        if self.place == RecordPart::Value {
+    pub(crate) fn note_row_copies(&mut self, earlier: &Profile) {
+        if self.part == RecordPart::Value {
             self.row_copies.extend_from_slice(&earlier.row_copies);
         }
     }
 
     /// Returns the name of a field that should be masked or removed, but would leak because an
     /// earlier transform copied or moved its row elsewhere in the record.
-    pub(crate) fn copied(&self, record: &Record) -> Option<&str> {
+    pub(crate) fn copied_field(&self, record: &Record) -> Option<&str> {
         let mut rows = self.row_copies.iter().filter_map(|copy| match copy {
-            RowCopy::Value(name) => member(&record.value.value, name).filter(|_| !self.lists(name)),
+            RowCopy::Value(name) => {
+                member(&record.value.value, name).filter(|_| !self.is_listed(name))
+            }
             RowCopy::Key(name) => member(&record.key.value, name),
             RowCopy::Header(name) => {
                 record.headers.iter().rfind(|it| *it.name == **name).map(|it| &it.value.value)
@@ -84,9 +86,10 @@ impl Hiding {
 
     /// Returns the name of a field that should be masked or removed, but would leak because it is
     /// nested or spelled differently in this record.
-    pub(crate) fn missed(&self, record: &Record) -> Option<&str> {
-        let value = &self.place.of(record).value;
+    pub(crate) fn missed_field(&self, record: &Record) -> Option<&str> {
+        let value = &self.part.of(record).value;
         let is_event = is_change_event(value);
+        // A field that the transform finds at the top level, or in an event's rows, is not missed.
         let is_missed = |field: &&str| {
             if member(value, field).is_some() {
                 return false;
@@ -102,17 +105,18 @@ impl Hiding {
                 return false;
             }
 
-            // Other tables lack the column, so only a qualified or miscapitalized name is a mistake.
+            // The event may be of another table, which lacks the column. It is a mistake only if a
+            // row has the name without its qualifier, in another case, or inside JSON text.
             let last = column.rsplit('.').next().unwrap_or(column);
             let is_variant =
-                |name: &str, _: &Value| name.eq_ignore_ascii_case(last) && !self.lists(name);
+                |name: &str, _: &Value| name.eq_ignore_ascii_case(last) && !self.is_listed(name);
             is_path()
                 || rows(value).any(|row| any_member(row, is_variant) || has_json_key(row, column))
         };
         self.fields.iter().map(String::as_str).find(is_missed)
     }
 
-    fn lists(&self, name: &str) -> bool {
+    fn is_listed(&self, name: &str) -> bool {
         self.fields.iter().any(|field| field == name || column_of(field) == name)
     }
 
@@ -121,15 +125,16 @@ impl Hiding {
     ///
     /// Structs that represent a single value, such as decimals, are not searched.
     fn contains(&self, value: &Value, field: &str) -> bool {
-        any_member(value, |name, value| !self.lists(name) && is_or_has(name, value, field))
-            && !is_source_structure(value)
+        any_member(value, |name, value| {
+            !self.is_listed(name) && is_or_contains_field(name, value, field)
+        }) && !is_source_structure(value)
     }
 
     /// Applies a `MaskField` or `ReplaceField` transform. In a change event, the listed fields are
     /// also masked or removed in the `before` and `after` rows.
     pub(crate) fn apply(&self, transform: &dyn Transform, record: Record) -> Applied {
         let record = self.hide_other_key(transform, record)?;
-        let event = &self.place.of(&record).value;
+        let event = &self.part.of(&record).value;
         // `MaskField` fails on null, but a trail's marks have no key and a tombstone has no value.
         if event.is_null() {
             return Ok(Some(record));
@@ -141,19 +146,20 @@ impl Hiding {
         // `exclude=source` means the envelope's field, and must not remove a column of that name.
         let columns = self.fields.iter().filter(|it| self.masks || member(event, it).is_none());
         let columns: Vec<_> =
-            columns.map(|it| Column { name: column_of(it), listed: it }).collect();
+            columns.map(|it| ListedColumn { name: column_of(it), listed: it }).collect();
         let hidden = match event {
             Value::Struct(event) if !self.masks => self.without_columns(event, &columns)?,
             event => self.replace_rows(event, &columns, transform)?,
         };
         // `MaskField` would add the columns to an envelope without a schema, as nulls.
-        let is_done = self.masks && self.fields.iter().all(|it| member(&hidden, it).is_none());
+        let skips_envelope =
+            self.masks && self.fields.iter().all(|it| member(&hidden, it).is_none());
         let schema = match &hidden {
             Value::Struct(event) => Some(event.schema().clone()),
-            _ => self.place.of(&record).schema.clone(),
+            _ => self.part.of(&record).schema.clone(),
         };
-        let record = self.place.put(record, SchemaAndValue { schema, value: hidden });
-        if is_done { Ok(Some(record)) } else { transform.apply(record) }
+        let record = self.part.put(record, SchemaAndValue { schema, value: hidden });
+        if skips_envelope { Ok(Some(record)) } else { transform.apply(record) }
     }
 
     /// Masks or removes the listed fields in the headers that carry the old or new key of a primary
@@ -164,7 +170,7 @@ impl Hiding {
         mut record: Record,
     ) -> Result<Record, DataError> {
         let has_field = |key: &Value| self.fields.iter().any(|it| member(key, it).is_some());
-        if self.place != RecordPart::Key || !has_field(&record.key.value) {
+        if self.part != RecordPart::Key || !has_field(&record.key.value) {
             return Ok(record);
         }
         for mut header in std::mem::take(&mut record.headers) {
@@ -185,7 +191,7 @@ impl Hiding {
     fn replace_rows(
         &self,
         event: &Value,
-        columns: &[Column<'_>],
+        columns: &[ListedColumn<'_>],
         transform: &dyn Transform,
     ) -> Result<Value, DataError> {
         let mut event = event.clone();
@@ -213,12 +219,16 @@ impl Hiding {
         old: Value,
     ) -> Result<Value, DataError> {
         let part = SchemaAndValue::schemaless(Value::Map(Map::from([(name(field), old)]).into()));
-        let masked = transform.apply(self.place.put(Record::new(""), part))?;
-        let masked = masked.as_ref().and_then(|it| member(&self.place.of(it).value, field));
+        let masked = transform.apply(self.part.put(Record::new(""), part))?;
+        let masked = masked.as_ref().and_then(|it| member(&self.part.of(it).value, field));
         Ok(masked.cloned().unwrap_or_default())
     }
 
-    fn without_columns(&self, event: &Struct, columns: &[Column<'_>]) -> Result<Value, DataError> {
+    fn without_columns(
+        &self,
+        event: &Struct,
+        columns: &[ListedColumn<'_>],
+    ) -> Result<Value, DataError> {
         let is_kept = |name: &str| columns.iter().all(|column| column.name != name);
         let schema = self.envelopes.get(event.schema(), || {
             Ok(with_fields(event.schema(), |name, schema| {
@@ -272,7 +282,7 @@ fn set(parent: &mut Value, field: &str, value: Value) -> Result<(), DataError> {
 
 /// Returns true if `name` refers to `field`, or if `value` contains `field` at any depth. Case is
 /// ignored, and so are prefixes that `Flatten` adds, such as `after.`.
-fn is_or_has(name: &str, value: &Value, field: &str) -> bool {
+fn is_or_contains_field(name: &str, value: &Value, field: &str) -> bool {
     let split = name.len().checked_sub(field.len()).and_then(|at| name.split_at_checked(at));
     let is_field = split.is_some_and(|(prefix, rest)| {
         // `Flatten` joins names with a dot, unless it has another delimiter.
@@ -282,10 +292,11 @@ fn is_or_has(name: &str, value: &Value, field: &str) -> bool {
     match value {
         Value::Null => false,
         _ if is_field => true,
-        Value::Array(items) => items.iter().any(|item| is_or_has("", item, field)),
+        Value::Array(items) => items.iter().any(|item| is_or_contains_field("", item, field)),
         Value::String(_) | Value::Bytes(_) => has_json_key(value, field),
         _ => {
-            any_member(value, |name, it| is_or_has(name, it, field)) && !is_source_structure(value)
+            any_member(value, |name, it| is_or_contains_field(name, it, field))
+                && !is_source_structure(value)
         }
     }
 }

@@ -75,6 +75,7 @@ pub(crate) fn table_topics(record: &Record) -> Vec<String> {
     if server != Some(&*record.topic) || table.is_none() {
         return Vec::new();
     }
+    // A topic name has both the database and the schema, or only one of them.
     let forms = [[server, db, schema, table], [server, None, schema.or(db), table]];
     forms.map(|parts| Vec::from_iter(parts.into_iter().flatten()).join(".")).into()
 }

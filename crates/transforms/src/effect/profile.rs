@@ -40,7 +40,7 @@ pub(crate) enum RowCopy {
 pub(crate) struct Profile {
     /// The class name without its package and its `$Key` or `$Value` suffix.
     pub(crate) kind: &'static str,
-    pub(crate) place: RecordPart,
+    pub(crate) part: RecordPart,
     /// The fields that the transform masks or removes, whose values must not leak.
     pub(crate) hidden: Vec<String>,
     /// The fields that the transform's options name for a purpose other than hiding them.
@@ -56,25 +56,27 @@ impl Profile {
     /// Extracts the field names from a transform's already validated options. Returns `None` for an
     /// unknown class.
     pub(crate) fn new(class: &str, options: &BTreeMap<String, String>) -> Option<Self> {
-        let (kind, place) = identify(class)?;
+        let (kind, part) = identify(class)?;
         let text = |key: &str| options.get(key).map_or("", |value| value.trim());
         let list = |key| text(key).split(',').map(str::trim).filter(|name| !name.is_empty());
-        let pairs = |key| list(key).filter_map(|pair| Some(pair.split_once(':')?.0.trim()));
+        let pair_keys = |key| list(key).filter_map(|pair| Some(pair.split_once(':')?.0.trim()));
         let (hidden, mut read): (Vec<&str>, Vec<&str>) = match kind {
             "MaskField" => (list("fields").collect(), Vec::new()),
             "ReplaceField" => {
-                (list("exclude").collect(), list("include").chain(pairs("renames")).collect())
+                (list("exclude").collect(), list("include").chain(pair_keys("renames")).collect())
             }
-            "Cast" => (Vec::new(), pairs("spec").collect()),
+            "Cast" => (Vec::new(), pair_keys("spec").collect()),
             "HeaderFrom" | "ValueToKey" => (Vec::new(), list("fields").collect()),
             "ExtractField" | "TimestampConverter" => (Vec::new(), vec![text("field")]),
             _ => Default::default(),
         };
         let has_paths = text("field.syntax.version").eq_ignore_ascii_case("V2");
+        // A path with backticks cannot be split at its dots, so it is not observed.
         read.retain(|name| !name.is_empty() && (!has_paths || !name.contains('`')));
         let [hidden, read] =
             [hidden, read].map(|names| names.into_iter().map(str::to_owned).collect());
-        let is_row = |field: &str| place == RecordPart::Value && ROWS.contains(&field.trim());
+
+        let is_row = |field: &str| part == RecordPart::Value && ROWS.contains(&field.trim());
         let row_copies = match kind {
             "ReplaceField" => list("renames")
                 .filter_map(|pair| pair.split_once(':').filter(|(old, _)| is_row(old)))
@@ -89,16 +91,17 @@ impl Profile {
                 .collect(),
             _ => Vec::new(),
         };
+
         let selects =
             kind == "ExtractField" || kind == "ReplaceField" && !text("include").is_empty();
-        Some(Self { kind, place, hidden, read, has_paths, row_copies, selects })
+        Some(Self { kind, part, hidden, read, has_paths, row_copies, selects })
     }
 
     /// Returns true if the transform masks or removes fields of a record's value.
     pub(crate) fn hides_fields(&self) -> bool {
         match self.kind {
-            _ if self.place != RecordPart::Value => false,
-            "MaskField" | "ReplaceField" => self.may_withhold(self.place),
+            _ if self.part != RecordPart::Value => false,
+            "MaskField" | "ReplaceField" => self.may_withhold(self.part),
             "ExtractField" => !self.read.iter().any(|field| ROWS.contains(&field.as_str())),
             _ => false,
         }
@@ -108,7 +111,7 @@ impl Profile {
     pub(crate) fn keeps_envelope(&self) -> bool {
         match self.kind {
             "EventRouter" | "ExtractNewDocumentState" | "ExtractNewRecordState" => false,
-            _ if self.place != RecordPart::Value => true,
+            _ if self.part != RecordPart::Value => true,
             "Flatten" | "HoistField" => false,
             _ => !self.selects && !self.hidden.iter().chain(&self.read).any(|it| it == "source"),
         }
@@ -119,17 +122,17 @@ impl Profile {
         match self.kind {
             "Filter" | "EventRouter" => true,
             // A later transform can drop the header to which a field has moved.
-            "HeaderFrom" => self.place == part,
+            "HeaderFrom" => self.part == part,
             "ValueToKey" => part == RecordPart::Key,
-            _ => self.place == part && (self.selects || !self.hidden.is_empty()),
+            _ => self.part == part && (self.selects || !self.hidden.is_empty()),
         }
     }
 
     /// Returns the reason that the transform cannot work in a sink whose converter produces this
     /// kind of data, such as plain strings. Returns `None` if it can work.
     pub(crate) fn mismatch(&self, shape: Shape) -> Option<String> {
-        let Self { kind, place, .. } = self;
-        let converter = if *place == RecordPart::Key { "key.converter" } else { "value.converter" };
+        let Self { kind, part, .. } = self;
+        let converter = if *part == RecordPart::Key { "key.converter" } else { "value.converter" };
         if *kind == "PartitionRouting" {
             return Some(format!(
                 "is {kind}, but a sink writes to no partition; move it to the source"
@@ -157,11 +160,11 @@ impl Profile {
         })
     }
 
-    /// Returns the shape that the key or value (`place`) has after this transform.
-    pub(crate) fn reshape(&self, place: RecordPart, shape: Shape) -> Shape {
+    /// Returns the shape that the key or value (`part`) has after this transform.
+    pub(crate) fn reshape(&self, part: RecordPart, shape: Shape) -> Shape {
         let adds_fields = match self.kind {
-            "HoistField" => self.place == place,
-            "ValueToKey" | "EventRouter" => place == RecordPart::Key,
+            "HoistField" => self.part == part,
+            "ValueToKey" | "EventRouter" => part == RecordPart::Key,
             _ => false,
         };
         if adds_fields && shape == Shape::Scalar { Shape::Any } else { shape }
