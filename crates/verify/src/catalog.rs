@@ -7,6 +7,8 @@ use crate::column_query::ColumnQuery;
 use crate::shape::CopyShapes;
 use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
+/// A query for the schema and name of each table, and whether it is partitioned. A partition has one
+/// row for each of its ancestors, whose schema and name follow.
 const POSTGRES_TABLES: &str = "\
     SELECT n.nspname, c.relname, c.relkind = 'p', pn.nspname, p.relname
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -66,6 +68,7 @@ impl Table {
             if self.columns.iter().all(|column| column.name != *name)
                 && let Some(column) = self.columns.iter_mut().find(is_alike)
             {
+                // SQL must still refer to the column by its real name.
                 column.expression = Some(column.sql());
                 (*name).clone_into(&mut column.name);
             }
@@ -74,6 +77,7 @@ impl Table {
     }
 }
 
+/// Returns a field of a result row, or an empty string if the row is too short.
 pub(crate) fn text(row: &[String], at: usize) -> &str {
     row.get(at).map_or("", String::as_str)
 }
@@ -135,10 +139,10 @@ impl Database {
     /// If the query fails.
     pub async fn has_column(&mut self, name: &str) -> Result<bool, Error> {
         // A dot may also be part of the column's name.
-        let endings = name.match_indices('.').map(|(at, _)| &name[at + 1..]).chain([name]);
-        let endings: Vec<_> = endings.collect();
+        let candidates = name.match_indices('.').map(|(at, _)| &name[at + 1..]).chain([name]);
+        let candidates: Vec<_> = candidates.collect();
 
-        let columns = ColumnQuery::without_details().named(&endings).read(self).await?;
+        let columns = ColumnQuery::without_details().named(&candidates).read(self).await?;
         Ok(columns.iter().any(|column| column.table.is_column(&column.name, name)))
     }
 
@@ -191,6 +195,7 @@ impl Database {
             "SELECT c.oid, c.relkind FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
              WHERE n.nspname = {schema} AND c.relname = {table} AND c.relkind IN ('r', 'p', 'v', 'm', 'f')"
         );
+        // The kinds are tables, partitioned tables, views, materialized views and foreign tables.
         let Some(found) = self.rows(&sql).await?.pop() else { return Ok(None) };
         let oid = text(&found, 0);
         // A domain is compared as its base type.
@@ -212,6 +217,9 @@ impl Database {
             ..Column::of_postgres(text(row, 0), text(row, 1), text(row, 2))
         };
         let columns = self.rows(&sql).await?.iter().map(column).collect();
+
+        // List the key columns of the valid unique indexes that have no predicate or expression.
+        // The primary key comes first, and then the replica identity.
         let sql = format!(
             "SELECT indexrelid, attname FROM pg_index
              CROSS JOIN unnest(indkey) WITH ORDINALITY k (number, place)
@@ -239,6 +247,7 @@ impl Database {
         let columns = self.rows(&format!("SHOW FULL COLUMNS FROM {from}")).await?;
         let indexes = self.rows(&format!("SHOW INDEX FROM {from} WHERE Non_unique = 0")).await?;
         let columns = columns.iter().map(column).collect();
+        // Fields 2 and 4 of SHOW INDEX are `Key_name` and `Column_name`.
         Ok(Table { engine, from, columns, keys: keys(&indexes, 2, 4) })
     }
 }

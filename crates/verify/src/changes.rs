@@ -6,7 +6,7 @@ use crate::column::{Column, Kind};
 use crate::pair::{Key, Pair};
 use crate::{Engine, Listed, TableName, TableReport};
 
-/// The most keys that are kept in memory. A table that gets a further one is compared whole.
+/// Maximum number of keys in memory. A table that would exceed it is compared in full.
 const MAX_KEYS: usize = 1_000_000;
 
 /// The values of a row's key by the names of their columns, as a change record prints them.
@@ -42,6 +42,7 @@ pub(crate) struct ChangedRows {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changes {
     pub(crate) tables: BTreeMap<TableName, Extent>,
+    /// The number of keys in all tables.
     keys: usize,
 }
 
@@ -59,6 +60,7 @@ impl Changes {
                 let known = rows.keys.entry(key).or_insert(effect);
                 *known = effect.max(*known);
             }
+            // The key is empty or has other columns than earlier ones, or there are too many keys.
             _ => self.add_table(table),
         }
     }
@@ -88,8 +90,10 @@ impl Changes {
     pub fn spread(&mut self, tables: &[Listed]) {
         let original = self.tables.clone();
         for table in tables {
-            let links =
-                table.ancestors.iter().flat_map(|up| [(up, &table.name), (&table.name, up)]);
+            let links = table
+                .ancestors
+                .iter()
+                .flat_map(|ancestor| [(ancestor, &table.name), (&table.name, ancestor)]);
             for (from, to) in links {
                 match original.get(from) {
                     None => {}
@@ -113,17 +117,20 @@ impl Changes {
             Some(Extent::Rows(rows)) => rows,
         };
         let [source, target] = &pair.sides;
+        // Find each column of the pair's key in the changed keys, which are sorted by column name.
         let part = |at: &usize| {
-            let own = &source.columns[*at].0;
-            let copy = &target.columns[*at].0;
-            let place = rows.columns.iter().position(|name| *name == own.name)?;
-            own.is_found_by_printed_text(copy.engine).then_some((place, own.kind))
+            let source_column = &source.columns[*at].0;
+            let target_column = &target.columns[*at].0;
+            let index = rows.columns.iter().position(|name| *name == source_column.name)?;
+            source_column
+                .is_found_by_printed_text(target_column.engine)
+                .then_some((index, source_column.kind))
         };
         let parts: Vec<_> = source.key.iter().map(part).collect::<Option<_>>()?;
         let reordered = |key: &Key| -> Key {
-            let text = |(place, kind): &(usize, Kind)| match kind {
-                Kind::Char(_) => key[*place].trim_end_matches(' ').to_owned(),
-                _ => key[*place].clone(),
+            let text = |(index, kind): &(usize, Kind)| match kind {
+                Kind::Char(_) => key[*index].trim_end_matches(' ').to_owned(),
+                _ => key[*index].clone(),
             };
             parts.iter().map(text).collect()
         };

@@ -56,16 +56,20 @@ impl Kind {
     pub(crate) fn of_mysql(declared: &str) -> Self {
         let name = declared.split(['(', ' ']).next().unwrap_or_default();
         let arguments = declared.split(['(', ')']).nth(1).unwrap_or_default();
-        let last = arguments.rsplit(',').next().and_then(|it| it.parse().ok()).unwrap_or(0);
+        // The last argument is the scale, the fractional digits or the length, depending on the type.
+        let last_argument =
+            arguments.rsplit(',').next().and_then(|it| it.parse().ok()).unwrap_or(0);
         match name {
             "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "year" => Self::Integer,
-            "decimal" => Self::Decimal { has_fraction: last > 0 },
+            "decimal" => Self::Decimal { has_fraction: last_argument > 0 },
             "float" | "double" => Self::Float { is_single: name == "float" },
-            "date" | "time" | "datetime" | "timestamp" => Self::Temporal { has_fraction: last > 0 },
-            "char" => Self::Char(last),
+            "date" | "time" | "datetime" | "timestamp" => {
+                Self::Temporal { has_fraction: last_argument > 0 }
+            }
+            "char" => Self::Char(last_argument),
             "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" => Self::Text,
             "enum" | "set" => Self::Enum,
-            "bit" => Self::Bits(last),
+            "bit" => Self::Bits(last_argument),
             "json" => Self::Json,
             "uuid" | "inet4" | "inet6" => Self::Other,
             // Binary strings, spatial types and vectors.
@@ -101,6 +105,7 @@ impl Digits {
     /// Decodes the precision and scale from a PostgreSQL `numeric` type modifier. Returns `None`
     /// for other types, for unconstrained `numeric`, or if the scale is out of range.
     pub(crate) fn of_postgres(name: &str, modifier: &str) -> Option<Self> {
+        // The modifier is `(precision << 16 | scale) + 4`.
         let packed =
             modifier.parse::<usize>().ok()?.checked_sub(4).filter(|_| name == "numeric")?;
         Some(Self { precision: packed >> 16, scale: packed & 0xFFFF })

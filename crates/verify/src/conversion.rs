@@ -30,6 +30,7 @@ pub(crate) fn converted(
         return Some(format!("REPLACE({}, {nul}, {replacement})", form.text(source)));
     }
 
+    // The remaining rules become the `WHEN` clauses of one `CASE` expression.
     let mut cases = Vec::from_iter(zero_date(rules.zero_dates, source, target));
     cases.extend(infinities(rules.infinities, source, target));
     let mut compared = source.clone();
@@ -39,7 +40,9 @@ pub(crate) fn converted(
     {
         let cast = if engine == Engine::Postgres { "::numeric" } else { "" };
         // MySQL and MariaDB differ in the zeros that rounding to more digits adds.
-        if engine == Engine::Postgres || source.digits.is_some_and(|own| own.scale > scale) {
+        if engine == Engine::Postgres
+            || source.digits.is_some_and(|source_digits| source_digits.scale > scale)
+        {
             compared.expression = Some(format!("ROUND({}{cast}, {scale})", source.sql()));
             compared.kind = Kind::Decimal { has_fraction: scale > 0 };
         }
@@ -83,6 +86,7 @@ fn zero_date(rule: ZeroDates, source: &Column, target: &Column) -> Option<String
         ZeroDates::NullOrEpoch if target.is_nullable => "NULL",
         ZeroDates::Epoch | ZeroDates::NullOrEpoch => epoch,
     };
+    // A date is invalid if its year, month or day is zero, or its day is past the end of the month.
     let text = source.text();
     Some(format!(
         "WHEN LEFT({text}, 4) = '0000' OR MID({text}, 6, 2) = '00' OR MID({text}, 9, 2) = '00' \

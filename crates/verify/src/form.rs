@@ -78,6 +78,7 @@ impl Form {
         if self.is_exact() { self.token(column) } else { self.text(column) }
     }
 
+    /// Hashes a result of [`Self::detail`], after normalizing floats and JSON documents.
     pub(crate) fn digest(self, detail: Option<&str>) -> u64 {
         let normal = detail.and_then(|text| match self {
             // The addition turns -0, which MySQL does not keep, into 0.
@@ -132,6 +133,7 @@ fn normal_number(text: &str) -> String {
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits = format!("{whole}{fraction}");
     let digits = digits.trim_start_matches(['-', '0']);
+    // Move the decimal point before the first significant digit.
     let exponent = i64::from(exponent) + digits.len() as i64 - fraction.len() as i64;
     match digits.trim_end_matches('0') {
         "" => "0".to_owned(),

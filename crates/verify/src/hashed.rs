@@ -1,5 +1,5 @@
-//! Reads rows from a database, and hashes them in this process. That serves tables with the mask `hash`,
-//! and the source of a target without SQL.
+//! Reads rows from a database, and hashes them in this process. This is needed for tables with the
+//! mask `hash`, and for a source whose target cannot run SQL.
 
 use std::collections::HashMap;
 
@@ -11,12 +11,13 @@ use crate::{Database, Error};
 /// The number of rows in one statement for a table that is read whole.
 const PAGE_ROWS: u64 = 10_000;
 
-/// One side of a pair.
+/// Reads the rows of one side of a pair.
 #[derive(Clone, Copy)]
 pub(crate) struct LocalRead<'a> {
     pub(crate) pair: &'a Pair,
     /// 0 for the source, and 1 for the target.
     pub(crate) side: usize,
+    /// Whether values that the target's types cannot hold, such as `infinity`, count as NULL.
     pub(crate) has_null_for_unfit: bool,
 }
 

@@ -62,6 +62,7 @@ pub struct TargetNames {
     pub(crate) default_schema: String,
     /// The sink's `table.name.format`.
     pub(crate) format: Option<String>,
+    /// Whether the target's names are converted to lower case.
     pub(crate) is_folded: bool,
     pub(crate) shapes: CopyShapes,
 }
@@ -117,7 +118,8 @@ impl TargetNames {
         }
     }
 
-    /// If `has_prefix` is true, the schema becomes a part of a table's name in MySQL.
+    /// Builds the target's name from the parts of the source's name. Without a format, a MySQL
+    /// target prefixes the table with its schema if `has_prefix` is true, except for default schemas.
     fn named(&self, [database, schema, table]: [&str; 3], has_prefix: bool) -> TableName {
         let fold = |name: &str| if self.is_folded { name.to_lowercase() } else { name.to_owned() };
         let named = |schema: Option<&str>, table: &str| TableName {

@@ -38,6 +38,7 @@ pub(crate) enum Selection<'a> {
 
 /// A source table and its target table, with their columns matched for comparison.
 pub(crate) struct Pair {
+    /// The source at index 0, and the target at index 1. Their columns correspond by position.
     pub(crate) sides: [Side; 2],
     /// The source's columns that the target lacks.
     pub(crate) missing_columns: Vec<String>,
@@ -84,6 +85,7 @@ impl Pair {
             }
         }
 
+        // A key is usable if all of its columns are compared, not nullable, and exact as literals.
         let key_part = |name: &String| {
             columns[0].iter().zip(&columns[1]).position(|((own, _), (copy, _))| {
                 own.name == *name
@@ -95,14 +97,17 @@ impl Pair {
         let usable_key =
             |names: &Vec<String>| names.iter().map(key_part).collect::<Option<Vec<_>>>();
         // A masked value cannot be looked up in the source.
-        let is_plain = |names: &&Vec<String>| names.iter().all(|name| shape.mask(name).is_none());
-        let key = source.keys.iter().filter(is_plain).find_map(usable_key);
+        let is_unmasked =
+            |names: &&Vec<String>| names.iter().all(|name| shape.mask(name).is_none());
+        let key = source.keys.iter().filter(is_unmasked).find_map(usable_key);
+        // Hashing keeps values distinct, so a hashed key can still divide one side into pages.
         let is_distinct = |names: &&Vec<String>| {
             names.iter().all(|name| shape.mask(name).is_none() || shape.is_hashed(name))
         };
         let page_key = source.keys.iter().filter(is_distinct).find_map(usable_key);
 
-        let deleted = |table: &Table| table.columns.iter().find(|it| it.name == DELETED).cloned();
+        let find_marker =
+            |table: &Table| table.columns.iter().find(|it| it.name == DELETED).cloned();
         let side = |table: &Table, columns, deleted| Side {
             engine: table.engine,
             from: table.from.clone(),
@@ -112,8 +117,10 @@ impl Pair {
             filter: None,
             deleted,
         };
-        let marker = deleted(target).filter(|_| deleted(source).is_none());
+        // If the source has a column of that name, it is data and not the sink's marker.
+        let marker = find_marker(target).filter(|_| find_marker(source).is_none());
         let [mut own, copies] = columns;
+        // The sink's conversion rules apply to every column outside the key.
         for (at, ((column, form), (copy, _))) in own.iter_mut().zip(&copies).enumerate() {
             if !key.iter().flatten().any(|part| *part == at) {
                 column.converted = converted(rules, *form, column, copy);
@@ -138,11 +145,13 @@ impl Pair {
                 continue;
             }
 
-            // The token of bytes reads the column itself.
+            // `Form::token` ignores `converted` for binary values, so compare them as text.
             if *form == Form::Binary {
                 *form = Form::Text;
                 *copy_form = Form::Text;
             }
+
+            // Any other mask replaces each value except NULL with the same constant.
             let conversion = Conversion {
                 source: column.kind,
                 target: copy,
@@ -207,10 +216,12 @@ pub(crate) struct Side {
     pub(crate) columns: Vec<(Column, Form)>,
     /// The key, as positions in `columns`. It is empty if the table has no usable key.
     pub(crate) key: Vec<usize>,
-    /// A key that may be hashed. It then orders the rows of this side, but cannot find the other's.
+    /// A key whose columns may be masked with a hash. Such a key divides this side into pages, but
+    /// cannot be used to look up the other side's rows.
     page_key: Vec<usize>,
     /// The condition of the rows that the copy should have.
     filter: Option<String>,
+    /// The column that marks soft-deleted rows, which queries leave out.
     deleted: Option<Column>,
 }
 
@@ -242,12 +253,11 @@ impl Side {
         self.key.len().max(1)
     }
 
-    /// Returns an SQL expression for a hash of a row. Only columns for which `has` returns true are
-    /// included.
+    /// Returns an SQL expression for a hash of a row's columns whose form `includes` accepts.
     ///
     /// The hash has 60 bits, so that the databases can sum hashes without rounding.
-    fn hash(&self, has: fn(Form) -> bool) -> String {
-        let columns = self.columns.iter().filter(|(_, form)| has(*form));
+    fn hash(&self, includes: fn(Form) -> bool) -> String {
+        let columns = self.columns.iter().filter(|(_, form)| includes(*form));
         let tokens = columns.map(|(column, form)| form.token(column)).chain(["''".to_owned()]);
         let engine = self.engine;
         let tokens = joined(tokens, ", ");
@@ -264,6 +274,7 @@ impl Side {
         }
     }
 
+    /// Returns the SQL select list for the key, or for a hash of the row if there is no key.
     fn key_fields(&self) -> String {
         match self.key.is_empty() {
             true => self.hash(Form::is_exact),
@@ -306,6 +317,8 @@ impl Side {
         }
     }
 
+    /// Returns an SQL condition that compares the key columns with `key` in lexicographic order.
+    /// `last` is the operator for the whole comparison, and `strict` is its form without equality.
     fn bound(&self, key: &Key, strict: &str, last: &str) -> String {
         let parts = self.key_columns().zip(key).map(|((it, _), text)| (it.sql(), it.literal(text)));
         let (columns, values): (Vec<_>, Vec<_>) = parts.unzip();
@@ -352,7 +365,7 @@ impl Side {
 
     /// Returns a query that checks whether any row has NULL in a key column, because range scans
     /// would miss such a row. Returns `None` if no key column is nullable.
-    pub(crate) fn null_key(&self) -> Option<String> {
+    pub(crate) fn null_key_query(&self) -> Option<String> {
         let nullable = self.key_columns().filter(|(column, _)| column.is_nullable);
         let any = joined(nullable.map(|(column, _)| format!("{} IS NULL", column.sql())), " OR ");
         (!any.is_empty()).then(|| self.select("1", [any]) + " LIMIT 1")
@@ -366,7 +379,7 @@ impl Side {
             Kind::Enum if at == 0 => format!("CONCAT({})", column.sql()),
             _ => column.sql(),
         });
-        // With a rare condition, one range would otherwise span the whole table.
+        // Ignore the filter. If few rows met it, one range would span the whole table.
         let select = self
             .select_unfiltered(&self.key_fields(), self.conditions(Selection::Range(after, None)));
         format!("{select} ORDER BY {} LIMIT 1 OFFSET {}", joined(order, ", "), rows - 1)
@@ -426,6 +439,6 @@ fn joined(parts: impl Iterator<Item = String>, separator: &str) -> String {
 }
 
 /// Orders keys for the report: integers by value, and everything else as text.
-pub(crate) fn natural(key: &Key) -> Vec<(Option<i128>, String)> {
+pub(crate) fn natural_order(key: &Key) -> Vec<(Option<i128>, String)> {
     key.iter().map(|part| (part.parse().ok(), part.clone())).collect()
 }

@@ -70,18 +70,21 @@ pub(crate) async fn subjects(
 /// Chooses which partitioned tables, partitions and plain tables to compare. `copied` contains the
 /// source tables that have a target table.
 pub(crate) fn choose(tables: &[Listed], copied: &BTreeSet<&TableName>) -> Vec<Subject> {
-    let whole: BTreeSet<_> =
+    let compared_whole: BTreeSet<_> =
         tables.iter().map(|table| &table.name).filter(|name| copied.contains(name)).collect();
     let mut subjects: Vec<Subject> = Vec::new();
     for table in tables {
         let name = table.name.clone();
         let is_copied = copied.contains(&table.name);
-        if table.ancestors.iter().any(|parent| whole.contains(parent))
+        // Skip a table that an ancestor covers, and a partitioned table that is copied only as its
+        // partitions.
+        if table.ancestors.iter().any(|parent| compared_whole.contains(parent))
             || table.is_partitioned && !is_copied
         {
             continue;
         }
 
+        // A selected partition without a copy of its own is compared as part of its ancestor's copy.
         let Some(parent) =
             table.ancestors.iter().find(|parent| !is_copied && copied.contains(parent))
         else {

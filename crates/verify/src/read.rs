@@ -6,7 +6,7 @@ use highwater_database::Fields;
 
 use crate::form::digest;
 use crate::hashed::{self, LocalRead};
-use crate::pair::{Key, Pair, Selection, Side, natural};
+use crate::pair::{Key, Pair, Selection, Side, natural_order};
 use crate::streamed_target::HashedRow;
 use crate::suspect::Row;
 use crate::{Database, Error};
@@ -30,6 +30,7 @@ pub(crate) struct Hashes {
 }
 
 impl Hashes {
+    /// Adds a result row of [`Side::hashes`], whose last field is the hash.
     pub(crate) fn add(&mut self, mut fields: Fields) {
         let hash = digest(fields.pop());
         self.add_hash(texts(&fields), hash);
@@ -103,7 +104,7 @@ pub(crate) fn differing_keys(sides: &[Hashes; 2]) -> Vec<Key> {
     let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
     let mut keys: Vec<Key> =
         keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
-    keys.sort_by_cached_key(natural);
+    keys.sort_by_cached_key(natural_order);
     keys
 }
 
@@ -147,6 +148,7 @@ pub(crate) fn texts(fields: &[Option<String>]) -> Key {
     fields.iter().map(|field| field.clone().unwrap_or_default()).collect()
 }
 
+/// Returns the row count, which is the first field of a checksum query's result.
 pub(crate) fn count(checksum: &[String]) -> u64 {
     checksum.first().and_then(|it| it.parse().ok()).unwrap_or(0)
 }
@@ -181,6 +183,7 @@ pub(crate) async fn look_up(
         .collect())
 }
 
+/// Returns the maximum number of keys in one call of [`look_up`].
 pub(crate) const fn lookup_keys(pair: &Pair) -> usize {
     if pair.sides[0].key.is_empty() { SCAN_KEYS } else { LOOKUP_KEYS }
 }

@@ -76,6 +76,7 @@ impl SourceKey {
                 _ if !column.composite_type.is_empty() => {
                     format!("{}::{}", standard_literal(text), column.composite_type)
                 }
+                // Replace PostgreSQL's escape string with a standard literal.
                 literal if literal.starts_with("E'") => standard_literal(text),
                 literal => literal,
             });
@@ -86,6 +87,7 @@ impl SourceKey {
             } else if condition.len() <= MAX_CONDITION_BYTES {
                 conditions.push((condition, keys));
             } else {
+                // Retry with each half. A single key cannot be split, which leaves `first` empty.
                 let (first, second) = keys.split_at(keys.len() / 2);
                 waiting.extend([second, Some(first).filter(|first| !first.is_empty())?]);
             }
@@ -93,8 +95,8 @@ impl SourceKey {
         Some(conditions)
     }
 
-    /// Returns a key as the source prints it in its change records. Returns `None` for a type whose
-    /// compared text is another one.
+    /// Returns a key as the source prints it in its change records. Returns `None` if a column's
+    /// type is compared in a different text form than it is printed in.
     pub fn printed(&self, key: &[String]) -> Option<Vec<String>> {
         let printed = |(column, text): (&Column, &String)| match column.kind {
             Kind::Integer | Kind::Decimal { .. } | Kind::Text | Kind::Enum | Kind::Binary => {

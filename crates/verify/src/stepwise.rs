@@ -12,11 +12,12 @@ use crate::scan::RangeLimits;
 use crate::suspect::{Observation, Row, Suspect};
 use crate::{CopyOptions, Cursor, Database, DifferenceKind, Engine, Error, Listed, TableName};
 
-/// A shorter time would shrink the ranges of a distant or busy server to little but round trips.
+/// The limits of a range. With a shorter time, round trips to a distant or busy server would make
+/// the ranges tiny.
 const LIMITS: RangeLimits =
     RangeLimits { rows: 10_000, statement_time: Duration::from_millis(400) };
 
-/// The number of rows in which values are sought that the target has no place for.
+/// Number of source rows that are sampled for values of a column that the target lacks.
 const SAMPLE_ROWS: u64 = 10_000;
 
 /// A source table and the name of its copy.
@@ -85,10 +86,10 @@ impl CopiedTable {
         [source, target]: &mut [Database; 2],
         options: &CopyOptions,
     ) -> Result<Matching, Error> {
-        let own = self.subject.describe(source).await?;
-        let from = match options.shapes.of(self.source())?.filter(&own)? {
-            Some(filter) => format!("(SELECT * FROM {} t WHERE {filter})", own.from),
-            None => own.from.clone(),
+        let source_table = self.subject.describe(source).await?;
+        let from = match options.shapes.of(self.source())?.filter(&source_table)? {
+            Some(filter) => format!("(SELECT * FROM {} t WHERE {filter})", source_table.from),
+            None => source_table.from.clone(),
         };
 
         let Some(copy) = target.describe(&self.target).await? else {
@@ -96,10 +97,10 @@ impl CopiedTable {
             return Ok(Matching::Lacking { columns: Vec::new(), has_values: !rows.is_empty() });
         };
 
-        let pair = options.pair(self.source(), &own, &copy)?;
+        let pair = options.pair(self.source(), &source_table, &copy)?;
         if !pair.missing_columns.is_empty() {
             let names: Vec<_> =
-                pair.missing_columns.iter().map(|it| own.engine.quoted(it)).collect();
+                pair.missing_columns.iter().map(|it| source_table.engine.quoted(it)).collect();
             let sql = format!(
                 "SELECT 1 FROM (SELECT {} FROM {from} t LIMIT {SAMPLE_ROWS}) s WHERE {} IS NOT NULL LIMIT 1",
                 names.join(", "),
@@ -109,7 +110,7 @@ impl CopiedTable {
             return Ok(Matching::Lacking { columns: pair.missing_columns, has_values });
         }
 
-        let has_null_key = match pair.sides[1].null_key() {
+        let has_null_key = match pair.sides[1].null_key_query() {
             Some(sql) => !target.rows(&sql).await?.is_empty(),
             None => false,
         };

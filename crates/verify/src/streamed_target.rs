@@ -60,6 +60,8 @@ pub(crate) struct HashedRow {
 }
 
 impl HashedRow {
+    /// Hashes the text of each column. If `has_null_for_unfit` is true, values that the target's
+    /// types cannot hold count as NULL.
     pub(crate) fn new(pair: &Pair, mut fields: Fields, has_null_for_unfit: bool) -> Self {
         let [source, target] = &pair.sides;
         fields.resize(source.columns.len(), None);

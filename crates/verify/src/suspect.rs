@@ -60,6 +60,7 @@ pub(crate) struct Suspect {
 }
 
 impl Suspect {
+    /// Records another read of the source's and the target's rows.
     pub(crate) fn observe(&mut self, rows: [Row; 2], now: Instant) -> Observation {
         let [source, target] = &rows;
         if self.versions.len() >= MAX_VERSIONS {
@@ -77,6 +78,7 @@ impl Suspect {
             if source.aspect(at) == target.aspect(at) {
                 *since = None;
             } else if at >= known || target.aspect(at) != self.rows[1].aspect(at) {
+                // This is the first read of the value, or the target has changed it since.
                 *since = Some(now);
             }
         }
@@ -91,6 +93,7 @@ impl Suspect {
             |at: &usize| self.wrong_since[*at].is_some_and(|since| since + window <= now);
         let wrong: Vec<usize> = (0..self.wrong_since.len()).filter(is_wrong).collect();
         let [source, target] = [0, 1].map(|side| self.rows[side].aspect(0));
+        // Position 0 is the row count, and the columns follow.
         match wrong.first() {
             None => (DifferenceKind::Unsettled, Vec::new()),
             Some(0) if source > target => (DifferenceKind::Missing, Vec::new()),

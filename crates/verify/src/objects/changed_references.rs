@@ -22,6 +22,7 @@ impl Database {
     ) -> Result<Vec<ForeignKey>, Error> {
         let mut extents = BTreeMap::new();
         for (table, extent) in &changes.tables {
+            // If several source tables share one target table, all of its rows count as changed.
             extents.entry(names.of(table)).and_modify(|it| *it = &Extent::Whole).or_insert(extent);
         }
         let mut suspects = Vec::new();
@@ -48,6 +49,8 @@ impl Database {
         {
             return Ok(false);
         }
+
+        // Only the removal of a parent can orphan a row. Look up the rows that refer to its key.
         let Some(Extent::Rows(rows)) = parent else { return Ok(true) };
         let referring = rows.columns.iter().map(|name| reference.referring.get(name).cloned());
         let columns: Option<Vec<_>> = referring.collect();

@@ -103,15 +103,17 @@ impl Counter {
     /// Returns true if this sequence or auto-increment counter in the target corresponds to
     /// `original` in the source.
     fn replaces(&self, original: &Self, names: &TargetNames) -> bool {
-        let feeds = |wanted: &CounterColumn| {
+        let feeds_copy_of = |wanted: &CounterColumn| {
             let table = names.of(&wanted.table);
             let name = names.column(&wanted.table, &wanted.name).to_lowercase();
-            self.columns.iter().any(|own| own.table == table && own.name.to_lowercase() == name)
+            self.columns
+                .iter()
+                .any(|column| column.table == table && column.name.to_lowercase() == name)
         };
         let has_name =
             self.is_sequence && original.is_sequence && self.name == names.of(&original.name);
         (self.increment > 0) == (original.increment > 0)
-            && (has_name || original.columns.iter().any(feeds))
+            && (has_name || original.columns.iter().any(feeds_copy_of))
     }
 
     /// Returns the greatest of `values` for an ascending counter, or the least for a descending
@@ -135,6 +137,8 @@ impl Counter {
     /// Returns the SQL statement that makes `next` the counter's next value.
     fn setting(&self, engine: Engine, next: i128) -> String {
         let name = self.name.quoted(engine);
+        // Only PostgreSQL sequences have bounds. `setval` takes the last used value, unless its third
+        // argument is false.
         let last = next - self.increment;
         match self.bounds {
             Some([low, high]) if (low..=high).contains(&last) => {
@@ -276,7 +280,7 @@ impl Database {
 
     /// Returns the next counter value after all values already stored in the columns that use the
     /// counter. Returns `None` if those columns are empty.
-    async fn after_rows(&mut self, counter: &Counter) -> Result<Option<i128>, Error> {
+    async fn next_after_rows(&mut self, counter: &Counter) -> Result<Option<i128>, Error> {
         let engine = self.engine;
         let mut values = Vec::new();
         let function = if counter.increment > 0 { "MAX" } else { "MIN" };
@@ -305,7 +309,7 @@ pub async fn counter_gaps(
     let (pairs, mut gaps) = pair_counters(source, target, scope).await?;
     for CounterPair { counter, next, source_next } in pairs {
         let wanted = match source_next {
-            None => target.after_rows(&counter).await?,
+            None => target.next_after_rows(&counter).await?,
             wanted => wanted,
         };
         if let Some(wanted) = wanted.filter(|wanted| counter.is_before(next, *wanted)) {
@@ -331,7 +335,7 @@ async fn pair_counters(
     let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
     let tables: Vec<_> = lineages.cloned().collect();
     let copies: Vec<_> = tables.iter().map(|table| names.of(table)).collect();
-    let feeds = |counter: &Counter, tables: &[TableName]| {
+    let feeds_any = |counter: &Counter, tables: &[TableName]| {
         counter.columns.iter().any(|column| tables.contains(&column.table))
     };
     let mut originals = source.counters(&tables).await?;
@@ -342,10 +346,11 @@ async fn pair_counters(
         target.read_sequence(counter).await?;
     }
 
-    originals.retain(|original| original.columns.is_empty() || feeds(original, &tables));
+    originals.retain(|original| original.columns.is_empty() || feeds_any(original, &tables));
     for original in &mut originals {
         source.read_sequence(original).await?;
         if !counters.iter().any(|counter| counter.replaces(original, names)) {
+            // A sequence that no table uses matters only if the whole database is compared.
             let is_needed = is_whole || !original.columns.is_empty();
             gaps.extend(is_needed.then(|| CounterGap::Missing { label: original.label() }));
         } else if original.next.is_none() {
@@ -358,7 +363,7 @@ async fn pair_counters(
     for mut counter in counters {
         let replaced = originals.iter().filter(|original| counter.replaces(original, names));
         let replaced: Vec<_> = replaced.map(|original| original.next).collect();
-        if replaced.is_empty() && !feeds(&counter, &copies) {
+        if replaced.is_empty() && !feeds_any(&counter, &copies) {
             continue;
         }
 

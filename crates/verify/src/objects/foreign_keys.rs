@@ -68,6 +68,9 @@ impl Database {
                 schema_list(engine, tables)
             ),
         };
+
+        // Fields: 0-1 table, 2 constraint, 3-4 parent, 5-6 column and parent column, 7 is validated.
+        // Only PostgreSQL has 8-9, true if the table or parent is not partitioned, and 10, the period.
         let parse = |rows: &[Vec<String>]| {
             let first = &rows[0];
             let table = name_at(first, 0);
@@ -80,18 +83,19 @@ impl Database {
                     name.quoted(engine)
                 )
             };
+
             let mut columns = Vec::new();
             let mut equalities = Vec::new();
             let mut coverage = String::new();
             for row in rows {
                 let column = format!("c.{}", engine.quoted(text(row, 5)));
-                let other = format!("p.{}", engine.quoted(text(row, 6)));
+                let parent_column = format!("p.{}", engine.quoted(text(row, 6)));
                 if text(row, 10) == "t" {
                     // Several rows of the parent can cover the period together.
-                    equalities.push(format!("{other} && {column}"));
-                    coverage = format!(" HAVING range_agg({other}) @> {column}");
+                    equalities.push(format!("{parent_column} && {column}"));
+                    coverage = format!(" HAVING range_agg({parent_column}) @> {column}");
                 } else {
-                    equalities.push(format!("{other} = {column}"));
+                    equalities.push(format!("{parent_column} = {column}"));
                 }
                 columns.push(column);
             }
@@ -112,6 +116,7 @@ impl Database {
             let referring = if coverage.is_empty() { referring.collect() } else { BTreeMap::new() };
             Reference { key, referring }
         };
+
         let rows = self.rows(&sql).await?;
         let keys = rows.chunk_by(|left, right| left.get(..3) == right.get(..3)).map(parse);
         Ok(keys

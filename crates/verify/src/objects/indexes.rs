@@ -26,6 +26,7 @@ impl Index {
 
     /// Returns true if this index serves the queries of `wanted` and enforces its constraint.
     fn covers(&self, wanted: &Self, is_same_engine: bool) -> bool {
+        // Uniqueness needs the same columns in any order. A lookup needs them as a prefix.
         let has_key = match wanted.is_unique {
             true => {
                 self.is_unique
@@ -45,7 +46,7 @@ impl Index {
         self.name.ends_with(&wanted.name)
             && self.is_unique == wanted.is_unique
             && self.columns.len() == wanted.columns.len()
-            && parts.all(|(own, column)| own.is_empty() || own == column)
+            && parts.all(|(indexed, column)| indexed.is_empty() || indexed == column)
     }
 }
 
@@ -54,7 +55,7 @@ impl Database {
         let engine = self.engine;
         let name = table.quoted(self.engine);
         // The positions of the index name, the "not unique" flag, the column and the method.
-        let (sql, [index, repeats, column, method]) = match engine {
+        let (sql, [index, non_unique, column, method]) = match engine {
             Engine::MySql => (format!("SHOW INDEX FROM {name}"), [2, 1, 4, 10]),
             Engine::Postgres => {
                 let sql = format!(
@@ -72,7 +73,7 @@ impl Database {
         };
         let parse = |rows: &[Vec<String>]| Index {
             name: text(&rows[0], index).to_owned(),
-            is_unique: text(&rows[0], repeats) == "0",
+            is_unique: text(&rows[0], non_unique) == "0",
             method: Some(text(&rows[0], method).to_lowercase())
                 .filter(|method| method != "btree" && method != "hash")
                 .unwrap_or_default(),
@@ -92,18 +93,19 @@ impl Database {
 
 /// Returns a message for each index of a source table that its target table lacks. Indexes on
 /// columns that were deliberately left out are ignored.
-pub(super) async fn lacking(
+pub(super) async fn missing_indexes(
     source: &mut Database,
     target: &mut Database,
     reports: &[TableReport],
     shapes: &CopyShapes,
 ) -> Result<Vec<String>, Error> {
-    let mut sentences = Vec::new();
+    let mut messages = Vec::new();
     let is_same_engine = source.engine == target.engine;
     for report in reports.iter().filter(|report| !report.is_missing && report.error.is_none()) {
         let existing = target.indexes(&report.target).await?;
         let shape = shapes.of(&report.source)?;
         for mut index in source.indexes(&report.source).await? {
+            // Also skip an index with an expression or a predicate if the copy's columns are reshaped.
             let mut ignored = report.ignored_columns.iter();
             if ignored.any(|column| index.columns.contains(&column.to_lowercase()))
                 || shape.changes_columns() && !index.is_plain()
@@ -118,7 +120,7 @@ pub(super) async fn lacking(
                 continue;
             }
             let parts = index.columns.iter().map(|name| if name.is_empty() { "…" } else { name });
-            sentences.push(format!(
+            messages.push(format!(
                 "{} lacks the {}index {} ({})",
                 report.target,
                 if index.is_unique { "unique " } else { "" },
@@ -127,7 +129,7 @@ pub(super) async fn lacking(
             ));
         }
     }
-    Ok(sentences)
+    Ok(messages)
 }
 
 #[cfg(test)]

@@ -133,11 +133,13 @@ impl Database {
         let is_copied = |row: &&Vec<String>| {
             let name = name_at(row, 0);
             scope.tables.iter().find(|table| table.name == name).is_some_and(|table| {
-                !table.ancestors.iter().chain([&name]).any(|own| is_hidden(own, text(row, 2)))
+                !table.ancestors.iter().chain([&name]).any(|level| is_hidden(level, text(row, 2)))
             })
         };
         let referring = self.rows(REFERRING_COLUMNS).await?;
         let copied: Vec<_> = referring.iter().filter(is_copied).collect();
+        // Select all objects if every column that can refer to one is copied. If there is no such
+        // column, that applies only when the whole database is in scope.
         if copied.len() == referring.len() && (scope.is_whole || !copied.is_empty()) {
             return Ok(all);
         }
@@ -165,7 +167,8 @@ pub(super) async fn differences(
 ) -> Result<Vec<String>, Error> {
     let is_hidden = |table: &TableName, column: &str| {
         reports.iter().any(|report| {
-            report.source == *table && report.ignored_columns.iter().any(|own| own == column)
+            report.source == *table
+                && report.ignored_columns.iter().any(|ignored| ignored == column)
         })
     };
     let selection = source.select_large_objects(scope, is_hidden).await?;

@@ -86,18 +86,18 @@ pub async fn notes(
     let checks = [
         (NoteKind::Column, Ok(columns.collect())),
         (NoteKind::Parent, missing_parents(source, target, scope, reports).await),
-        (NoteKind::Index, indexes::lacking(source, target, reports, &options.shapes).await),
+        (NoteKind::Index, indexes::missing_indexes(source, target, reports, &options.shapes).await),
         (NoteKind::Sequence, gaps.map(|gaps| gaps.iter().map(ToString::to_string).collect())),
         (NoteKind::LargeObject, large_objects::differences(source, target, scope, reports).await),
     ];
     let mut notes = Vec::new();
     for (kind, check) in checks {
-        let sentences = match check {
-            Ok(sentences) => sentences,
+        let messages = match check {
+            Ok(messages) => messages,
             Err(error) if error.cause == Cause::Connection => return Err(error),
             Err(error) => vec![format!("not compared: {}", error.what)],
         };
-        notes.extend(sentences.into_iter().map(|what| Note { kind, what }));
+        notes.extend(messages.into_iter().map(|what| Note { kind, what }));
     }
     Ok(notes)
 }
@@ -127,18 +127,18 @@ async fn missing_parents(
         let mut lineage = table.ancestors.iter().chain([&table.name]);
         table.is_partitioned && !lineage.any(|name| compared.contains(name))
     };
-    let lacks = |table: &Listed| {
+    let describe_missing = |table: &Listed| {
         format!("the target lacks the partitioned table {}", names.of(&table.name))
     };
-    let mut sentences: Vec<_> = tables.iter().filter(is_missing).map(lacks).collect();
+    let mut messages: Vec<_> = tables.iter().filter(is_missing).map(describe_missing).collect();
     let inherited = target.inheritance().await?;
     for [child, parent] in source.inheritance().await? {
         let copies = [names.of(&child), names.of(&parent)];
         if compared.contains(&child) && compared.contains(&parent) && !inherited.contains(&copies) {
-            sentences.push(format!("{} does not inherit from {}", copies[0], copies[1]));
+            messages.push(format!("{} does not inherit from {}", copies[0], copies[1]));
         }
     }
-    Ok(sentences)
+    Ok(messages)
 }
 
 impl Database {

@@ -18,7 +18,7 @@ use crate::{CopyOptions, Engine, Error, TableName};
 /// The number of rows in one page of a table that is read whole.
 const PAGE_ROWS: usize = 10_000;
 
-/// The number of rows in which values are sought that the target has no place for.
+/// Number of source rows that are sampled for values of a table or column that the target lacks.
 const SAMPLE_ROWS: usize = 1_000;
 
 /// A source and its copy.
@@ -85,7 +85,7 @@ impl RowSides<'_> {
     ) -> Result<Option<Pair>, Error> {
         let layout = self.source.layout(name).await?;
         let shape = self.options.shapes.of(name)?;
-        let names = layout.columns.iter().map(|own| shape.copy_name(&own.name));
+        let names = layout.columns.iter().map(|column| shape.copy_name(&column.name));
         let copy = match &mut self.target {
             RowTarget::Database(target) => {
                 (target.describe(copy).await?).map(|it| it.with_names_of(names))
@@ -93,9 +93,10 @@ impl RowSides<'_> {
             RowTarget::Streamed(target) => target.columns(name)?.map(definition),
         };
         let Some(copy) = copy else { return Ok(None) };
-        let mut pair = self.matched(name, layout, &copy, shape)?;
+        let mut pair = self.match_columns(name, layout, &copy, shape)?;
+        // If the target has NULL in a key column, compare the table as one without a key.
         if let (RowTarget::Database(target), Some(sql)) =
-            (&mut self.target, pair.sides[1].null_key())
+            (&mut self.target, pair.sides[1].null_key_query())
             && !target.rows(&sql).await?.is_empty()
         {
             pair.sides.iter_mut().for_each(|side| side.key.clear());
@@ -103,7 +104,8 @@ impl RowSides<'_> {
         Ok(Some(pair))
     }
 
-    fn matched(
+    /// Pairs the source's columns with the copy's, and records those that cannot be compared.
+    fn match_columns(
         &mut self,
         name: &TableName,
         layout: ReadLayout,
@@ -138,8 +140,8 @@ impl RowSides<'_> {
         }
 
         let keys = vec![layout.key];
-        let own = Table { engine: Engine::Postgres, from: String::new(), columns, keys };
-        Pair::new(&own, copy, self.options.rules, shape, |column| hidden.contains(column))
+        let source_table = Table { engine: Engine::Postgres, from: String::new(), columns, keys };
+        Pair::new(&source_table, copy, self.options.rules, shape, |column| hidden.contains(column))
     }
 
     /// Returns true if the table's first rows have a value in one of `columns`. Without columns,
@@ -295,10 +297,11 @@ impl RowSides<'_> {
         let positions: HashMap<&Key, usize> = keys.iter().zip(0..).collect();
         let mut rows = vec![<[Row; 2]>::default(); keys.len()];
         let mut unread = HashMap::new();
+        // A collation can also match a key of another batch, so count a row only in its own batch.
         let mut add = |row: HashedRow, skipped: &[usize], batch: Option<usize>| {
             let found = positions.get(&row.key).copied();
             if let Some(at) = found.filter(|at| batch.is_none_or(|it| at / LOOKUP_KEYS == it)) {
-                rows[at][0].add(&without(row.digests, skipped), &row.label);
+                rows[at][0].add(&zero_digests(row.digests, skipped), &row.label);
                 unread.insert(at, skipped.to_vec());
             }
         };
@@ -314,7 +317,7 @@ impl RowSides<'_> {
         let add = |row: HashedRow| {
             if let Some(at) = positions.get(&row.key) {
                 let skipped = unread.get(at).map_or(&[][..], Vec::as_slice);
-                rows[*at][1].add(&without(row.digests, skipped), &row.label);
+                rows[*at][1].add(&zero_digests(row.digests, skipped), &row.label);
             }
         };
         self.read_target(table, Some(keys), add).await?;
@@ -341,7 +344,7 @@ fn meets_condition(
 }
 
 /// Gives the columns at `skipped` the same digest on both sides.
-fn without(mut digests: Vec<u64>, skipped: &[usize]) -> Vec<u64> {
+fn zero_digests(mut digests: Vec<u64>, skipped: &[usize]) -> Vec<u64> {
     for (at, digest) in digests.iter_mut().enumerate() {
         if skipped.contains(&at) {
             *digest = 0;

@@ -15,7 +15,7 @@ const MAX_TIME_DIGITS: usize = 6;
 /// Larger than the exponent of any double, and small enough to spell out.
 const MAX_EXPONENT: i64 = 400;
 
-/// The way from a source's column to its copy.
+/// The conversion of a source column's values into those of its target column.
 #[derive(Clone, Copy)]
 pub(crate) struct Conversion<'a> {
     pub(crate) source: Kind,
@@ -40,13 +40,13 @@ impl Conversion<'_> {
 
         match self.target.kind {
             Kind::Boolean | Kind::Integer | Kind::Decimal { .. } | Kind::Float { .. } => {
-                self.number(text)
+                self.convert_number(text)
             }
-            Kind::Bits(width) => match self.number(text)? {
+            Kind::Bits(width) => match self.convert_number(text)? {
                 text if self.source == Kind::Text => Some(text),
                 text => Some(text.parse().map_or(text, |bits: u64| format!("{bits:0width$b}"))),
             },
-            Kind::Temporal { .. } | Kind::Zoned => self.time(&text),
+            Kind::Temporal { .. } | Kind::Zoned => self.convert_time(&text),
             Kind::Binary if !text.starts_with("\\x") => {
                 Some(text.bytes().fold("\\x".to_owned(), |hex, it| hex + &format!("{it:02x}")))
             }
@@ -60,13 +60,13 @@ impl Conversion<'_> {
         }
     }
 
-    fn number(self, text: String) -> Option<String> {
+    fn convert_number(self, text: String) -> Option<String> {
         let text = match text.as_str() {
             "true" => "1".to_owned(),
             "false" => "0".to_owned(),
             _ => text,
         };
-        let Some(mut number) = Decimal::parse(&text) else { return self.not_finite(text) };
+        let Some(mut number) = Decimal::parse(&text) else { return self.convert_non_finite(text) };
         if self.target.kind == Kind::Boolean && self.rules.tinyint_as_boolean {
             return Some(u8::from(!number.digits.is_empty()).to_string());
         }
@@ -84,7 +84,7 @@ impl Conversion<'_> {
         Some(number.text())
     }
 
-    fn not_finite(self, text: String) -> Option<String> {
+    fn convert_non_finite(self, text: String) -> Option<String> {
         let float = text.parse::<f64>().ok().filter(|float| !float.is_finite());
         let (Some(float), Engine::MySql) = (float, self.target.engine) else { return Some(text) };
         let extreme = match (self.target.kind, self.target.digits) {
@@ -100,7 +100,7 @@ impl Conversion<'_> {
         }
     }
 
-    fn time(self, text: &str) -> Option<String> {
+    fn convert_time(self, text: &str) -> Option<String> {
         let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |time| (time, " BC"));
         let is_date = self.target.type_name == "date";
         let has_date = text.get(4..5) == Some("-");
@@ -132,6 +132,7 @@ impl Conversion<'_> {
             time.truncate(kept.trim_end_matches('0').trim_end_matches('.').len());
         }
 
+        // A date column drops a time of midnight, and a timestamp column adds it to a bare date.
         match time.strip_suffix(" 00:00:00") {
             Some(day) if is_date => time.truncate(day.len()),
             None if has_date && !is_date && !time.contains(':') => time.push_str(" 00:00:00"),
@@ -147,12 +148,14 @@ fn in_utc(text: &str, era: &'static str) -> Option<(String, &'static str)> {
     let (local, offset) = text.split_at(clock + text[clock..].find(['+', '-', 'Z'])?);
     let parts = offset[1..].split(':').filter(|part| !part.is_empty()).zip([3600, 60, 1]);
     let seconds = parts.map(|(part, unit)| Some(i64::from(part.parse::<u8>().ok()?) * unit));
+    // The sign is reversed, because this is the shift from local time to UTC.
     let seconds = seconds.sum::<Option<i64>>()? * if offset.starts_with('-') { 1 } else { -1 };
     if seconds == 0 {
         return Some((local.replacen('T', " ", 1), era));
     }
     let mut local: DateTime = local.parse().ok()?;
     if !era.is_empty() {
+        // 1 BC is the year 0.
         local = local.with().year(1 - local.year()).build().ok()?;
     }
     let utc = local.checked_add(SignedDuration::from_secs(seconds)).ok()?;
@@ -198,6 +201,7 @@ impl Decimal {
         self.digits.truncate(kept.unwrap_or(0));
         self.exponent = -scale;
         if rounds_up {
+            // Carry: trailing nines become zeros, which the exponent represents.
             while self.digits.pop_if(|digit| *digit == b'9').is_some() {
                 self.exponent += 1;
             }

@@ -99,8 +99,9 @@ pub async fn compare_copy(
 }
 
 /// A table that is being scanned, or that has differing keys left to recheck.
-struct Open {
+struct OpenTable {
     pair: Rc<Pair>,
+    /// The keys whose rows have differed so far, but may only be lagging.
     suspects: HashMap<Key, Suspect>,
     /// The keys whose differences have already been reported. Key ranges can overlap in one of the
     /// databases, so a scan can find a key again.
@@ -136,6 +137,7 @@ impl Sides for [Database; 2] {
     }
 }
 
+/// The state of a comparison. In its methods, `at` is the index of a table in `reports`.
 struct Comparison<'a, D> {
     databases: D,
     options: &'a Options,
@@ -147,7 +149,7 @@ struct Comparison<'a, D> {
     reports: Vec<TableReport>,
     /// The tables that are being scanned or have differing keys left to recheck, by their index in
     /// `reports`.
-    open: BTreeMap<usize, Open>,
+    open: BTreeMap<usize, OpenTable>,
 }
 
 impl<D: Sides> Comparison<'_, D> {
@@ -175,15 +177,15 @@ impl<D: Sides> Comparison<'_, D> {
         self.reports[at].ignored_columns.clone_from(&pair.ignored_columns);
         let pair = Rc::new(pair);
         let (suspects, reported) = Default::default();
-        self.open.insert(at, Open { pair: Rc::clone(&pair), suspects, reported });
+        self.open.insert(at, OpenTable { pair: Rc::clone(&pair), suspects, reported });
         pair
     }
 
     /// Returns false if `pair` is final. Otherwise pauses, because replication may still create the
     /// missing table or column.
     async fn waits_for_columns(&mut self, at: usize, pair: Option<&Pair>) -> bool {
-        let is_whole = pair.is_some_and(|pair| pair.missing_columns.is_empty());
-        if is_whole || self.began.elapsed() >= self.options.recheck {
+        let is_complete = pair.is_some_and(|pair| pair.missing_columns.is_empty());
+        if is_complete || self.began.elapsed() >= self.options.recheck {
             return false;
         }
         let target = &self.reports[at].target;
@@ -210,8 +212,9 @@ impl<D: Sides> Comparison<'_, D> {
                 }
             }
 
-            let cells =
-                |it: &Open| it.suspects.len() * (it.pair.sides[0].columns.len() + SUSPECT_OVERHEAD);
+            let cells = |it: &OpenTable| {
+                it.suspects.len() * (it.pair.sides[0].columns.len() + SUSPECT_OVERHEAD)
+            };
             if self.open.values().map(cells).sum::<usize>() >= MAX_SUSPECT_CELLS {
                 self.settle().await?;
                 self.reports[at].is_abandoned =
@@ -231,10 +234,10 @@ impl Comparison<'_, [Database; 2]> {
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         loop {
             let [source, target] = &mut self.databases;
-            let own = self.subjects[at].describe(source).await?;
+            let source_table = self.subjects[at].describe(source).await?;
             let copy = target.describe(&self.reports[at].target).await?;
             let pair = copy
-                .map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy))
+                .map(|copy| self.copy_options.pair(&self.subjects[at].name, &source_table, &copy))
                 .transpose()?;
             if !self.waits_for_columns(at, pair.as_ref()).await {
                 return Ok(pair);
@@ -247,7 +250,8 @@ impl Comparison<'_, [Database; 2]> {
             self.reports[at].is_missing = true;
             return Ok(());
         };
-        if let Some(sql) = pair.sides[1].null_key()
+        // If the target has NULL in a key column, compare the table as one without a key.
+        if let Some(sql) = pair.sides[1].null_key_query()
             && !self.databases[1].rows(&sql).await?.is_empty()
         {
             pair.sides.iter_mut().for_each(|side| side.key.clear());
@@ -323,13 +327,15 @@ impl Comparison<'_, [Database; 2]> {
     /// buckets' checksums. Each query scans the whole table.
     async fn scan_buckets(&mut self, at: usize, pair: &Pair) -> Result<(), Error> {
         (self.progress)(&format!("comparing {}, which has no key", self.reports[at].source));
-        let keep = |sums: &mut BTreeMap<String, Vec<String>>, row: Fields| {
+        let add_bucket = |sums: &mut BTreeMap<String, Vec<String>>, row: Fields| {
             sums.extend(
                 texts(&row).split_first().map(|(bucket, sum)| (bucket.clone(), sum.to_vec())),
             );
         };
-        let sums = both(&mut self.databases, pair, Side::bucket_checksums, keep).await?;
+        let sums = both(&mut self.databases, pair, Side::bucket_checksums, add_bucket).await?;
         self.reports[at].rows = sums[0].values().map(|sum| count(sum)).sum();
+
+        // Fetch the row hashes of the buckets that differ, in batches of about `SCAN_ROWS` rows.
         let buckets: BTreeSet<&String> = sums.iter().flat_map(BTreeMap::keys).collect();
         let mut buckets =
             buckets.into_iter().filter(|it| sums[0].get(*it) != sums[1].get(*it)).peekable();

@@ -21,7 +21,7 @@ use crate::{ComparedRange, CopyOptions, Database, Error, RowSource, RowTarget};
 const LIMITS: RangeLimits = RangeLimits { rows: 1_000, statement_time: Duration::from_secs(2) };
 
 /// The most keys outside a page that the target may list for its range.
-const MAX_STRANGERS: u64 = 100;
+const MAX_EXTRA_KEYS: u64 = 100;
 
 /// The sessions and the table of one page.
 pub(crate) struct PageScan<'a> {
@@ -87,6 +87,7 @@ impl PageScan<'_> {
         };
         self.sides().read_target(table, Some(&keys), subtract).await?;
         let mut differing: BTreeSet<_> = keys.into_iter().filter(|it| balances[it] != 0).collect();
+
         let last = match (next, last) {
             (None, _) => None,
             (Some(next), Some(last)) => {
@@ -99,15 +100,18 @@ impl PageScan<'_> {
                 Some(Key::new())
             }
         };
+
+        // Look for extra rows: list the target's keys in the page's range. If there are too many,
+        // leave them to the second scan.
         if !self.allows_extra && !cursor.has_unread && last.as_ref().is_none_or(|it| !it.is_empty())
         {
             let after = cursor.after.as_ref().filter(|key| !key.is_empty());
-            let limit = balances.len() as u64 + MAX_STRANGERS;
+            let limit = balances.len() as u64 + MAX_EXTRA_KEYS;
             let sql = table.pair.sides[1].keys(Selection::Range(after, last.as_ref()), limit);
             let mut listed = self.target.rows(&sql).await?;
-            let is_cut = listed.len() as u64 >= limit;
+            let is_truncated = listed.len() as u64 >= limit;
             listed.retain(|key| !balances.contains_key(key));
-            cursor.has_unread = is_cut || listed.len() as u64 > MAX_STRANGERS;
+            cursor.has_unread = is_truncated || listed.len() as u64 > MAX_EXTRA_KEYS;
             differing.extend(listed.into_iter().filter(|_| !cursor.has_unread));
         }
         Ok((differing.into_iter().collect(), last))

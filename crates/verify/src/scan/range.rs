@@ -104,6 +104,7 @@ impl Cursor {
         pair: &Pair,
         limits: RangeLimits,
     ) -> Result<Range, Error> {
+        // The leading side chooses the bounds of the range: 0 is the source, and 1 the target.
         let lead = usize::from(self.is_target_leading);
         self.shrink_to(limits.rows);
         for replans in 0..=MAX_REPLANS {
@@ -116,6 +117,7 @@ impl Cursor {
             let after = self.after.clone();
             let range = Selection::Range(after.as_ref(), last.as_ref());
             let began = Instant::now();
+            // Read at most twice the planned rows, and double that limit with each attempt.
             let limit = self.rows << (replans + 1);
             let sums = checksums(databases, pair, range, limit).await?;
             self.adapt(began.elapsed(), limits);
@@ -127,6 +129,7 @@ impl Cursor {
                     false => both_hashes(databases, pair, range, limit).await,
                     true => hashes_by_key(databases, pair, lead, (range, limit)).await,
                 }?;
+                // The range has outgrown the limit since its bounds were chosen. Choose them again.
                 if sides[lead].rows >= limit {
                     continue;
                 }
@@ -139,6 +142,7 @@ impl Cursor {
         Err(databases[lead].session.unusable("the key does not divide the table into ranges"))
     }
 
+    /// Halves or doubles the size of the next range, according to the duration of the last one.
     pub(super) fn adapt(&mut self, took: Duration, limits: RangeLimits) {
         if took > limits.statement_time {
             self.shrink_to(self.rows / 2);
@@ -148,7 +152,8 @@ impl Cursor {
         }
     }
 
-    /// Returns true if the scan has ended.
+    /// Moves past the range that ends at `last`, and returns true if the scan has ended. At the end
+    /// of the source's scan, starts the target's scan if that is needed.
     pub(super) fn move_past(&mut self, last: Option<Key>) -> bool {
         self.after = last;
         if self.after.is_none() && self.has_unread && !self.is_target_leading {

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use highwater_database::Fields;
 
-use super::{Comparison, Open, Sides};
+use super::{Comparison, OpenTable, Sides};
 use crate::internal::WAITING_STEP;
-use crate::pair::{Key, natural};
+use crate::pair::{Key, natural_order};
 use crate::suspect::{Observation, Suspect};
 use crate::{Difference, DifferenceKind, Error};
 
@@ -23,7 +23,7 @@ impl<D: Sides> Comparison<'_, D> {
     async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
         let mut observed = Vec::new();
         let mut failures = Vec::new();
-        for (at, Open { pair, suspects, .. }) in &mut self.open {
+        for (at, OpenTable { pair, suspects, .. }) in &mut self.open {
             let keys: Vec<Key> = suspects.keys().cloned().collect();
             for keys in keys.chunks(D::batch_keys(pair)) {
                 let rows = match self.databases.look_up(*at, pair, keys).await {
@@ -58,20 +58,20 @@ impl<D: Sides> Comparison<'_, D> {
     pub(super) async fn settle(&mut self) -> Result<(), Error> {
         let window = self.options.recheck;
         let began = Instant::now();
-        let mut caught_up = began;
+        let mut last_match = began;
         let mut pause = MIN_PAUSE;
-        while let left @ 1.. = self.suspects().count() {
-            (self.progress)(&format!("rechecking {left} keys that may only be lagging"));
-            let round = Instant::now();
+        while let remaining @ 1.. = self.suspects().count() {
+            (self.progress)(&format!("rechecking {remaining} keys that may only be lagging"));
+            let round_start = Instant::now();
             let observed = self.recheck().await?;
             let now = Instant::now();
-            caught_up = if observed.contains(&Observation::Equal) { now } else { caught_up };
-            let quiet = round.saturating_duration_since(caught_up);
-            // A value that arrived late in the first window needs a second one.
+            last_match = if observed.contains(&Observation::Equal) { now } else { last_match };
+            let time_without_match = round_start.saturating_duration_since(last_match);
+            // A target value that changed during the first window needs a second one to count as lasting.
             let is_decided = |it: &Suspect| it.verdict(window, now).0 != DifferenceKind::Unsettled;
             let needed = if self.suspects().all(is_decided) { window } else { window * 2 };
-            if quiet >= needed || round >= began + window * MAX_WINDOWS {
-                self.conclude(now, quiet < window);
+            if time_without_match >= needed || round_start >= began + window * MAX_WINDOWS {
+                self.conclude(now, time_without_match < window);
             }
 
             let is_changing = observed.contains(&Observation::Changing);
@@ -81,7 +81,7 @@ impl<D: Sides> Comparison<'_, D> {
                 (self.progress)(&format!("{WAITING_STEP}: a difference must last {seconds} s"));
 
                 // Rechecks keep a connection busy for at most a third of the time.
-                tokio::time::sleep(pause.max((now - round) * 2).min(window)).await;
+                tokio::time::sleep(pause.max((now - round_start) * 2).min(window)).await;
             }
         }
         Ok(())
@@ -90,11 +90,11 @@ impl<D: Sides> Comparison<'_, D> {
     /// Adds every key that still differs to its table's report. If `is_catching_up` is true, all
     /// are reported as `Unsettled`, because any difference may be replication lag.
     fn conclude(&mut self, now: Instant, is_catching_up: bool) {
-        for (at, Open { pair, suspects, reported }) in &mut self.open {
+        for (at, OpenTable { pair, suspects, reported }) in &mut self.open {
             let side = &pair.sides[0];
             let report = &mut self.reports[*at];
             let mut suspects: Vec<_> = suspects.drain().collect();
-            suspects.sort_by_cached_key(|(key, _)| natural(key));
+            suspects.sort_by_cached_key(|(key, _)| natural_order(key));
             for (key, suspect) in suspects {
                 let (verdict, mut columns) = match is_catching_up {
                     true => (DifferenceKind::Unsettled, Vec::new()),

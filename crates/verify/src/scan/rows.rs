@@ -36,7 +36,7 @@ pub async fn compare_rows<'a>(
     let reports = names.iter().zip(copies).map(|(name, copy)| TableReport::new(name.clone(), copy));
     let mut run = Comparison {
         reports: reports.collect(),
-        databases: Tables { sides, sizes: vec![0; names.len()], names },
+        databases: RowTables { sides, sizes: vec![0; names.len()], names },
         options: &options.base,
         copy_options: options,
         progress,
@@ -52,7 +52,7 @@ pub async fn compare_rows<'a>(
     Ok(run.reports)
 }
 
-struct Tables<'a> {
+struct RowTables<'a> {
     sides: RowSides<'a>,
     /// The source table of each report.
     names: Vec<TableName>,
@@ -60,7 +60,7 @@ struct Tables<'a> {
     sizes: Vec<u64>,
 }
 
-impl Sides for Tables<'_> {
+impl Sides for RowTables<'_> {
     fn batch_keys(_: &Pair) -> usize {
         SCAN_KEYS
     }
@@ -71,12 +71,13 @@ impl Sides for Tables<'_> {
         pair: &Pair,
         keys: &[Key],
     ) -> Result<Vec<[Row; 2]>, Error> {
+        // Read the whole table if that costs less than looking up each key.
         let scans = keys.len() > LOOKUP_KEYS && keys.len() as u64 * LOOKUP_COST > self.sizes[at];
         self.sides.look_up(RowMatch { name: &self.names[at], pair }, keys, scans).await
     }
 }
 
-impl Comparison<'_, Tables<'_>> {
+impl Comparison<'_, RowTables<'_>> {
     async fn scan(&mut self, at: usize) -> Result<(), Error> {
         let name = self.reports[at].source.clone();
         let copy = self.reports[at].target.clone();

@@ -9,7 +9,7 @@ use crate::read::Hashes;
 use crate::streamed_target::HashedRow;
 use crate::{Cause, Error};
 
-/// Memory holds the keys of one part at a time.
+/// Number of temporary files. Only the keys of one file are loaded at a time.
 const PARTS: usize = 256;
 
 /// The rows of both sides, divided by the hash of their keys.
@@ -44,7 +44,7 @@ impl Spill {
     /// Returns `None` after the last part.
     pub(super) fn differing(&mut self, wanted: usize) -> Result<Option<[Hashes; 2]>, Error> {
         if let Some(error) = &self.failure {
-            return Err(unusable(error));
+            return Err(temp_file_error(error));
         }
         if self.parts.is_empty() {
             return Ok(None);
@@ -55,7 +55,7 @@ impl Spill {
             && let Some(part) = self.parts.pop()
         {
             let Some(file) = part else { continue };
-            let sides = read(file).map_err(|error| unusable(&error))?;
+            let sides = read(file).map_err(|error| temp_file_error(&error))?;
             for (side, found) in differing.iter_mut().enumerate() {
                 let own = &sides[side].sums;
                 let other = &sides[1 - side].sums;
@@ -80,7 +80,7 @@ fn read(file: BufWriter<File>) -> io::Result<[Hashes; 2]> {
     Ok(sides)
 }
 
-fn unusable(error: &io::Error) -> Error {
+fn temp_file_error(error: &io::Error) -> Error {
     let what =
         format!("a temporary file cannot be used: {error}; set TMPDIR to a folder with free space");
     Error { cause: Cause::Statement, code: "VERIFY_INCOMPLETE", what }

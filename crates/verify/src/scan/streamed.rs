@@ -123,10 +123,10 @@ impl Sides for Streams<'_> {
 impl Comparison<'_, Streams<'_>> {
     async fn scan(&mut self, at: usize) -> Result<(), Error> {
         let pair = loop {
-            let own = self.subjects[at].describe(&mut self.databases.source).await?;
+            let source_table = self.subjects[at].describe(&mut self.databases.source).await?;
             let copy = self.databases.target.columns(&self.reports[at].source)?.map(definition);
             let pair = copy
-                .map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy))
+                .map(|copy| self.copy_options.pair(&self.subjects[at].name, &source_table, &copy))
                 .transpose()?;
             if !self.waits_for_columns(at, pair.as_ref()).await {
                 break pair;

@@ -1,8 +1,9 @@
 //! Applies a destination's `where`, `columns`, `mask` and `rename` to the source's side of a comparison.
 //! No I/O.
 //!
-//! A database evaluates the condition, which `condition` prints, and the constant masks. Hashes are
-//! computed in this process, because a key in a statement would reach the database's logs.
+//! These rules are a table's *shape*. The database evaluates the row condition and the constant
+//! masks. Hashes are computed in this process, because the secret mask key would otherwise appear in
+//! a statement, and so in the database's logs.
 
 mod condition;
 
@@ -62,6 +63,7 @@ fn inapplicable(error: &ShapeError) -> Error {
 #[derive(Clone, Default)]
 pub(crate) struct ComparedShape {
     shape: Option<Arc<TableShape>>,
+    /// Whether the secret key of the mask `hash` is unavailable.
     lacks_key: bool,
 }
 

@@ -8,8 +8,8 @@ use crate::{Database, Engine, Error, TableName};
 /// A skip uses at most this fraction of the values that a counter has left.
 const SPARE_DIVISOR: i128 = 10;
 
-/// The values by which an auto-increment counter may trail. It follows the rows by itself, and its
-/// change locks the table.
+/// Number of values by which an auto-increment counter may be behind. Inserted rows advance it
+/// anyway, and setting it locks the table.
 const TOLERATED_LAG: i128 = 100;
 
 impl Database {
@@ -26,14 +26,14 @@ impl Database {
         for CounterPair { counter, next, source_next } in pairs {
             let Some(source_next) = source_next else { continue };
             let bounds = self.counter_bounds(&counter).await?;
-            let wanted = skipped(&counter, source_next, bounds, margin);
-            let least = if counter.is_sequence {
+            let wanted = skip_ahead(&counter, source_next, bounds, margin);
+            let min_next = if counter.is_sequence {
                 source_next.midpoint(wanted)
             } else {
                 source_next - TOLERATED_LAG
             };
 
-            if counter.is_before(next, least) && !counter.rebuilds_table {
+            if counter.is_before(next, min_next) && !counter.rebuilds_table {
                 gaps.push(counter.gap(self.engine, next, wanted));
             }
         }
@@ -59,6 +59,7 @@ impl Database {
                 continue;
             };
 
+            // A counter without columns may be used by any table, so it needs the whole database in scope.
             let is_shared = counter.columns.iter().any(|column| !copies.contains(&column.table));
             if is_shared || counter.columns.is_empty() && !scope.is_whole {
                 continue;
@@ -98,13 +99,15 @@ impl Database {
                 continue;
             };
 
-            // An application has supplied a value that the counter cannot reach.
             let bounds = self.counter_bounds(&counter).await?;
-            let after_rows = self.after_rows(&counter).await?;
-            let after_rows = after_rows.filter(|value| (bounds[0]..=bounds[1]).contains(value));
-            let unused = counter.furthest(after_rows.into_iter().chain([next])).unwrap_or(next);
+            let next_after_rows = self.next_after_rows(&counter).await?;
+            // Ignore a value outside the counter's bounds. An application must have supplied it.
+            let next_after_rows =
+                next_after_rows.filter(|value| (bounds[0]..=bounds[1]).contains(value));
+            let first_unused =
+                counter.furthest(next_after_rows.into_iter().chain([next])).unwrap_or(next);
 
-            let wanted = skipped(&counter, unused, bounds, margin);
+            let wanted = skip_ahead(&counter, first_unused, bounds, margin);
             if wanted != next {
                 gaps.push(counter.gap(self.engine, next, wanted));
             }
@@ -134,7 +137,7 @@ impl Database {
 }
 
 /// Returns the value that is `margin` steps after `unused`, or fewer if the counter has few left.
-fn skipped(counter: &Counter, unused: i128, [low, high]: [i128; 2], margin: u64) -> i128 {
+fn skip_ahead(counter: &Counter, unused: i128, [low, high]: [i128; 2], margin: u64) -> i128 {
     let end = if counter.increment > 0 { high } else { low };
     let remaining = (end - unused).checked_div(counter.increment).unwrap_or(0);
     unused + (remaining / SPARE_DIVISOR).clamp(0, margin.into()) * counter.increment
@@ -154,7 +157,7 @@ mod tests {
         ] {
             let name = TableName { schema: "public".into(), table: "tickets".into() };
             let sequence = Counter { increment, ..Counter::new(name, true) };
-            assert_eq!(skipped(&sequence, unused, bounds, 1_000), expected);
+            assert_eq!(skip_ahead(&sequence, unused, bounds, 1_000), expected);
         }
     }
 }
