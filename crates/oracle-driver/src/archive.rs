@@ -52,9 +52,14 @@ impl Archive {
             let (logs, bytes) = hours.entry((log.ended_s / HOUR_S, log.thread)).or_default();
             (*logs, *bytes) = (*logs + 1, bytes.saturating_add(log.bytes));
         }
-        let shown = |hour| Timestamp::from_second(hour * HOUR_S).unwrap_or_default().to_string();
-        let hour =
-            |((hour, thread), (logs, bytes))| RedoHour { hour: shown(hour), thread, logs, bytes };
+        let format_hour =
+            |hour| Timestamp::from_second(hour * HOUR_S).unwrap_or_default().to_string();
+        let hour = |((hour, thread), (logs, bytes))| RedoHour {
+            hour: format_hour(hour),
+            thread,
+            logs,
+            bytes,
+        };
         hours.into_iter().map(hour).collect()
     }
 

@@ -27,16 +27,17 @@ pub(crate) struct Clock {
 impl Clock {
     pub(crate) fn read(link: &mut Link) -> Result<Self, SessionError> {
         link.one(Statement::select("SYSDATE, SYS_EXTRACT_UTC(SYSTIMESTAMP)", "DUAL"), |row| {
-            let shown = row.seconds()?;
+            let local = row.seconds()?;
             let utc = row.seconds()?;
-            let offset_s = (shown - utc + QUARTER_S / 2).div_euclid(QUARTER_S) * QUARTER_S;
+            // Round the difference to the nearest quarter of an hour.
+            let offset_s = (local - utc + QUARTER_S / 2).div_euclid(QUARTER_S) * QUARTER_S;
             Ok(Self { offset_s, now_us: utc * 1_000_000 })
         })
     }
 
     /// Converts a database local time in seconds to UTC microseconds since 1970.
-    pub(crate) const fn time_us(self, shown_s: i64) -> i64 {
-        (shown_s - self.offset_s) * 1_000_000
+    pub(crate) const fn time_us(self, local_s: i64) -> i64 {
+        (local_s - self.offset_s) * 1_000_000
     }
 }
 
@@ -47,13 +48,13 @@ pub(crate) fn scn_at(link: &mut Link, time_us: i64) -> Result<Option<Scn>, Sessi
     if time_us >= clock.now_us {
         return instance::current_scn(link).map(Some);
     }
-    let Ok(shown) = Timestamp::from_second(time_us / 1_000_000 + clock.offset_s) else {
+    let Ok(local) = Timestamp::from_second(time_us / 1_000_000 + clock.offset_s) else {
         return Ok(None);
     };
-    let shown = shown.strftime("%Y-%m-%d %H:%M:%S").to_string();
+    let local = local.strftime("%Y-%m-%d %H:%M:%S").to_string();
     let query =
         Statement::select(&format!("TIMESTAMP_TO_SCN(TO_TIMESTAMP(:1, '{DATE_MASK}'))"), "DUAL");
-    match link.one(query.bind(&*shown), |row| row.scn()) {
+    match link.one(query.bind(&*local), |row| row.scn()) {
         Err(error) if error.ora.is_some_and(|code| NOT_MAPPED.contains(&code)) => Ok(None),
         found => found.map(Some),
     }

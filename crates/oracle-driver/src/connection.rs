@@ -47,11 +47,11 @@ pub(crate) fn log_on(
         Ok((connection, release))
     };
     match catch_unwind(AssertUnwindSafe(log_on)) {
-        Ok(outcome) => outcome.map_err(|error| failure::of_logon(&error, classes)),
+        Ok(outcome) => outcome.map_err(|error| failure::classify_logon_error(&error, classes)),
         Err(panic) => {
-            let said = panic.downcast_ref::<String>().map(String::as_str);
-            Err(failure::of_panic_at_logon(
-                said.or(panic.downcast_ref().copied()).unwrap_or_default(),
+            let message = panic.downcast_ref::<String>().map(String::as_str);
+            Err(failure::classify_logon_panic(
+                message.or(panic.downcast_ref().copied()).unwrap_or_default(),
             ))
         }
     }
@@ -93,12 +93,12 @@ fn connect_string(database: &DatabaseSettings) -> String {
 pub(crate) fn serve(connection: Connection, requests: Receiver<Request>, classes: &OraClasses) {
     for request in requests {
         let answers = request.answers.clone();
-        let last_words = move |said: &str| {
+        let on_panic = move |message: &str| {
             let error =
-                SessionError::new(ErrorClass::Transient, format!("the driver failed: {said}"));
+                SessionError::new(ErrorClass::Transient, format!("the driver failed: {message}"));
             let _ = answers.send(Answer::Failed(Failure::Broken(error)));
         };
-        let answer = match unwinding::never(last_words, || run(&connection, &request)) {
+        let answer = match unwinding::never(on_panic, || run(&connection, &request)) {
             Ok(()) => Answer::Done,
             Err(error) => Answer::Failed(Failure::of(&error, classes)),
         };

@@ -35,9 +35,10 @@ pub(crate) struct Containers {
 impl Containers {
     pub(crate) fn read(link: &mut Link) -> Result<Self, SessionError> {
         let query = Statement::select("CON_ID, NAME, OPEN_MODE, RESTRICTED", "V$CONTAINERS");
-        let mut pdbs = link.glance(query, |row| {
+        let mut pdbs = link.list_dynamic_view(query, |row| {
             let id = row.number()?;
             let name = row.text()?;
+            // `&` does not short-circuit, so both OPEN_MODE and RESTRICTED are read.
             Ok(Pdb { id, name, is_open: row.text()?.starts_with("READ") & !row.is("YES")? })
         })?;
         let has_root = pdbs.iter().any(|container| container.id == ROOT);

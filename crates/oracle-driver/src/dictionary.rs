@@ -36,14 +36,19 @@ pub(crate) fn table_objects(
     link: &mut Link,
     containers: &Containers,
 ) -> Result<Vec<TableObject>, SessionError> {
-    let tops = Statement::select(
+    let top_indexes = Statement::select(
         "CON_ID, OWNER, INDEX_NAME, TABLE_OWNER, TABLE_NAME",
         "CDB_INDEXES WHERE INDEX_TYPE = 'IOT - TOP'",
     );
-    let tops =
-        BTreeMap::from_iter(link.list(tops, |row| Ok((name(row)?, (row.text()?, row.text()?))))?);
-    let parts = "CDB_TABLES WHERE IOT_TYPE IN ('IOT_OVERFLOW', 'IOT_MAPPING') OR NESTED = 'YES'";
-    let parts = link.list(Statement::select("CON_ID, OWNER, TABLE_NAME", parts), name)?;
+    let top_indexes = BTreeMap::from_iter(
+        link.list(top_indexes, |row| Ok((name(row)?, (row.text()?, row.text()?))))?,
+    );
+
+    let storage_tables =
+        "CDB_TABLES WHERE IOT_TYPE IN ('IOT_OVERFLOW', 'IOT_MAPPING') OR NESTED = 'YES'";
+    let storage_tables =
+        link.list(Statement::select("CON_ID, OWNER, TABLE_NAME", storage_tables), name)?;
+
     let from = "CDB_OBJECTS WHERE OBJECT_TYPE IN ('TABLE', 'TABLE PARTITION', 'TABLE SUBPARTITION', 'INDEX', \
                 'INDEX PARTITION') AND ORACLE_MAINTAINED = 'N' AND TEMPORARY = 'N' AND SECONDARY = 'N'";
     let objects = link.list(
@@ -54,10 +59,11 @@ pub(crate) fn table_objects(
             let is_index = row.text()?.starts_with("INDEX");
             let id = ObjectId { container: name.0, number };
             let table = match is_index {
-                true => tops.get(&name).cloned(),
-                false => (!parts.contains(&name)).then_some((name.1, name.2)),
+                true => top_indexes.get(&name).cloned(),
+                false => (!storage_tables.contains(&name)).then_some((name.1, name.2)),
             };
             let pdb = containers.name_of(id.container);
+            // Keep the tables of a visible PDB, or of a database without containers (id 0).
             let table = table.filter(|_| pdb.is_some() || id.container < ROOT);
             Ok(table
                 .map(|(owner, table)| TableObject { id, table: TableName { pdb, owner, table } }))
@@ -94,7 +100,7 @@ impl TableViews<'_> {
                     AND TEMPORARY = 'N' AND SECONDARY = 'N'";
         let last_ddl =
             self.list("LAST_DDL_TIME", from, Cells::seconds)?.pop().filter(|_| !columns.is_empty());
-        let last_ddl_us = last_ddl.map(|shown| clock.time_us(shown));
+        let last_ddl_us = last_ddl.map(|local_s| clock.time_us(local_s));
         let name = self.table.clone();
         Ok(last_ddl_us.map(|last_ddl_us| TableLayout {
             name,
@@ -117,7 +123,8 @@ impl TableViews<'_> {
         self.link.list(query.bind(&*self.table.owner).bind(&*self.table.table), read)
     }
 
-    /// Returns the columns that [`STORED`] leaves out, except those behind indexes and statistics.
+    /// Returns the columns that [`STORED`] leaves out, except the hidden columns that Oracle
+    /// creates for indexes and statistics.
     pub(crate) fn virtual_columns(&mut self) -> Result<Vec<String>, SessionError> {
         let from = "CDB_TAB_COLS WHERE CON_ID = :1 AND OWNER = :2 AND TABLE_NAME = :3 \
                     AND VIRTUAL_COLUMN = 'YES' AND DATA_TYPE <> 'XMLTYPE' ORDER BY COLUMN_NAME";
@@ -150,6 +157,7 @@ impl TableViews<'_> {
             Ok((!is_system).then_some((column, position)))
         })?;
         let mut columns: Vec<_> = listed.into_iter().flatten().collect();
+        // Invisible columns sort last, by name.
         columns.sort_by_cached_key(|(column, at)| (at.is_none(), *at, column.name.clone()));
         Ok(columns)
     }

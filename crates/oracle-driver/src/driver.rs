@@ -27,6 +27,7 @@ impl Driver {
     pub(crate) fn login(&self, database: &DatabaseSettings, queries: &QuerySettings) -> Login {
         highwater_net::tls::install_default_provider();
         let mut all = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        // Forget the counters that only this map still holds.
         all.retain(|_, threads| Arc::strong_count(threads) > 1);
         let threads = Arc::clone(all.entry(format!("{database:?}")).or_default());
         Login { database: database.clone(), queries: queries.clone(), threads }
@@ -46,13 +47,13 @@ impl Sessions for Driver {
         &self,
         settings: &Settings,
         stored: Option<&Position>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Vec<Finding>, SessionError> {
         doctor::examine(
             self.login(&settings.database, &settings.queries),
             settings,
             stored,
-            patience,
+            time_limit,
         )
     }
 
@@ -69,8 +70,12 @@ impl Sessions for Driver {
         &self,
         settings: &Settings,
         topology: &Topology,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<RedoProfile, SessionError> {
-        redo_sample::profile(&self.login(&settings.database, &settings.queries), topology, patience)
+        redo_sample::profile(
+            &self.login(&settings.database, &settings.queries),
+            topology,
+            time_limit,
+        )
     }
 }

@@ -15,8 +15,8 @@ pub(crate) enum Failure {
 impl Failure {
     pub(crate) fn of(error: &Error, classes: &OraClasses) -> Self {
         let class = match error.kind() {
-            ErrorKind::DbError(said) => {
-                let mut error = classes.read(said.message().trim_end());
+            ErrorKind::DbError(db_error) => {
+                let mut error = classes.read(db_error.message().trim_end());
                 // A package that the user may not execute is reported as an undeclared identifier.
                 if error.class == ErrorClass::Unknown && error.message.contains("PLS-00201") {
                     error.class = ErrorClass::Privilege;
@@ -42,9 +42,9 @@ impl Failure {
 
 /// Classifies a logon error. A service that the listener does not know is transient, because its
 /// instance may be down.
-pub(crate) fn of_logon(error: &Error, classes: &OraClasses) -> SessionError {
+pub(crate) fn classify_logon_error(error: &Error, classes: &OraClasses) -> SessionError {
     let class = match error.kind() {
-        ErrorKind::DbError(said) => return classes.read(said.message().trim_end()),
+        ErrorKind::DbError(db_error) => return classes.read(db_error.message().trim_end()),
         ErrorKind::InvalidConnectString(..)
         | ErrorKind::InvalidDescriptorNode(..)
         | ErrorKind::InvalidNetworkName(_)
@@ -66,13 +66,17 @@ pub(crate) fn of_logon(error: &Error, classes: &OraClasses) -> SessionError {
 }
 
 /// Classifies a panic during logon. The driver panics on server features that it does not support.
-pub(crate) fn of_panic_at_logon(said: &str) -> SessionError {
+pub(crate) fn classify_logon_panic(panic_message: &str) -> SessionError {
     // The `unwrap` fails on a challenge field that only the 12c verifier has.
-    if !["not yet implemented", "Option::unwrap"].iter().any(|known| said.contains(known)) {
-        return SessionError::new(ErrorClass::Transient, format!("the driver failed: {said}"));
+    if !["not yet implemented", "Option::unwrap"].iter().any(|known| panic_message.contains(known))
+    {
+        return SessionError::new(
+            ErrorClass::Transient,
+            format!("the driver failed: {panic_message}"),
+        );
     }
     let message = format!(
-        "the server requires a feature that the driver does not support ({said}). If the server requires \
+        "the server requires a feature that the driver does not support ({panic_message}). If the server requires \
          native network encryption, use TLS instead. If the user has no 12c password verifier, reset the \
          password"
     );

@@ -28,13 +28,14 @@ impl Default for FetchSize {
 }
 
 impl FetchSize {
-    pub(crate) fn rows(self, release: usize, most: usize) -> u32 {
+    /// Returns the rows per fetch, at most `max_rows`, for a server of major version `release`.
+    pub(crate) fn rows(self, release: usize, max_rows: usize) -> u32 {
         let bytes = if release < 23 { UNMARKED } else { MARKED };
-        u32::try_from((bytes / self.width.max(1)).min(most).max(1)).unwrap_or(u32::MAX)
+        u32::try_from((bytes / self.width.max(1)).min(max_rows).max(1)).unwrap_or(u32::MAX)
     }
 
     /// Adds a row of `bytes` bytes to the average.
-    pub(crate) const fn saw(&mut self, bytes: usize) {
+    pub(crate) const fn record_row(&mut self, bytes: usize) {
         self.width = (self.width * 31 + bytes).div_ceil(32);
     }
 }
@@ -50,9 +51,9 @@ mod tests {
             [size.rows(19, 10_000), size.rows(23, 10_000), size.rows(23, 500)],
             [218, 9_320, 500]
         );
-        (0..500).for_each(|_| size.saw(4_000));
+        (0..500).for_each(|_| size.record_row(4_000));
         assert_eq!(size.rows(19, 10_000), 24);
-        (0..500).for_each(|_| size.saw(1 << 20));
+        (0..500).for_each(|_| size.record_row(1 << 20));
         assert_eq!(size.rows(19, 10_000), 1);
     }
 }

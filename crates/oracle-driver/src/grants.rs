@@ -5,22 +5,22 @@ use std::fmt;
 use crate::statement::literal;
 
 /// The views that a task reads, excluding public ones.
-const OF_TASK: &str = "V$DATABASE V$INSTANCE V$CONTAINERS V$THREAD GV$TRANSACTION GV$SESSION V$LOG V$LOGFILE \
+const TASK_VIEWS: &str = "V$DATABASE V$INSTANCE V$CONTAINERS V$THREAD GV$TRANSACTION GV$SESSION V$LOG V$LOGFILE \
     V$ARCHIVED_LOG V$ARCHIVE_DEST_STATUS V$LOGMNR_LOGS V$LOGMNR_CONTENTS CDB_OBJECTS CDB_TABLES CDB_TAB_COLS \
     CDB_CONSTRAINTS CDB_CONS_COLUMNS CDB_INDEXES CDB_IND_COLUMNS CDB_LOG_GROUPS DBA_OBJECTS DBA_EXTENTS";
 
 /// The views that only the doctor reads.
-pub(crate) const OF_DOCTOR: [&str; 3] =
+pub(crate) const DOCTOR_VIEWS: [&str; 3] =
     ["V$PARAMETER", "DBA_PDB_SAVED_STATES", "DBA_TAB_STATISTICS"];
 
 /// The LogMiner packages. `DBMS_LOGMNR_D` is needed only to build dictionaries.
 pub(crate) const PACKAGES: [&str; 2] = ["DBMS_LOGMNR", "DBMS_LOGMNR_D"];
 
 /// The privileges needed for flashback queries on tables.
-pub(crate) const OF_TABLES: [&str; 2] = ["SELECT ANY TABLE", "FLASHBACK ANY TABLE"];
+pub(crate) const TABLE_PRIVILEGES: [&str; 2] = ["SELECT ANY TABLE", "FLASHBACK ANY TABLE"];
 
 pub(crate) fn views() -> impl Iterator<Item = &'static str> {
-    OF_TASK.split_whitespace().chain(OF_DOCTOR)
+    TASK_VIEWS.split_whitespace().chain(DOCTOR_VIEWS)
 }
 
 /// The platform on which a database runs.
@@ -92,22 +92,22 @@ pub(crate) struct Grantee<'a> {
 impl Grantee<'_> {
     pub(crate) fn sql(&self, grant: Grant) -> String {
         match grant {
-            Grant::Privilege(privilege) => self.plain(privilege),
+            Grant::Privilege(privilege) => self.plain_grant(privilege),
             // `V$` names are synonyms, which cannot be granted.
-            Grant::View(view) => self.of_sys("SELECT", &view.replace("V$", "V_$")),
-            Grant::Package(package) => self.of_sys("EXECUTE", package),
+            Grant::View(view) => self.sys_object_grant("SELECT", &view.replace("V$", "V_$")),
+            Grant::Package(package) => self.sys_object_grant("EXECUTE", package),
         }
     }
 
-    fn plain(&self, what: &str) -> String {
+    fn plain_grant(&self, what: &str) -> String {
         let everywhere = if self.is_common { " CONTAINER=ALL" } else { "" };
         format!("GRANT {what} TO {}{everywhere};", self.user)
     }
 
-    fn of_sys(&self, right: &str, object: &str) -> String {
+    fn sys_object_grant(&self, right: &str, object: &str) -> String {
         let user = literal(&self.user.to_uppercase());
         self.platform.choose(
-            self.plain(&format!("{right} ON SYS.{object}")),
+            self.plain_grant(&format!("{right} ON SYS.{object}")),
             format!("EXEC rdsadmin.rdsadmin_util.grant_sys_object('{object}', {user}, '{right}');"),
         )
     }

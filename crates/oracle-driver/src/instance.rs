@@ -68,7 +68,7 @@ pub(crate) fn current_scn(link: &mut Link) -> Result<Scn, SessionError> {
 }
 
 pub(crate) fn threads(link: &mut Link) -> Result<Vec<ThreadState>, SessionError> {
-    link.glance(Statement::select("THREAD#, ENABLED, STATUS", "V$THREAD"), |row| {
+    link.list_dynamic_view(Statement::select("THREAD#, ENABLED, STATUS", "V$THREAD"), |row| {
         let thread = RedoThread(row.number()?);
         Ok(ThreadState { thread, is_enabled: !row.is("DISABLED")?, is_open: row.is("OPEN")? })
     })
@@ -78,9 +78,10 @@ pub(crate) fn archive_destinations(
     link: &mut Link,
 ) -> Result<Vec<ArchiveDestination>, SessionError> {
     let from = "V$ARCHIVE_DEST_STATUS WHERE STATUS <> 'INACTIVE'";
-    link.glance(Statement::select("DEST_ID, DEST_NAME, STATUS, TYPE", from), |row| {
+    link.list_dynamic_view(Statement::select("DEST_ID, DEST_NAME, STATUS, TYPE", from), |row| {
         let id = row.number()?;
         let name = row.text()?;
+        // `&` does not short-circuit, so both STATUS and TYPE are read.
         Ok(ArchiveDestination { id, name, is_usable: row.is("VALID")? & row.is("LOCAL")? })
     })
 }
@@ -89,7 +90,7 @@ pub(crate) fn archive_destinations(
 /// yet, so the SCN read before the query is used as a lower bound.
 pub(crate) fn open_transactions(link: &mut Link) -> Result<Vec<OpenTransaction>, SessionError> {
     let before = current_scn(link)?;
-    link.glance(
+    link.list_dynamic_view(
         Statement::select("CON_ID, XIDUSN, XIDSLOT, XIDSQN, START_SCN", "GV$TRANSACTION"),
         |row| {
             let container = row.number()?;
@@ -103,5 +104,7 @@ pub(crate) fn open_transactions(link: &mut Link) -> Result<Vec<OpenTransaction>,
 
 pub(crate) fn is_alive(link: &mut Link, session: &ClientSession) -> Result<bool, SessionError> {
     let query = Statement::select("SID", "GV$SESSION WHERE SID = :1 AND SERIAL# = :2");
-    Ok(!link.glance(query.bind(session.number).bind(session.serial), |_| Ok(()))?.is_empty())
+    Ok(!link
+        .list_dynamic_view(query.bind(session.number).bind(session.serial), |_| Ok(()))?
+        .is_empty())
 }

@@ -68,25 +68,29 @@ impl Link {
             )));
         }
 
-        let (requests, asked) = mpsc::channel();
-        let (told, logon) = mpsc::channel();
-        let own = login.clone();
+        let (requests, request_receiver) = mpsc::channel();
+        let (logon_sender, logon) = mpsc::channel();
+        let thread_login = login.clone();
         let timeout = login.queries.timeout;
         let serve = move || {
-            let classes = OraClasses::with_transient(own.queries.transient_errors.iter().copied());
-            match connection::log_on(&own.database, &classes) {
+            let classes =
+                OraClasses::with_transient(thread_login.queries.transient_errors.iter().copied());
+            match connection::log_on(&thread_login.database, &classes) {
                 Ok((connection, release)) => {
-                    let _ = told.send(Ok(release));
-                    connection::serve(connection, asked, &classes);
+                    let _ = logon_sender.send(Ok(release));
+                    connection::serve(connection, request_receiver, &classes);
                 }
-                Err(error) => drop(told.send(Err(error))),
+                Err(error) => drop(logon_sender.send(Err(error))),
             }
-            drop(own);
+            // The clone of `Login::threads` counts this thread until here.
+            drop(thread_login);
         };
+
         let thread = std::thread::Builder::new().name("oracle-link".to_owned());
         thread.spawn(serve).map_err(|error| lost(format!("cannot start a thread: {error}")))?;
-        let patience = LOGON_TIMEOUT.min(timeout);
-        let release = logon.recv_timeout(patience).map_err(|_| lost(silence(patience)))??;
+        let time_limit = LOGON_TIMEOUT.min(timeout);
+        let release =
+            logon.recv_timeout(time_limit).map_err(|_| lost(no_response_message(time_limit)))??;
         Ok(Self { requests: Some(requests), release, timeout, end: None, failed_view: None })
     }
 
@@ -101,7 +105,7 @@ impl Link {
     }
 
     /// Sets a deadline for all later statements.
-    pub(crate) const fn end_by(&mut self, end: Instant) {
+    pub(crate) const fn set_deadline(&mut self, end: Instant) {
         self.end = Some(end);
     }
 
@@ -111,7 +115,7 @@ impl Link {
     }
 
     /// Abandons the connection, which makes its thread log off.
-    pub(crate) fn give_up(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         self.requests = None;
     }
 
@@ -126,12 +130,12 @@ impl Link {
         timeout: Duration,
     ) -> Result<(), SessionError> {
         self.run((statement, None), timeout, &mut |_| Ok(ControlFlow::Continue(())))
-            .map_err(as_lost)
+            .map_err(timeout_as_transient)
     }
 
     /// Returns all rows of a dynamic performance view. The timeout is short, because such a view
     /// responds quickly or never.
-    pub(crate) fn glance<T>(
+    pub(crate) fn list_dynamic_view<T>(
         &mut self,
         query: Statement,
         read: impl FnMut(&mut Cells) -> Result<T, SessionError>,
@@ -147,7 +151,7 @@ impl Link {
     ) -> Result<T, SessionError> {
         let none =
             SessionError::new(ErrorClass::Unknown, format!("no row was returned by {}", query.sql));
-        self.glance(query, read)?.pop().ok_or(none)
+        self.list_dynamic_view(query, read)?.pop().ok_or(none)
     }
 
     /// Returns all rows of a dictionary query, which may be slow.
@@ -176,11 +180,11 @@ impl Link {
             .and_then(|from| from.split(' ').next())
             .unwrap_or("")
             .to_owned();
-        let named =
+        let name_the_view =
             |error: SessionError| SessionError { message: format!("{view}: {error}"), ..error };
         self.run((query, Some(VIEW_FETCH_ROWS)), timeout, &mut take)
-            .map_err(as_lost)
-            .map_err(named)
+            .map_err(timeout_as_transient)
+            .map_err(name_the_view)
             .inspect_err(|_| self.failed_view = Some(view.clone()))?;
         Ok(all)
     }
@@ -208,7 +212,7 @@ impl Link {
         // The driver treats a zero timeout as unlimited.
         let timeout = left.map_or(timeout, |left| left.max(Duration::from_millis(1)).min(timeout));
         let deadline = Instant::now() + timeout;
-        let (answers, coming) = mpsc::sync_channel(0);
+        let (answers, answer_receiver) = mpsc::sync_channel(0);
         if let Some(requests) = &self.requests {
             // If the thread has ended, the loop below reports the closed channel.
             let _ = requests.send(Request { statement, fetch, timeout, answers });
@@ -221,7 +225,7 @@ impl Link {
                 break SessionError::new(ErrorClass::Timeout, "the timeout expired");
             }
 
-            match coming.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            match answer_receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(Answer::Rows(rows)) => {
                     for row in rows {
                         if take(&mut Cells::new(row))?.is_break() {
@@ -233,12 +237,12 @@ impl Link {
                 Ok(Answer::Failed(Failure::Refused(error))) => return Err(error),
                 Ok(Answer::Failed(Failure::Broken(error))) => break error,
                 Err(RecvTimeoutError::Timeout) => {
-                    break SessionError::new(ErrorClass::Timeout, silence(timeout));
+                    break SessionError::new(ErrorClass::Timeout, no_response_message(timeout));
                 }
                 Err(RecvTimeoutError::Disconnected) => break lost("the connection was abandoned"),
             }
         };
-        self.give_up();
+        self.abandon();
         Err(broken)
     }
 }
@@ -246,14 +250,16 @@ impl Link {
 /// A callback that consumes a row and returns whether to continue.
 pub(crate) type Take<'a> = &'a mut dyn FnMut(&mut Cells) -> Result<ControlFlow<()>, SessionError>;
 
+/// Returns the error for a lost connection, which is transient.
 fn lost(message: impl Into<String>) -> SessionError {
     SessionError::new(ErrorClass::Transient, message)
 }
 
-fn as_lost(error: SessionError) -> SessionError {
+/// Reclassifies a timeout as a lost connection, which is transient.
+fn timeout_as_transient(error: SessionError) -> SessionError {
     if error.class == ErrorClass::Timeout { lost(error.message) } else { error }
 }
 
-fn silence(patience: Duration) -> String {
-    format!("the database did not respond within {patience:?}")
+fn no_response_message(time_limit: Duration) -> String {
+    format!("the database did not respond within {time_limit:?}")
 }

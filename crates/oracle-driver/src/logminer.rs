@@ -53,8 +53,10 @@ fn check_added(link: &mut Link, logs: &[RedoLog]) -> Result<(), SessionError> {
     if logs.is_empty() {
         return Ok(());
     }
+    // STATUS 4 marks a log file that is missing from the list.
     let query = Statement::select("THREAD_ID, THREAD_SQN", "V$LOGMNR_LOGS WHERE STATUS <> 4");
-    let added: Vec<(u32, u64)> = link.glance(query, |row| Ok((row.number()?, row.number()?)))?;
+    let added: Vec<(u32, u64)> =
+        link.list_dynamic_view(query, |row| Ok((row.number()?, row.number()?)))?;
     let Some(log) = logs.iter().find(|log| !added.contains(&(log.thread.0, log.sequence))) else {
         return Ok(());
     };

@@ -23,7 +23,7 @@ pub(crate) fn logs(
 
 fn online(link: &mut Link) -> Result<Vec<RedoLog>, SessionError> {
     let usable = "V$LOGFILE WHERE TYPE = 'ONLINE' AND (STATUS IS NULL OR STATUS NOT IN ('INVALID', 'DELETED'))";
-    let members = link.glance(Statement::select("GROUP#, MEMBER", usable), |row| {
+    let members = link.list_dynamic_view(Statement::select("GROUP#, MEMBER", usable), |row| {
         Ok((row.text()?, row.text()?))
     })?;
     let written = "V$LOG WHERE STATUS IN ('CURRENT', 'ACTIVE', 'INACTIVE')";
@@ -31,7 +31,7 @@ fn online(link: &mut Link) -> Result<Vec<RedoLog>, SessionError> {
         "GROUP#, STATUS, THREAD#, SEQUENCE#, FIRST_CHANGE#, NEXT_CHANGE#",
         written,
     );
-    let logs = link.glance(query, |row| {
+    let logs = link.list_dynamic_view(query, |row| {
         let group = row.text()?;
         let is_current = row.is("CURRENT")?;
         let thread = RedoThread(row.number()?);
@@ -79,6 +79,7 @@ fn archived_log(row: &mut Cells) -> Result<RedoLog, SessionError> {
         next: row.scn()?,
         name: row.text()?,
         place: LogPlace::Archived {
+            // STATUS is D for deleted and X for expired. `|` reads both columns in any case.
             is_purged: row.is("YES")? | matches!(&*row.text()?, "D" | "X"),
         },
         begins_dictionary: row.is("YES")?,

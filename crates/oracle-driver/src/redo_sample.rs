@@ -31,11 +31,11 @@ const COLUMNS: &str = "OPERATION_CODE, SRC_CON_ID, SRC_CON_NAME, SEG_OWNER, TABL
 pub(crate) fn profile(
     login: &Login,
     topology: &Topology,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<RedoProfile, SessionError> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_limit;
     let mut link = Link::open(login)?;
-    link.end_by(deadline);
+    link.set_deadline(deadline);
     let archive =
         Archive::read(&mut link, topology.destination, topology.database.identity.resetlogs)?;
     let mut profile = RedoProfile::new(archive.hours(HOURS), newest(&mut link, topology)?);

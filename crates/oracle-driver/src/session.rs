@@ -85,7 +85,8 @@ impl Session for DriverSession {
         self.clock = Clock::read(&mut self.link)?;
         // DDL tracking changes the session's dictionary, and without a list the server chooses the logs.
         let is_reusable = start.dictionary == Dictionary::Online && !start.logs.is_empty();
-        // Not by name alone: an online log keeps its name when it is overwritten.
+        // Compare whole logs, because an online log keeps its name when it is overwritten. The list
+        // stays empty if a call below fails.
         if std::mem::take(&mut self.mined_logs) != start.logs || !is_reusable {
             logminer::set_logs(&mut self.link, &start.logs)?;
         }
@@ -105,7 +106,7 @@ impl Session for DriverSession {
         let rows = fetch.rows(link.release, queries.fetch_size);
         link.stream(contents::query(query, queries.in_list_max), rows, &mut |cells| {
             let row = contents::row(cells, *clock)?;
-            fetch.saw(cells.bytes);
+            fetch.record_row(cells.bytes);
             Ok(take(row))
         })
         .inspect_err(|_| mined_logs.clear())
@@ -127,6 +128,7 @@ impl Session for DriverSession {
 
     fn table_objects(&mut self) -> Result<Vec<TableObject>, SessionError> {
         self.check_containers()?;
+        // Check again afterwards: a container that closed in between would look empty.
         let objects = dictionary::table_objects(&mut self.link, &self.containers)?;
         self.check_containers()?;
         Ok(objects)
@@ -217,7 +219,7 @@ impl Session for DriverSession {
     }
 
     fn reconnect(&mut self) -> Result<(), SessionError> {
-        self.link.give_up();
+        self.link.abandon();
         self.tables.close();
         *self = Self { fetch: self.fetch, ..Self::open(self.login.clone())? };
         Ok(())

@@ -1,11 +1,11 @@
 //! The script with which a DBA prepares a database.
 
 use crate::dictionary;
-use crate::grants::{self, Grant, Grantee, OF_TABLES, PACKAGES, Platform};
+use crate::grants::{self, Grant, Grantee, PACKAGES, Platform, TABLE_PRIVILEGES};
 use crate::table::national;
 
 /// The privileges that Oracle requires for LogMiner.
-const OF_MINING: [&str; 4] =
+const MINING_PRIVILEGES: [&str; 4] =
     ["CREATE SESSION", "LOGMINING", "SELECT ANY TRANSACTION", "EXECUTE_CATALOG_ROLE"];
 
 /// Recommended retention of archived logs in hours, enough for a weekend.
@@ -50,8 +50,10 @@ impl Setup {
     fn grants(&self) -> Vec<String> {
         let grantee =
             Grantee { user: &self.user, platform: self.platform, is_common: self.is_common };
-        let privileges =
-            OF_MINING.into_iter().chain(OF_TABLES).chain(self.is_common.then_some("SET CONTAINER"));
+        let privileges = MINING_PRIVILEGES
+            .into_iter()
+            .chain(TABLE_PRIVILEGES)
+            .chain(self.is_common.then_some("SET CONTAINER"));
         let views = grants::views()
             .chain([national::VIEW, dictionary::PDB_LOGGING])
             .chain(crate::definitions::VIEWS);

@@ -12,28 +12,28 @@ use std::sync::Once;
 type PanicReporter = Box<dyn FnOnce(&str)>;
 
 thread_local! {
-    static LAST_WORDS: RefCell<Option<PanicReporter>> = const { RefCell::new(None) };
+    static PANIC_REPORTER: RefCell<Option<PanicReporter>> = const { RefCell::new(None) };
 }
 
-/// Runs `work`. If it panics, `last_words` receives the message and this function never returns.
-pub(crate) fn never<T>(last_words: impl FnOnce(&str) + 'static, work: impl FnOnce() -> T) -> T {
+/// Runs `work`. If it panics, `report_panic` receives the message and this function never returns.
+pub(crate) fn never<T>(report_panic: impl FnOnce(&str) + 'static, work: impl FnOnce() -> T) -> T {
     static HOOKED: Once = Once::new();
     HOOKED.call_once(|| {
-        let before = panic::take_hook();
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            before(info);
-            stand_still(info);
+            previous_hook(info);
+            report_and_park(info);
         }));
     });
-    LAST_WORDS.set(Some(Box::new(last_words)));
-    let done = work();
-    LAST_WORDS.take();
-    done
+    PANIC_REPORTER.set(Some(Box::new(report_panic)));
+    let result = work();
+    PANIC_REPORTER.take();
+    result
 }
 
-fn stand_still(info: &PanicHookInfo<'_>) {
-    let Ok(Some(last_words)) = LAST_WORDS.try_with(RefCell::take) else { return };
-    last_words(info.payload_as_str().unwrap_or_default());
+fn report_and_park(info: &PanicHookInfo<'_>) {
+    let Ok(Some(report_panic)) = PANIC_REPORTER.try_with(RefCell::take) else { return };
+    report_panic(info.payload_as_str().unwrap_or_default());
     loop {
         std::thread::park();
     }

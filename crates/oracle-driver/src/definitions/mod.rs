@@ -32,9 +32,12 @@ pub(crate) fn read(
     let containers = Containers::read(&mut link)?;
     containers.check_named(&settings.database.pdbs)?;
     containers.check_open(&settings.database.pdbs)?;
+
     let mut definitions = Definitions::new(Dialect::Oracle, instance::database(&mut link)?.name);
     let mut all = tables(&mut link, &containers, settings)?;
     tables::add_keys(&mut link, &containers, settings, &mut all)?;
+
+    // Enter each container in turn. Below `Detail::Tables`, columns and keys are enough.
     let groups = all.chunk_by_mut(|first, second| first.name.container == second.name.container);
     for tables in groups.filter(|_| detail >= Detail::Tables) {
         let container = tables.first().and_then(|table| table.name.container.clone());
@@ -97,14 +100,16 @@ pub(crate) fn findings(settings: &Settings, tables: Option<&[Table]>) -> Vec<Fin
         Finding::new(Severity::Warning, ADVICE, what, reason, remedy).about(pattern)
     });
     let mut findings: Vec<_> = unmatched.chain(missing_tables(settings, tables)).collect();
-    let lacking = columns().filter(|(_, column)| column.delivery == Delivery::Uncaptured);
-    let lacking = lacking.map(|(table, column)| format!("{}.{}", table.name.dotted(), column.name));
-    let lacking = joined(lacking, ", ");
-    findings.extend((!lacking.is_empty()).then(|| {
+
+    let virtual_columns = columns().filter(|(_, column)| column.delivery == Delivery::Uncaptured);
+    let virtual_columns =
+        virtual_columns.map(|(table, column)| format!("{}.{}", table.name.dotted(), column.name));
+    let virtual_columns = joined(virtual_columns, ", ");
+    findings.extend((!virtual_columns.is_empty()).then(|| {
         Finding::new(
             Severity::Note,
             NOT_CAPTURED,
-            format!("the redo has no values of these virtual columns: {lacking}"),
+            format!("the redo has no values of these virtual columns: {virtual_columns}"),
             "they are not delivered",
             "compute them in the destination",
         )

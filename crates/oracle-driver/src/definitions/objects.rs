@@ -28,7 +28,7 @@ const LISTED: [[&str; 4]; 3] = [
 ];
 
 /// Returns the objects that are lost if a view cannot be read.
-fn subject(view: &str) -> &'static str {
+fn objects_described_by(view: &str) -> &'static str {
     match view {
         "ALL_TAB_COLS" => "defaults and identities",
         "ALL_INDEXES" | "ALL_IND_COLUMNS" | "ALL_IND_EXPRESSIONS" => "indexes",
@@ -73,11 +73,11 @@ pub(super) fn read(
 ) -> Result<(), SessionError> {
     let owners = BTreeSet::from_iter(tables.iter().map(|table| literal(&table.name.schema)));
     let tables = tables.iter_mut().map(|table| (table.name.clone(), table)).collect();
-    let mut reader = Reader { source, owners: Vec::from_iter(owners), tables, result };
+    let mut reader = ObjectReader { source, owners: Vec::from_iter(owners), tables, result };
     let sequences = reader.sequences()?;
     reader.defaults(&sequences)?;
-    let is_own = |sequence: &Sequence| !sequence.name.name.starts_with(IDENTITY_SEQUENCE);
-    reader.result.sequences.extend(sequences.into_iter().filter(is_own));
+    let is_standalone = |sequence: &Sequence| !sequence.name.name.starts_with(IDENTITY_SEQUENCE);
+    reader.result.sequences.extend(sequences.into_iter().filter(is_standalone));
     reader.indexes()?;
     reader.constraints()?;
     if detail >= Detail::Everything {
@@ -93,7 +93,7 @@ struct Row<const N: usize> {
     cells: [String; N],
 }
 
-/// An index column or a constraint column, by its table and its object's name.
+/// The columns of each index or constraint, keyed by its table and its own name.
 type Columns = BTreeMap<(Name, String), Vec<String>>;
 
 fn by_object(rows: Vec<Row<2>>) -> Columns {
@@ -108,12 +108,13 @@ fn quoted_list(names: &[String]) -> String {
     joined(names.iter().map(|name| quoted(name)), ", ")
 }
 
-/// Returns the column that an index expression consists of. Oracle stores a descending column so.
+/// Returns the column's name if an expression is a single quoted column. Oracle stores a descending
+/// index column as such an expression.
 fn plain_column(expression: &str) -> Option<&str> {
     expression.trim().strip_prefix('"')?.strip_suffix('"').filter(|name| !name.contains('"'))
 }
 
-struct Reader<'a> {
+struct ObjectReader<'a> {
     source: Source<'a>,
     /// The owners of the tables, as literals.
     owners: Vec<String>,
@@ -121,7 +122,7 @@ struct Reader<'a> {
     result: &'a mut Definitions,
 }
 
-impl Reader<'_> {
+impl ObjectReader<'_> {
     /// Returns a view's rows for the tables' owners. `owner` and `name` are the columns of
     /// [`Row::name`], and `rest` follows the condition on the owner. A view that the database
     /// rejects has no rows, and is recorded as unread.
@@ -144,7 +145,8 @@ impl Reader<'_> {
             Ok(Row { name, cells })
         };
         match link.list(query, read) {
-            // Any other failure may pass, and must not look as if the objects had been dropped.
+            // Only a missing privilege or column (ORA-00904) is tolerated. Any other failure may be
+            // temporary, and must not look as if the objects had been dropped.
             Err(error)
                 if !link.is_lost()
                     && (error.class == ErrorClass::Privilege || error.ora == Some(904)) =>
@@ -153,7 +155,7 @@ impl Reader<'_> {
                 let remedy = grant.map(|grant| self.source.remedy(grant)).unwrap_or_default();
                 self.result.unread.push(format!(
                     "the source's {} are not copied or listed, because {view} cannot be read ({}){remedy}",
-                    subject(view),
+                    objects_described_by(view),
                     error.message,
                 ));
                 Ok(Vec::new())
@@ -200,7 +202,7 @@ impl Reader<'_> {
             "AND (DEFAULT_LENGTH > 0 OR COLUMN_ID = 1)",
         )?;
         if self.result.unread.len() == unread {
-            self.note_invisible(&rows.iter().map(|row| &row.name).collect());
+            self.report_invisible_tables(&rows.iter().map(|row| &row.name).collect());
         }
 
         rows.retain(|Row { cells: [.., default], .. }| !default.is_empty());
@@ -223,7 +225,7 @@ impl Reader<'_> {
 
     /// Reports the tables that the `ALL_` views leave out without an error, because the user has no
     /// privilege on them.
-    fn note_invisible(&mut self, visible: &BTreeSet<&Name>) {
+    fn report_invisible_tables(&mut self, visible: &BTreeSet<&Name>) {
         let invisible = self.tables.keys().filter(|name| !visible.contains(name));
         let names = joined(invisible.map(Name::dotted), ", ");
         if !names.is_empty() {
@@ -236,9 +238,9 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns true if a view was rejected since `unread` were. The other views of its kind would then
-    /// give wrong definitions.
-    const fn lacks_constraints(&mut self, unread: usize) -> bool {
+    /// Returns true, and records it in the result, if more than `unread` views have been rejected.
+    /// The remaining views would then give wrong definitions.
+    const fn mark_if_incomplete(&mut self, unread: usize) -> bool {
         let is_incomplete = self.result.unread.len() > unread;
         self.result.has_unread_constraints |= is_incomplete;
         is_incomplete
@@ -264,7 +266,7 @@ impl Reader<'_> {
             ["INDEX_NAME", "INDEX_TYPE", "UNIQUENESS"],
             "AND INDEX_TYPE <> 'LOB' ORDER BY INDEX_NAME",
         )?;
-        if self.lacks_constraints(unread) {
+        if self.mark_if_incomplete(unread) {
             return Ok(());
         }
 
@@ -272,8 +274,8 @@ impl Reader<'_> {
             let mut index = Index::default();
             let mut parts = Vec::new();
             let mut has_descending = false;
-            let own = columns.remove(&(table.clone(), name.clone())).unwrap_or_default();
-            for (position, column) in (1..).zip(own) {
+            let column_names = columns.remove(&(table.clone(), name.clone())).unwrap_or_default();
+            for (position, column) in (1..).zip(column_names) {
                 let expression =
                     computed.get(&(table.clone(), name.clone(), format!("{position}")));
                 let part = expression.cloned().unwrap_or_else(|| quoted(&column));
@@ -285,6 +287,7 @@ impl Reader<'_> {
 
             index.is_unique = uniqueness == "UNIQUE";
             index.definition = format!("{uniqueness} {kind} ({})", parts.join(", "));
+            // An index on expressions and a domain index are only listed, not copied.
             if parts.is_empty() || index.columns.len() < parts.len() || kind.ends_with("DOMAIN") {
                 self.list(&table, "index", &name, index.definition);
                 continue;
@@ -330,7 +333,7 @@ impl Reader<'_> {
         ];
         let rest = "AND CONSTRAINT_TYPE IN ('C', 'R', 'U') ORDER BY CONSTRAINT_NAME";
         let rows = self.rows(of_table("ALL_CONSTRAINTS"), cells, rest)?;
-        if self.lacks_constraints(unread) {
+        if self.mark_if_incomplete(unread) {
             return Ok(());
         }
 
@@ -347,22 +350,26 @@ impl Reader<'_> {
                 condition,
                 validated,
             ] = cells;
-            let own = columns.get(&(table.clone(), name.clone())).cloned().unwrap_or_default();
+            let column_names =
+                columns.get(&(table.clone(), name.clone())).cloned().unwrap_or_default();
             let is_enabled = status == "ENABLED";
             let is_deferrable = deferrable == "DEFERRABLE";
             let state = format!("{deferrable} {status}");
+            // CONSTRAINT_TYPE is C for a check, U for a unique key and R for a foreign key.
             match (kind.as_str(), by_name.get(&(&owner, &referenced))) {
                 ("C", _) if self.is_not_null(&table, &condition) => {}
                 ("C", _) => self.list(&table, "check constraint", &name, condition),
-                ("U", _) if is_enabled && !is_deferrable => self.add_unique(&table, name, own),
+                ("U", _) if is_enabled && !is_deferrable => {
+                    self.add_unique(&table, name, column_names)
+                }
                 ("U", _) => {
-                    let definition = format!("UNIQUE ({}) {state}", quoted_list(&own));
+                    let definition = format!("UNIQUE ({}) {state}", quoted_list(&column_names));
                     self.list(&table, "unique constraint", &name, definition);
                 }
                 (_, Some((parent, parent_columns))) if is_enabled => {
                     let mut key = ForeignKey::default();
                     key.name = name;
-                    key.columns = own;
+                    key.columns = column_names;
                     key.parent = (*parent).clone();
                     key.parent_columns.clone_from(parent_columns);
                     key.actions.extend((rule != "NO ACTION").then(|| format!(" ON DELETE {rule}")));
@@ -376,7 +383,7 @@ impl Reader<'_> {
                 _ => {
                     let definition = format!(
                         "FOREIGN KEY ({}) REFERENCES the key {owner}.{referenced} ON DELETE {rule} {state}",
-                        quoted_list(&own)
+                        quoted_list(&column_names)
                     );
                     self.list(&table, "foreign key", &name, definition);
                 }
@@ -392,7 +399,7 @@ impl Reader<'_> {
         columns.any(|column| name == Some(column.name.as_str()) && !column.is_nullable)
     }
 
-    /// Adds a unique constraint, unless a unique index stands for it. Oracle can also enforce one
+    /// Adds a unique constraint, unless a unique index already covers it. Oracle can also enforce one
     /// with an index that is not unique.
     fn add_unique(&mut self, table: &Name, name: String, columns: Vec<String>) {
         let Some(table) = self.tables.get_mut(table) else { return };

@@ -16,7 +16,7 @@ use crate::link::Link;
 use crate::statement::{Statement, is_in, literal};
 
 /// Queries that return rows for many tables at once.
-struct Views<'a> {
+struct BulkViews<'a> {
     link: &'a mut Link,
     containers: &'a Containers,
     /// The owners of the tables, as literals.
@@ -24,7 +24,7 @@ struct Views<'a> {
     in_list_max: usize,
 }
 
-impl<'a> Views<'a> {
+impl<'a> BulkViews<'a> {
     fn new<'b>(
         link: &'a mut Link,
         containers: &'a Containers,
@@ -55,7 +55,7 @@ impl<'a> Views<'a> {
 }
 
 /// A row of `CDB_TAB_COLS`.
-struct Listed {
+struct CatalogColumn {
     layout: ColumnLayout,
     /// `None` for an invisible column.
     position: Option<u32>,
@@ -63,7 +63,7 @@ struct Listed {
     is_virtual: bool,
 }
 
-fn listed(row: &mut Cells) -> Result<Listed, SessionError> {
+fn read_catalog_column(row: &mut Cells) -> Result<CatalogColumn, SessionError> {
     let name = row.text()?;
     let type_name = row.text()?;
     let characters = row.number_or_zero()?;
@@ -77,7 +77,7 @@ fn listed(row: &mut Cells) -> Result<Listed, SessionError> {
     // Oracle lists an XMLTYPE column as virtual, although its values are stored.
     let is_virtual = row.is("YES")? && type_name != "XMLTYPE";
     let layout = ColumnLayout { name, type_name, length, precision, scale, is_nullable };
-    Ok(Listed { layout, position, is_hidden, is_virtual })
+    Ok(CatalogColumn { layout, position, is_hidden, is_virtual })
 }
 
 fn table_name(name: &Name) -> TableName {
@@ -96,14 +96,17 @@ pub(crate) fn read(
         objects.map(|object| object.table).filter(|name| filter.captures(name)).collect();
     let columns = "COLUMN_NAME, DATA_TYPE, CHAR_LENGTH, DATA_LENGTH, DATA_PRECISION, DATA_SCALE, \
                    NULLABLE, COLUMN_ID, HIDDEN_COLUMN, VIRTUAL_COLUMN";
-    let mut views = Views::new(link, containers, settings, names.iter().map(|name| &name.owner));
-    let mut all = views.by_table(["CDB_TAB_COLS", "OWNER", columns, ""], listed)?;
+    let mut views =
+        BulkViews::new(link, containers, settings, names.iter().map(|name| &name.owner));
+    let mut all = views.by_table(["CDB_TAB_COLS", "OWNER", columns, ""], read_catalog_column)?;
     all.retain(|name, _| names.contains(&table_name(name)));
-    let table = |(name, mut columns): (Name, Vec<Listed>)| {
+
+    let table = |(name, mut columns): (Name, Vec<CatalogColumn>)| {
         columns.retain(|own| !(own.is_hidden && is_system_column(&own.layout.name)));
+        // Invisible columns have no position, and sort last by name.
         columns.sort_by_key(|own| (own.position.is_none(), own.position, own.layout.name.clone()));
         let own = table_name(&name);
-        let column = |Listed { layout, is_virtual, .. }: Listed| {
+        let column = |CatalogColumn { layout, is_virtual, .. }: CatalogColumn| {
             let mut column = Column::default();
             column.declared = layout.declared_type();
             column.is_nullable = layout.is_nullable;
@@ -130,20 +133,24 @@ pub(super) fn add_keys(
     settings: &Settings,
     tables: &mut [Table],
 ) -> Result<(), SessionError> {
-    let mut views = Views::new(link, containers, settings, tables.iter().map(|it| &it.name.schema));
+    let mut views =
+        BulkViews::new(link, containers, settings, tables.iter().map(|it| &it.name.schema));
     let pair = |row: &mut Cells| Ok((row.text()?, row.text()?));
     let is_key = "AND CONSTRAINT_TYPE = 'P' AND STATUS = 'ENABLED'";
     let keys =
         views.by_table(["CDB_CONSTRAINTS", "OWNER", "CONSTRAINT_NAME", is_key], Cells::text)?;
+
     let columns = "CONSTRAINT_NAME, COLUMN_NAME";
     let order = "AND POSITION IS NOT NULL ORDER BY POSITION";
     let key_columns = views.by_table(["CDB_CONS_COLUMNS", "OWNER", columns, order], pair)?;
+
     let is_unique = "AND UNIQUENESS = 'UNIQUE' AND STATUS IN ('VALID', 'N/A')";
     let indexes =
         views.by_table(["CDB_INDEXES", "TABLE_OWNER", "INDEX_NAME", is_unique], Cells::text)?;
     let columns = "INDEX_NAME, COLUMN_NAME";
     let order = "ORDER BY COLUMN_POSITION";
     let index_columns = views.by_table(["CDB_IND_COLUMNS", "TABLE_OWNER", columns, order], pair)?;
+
     for table in tables {
         let columns_of = |all: &BTreeMap<Name, Vec<(String, String)>>, object: &String| {
             let own = all.get(&table.name).into_iter().flatten().filter(|(of, _)| of == object);

@@ -9,15 +9,15 @@ use super::codes::{ADVICE, stop};
 use crate::containers::{Containers, Pdb};
 use crate::grants::container_data;
 
-pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
-    let Some(containers) = &case.facts.containers else { return Vec::new() };
-    let captured = containers.pdbs.iter().filter(|pdb| pdb.is_among(&case.settings.database.pdbs));
-    let of_each = captured.flat_map(|pdb| [closed(pdb), unsaved(case, pdb)]);
-    of_each.chain([unseen(case, containers)]).flatten().collect()
+pub(super) fn findings(input: &RuleInput<'_>) -> Vec<Finding> {
+    let Some(containers) = &input.facts.containers else { return Vec::new() };
+    let captured = containers.pdbs.iter().filter(|pdb| pdb.is_among(&input.settings.database.pdbs));
+    let of_each = captured.flat_map(|pdb| [check_is_open(pdb), check_saved_state(input, pdb)]);
+    of_each.chain([check_visible(input, containers)]).flatten().collect()
 }
 
-fn unseen(case: &RuleInput<'_>, containers: &Containers) -> Option<Finding> {
-    let database = &case.settings.database;
+fn check_visible(input: &RuleInput<'_>, containers: &Containers) -> Option<Finding> {
+    let database = &input.settings.database;
     let error = containers.check_named(&database.pdbs).err()?;
     let remedy = match containers.has_root {
         true => format!("correct cdc.database.pdbs, or run: {}", container_data(&database.user)),
@@ -27,14 +27,14 @@ fn unseen(case: &RuleInput<'_>, containers: &Containers) -> Option<Finding> {
     Some(stop(OracleError::new(Code::Topology, error.message, remedy)))
 }
 
-fn closed(Pdb { name, is_open, .. }: &Pdb) -> Option<Finding> {
+fn check_is_open(Pdb { name, is_open, .. }: &Pdb) -> Option<Finding> {
     let what = format!("pluggable database {name} is closed or restricted");
     let remedy = format!("ALTER PLUGGABLE DATABASE {name} OPEN FORCE;");
     (!is_open).then(|| stop(OracleError::new(Code::TransientDatabase, what, remedy)))
 }
 
-fn unsaved(case: &RuleInput<'_>, Pdb { name, .. }: &Pdb) -> Option<Finding> {
-    let is_saved = case.facts.saved_states.as_ref()?.contains(name);
+fn check_saved_state(input: &RuleInput<'_>, Pdb { name, .. }: &Pdb) -> Option<Finding> {
+    let is_saved = input.facts.saved_states.as_ref()?.contains(name);
     let what = format!("pluggable database {name} has no saved state");
     let reason =
         "after an instance restart, the connector waits until the pluggable database is opened";

@@ -13,20 +13,21 @@ const OLDEST_RELEASE: u32 = 19;
 /// Minimum undo retention in seconds, which is enough for one snapshot chunk.
 const LEAST_UNDO_S: u64 = 120;
 
-pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
-    let logged = case.facts.database.iter().flat_map(|it| [archiving(case, it), logging(case, it)]);
-    let advice = [undo(case), statistics(case)];
-    refusals(case).into_iter().map(stop).chain(logged.chain(advice).flatten()).collect()
+pub(super) fn findings(input: &RuleInput<'_>) -> Vec<Finding> {
+    let logged =
+        input.facts.database.iter().flat_map(|it| [archiving(input, it), logging(input, it)]);
+    let advice = [undo(input), statistics(input)];
+    refusals(input).into_iter().map(stop).chain(logged.chain(advice).flatten()).collect()
 }
 
 /// Returns the errors that would prevent a start, using the task's own checks.
-fn refusals(case: &RuleInput<'_>) -> Vec<OracleError> {
-    let facts = &case.facts;
-    let mining = &case.settings.mining;
+fn refusals(input: &RuleInput<'_>) -> Vec<OracleError> {
+    let facts = &input.facts;
+    let mining = &input.settings.mining;
     let database = facts.database.as_ref();
     let refusals = [
         database.and_then(|it| {
-            topology::check_identity(it, case.stored.map(|it| it.base.identity)).err()
+            topology::check_identity(it, input.stored.map(|it| it.base.identity)).err()
         }),
         database.and_then(|it| topology::check_role(it, mining.capture).err()),
         database.and_then(|it| topology::is_range_mode(it, mining).err()),
@@ -44,35 +45,35 @@ fn release(database: &Database) -> Option<OracleError> {
         .then(|| OracleError::new(Code::Topology, what, "upgrade the database to 19c or later"))
 }
 
-fn archiving(case: &RuleInput<'_>, database: &Database) -> Option<Finding> {
+fn archiving(input: &RuleInput<'_>, database: &Database) -> Option<Finding> {
     let what = format!("database {} is not in ARCHIVELOG mode", database.name);
-    let remedy = case.facts.platform.archiving();
+    let remedy = input.facts.platform.archiving();
     (!database.is_archiving).then(|| Finding::new(Severity::Error, LOGGING, what, STOPS, remedy))
 }
 
-fn logging(case: &RuleInput<'_>, database: &Database) -> Option<Finding> {
+fn logging(input: &RuleInput<'_>, database: &Database) -> Option<Finding> {
     let what =
         format!("database {} does not have minimal supplemental logging enabled", database.name);
-    let remedy = case.facts.platform.supplemental_logging();
+    let remedy = input.facts.platform.supplemental_logging();
     (!database.has_supplemental_logging)
         .then(|| Finding::new(Severity::Error, LOGGING, what, STOPS, remedy))
 }
 
-fn undo(case: &RuleInput<'_>) -> Option<Finding> {
-    let seconds = case.facts.undo_retention_s.filter(|seconds| *seconds < LEAST_UNDO_S)?;
+fn undo(input: &RuleInput<'_>) -> Option<Finding> {
+    let seconds = input.facts.undo_retention_s.filter(|seconds| *seconds < LEAST_UNDO_S)?;
     let what = format!("UNDO_RETENTION is {seconds} s, below {LEAST_UNDO_S}");
     let reason = "the undo for a snapshot chunk may expire before the chunk is read (CDC-8001)";
-    let remedy = case.facts.platform.choose(
+    let remedy = input.facts.platform.choose(
         "ALTER SYSTEM SET UNDO_RETENTION = 900;",
         "set undo_retention to 900 in the parameter group of the instance",
     );
     Some(Finding::new(Severity::Warning, ADVICE, what, reason, remedy))
 }
 
-fn statistics(case: &RuleInput<'_>) -> Option<Finding> {
+fn statistics(input: &RuleInput<'_>) -> Option<Finding> {
     let what = "fixed objects have no statistics";
     let reason = "queries on the redo log views may be slow";
     let remedy = "EXEC DBMS_STATS.GATHER_FIXED_OBJECTS_STATS;";
-    (!case.facts.has_fixed_statistics?)
+    (!input.facts.has_fixed_statistics?)
         .then(|| Finding::new(Severity::Note, ADVICE, what, reason, remedy))
 }

@@ -61,7 +61,7 @@ impl Facts {
         }
         if let Some(containers) = facts.containers.as_ref().filter(|_| facts.tables.is_some()) {
             facts.definitions =
-                inquiry.ask(|link| crate::definitions::tables(link, containers, settings));
+                inquiry.try_query(|link| crate::definitions::tables(link, containers, settings));
         }
         facts.read_upkeep(&mut inquiry);
         Self { denied: inquiry.denied, failures: inquiry.failures, ..facts }
@@ -84,11 +84,11 @@ impl Facts {
     }
 
     fn read_instance(&mut self, inquiry: &mut Inquiry) {
-        self.database = inquiry.ask(instance::database);
-        self.threads = inquiry.ask(instance::threads);
-        self.destinations = inquiry.ask(instance::archive_destinations);
-        self.containers = inquiry.ask(Containers::read);
-        self.logging = inquiry.ask(instance::logging);
+        self.database = inquiry.try_query(instance::database);
+        self.threads = inquiry.try_query(instance::threads);
+        self.destinations = inquiry.try_query(instance::archive_destinations);
+        self.containers = inquiry.try_query(Containers::read);
+        self.logging = inquiry.try_query(instance::logging);
     }
 
     fn read_redo(&mut self, inquiry: &mut Inquiry, settings: &Settings) {
@@ -100,14 +100,14 @@ impl Facts {
         let Ok(destination) = choose_destination(all, &settings.mining) else { return };
         let query = LogQuery { from: Scn(0), to: Scn::MAX, destination, with_online: true };
         let resetlogs = database.identity.resetlogs;
-        self.logs = inquiry.ask(|link| logs::logs(link, &query, resetlogs));
-        self.archive = inquiry.ask(|link| Archive::read(link, destination, resetlogs));
+        self.logs = inquiry.try_query(|link| logs::logs(link, &query, resetlogs));
+        self.archive = inquiry.try_query(|link| Archive::read(link, destination, resetlogs));
     }
 
     fn read_hazards(&mut self, inquiry: &mut Inquiry) {
         let Some(containers) = &self.containers else { return };
         let tables = self.tables.iter().flatten().map(|it| it.layout.name.clone()).collect();
-        let found = inquiry.ask(|link| super::hazards(link, containers, &tables));
+        let found = inquiry.try_query(|link| super::hazards(link, containers, &tables));
         self.hazards = found.unwrap_or_default();
     }
 

@@ -14,7 +14,7 @@ use crate::link::Link;
 use crate::statement::{Statement, is_in, joined, literal};
 
 /// Maximum number of tables named in a finding.
-const NAMED: usize = 20;
+const MAX_NAMED_TABLES: usize = 20;
 
 /// Maximum number of items in an IN list (ORA-01795).
 const IN_LIST: usize = 1_000;
@@ -36,14 +36,17 @@ pub(crate) fn hazards(
             found.into_iter().filter(|it| tables.contains(it)).collect::<BTreeSet<_>>()
         })
     };
+
     let mut findings = Vec::new();
     // The STANDBY NOLOGGING modes also leave loads out of the redo.
     if !link.one(Statement::select("FORCE_LOGGING", "V$DATABASE"), |row| row.is("YES"))? {
         let unlogged = matching(link, "CDB_TABLES WHERE LOGGING = 'NO'")?;
         let amazon = Statement::select("USERNAME", "ALL_USERS WHERE USERNAME = 'RDSADMIN'");
         let is_rds = !link.list(amazon, Cells::text)?.is_empty();
-        findings
-            .push(not_forced(&unlogged, if is_rds { Platform::Rds } else { Platform::OnPremises }));
+        findings.push(force_logging_finding(
+            &unlogged,
+            if is_rds { Platform::Rds } else { Platform::OnPremises },
+        ));
     }
 
     let deferrable = "CDB_CONSTRAINTS WHERE CONSTRAINT_TYPE = 'P' AND DEFERRABLE = 'DEFERRABLE'";
@@ -51,10 +54,11 @@ pub(crate) fn hazards(
     Ok(findings)
 }
 
-fn not_forced(unlogged: &BTreeSet<TableName>, platform: Platform) -> Finding {
+fn force_logging_finding(unlogged: &BTreeSet<TableName>, platform: Platform) -> Finding {
     let mut what = "the database is not in FORCE LOGGING mode".to_owned();
     if !unlogged.is_empty() {
-        what += &format!(", and these captured tables are NOLOGGING: {}", named(unlogged));
+        what +=
+            &format!(", and these captured tables are NOLOGGING: {}", format_table_list(unlogged));
     }
     let reason = "a direct-path load into a NOLOGGING table or partition writes no rows to the redo, \
                   so they are never captured";
@@ -62,7 +66,7 @@ fn not_forced(unlogged: &BTreeSet<TableName>, platform: Platform) -> Finding {
 }
 
 fn deferrable_keys(tables: &BTreeSet<TableName>) -> Option<Finding> {
-    let what = format!("the primary key of {} is deferrable", named(tables));
+    let what = format!("the primary key of {} is deferrable", format_table_list(tables));
     let reason = "if a row takes a key that another row keeps, and gives it up again in one transaction, \
                   consumers that apply changes by key lose the other row";
     let remedy = "if applications do that, recreate the primary key as NOT DEFERRABLE, or name another \
@@ -70,6 +74,7 @@ fn deferrable_keys(tables: &BTreeSet<TableName>) -> Option<Finding> {
     (!tables.is_empty()).then(|| Finding::new(Severity::Warning, ADVICE, what, reason, remedy))
 }
 
-fn named(tables: &BTreeSet<TableName>) -> String {
-    joined(tables.iter().take(NAMED), ", ") + if tables.len() > NAMED { ", …" } else { "" }
+fn format_table_list(tables: &BTreeSet<TableName>) -> String {
+    joined(tables.iter().take(MAX_NAMED_TABLES), ", ")
+        + if tables.len() > MAX_NAMED_TABLES { ", …" } else { "" }
 }

@@ -22,17 +22,17 @@ pub(super) struct Inquiry {
 
 impl Inquiry {
     pub(super) const fn new(mut link: Link, deadline: Instant) -> Self {
-        link.end_by(deadline);
+        link.set_deadline(deadline);
         Self { link, denied: Vec::new(), failures: Vec::new() }
     }
 
     /// Runs a query and returns `None` if it fails. A lost connection or a denied view is reported
     /// only once.
-    pub(super) fn ask<T>(
+    pub(super) fn try_query<T>(
         &mut self,
-        question: impl FnOnce(&mut Link) -> Result<T, SessionError>,
+        query: impl FnOnce(&mut Link) -> Result<T, SessionError>,
     ) -> Option<T> {
-        let answer = question(self.link()?);
+        let answer = query(self.link()?);
         let view = self.link.failed_view.take();
         let is_denied = self.denied.iter().any(|denied| view.as_deref() == Some(*denied));
         match answer {
@@ -45,7 +45,7 @@ impl Inquiry {
 
     /// Returns the values of one text column.
     pub(super) fn texts(&mut self, column: &str, from: &str) -> Option<Vec<String>> {
-        self.ask(|link| link.list(Statement::select(column, from), Cells::text))
+        self.try_query(|link| link.list(Statement::select(column, from), Cells::text))
     }
 
     /// Returns the number in the `VALUE` column of a single row.
@@ -57,7 +57,7 @@ impl Inquiry {
     /// LogMiner's views fail until it is started.
     pub(super) fn probe(&mut self, view: &'static str) {
         let query = Statement::select("1", &format!("{view} WHERE 1 = 0"));
-        let is_denied = self.ask(|link| match link.list(query, |_| Ok(())) {
+        let is_denied = self.try_query(|link| match link.list(query, |_| Ok(())) {
             Err(error) if link.is_lost() => Err(error),
             answer => Ok(answer.is_err_and(|it| it.ora.is_some_and(|ora| DENIED.contains(&ora)))),
         });

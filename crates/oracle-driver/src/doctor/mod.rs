@@ -37,12 +37,12 @@ pub(crate) fn examine(
     mut login: Login,
     settings: &Settings,
     stored: Option<&Position>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Vec<Finding>, SessionError> {
-    let deadline = Instant::now() + patience;
-    login.queries.timeout = patience;
+    let deadline = Instant::now() + time_limit;
+    login.queries.timeout = time_limit;
     let facts = Facts::gather(Inquiry::new(Link::open(&login)?, deadline), settings);
-    let case = RuleInput { settings, stored, facts };
+    let input = RuleInput { settings, stored, facts };
     let rules = [
         grant_rules::findings,
         database_rules::findings,
@@ -53,11 +53,11 @@ pub(crate) fn examine(
     ];
     Ok(rules
         .iter()
-        .flat_map(|rule| rule(&case))
-        .chain(case.facts.hazards.iter().cloned())
+        .flat_map(|rule| rule(&input))
+        .chain(input.facts.hazards.iter().cloned())
         .collect())
 }
 
-fn column_findings(case: &RuleInput<'_>) -> Vec<Finding> {
-    crate::definitions::findings(case.settings, case.facts.definitions.as_deref())
+fn column_findings(input: &RuleInput<'_>) -> Vec<Finding> {
+    crate::definitions::findings(input.settings, input.facts.definitions.as_deref())
 }

@@ -11,26 +11,34 @@ use super::RuleInput;
 use super::codes::{ADVICE, REDO, stop};
 use crate::archive::HOUR_S;
 
-const MOST_SWITCHES: u64 = 6;
+/// The number of log switches per hour above which the doctor warns.
+const MAX_SWITCHES_PER_HOUR: u64 = 6;
 
 /// The downtime that a connector should be able to survive, in hours.
 const DOWNTIME_H: u64 = 24;
 
-pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
-    [gone, switches, reach, rds_retention, dictionary]
-        .iter()
-        .filter_map(|rule| rule(case))
-        .collect()
+pub(super) fn findings(input: &RuleInput<'_>) -> Vec<Finding> {
+    [
+        check_position_retained,
+        check_switch_rate,
+        check_archive_retention,
+        check_rds_retention,
+        dictionary,
+    ]
+    .iter()
+    .filter_map(|rule| rule(input))
+    .collect()
 }
 
-fn gone(case: &RuleInput<'_>) -> Option<Finding> {
-    let facts = &case.facts;
-    let identity = case.facts.database.as_ref()?.identity;
-    let lanes = &case.stored.filter(|stored| stored.base.identity == identity)?.lanes;
+/// Reports a thread whose stored resume SCN is older than its oldest usable log.
+fn check_position_retained(input: &RuleInput<'_>) -> Option<Finding> {
+    let facts = &input.facts;
+    let identity = input.facts.database.as_ref()?.identity;
+    let lanes = &input.stored.filter(|stored| stored.base.identity == identity)?.lanes;
     let oldest = inventory::oldest(
         facts.logs.as_ref()?,
         facts.threads.as_ref()?,
-        case.settings.mining.capture,
+        input.settings.mining.capture,
     );
     let (thread, first, resume) = oldest.into_iter().find_map(|(thread, first)| {
         let resume = lanes.get(thread).or_else(|| lanes.get(Lanes::UNNAMED))?.resume.scn;
@@ -47,17 +55,19 @@ fn gone(case: &RuleInput<'_>) -> Option<Finding> {
     Some(stop(OracleError::new(Code::LogPurged, what, remedy)))
 }
 
-fn switches(case: &RuleInput<'_>) -> Option<Finding> {
-    let hours = case.facts.archive.as_ref()?.hours(7 * 24);
-    let peak = hours.into_iter().max_by_key(|it| it.logs).filter(|it| it.logs > MOST_SWITCHES)?;
+fn check_switch_rate(input: &RuleInput<'_>) -> Option<Finding> {
+    let hours = input.facts.archive.as_ref()?.hours(7 * 24);
+    let peak =
+        hours.into_iter().max_by_key(|it| it.logs).filter(|it| it.logs > MAX_SWITCHES_PER_HOUR)?;
     let what = format!(
         "thread {} switched logs {} times in the hour starting at {}",
         peak.thread, peak.logs, peak.hour
     );
     let reason =
         "each log switch restarts LogMiner; about four switches per hour at peak load are enough";
+    // A quarter of the peak hour's redo, in MiB, gives about four switches per hour.
     let megabytes = (peak.bytes >> 22).max(128);
-    let add = case.facts.platform.choose(
+    let add = input.facts.platform.choose(
         format!("ALTER DATABASE ADD LOGFILE THREAD {} SIZE {megabytes}M;", peak.thread),
         format!("EXEC rdsadmin.rdsadmin_util.add_logfile(p_size => '{megabytes}M');"),
     );
@@ -74,36 +84,36 @@ fn switches(case: &RuleInput<'_>) -> Option<Finding> {
 ///
 /// The result includes the time for which a transaction can stay open before it is copied to the
 /// journal topic. Until then, a restart must read that transaction's redo again.
-fn needed_h(case: &RuleInput<'_>) -> u64 {
-    DOWNTIME_H + case.settings.journal.threshold.as_secs().div_ceil(HOUR_S.unsigned_abs())
+fn needed_h(input: &RuleInput<'_>) -> u64 {
+    DOWNTIME_H + input.settings.journal.threshold.as_secs().div_ceil(HOUR_S.unsigned_abs())
 }
 
-fn reach(case: &RuleInput<'_>) -> Option<Finding> {
-    let hours = case.facts.archive.as_ref()?.reach_h().filter(|hours| *hours < needed_h(case))?;
+fn check_archive_retention(input: &RuleInput<'_>) -> Option<Finding> {
+    let hours = input.facts.archive.as_ref()?.reach_h().filter(|hours| *hours < needed_h(input))?;
     Some(short_retention(
-        case,
+        input,
         Severity::Warning,
         &format!("archived logs cover only the last {hours} hours"),
     ))
 }
 
-fn rds_retention(case: &RuleInput<'_>) -> Option<Finding> {
-    let hours = case.facts.rds_retention_h.filter(|hours| *hours < needed_h(case))?;
+fn check_rds_retention(input: &RuleInput<'_>) -> Option<Finding> {
+    let hours = input.facts.rds_retention_h.filter(|hours| *hours < needed_h(input))?;
     let severity = if hours == 0 { Severity::Error } else { Severity::Warning };
-    Some(short_retention(case, severity, &format!("RDS keeps archived logs for {hours} hours")))
+    Some(short_retention(input, severity, &format!("RDS keeps archived logs for {hours} hours")))
 }
 
-fn short_retention(case: &RuleInput<'_>, severity: Severity, what: &str) -> Finding {
+fn short_retention(input: &RuleInput<'_>, severity: Severity, what: &str) -> Finding {
     let reason = format!(
         "resuming after {DOWNTIME_H} hours of downtime requires {} hours of redo",
-        needed_h(case)
+        needed_h(input)
     );
-    Finding::new(severity, REDO, what, reason, case.facts.platform.retention(needed_h(case)))
+    Finding::new(severity, REDO, what, reason, input.facts.platform.retention(needed_h(input)))
 }
 
-fn dictionary(case: &RuleInput<'_>) -> Option<Finding> {
-    let (what, remedy) = without_dictionary(case)?;
-    let reason = if case.settings.lets_tables_wait() {
+fn dictionary(input: &RuleInput<'_>) -> Option<Finding> {
+    let (what, remedy) = without_dictionary(input)?;
+    let reason = if input.settings.lets_tables_wait() {
         "a connector that is lagging when a table is altered reads that table again, and does not deliver its intermediate changes"
     } else {
         "a connector that is lagging when a table is altered or dropped stops with CDC-6001"
@@ -112,18 +122,20 @@ fn dictionary(case: &RuleInput<'_>) -> Option<Finding> {
 }
 
 /// Returns the cause and remedy if no redo dictionary is usable.
-fn without_dictionary(case: &RuleInput<'_>) -> Option<(&'static str, String)> {
-    let database = case.facts.database.as_ref()?;
-    let settings = case.settings;
+fn without_dictionary(input: &RuleInput<'_>) -> Option<(&'static str, String)> {
+    let database = input.facts.database.as_ref()?;
+    let settings = input.settings;
     let patch = |key| format!("highwater connector patch {CONNECTOR_NAME} {key}");
-    let kept = || {
-        case.facts
+    let unpurged_logs = || {
+        input
+            .facts
             .logs
             .iter()
             .flatten()
             .filter(|log| log.place != LogPlace::Archived { is_purged: true })
     };
-    let has_none = case.facts.logs.is_some() && !kept().any(|log| log.begins_dictionary);
+    let has_no_dictionary =
+        input.facts.logs.is_some() && !unpurged_logs().any(|log| log.begins_dictionary);
     match &settings.builds {
         _ if database.is_in_pdb => Some((
             "a dictionary in the redo logs cannot be read from inside a pluggable database",
@@ -135,11 +147,11 @@ fn without_dictionary(case: &RuleInput<'_>) -> Option<(&'static str, String)> {
                 patch("cdc.dictionary.database.url=PRIMARY:1521/SERVICE"),
             ))
         }
-        None if has_none => Some((
+        None if has_no_dictionary => Some((
             "dictionary builds are disabled (the default), and the archived logs contain no dictionary",
             patch("cdc.dictionary.build.interval.ms=86400000"),
         )),
-        Some(_) if has_none => Some((
+        Some(_) if has_no_dictionary => Some((
             "the archived logs do not contain a dictionary yet",
             "EXEC DBMS_LOGMNR_D.BUILD(OPTIONS => DBMS_LOGMNR_D.STORE_IN_REDO_LOGS);".to_owned(),
         )),

@@ -13,11 +13,11 @@ use super::tables::Table;
 use crate::statement::{joined, qualified, quoted};
 
 /// Maximum number of tables named in a finding.
-const NAMED: usize = 20;
+const MAX_NAMED_TABLES: usize = 20;
 
-const WAITS: &str = "these tables are not captured until this is fixed; the others are";
+const SUSPENDED_REASON: &str = "these tables are not captured until this is fixed; the others are";
 
-const IGNORED: &str = "LogMiner does not return readable changes for such tables";
+const UNREADABLE_REASON: &str = "LogMiner does not return readable changes for such tables";
 
 /// A description of a table's problem, and its remedy.
 type Violation = Option<(String, String)>;
@@ -32,23 +32,23 @@ const RULES: [Rule; 8] = [
         LOGGING,
         "no supplemental logging",
         "the key of an updated row cannot be determined",
-        |case, table| logs_only(SupplementalLogging::None, case, table),
+        |input, table| logs_only(SupplementalLogging::None, input, table),
     ),
     (
         Severity::Warning,
         LOGGING,
         "supplemental logging of only the key",
         "updates do not include unchanged columns",
-        |case, table| logs_only(SupplementalLogging::PrimaryKey, case, table),
+        |input, table| logs_only(SupplementalLogging::PrimaryKey, input, table),
     ),
-    (Severity::Error, TABLES, "unsupported types", IGNORED, unsupported),
-    (Severity::Error, TABLES, "names longer than 30 characters", IGNORED, long_names),
+    (Severity::Error, TABLES, "unsupported types", UNREADABLE_REASON, unsupported),
+    (Severity::Error, TABLES, "names longer than 30 characters", UNREADABLE_REASON, long_names),
     (
         Severity::Error,
         TABLES,
         "RAW columns larger than 4000 bytes",
         "LogMiner returns such values in pieces, which the connector does not reassemble",
-        extended,
+        extended_raw_columns,
     ),
     (Severity::Error, Code::Decode.text(), "no usable key", STOPS, keyless),
     (
@@ -56,22 +56,22 @@ const RULES: [Rule; 8] = [
         ADVICE,
         "row movement with ROWID as the key",
         "the key of a row changes when the row moves",
-        moving,
+        moving_row_ids,
     ),
     (
         Severity::Note,
         ADVICE,
         "large objects",
         "cdc.lob.mode controls how large objects are delivered",
-        large,
+        large_objects,
     ),
 ];
 
-pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
-    match case.facts.tables.as_deref() {
+pub(super) fn findings(input: &RuleInput<'_>) -> Vec<Finding> {
+    match input.facts.tables.as_deref() {
         None => Vec::new(),
         Some([]) => vec![no_tables()],
-        Some(tables) => RULES.iter().filter_map(|rule| apply(rule, case, tables)).collect(),
+        Some(tables) => RULES.iter().filter_map(|rule| apply(rule, input, tables)).collect(),
     }
 }
 
@@ -90,36 +90,42 @@ fn no_tables() -> Finding {
 
 fn apply(
     &(severity, code, what, reason, test): &Rule,
-    case: &RuleInput<'_>,
+    input: &RuleInput<'_>,
     tables: &[Table],
 ) -> Option<Finding> {
-    // A connector that has already started lets such a table wait.
-    let waits = severity == Severity::Error
+    // A connector that has already started can suspend such a table and capture the others, so the
+    // error becomes a warning.
+    let is_suspended = severity == Severity::Error
         && code != TABLES
-        && case.stored.is_some()
-        && case.settings.lets_tables_wait();
-    let (severity, reason) = if waits { (Severity::Warning, WAITS) } else { (severity, reason) };
-    let mut faults = tables.iter().filter_map(|table| test(case, table));
-    let (named, mut remedies): (Vec<_>, Vec<_>) = faults.by_ref().take(NAMED).unzip();
+        && input.stored.is_some()
+        && input.settings.lets_tables_wait();
+    let (severity, reason) =
+        if is_suspended { (Severity::Warning, SUSPENDED_REASON) } else { (severity, reason) };
+
+    let mut faults = tables.iter().filter_map(|table| test(input, table));
+    let (named, mut remedies): (Vec<_>, Vec<_>) = faults.by_ref().take(MAX_NAMED_TABLES).unzip();
     remedies.dedup();
     let count = named.len() + faults.count();
-    let more = if count > NAMED { ", …" } else { "" };
+    let more = if count > MAX_NAMED_TABLES { ", …" } else { "" };
     let what = format!("{what} in {count} of {} tables: {}{more}", tables.len(), named.join(", "));
     (count > 0).then(|| Finding::new(severity, code, what, reason, remedies.join("\n")))
 }
 
-fn logs_only(level: SupplementalLogging, case: &RuleInput<'_>, table: &Table) -> Violation {
-    let logged = match (table.layout.logging, case.facts.logging?) {
-        (SupplementalLogging::None, of_all) | (_, of_all @ SupplementalLogging::All) => of_all,
-        (own, _) => own,
+/// Returns a violation if the table's effective supplemental logging level is exactly `level`.
+fn logs_only(level: SupplementalLogging, input: &RuleInput<'_>, table: &Table) -> Violation {
+    // The higher of the table's and the database's levels applies.
+    let logged = match (table.layout.logging, input.facts.logging?) {
+        (SupplementalLogging::None, database_level)
+        | (_, database_level @ SupplementalLogging::All) => database_level,
+        (table_level, _) => table_level,
     };
     let name = &table.layout.name;
     (logged == level)
-        .then(|| (name.to_string(), alter(case, name, "ADD SUPPLEMENTAL LOG DATA (ALL) COLUMNS")))
+        .then(|| (name.to_string(), alter(input, name, "ADD SUPPLEMENTAL LOG DATA (ALL) COLUMNS")))
 }
 
-fn alter(case: &RuleInput<'_>, table: &TableName, how: &str) -> String {
-    let pdb = table.pdb.as_deref().filter(|_| case.facts.is_cdb_root());
+fn alter(input: &RuleInput<'_>, table: &TableName, how: &str) -> String {
+    let pdb = table.pdb.as_deref().filter(|_| input.facts.is_cdb_root());
     let enter = pdb.map(|pdb| format!("ALTER SESSION SET CONTAINER = {};\n", quoted(pdb)));
     format!("{}ALTER TABLE {} {how};", enter.unwrap_or_default(), qualified(table))
 }
@@ -132,21 +138,21 @@ fn columns(table: &Table, remedy: &str, is_at_fault: impl Fn(&ColumnLayout) -> b
     (!found.is_empty()).then(|| (format!("{} ({names})", table.layout.name), remedy.to_owned()))
 }
 
-fn is_excluded(case: &RuleInput<'_>, table: &Table, column: &str) -> bool {
-    case.settings.tables.columns.excludes(&table.layout.name, column)
+fn is_excluded(input: &RuleInput<'_>, table: &Table, column: &str) -> bool {
+    input.settings.tables.columns.excludes(&table.layout.name, column)
 }
 
-fn unsupported(case: &RuleInput<'_>, table: &Table) -> Violation {
+fn unsupported(input: &RuleInput<'_>, table: &Table) -> Violation {
     let remedy = "change the columns, or list the tables in cdc.tables.exclude; for types other than \
                   BOOLEAN, JSON and VECTOR, listing the columns in cdc.columns.exclude is enough; \
                   for BOOLEAN, set cdc.lob.mode=reselect and cdc.on.decode.error=fail";
     columns(table, remedy, |column| {
         let is_queried =
-            column.column_type() == ColumnType::Boolean && case.settings.captures_booleans();
+            column.column_type() == ColumnType::Boolean && input.settings.captures_booleans();
 
         column.column_type() != ColumnType::Raw
             && !is_queried
-            && is_unsupported(column, is_excluded(case, table, &column.name))
+            && is_unsupported(column, is_excluded(input, table, &column.name))
     })
 }
 
@@ -158,35 +164,39 @@ fn long_names(_: &RuleInput<'_>, table: &Table) -> Violation {
     columns(table, remedy, |column| is_long(&column.name)).or(own)
 }
 
-fn extended(case: &RuleInput<'_>, table: &Table) -> Violation {
+fn extended_raw_columns(input: &RuleInput<'_>, table: &Table) -> Violation {
     columns(table, "convert the columns to BLOB, or list them in cdc.columns.exclude", |column| {
         column.column_type() == ColumnType::Raw
-            && is_unsupported(column, is_excluded(case, table, &column.name))
+            && is_unsupported(column, is_excluded(input, table, &column.name))
     })
 }
 
-fn key(case: &RuleInput<'_>, table: &Table) -> Result<KeySource, OracleError> {
-    Ok(case.settings.keys.choose(&table.layout, |column| is_excluded(case, table, column))?.source)
+fn key(input: &RuleInput<'_>, table: &Table) -> Result<KeySource, OracleError> {
+    Ok(input
+        .settings
+        .keys
+        .choose(&table.layout, |column| is_excluded(input, table, column))?
+        .source)
 }
 
-fn keyless(case: &RuleInput<'_>, table: &Table) -> Violation {
-    let remedy = match case.settings.keys.choose(&table.layout, |_| false) {
+fn keyless(input: &RuleInput<'_>, table: &Table) -> Violation {
+    let remedy = match input.settings.keys.choose(&table.layout, |_| false) {
         Ok(_) => {
             "stop excluding or masking the key column, or specify another key in cdc.key.columns"
         }
         Err(_) => "add a primary key, specify a key in cdc.key.columns, or set cdc.key.missing",
     };
-    key(case, table).err().map(|error| (error.what, remedy.to_owned()))
+    key(input, table).err().map(|error| (error.what, remedy.to_owned()))
 }
 
-fn moving(case: &RuleInput<'_>, table: &Table) -> Violation {
+fn moving_row_ids(input: &RuleInput<'_>, table: &Table) -> Violation {
     let name = &table.layout.name;
-    let moves = table.has_row_movement && key(case, table) == Ok(KeySource::RowId);
-    moves.then(|| (name.to_string(), alter(case, name, "DISABLE ROW MOVEMENT")))
+    let moves = table.has_row_movement && key(input, table) == Ok(KeySource::RowId);
+    moves.then(|| (name.to_string(), alter(input, name, "DISABLE ROW MOVEMENT")))
 }
 
-fn large(case: &RuleInput<'_>, table: &Table) -> Violation {
-    let effect = match case.settings.lobs.mode {
+fn large_objects(input: &RuleInput<'_>, table: &Table) -> Violation {
+    let effect = match input.settings.lobs.mode {
         LobMode::Skip => "set cdc.lob.mode if you need these values; records currently omit them",
         LobMode::Inline => {
             "set cdc.lob.mode=reselect if applications edit parts of these values; such an edit is marked unavailable"
@@ -195,5 +205,5 @@ fn large(case: &RuleInput<'_>, table: &Table) -> Violation {
             "no action is needed; a value that is incomplete in the redo is read from its table"
         }
     };
-    columns(table, effect, |it| it.column_type().is_lob() && !is_excluded(case, table, &it.name))
+    columns(table, effect, |it| it.column_type().is_lob() && !is_excluded(input, table, &it.name))
 }

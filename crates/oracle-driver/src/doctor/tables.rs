@@ -13,14 +13,19 @@ use crate::containers::Containers;
 use crate::dictionary;
 use crate::statement::{Statement, is_in, literal};
 
-type Read = Result<(), SessionError>;
+type ReadResult = Result<(), SessionError>;
 
 /// The definition of a query on one dictionary view.
 ///
 /// The fields are the view's name, its owner column, the other columns to select, a SQL condition,
 /// and a function that stores a result row in its `Table`.
-type View =
-    (&'static str, &'static str, &'static str, &'static str, fn(&mut Table, &mut Cells) -> Read);
+type View = (
+    &'static str,
+    &'static str,
+    &'static str,
+    &'static str,
+    fn(&mut Table, &mut Cells) -> ReadResult,
+);
 
 const VIEWS: [View; 7] = [
     (
@@ -72,7 +77,7 @@ pub(super) fn read(
 ) -> Option<Vec<Table>> {
     let mut tables = captured(inquiry, containers, settings)?;
     let owners = Vec::from_iter(BTreeSet::from_iter(tables.keys().map(|it| literal(&it.owner))));
-    for (view, owner, columns, condition, take) in VIEWS {
+    for (view, owner, columns, condition, store_row) in VIEWS {
         let from = format!(
             "{view} WHERE {} {condition}",
             is_in(owner, &owners, settings.queries.in_list_max)
@@ -81,9 +86,9 @@ pub(super) fn read(
         let row = |row: &mut Cells| {
             let pdb = containers.name_of(row.number()?);
             let name = TableName { pdb, owner: row.text()?, table: row.text()? };
-            tables.get_mut(&name).map_or(Ok(()), |table| take(table, row))
+            tables.get_mut(&name).map_or(Ok(()), |table| store_row(table, row))
         };
-        inquiry.ask(|link| link.list(query, row))?;
+        inquiry.try_query(|link| link.list(query, row))?;
     }
 
     // A table without columns was dropped between the queries.
@@ -91,7 +96,7 @@ pub(super) fn read(
         tables
             .into_values()
             .filter(|it| !it.layout.columns.is_empty())
-            .map(Table::settled)
+            .map(Table::with_usable_indexes)
             .collect(),
     )
 }
@@ -102,7 +107,7 @@ fn captured(
     settings: &Settings,
 ) -> Option<BTreeMap<TableName, Table>> {
     let filter = settings.tables.tables.clone().within(settings.database.pdbs.clone());
-    let objects = inquiry.ask(|link| dictionary::table_objects(link, containers))?;
+    let objects = inquiry.try_query(|link| dictionary::table_objects(link, containers))?;
     let names = objects.into_iter().map(|object| object.table).filter(|name| filter.captures(name));
     Some(names.map(|name| (name.clone(), Table::new(name))).collect())
 }
@@ -118,7 +123,7 @@ impl Table {
         Self { layout, has_row_movement: false, key_name: None }
     }
 
-    fn column(&mut self, row: &mut Cells) -> Read {
+    fn column(&mut self, row: &mut Cells) -> ReadResult {
         let name = row.text()?;
         let type_name = row.text()?;
         let length = row.optional_number()?;
@@ -140,11 +145,11 @@ impl Table {
         Ok(())
     }
 
-    fn movement(&mut self, row: &mut Cells) -> Read {
+    fn movement(&mut self, row: &mut Cells) -> ReadResult {
         row.is("ENABLED").map(|is_enabled| self.has_row_movement = is_enabled)
     }
 
-    fn log_group(&mut self, row: &mut Cells) -> Read {
+    fn log_group(&mut self, row: &mut Cells) -> ReadResult {
         self.layout.logging = match (&*row.text()?, self.layout.logging) {
             ("ALL COLUMN LOGGING", _) => SupplementalLogging::All,
             ("PRIMARY KEY LOGGING", SupplementalLogging::None) => SupplementalLogging::PrimaryKey,
@@ -153,23 +158,23 @@ impl Table {
         Ok(())
     }
 
-    fn key(&mut self, row: &mut Cells) -> Read {
+    fn key(&mut self, row: &mut Cells) -> ReadResult {
         row.optional().map(|name| self.key_name = name)
     }
 
-    fn key_column(&mut self, row: &mut Cells) -> Read {
+    fn key_column(&mut self, row: &mut Cells) -> ReadResult {
         if row.optional()? == self.key_name {
             self.layout.primary_key.push(row.text()?);
         }
         Ok(())
     }
 
-    fn index(&mut self, row: &mut Cells) -> Read {
+    fn index(&mut self, row: &mut Cells) -> ReadResult {
         row.text()
             .map(|name| self.layout.unique_indexes.push(UniqueIndex { name, columns: Vec::new() }))
     }
 
-    fn index_column(&mut self, row: &mut Cells) -> Read {
+    fn index_column(&mut self, row: &mut Cells) -> ReadResult {
         let name = row.text()?;
         if let Some(index) = self.layout.unique_indexes.iter_mut().find(|it| it.name == name) {
             index.columns.push(row.text()?);
@@ -179,7 +184,7 @@ impl Table {
 
     /// Keeps only the unique indexes on NOT NULL columns and sorts them by name, as a running task
     /// does.
-    fn settled(mut self) -> Self {
+    fn with_usable_indexes(mut self) -> Self {
         let TableLayout { columns, unique_indexes, .. } = &mut self.layout;
         let is_required =
             |name: &String| columns.iter().any(|it| it.name == *name && !it.is_nullable);

@@ -9,6 +9,7 @@ use highwater_oracle::{SessionError, TableName};
 use crate::link::Link;
 use crate::statement::Statement;
 
+/// The base-64 digits of a ROWID: 6 for the segment, 3 for the file, 6 for the block, 3 for the row.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Number of bits of a 32-bit block address that number the block within its file.

@@ -17,7 +17,7 @@ use crate::link::{Link, Login};
 use crate::statement::{Statement, quoted};
 
 /// Limit on the LOB bytes in one fetch, assuming that every LOB has the maximum size.
-const LARGE_BYTES: u64 = 64 << 20;
+const MAX_LOB_BYTES_PER_FETCH: u64 = 64 << 20;
 
 /// The size up to which LOBs are fetched many rows at a time.
 const USUAL_LOB_BYTES: u64 = 1 << 20;
@@ -38,7 +38,7 @@ pub(crate) struct TableReader {
     /// The national character set of the current container. `None` until a query reads an NCHAR,
     /// NVARCHAR2 or NCLOB column.
     national: Option<NationalCharset>,
-    most_rows: usize,
+    max_fetch_rows: usize,
     fetch: FetchSize,
     /// The fetch size for queries that select only keys. It is separate so that their narrow rows
     /// do not enlarge the fetches of whole rows.
@@ -51,14 +51,14 @@ pub(crate) struct TableReader {
 impl TableReader {
     pub(crate) fn open(login: &Login, is_common: bool) -> Result<Self, SessionError> {
         let link = Link::open(login)?;
-        let most_rows = login.queries.table_fetch_size;
+        let max_fetch_rows = login.queries.table_fetch_size;
         let fetch = FetchSize::default();
         Ok(Self {
             link,
             is_common,
             pdb: None,
             national: None,
-            most_rows,
+            max_fetch_rows,
             fetch,
             key_fetch: fetch,
             cuts: None,
@@ -74,11 +74,12 @@ impl TableReader {
         read: &TableRead<'_>,
         take: Take<'_>,
     ) -> Result<(), SessionError> {
+        // An empty `order` means ROWID order, which is read one range of blocks at a time.
         let TableRows::Behind { order: [], frontier, condition, limit } = read.rows else {
             return self.select(read, None, take).map(drop);
         };
         let mut frontier = frontier.to_vec();
-        let blocks = self.most_rows.div_ceil(ROWS_FOR_A_BLOCK);
+        let blocks = self.max_fetch_rows.div_ceil(ROWS_FOR_A_BLOCK);
         loop {
             let cut = self.cuts_after(read.table, &frontier, blocks)?.next();
             let rows = TableRows::Behind { order: &[], frontier: &frontier, condition, limit };
@@ -123,12 +124,15 @@ impl TableReader {
         blocks: usize,
     ) -> Result<impl Iterator<Item = Vec<String>>, SessionError> {
         self.enter(table.pdb.as_deref())?;
-        let known = self.cuts.take().filter(|(of, every, _)| of == table && *every == blocks);
-        let cuts = match known.filter(|_| !frontier.is_empty()) {
+
+        // Reuse the cached boundaries, unless the read starts at the beginning of the table.
+        let cached = self.cuts.take().filter(|(of, every, _)| of == table && *every == blocks);
+        let cuts = match cached.filter(|_| !frontier.is_empty()) {
             Some((.., cuts)) => cuts,
             None => extents::cuts(&mut self.link, table, blocks)?,
         };
         let (.., cuts) = self.cuts.insert((table.clone(), blocks, cuts));
+
         let from = frontier.first().and_then(|row_id| Block::of(row_id));
         let rest = &cuts[cuts.partition_point(|cut| Some(*cut) < from)..];
         Ok(rest.iter().map(|cut| vec![cut.last_row_id()]).filter(move |cut| cut != frontier))
@@ -150,7 +154,8 @@ impl TableReader {
             return self.query(read, last, take);
         };
 
-        // A high limit allows only a few rows in each fetch, so it applies from the first row that needs it.
+        // A high LOB limit allows only a few rows in each fetch. Read with the usual limit, and switch
+        // to the high one at the first row that needs it.
         let mut frontier = frontier.to_vec();
         let mut has_huge = false;
         let usual = TableRead { large_max_bytes: USUAL_LOB_BYTES, ..*read };
@@ -179,17 +184,17 @@ impl TableReader {
         self.enter(read.table.pdb.as_deref())?;
         let query = select::query(read, last, self.converts_national(read)?);
         let forms: Vec<Form> = read.columns.iter().map(Form::of).collect();
-        let large =
+        let lob_bytes_per_row =
             forms.iter().filter(|form| form.is_large()).count() as u64 * read.large_max_bytes;
-        let most = LARGE_BYTES
-            .checked_div(large)
-            .map_or(self.most_rows, |rows| self.most_rows.min(rows as usize));
+        let max_rows = MAX_LOB_BYTES_PER_FETCH
+            .checked_div(lob_bytes_per_row)
+            .map_or(self.max_fetch_rows, |rows| self.max_fetch_rows.min(rows as usize));
         let fetch = if forms.is_empty() { &mut self.key_fetch } else { &mut self.fetch };
-        let rows = fetch.rows(self.link.release, most);
+        let rows = fetch.rows(self.link.release, max_rows);
         let mut flow = ControlFlow::Continue(());
         self.link.stream(query, rows, &mut |cells| {
             let row = select::row(cells, read, &forms)?;
-            fetch.saw(cells.bytes);
+            fetch.record_row(cells.bytes);
             flow = take(row);
             Ok(flow)
         })?;

@@ -63,14 +63,14 @@ impl<'a> Scan<'a> {
     }
 }
 
-struct Range {
+struct FetchedRange {
     rows: Vec<TableRow>,
     bytes: usize,
     /// False if a row or size limit ended the range early.
     is_whole: bool,
 }
 
-impl Range {
+impl FetchedRange {
     fn read(
         reader: &mut TableReader,
         scan: Scan<'_>,
@@ -139,9 +139,9 @@ impl TableReaders {
         take: Take<'_>,
     ) -> Result<(), SessionError> {
         if self.table.as_ref() != Some(scan.read.table) {
-            let sorted = self.login.queries.table_fetch_size.div_ceil(ROWS_FOR_A_BLOCK);
-            let needed = scan.limit.div_ceil(TYPICAL_BLOCK_ROWS);
-            self.range_blocks = sorted.min(needed).div_ceil(self.max_readers);
+            let max_blocks = self.login.queries.table_fetch_size.div_ceil(ROWS_FOR_A_BLOCK);
+            let needed_blocks = scan.limit.div_ceil(TYPICAL_BLOCK_ROWS);
+            self.range_blocks = max_blocks.min(needed_blocks).div_ceil(self.max_readers);
             (self.table, self.round_rows) = (Some(scan.read.table.clone()), FIRST_ROUND_ROWS);
         }
 
@@ -194,6 +194,7 @@ impl TableReaders {
         })?;
         let ranges = keys.chunks(keys.len().div_ceil(self.max_readers).max(1));
         let mut ends: Vec<_> = ranges.map(|range| range.last().cloned()).collect();
+        // The keys ran out, so the last range extends to the end of the table.
         if flow.is_continue() {
             ends.pop();
             ends.push(None);
@@ -223,12 +224,12 @@ impl TableReaders {
         scan: Scan<'_>,
         frontier: &[String],
         ends: &[RangeEnd],
-    ) -> Result<Vec<Range>, SessionError> {
+    ) -> Result<Vec<FetchedRange>, SessionError> {
         let starts = [frontier].into_iter().chain(ends.iter().flatten().map(Vec::as_slice));
         thread::scope(|scope| {
             let mut threads = Vec::new();
             for (reader, (after, end)) in self.readers.iter_mut().zip(starts.zip(ends)) {
-                let read = move || Range::read(reader, scan, after, end.as_deref());
+                let read = move || FetchedRange::read(reader, scan, after, end.as_deref());
                 let thread = thread::Builder::new().name("oracle-range".to_owned());
                 threads.push(thread.spawn_scoped(scope, read).map_err(|error| {
                     SessionError::new(
@@ -242,7 +243,8 @@ impl TableReaders {
         })
     }
 
-    fn adapt(&mut self, range: &Range) {
+    /// Adjusts the size of later rounds and ranges to the bytes that `range` held.
+    fn adapt(&mut self, range: &FetchedRange) {
         if let Some(row_bytes) = range.bytes.checked_div(range.rows.len()) {
             self.round_rows = (ROUND_BYTES / row_bytes.max(1)).max(self.max_readers);
         }

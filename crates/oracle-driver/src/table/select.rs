@@ -48,7 +48,7 @@ const fn order_of<'a>(read: &TableRead<'a>) -> &'a [ColumnLayout] {
 fn conditions(rows: TableRows<'_>, binds: &mut Binds) -> Vec<String> {
     match rows {
         TableRows::Behind { order, frontier, condition, .. } => {
-            let behind = match (order, frontier.first()) {
+            let after_frontier = match (order, frontier.first()) {
                 (_, None) => "1 = 1".to_owned(),
                 ([], Some(row_id)) => format!("ROWID > {}", binds.add(&**row_id)),
                 _ => {
@@ -56,7 +56,7 @@ fn conditions(rows: TableRows<'_>, binds: &mut Binds) -> Vec<String> {
                     format!("{} AND {}", index_bound(&key, ">=", binds), after(&key, binds))
                 }
             };
-            [behind]
+            [after_frontier]
                 .into_iter()
                 .chain(condition.map(|condition| format!("({condition})")))
                 .collect()
@@ -80,8 +80,8 @@ fn up_to(order: &[ColumnLayout], last: &[String], binds: &mut Binds) -> String {
 }
 
 /// Builds a comparison on the key's first column, which limits the index range scan.
-fn index_bound(key: &[(&ColumnLayout, &String)], how: &str, binds: &mut Binds) -> String {
-    joined(key.first().map(|first| compared(*first, how, binds)), "")
+fn index_bound(key: &[(&ColumnLayout, &String)], operator: &str, binds: &mut Binds) -> String {
+    joined(key.first().map(|first| compared(*first, operator, binds)), "")
 }
 
 /// Builds the condition for rows whose key is greater than `key`. Oracle has no `>` for tuples, so
@@ -97,7 +97,7 @@ fn after(key: &[(&ColumnLayout, &String)], binds: &mut Binds) -> String {
 
 /// Builds a SQL comparison of a key column with a bind value. Dates use a format with a signed
 /// year, so that BC dates compare in the right order.
-fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Binds) -> String {
+fn compared((column, text): (&ColumnLayout, &String), operator: &str, binds: &mut Binds) -> String {
     let bind = binds.add(&**text);
     let value = match Form::of(column) {
         Form::Integer | Form::Decimal => format!("TO_NUMBER({bind})"),
@@ -107,7 +107,7 @@ fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Bin
         // A comparison with CHAR includes the padding blanks, which the text has.
         _ => bind,
     };
-    format!("{} {how} {value}", quoted(&column.name))
+    format!("{} {operator} {value}", quoted(&column.name))
 }
 
 /// Returns the expression that renders a key column as the text that [`compared`] binds.
@@ -125,12 +125,12 @@ fn frontier(column: &ColumnLayout) -> String {
 ///
 /// Times are converted to text in LogMiner's format, because the driver would drop the time zone.
 /// For a LOB, the length is selected first, to distinguish an empty value from NULL. The content of
-/// a LOB longer than `most` is not selected.
-fn value(column: &ColumnLayout, most: u64, converts_national: bool) -> String {
+/// a LOB longer than `max_length` is not selected.
+fn value(column: &ColumnLayout, max_length: u64, converts_national: bool) -> String {
     let name = quoted(&column.name);
     let large = |lob: &str| {
         format!(
-            "DBMS_LOB.GETLENGTH({lob}), CASE WHEN DBMS_LOB.GETLENGTH({lob}) <= {most} THEN {lob} END"
+            "DBMS_LOB.GETLENGTH({lob}), CASE WHEN DBMS_LOB.GETLENGTH({lob}) <= {max_length} THEN {lob} END"
         )
     };
     let is_converted = converts_national && column.column_type().is_national();
@@ -178,16 +178,17 @@ pub(crate) fn row(
     Ok(TableRow { values, row_id, frontier })
 }
 
-fn cell(row: &mut Cells, form: Form, most: u64) -> Result<ColumnValue, SessionError> {
+fn cell(row: &mut Cells, form: Form, max_length: u64) -> Result<ColumnValue, SessionError> {
     let length: Option<u64> = if form.is_large() { row.optional_number()? } else { None };
     let is_empty = length == Some(0);
-    let (before, value) = match form {
+    let (bytes_before, value) = match form {
         Form::Raw | Form::Blob => {
             (row.bytes, row.raw()?.or(is_empty.then(Vec::new)).map(ColumnValue::Bytes))
         }
         _ => (row.bytes, row.optional()?.or(is_empty.then(String::new)).map(ColumnValue::Text)),
     };
     // A CLOB's length is in characters, so check its bytes too.
-    let is_too_large = length.is_some_and(|length| length.max((row.bytes - before) as u64) > most);
+    let is_too_large =
+        length.is_some_and(|length| length.max((row.bytes - bytes_before) as u64) > max_length);
     Ok(if is_too_large { ColumnValue::TooLarge } else { value.unwrap_or(ColumnValue::Null) })
 }
