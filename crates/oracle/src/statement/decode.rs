@@ -21,7 +21,8 @@ pub fn decode_line(line: &str, quoting: Quoting) -> String {
     let mut answer = Map::new();
     let id = value.as_ref().ok().and_then(|value| value.get("id")).cloned();
     answer.insert("id".to_owned(), id.unwrap_or_default());
-    match value.map_err(|error| Fault::line(&error)).and_then(|value| decode(&value, quoting)) {
+    match value.map_err(|error| DecodeFault::line(&error)).and_then(|value| decode(&value, quoting))
+    {
         Ok(read) => answer.extend(read),
         Err(fault) => drop(answer.insert("error".to_owned(), fault.json())),
     }
@@ -29,13 +30,13 @@ pub fn decode_line(line: &str, quoting: Quoting) -> String {
 }
 
 /// The reason why a line could not be decoded.
-struct Fault {
+struct DecodeFault {
     code: &'static str,
     message: String,
     at: usize,
 }
 
-impl Fault {
+impl DecodeFault {
     /// Converts the syntax error of an input line that is not valid JSON. The message gives a
     /// position and quotes no value.
     fn line(error: &serde_json::Error) -> Self {
@@ -52,7 +53,7 @@ impl Fault {
     }
 }
 
-impl From<StatementError> for Fault {
+impl From<StatementError> for DecodeFault {
     fn from(error: StatementError) -> Self {
         let message = format!("expected {}", error.expected);
         Self { code: error.kind.text(), message, at: error.at }
@@ -61,12 +62,14 @@ impl From<StatementError> for Fault {
 
 type Members = Map<String, Value>;
 
-fn decode(line: &Value, quoting: Quoting) -> Result<Members, Fault> {
-    let sql =
-        sql(line).ok_or_else(|| Fault::member("no_sql", "the line has no string field sql"))?;
+fn decode(line: &Value, quoting: Quoting) -> Result<Members, DecodeFault> {
+    let sql = sql(line)
+        .ok_or_else(|| DecodeFault::member("no_sql", "the line has no string field sql"))?;
     let code = line.get("op_code").and_then(Value::as_u64);
-    let code =
-        code.ok_or_else(|| Fault::member("no_op_code", "the line has no numeric field op_code"))?;
+    let code = code.ok_or_else(|| {
+        DecodeFault::member("no_op_code", "the line has no numeric field op_code")
+    })?;
+    // The numbers are LogMiner's `OPERATION_CODE` values.
     Ok(match code {
         1 => row(&sql, quoting, Verb::Insert)?,
         2 => row(&sql, quoting, Verb::Delete)?,
@@ -78,7 +81,7 @@ fn decode(line: &Value, quoting: Quoting) -> Result<Members, Fault> {
         70 => xml_write(&sql)?,
         91 => column("str32k_begin", "str32k", read_string_begin(&sql)?),
         92 => string_write(&sql)?,
-        _ => bare(plain(code)),
+        _ => bare(unparsed_operation_name(code)),
     })
 }
 
@@ -94,7 +97,7 @@ fn sql(line: &Value) -> Option<String> {
 }
 
 /// Returns the name of an operation code whose SQL is not parsed.
-const fn plain(code: u64) -> &'static str {
+const fn unparsed_operation_name(code: u64) -> &'static str {
     match code {
         0 => "internal",
         6 => "start",
@@ -126,7 +129,7 @@ fn bare(op: &str) -> Members {
     members(op, None, None)
 }
 
-fn row(sql: &str, quoting: Quoting, verb: Verb) -> Result<Members, Fault> {
+fn row(sql: &str, quoting: Quoting, verb: Verb) -> Result<Members, DecodeFault> {
     let row = read_row(sql, quoting)?;
     if row.verb != verb {
         return Err(
@@ -188,15 +191,15 @@ fn hinted(value: Value) -> Value {
 }
 
 /// Returns the JSON output for a redo row that writes a large object, XML document or extended
-/// string. The output identifies the table row, and includes `said` as an additional field.
-fn written(op: &str, row: Option<&WrittenRow<'_>>, said: (&str, Value)) -> Members {
+/// string. The output identifies the table row, and includes `details` as an additional field.
+fn written(op: &str, row: Option<&WrittenRow<'_>>, details: (&str, Value)) -> Members {
     let owner = row.map(|row| row.owner.as_ref());
     let mut members = members(op, owner, row.map(|row| row.table.as_ref()));
     if let Some(row) = row {
         members.insert("before".to_owned(), columns(&row.before));
         members.insert("where_rowid".to_owned(), row.row_id.as_deref().into());
     }
-    members.insert(said.0.to_owned(), said.1);
+    members.insert(details.0.to_owned(), details.1);
     members
 }
 
@@ -204,22 +207,22 @@ fn column(op: &str, member: &str, begun: WrittenColumn<'_>) -> Members {
     written(op, Some(&begun.row), (member, json!({ "column": begun.column })))
 }
 
-fn lob(sql: &str, code: u64) -> Result<Members, Fault> {
+fn lob(sql: &str, code: u64) -> Result<Members, DecodeFault> {
     let lob = read_lob(sql)?;
-    let mut said = Members::from_iter([("column".to_owned(), lob.column.as_deref().into())]);
+    let mut details = Members::from_iter([("column".to_owned(), lob.column.as_deref().into())]);
     let (op, codes) = match &lob.piece {
         LobPiece::Locator => ("lob_locator", 9..=9),
         LobPiece::Write { data, amount, offset } => {
-            said.extend([data_member(data)]);
-            said.extend(numbers([("amount", *amount), ("offset", *offset)]));
+            details.extend([data_member(data)]);
+            details.extend(numbers([("amount", *amount), ("offset", *offset)]));
             ("lob_write", 10..=10)
         }
         LobPiece::Trim { length } => {
-            said.extend(numbers([("length", *length)]));
+            details.extend(numbers([("length", *length)]));
             ("lob_trim", 11..=11)
         }
         LobPiece::Erase { amount, offset } => {
-            said.extend(numbers([("amount", *amount), ("offset", *offset)]));
+            details.extend(numbers([("amount", *amount), ("offset", *offset)]));
             ("lob_erase", 28..=29)
         }
     };
@@ -227,7 +230,7 @@ fn lob(sql: &str, code: u64) -> Result<Members, Fault> {
         return Err(StatementError::unexpected(0, "a block that matches the operation code").into());
     }
 
-    let mut members = written(op, lob.row.as_ref(), ("lob", said.into()));
+    let mut members = written(op, lob.row.as_ref(), ("lob", details.into()));
     if lob.piece.amount_differs() {
         members.insert("check".to_owned(), "amount_mismatch".into());
     }
@@ -247,21 +250,21 @@ fn data_member(data: &Literal<'_>) -> (String, Value) {
 }
 
 fn piece(op: &str, member: &str, data: &Literal<'_>, amount: Option<u64>) -> Members {
-    let said = [data_member(data), ("amount".to_owned(), amount.into())];
-    written(op, None, (member, Value::Object(Members::from_iter(said))))
+    let details = [data_member(data), ("amount".to_owned(), amount.into())];
+    written(op, None, (member, Value::Object(Members::from_iter(details))))
 }
 
-fn xml_write(sql: &str) -> Result<Members, Fault> {
+fn xml_write(sql: &str) -> Result<Members, DecodeFault> {
     let read = read_xml_write(sql)?;
     Ok(piece("xml_write", "xml", &read.data, read.amount))
 }
 
-fn string_write(sql: &str) -> Result<Members, Fault> {
+fn string_write(sql: &str) -> Result<Members, DecodeFault> {
     let read = read_string_write(sql)?;
     Ok(piece("str32k_write", "str32k", &Literal::Text(read.text), read.amount))
 }
 
-fn ddl(sql: &str) -> Result<Members, Fault> {
+fn ddl(sql: &str) -> Result<Members, DecodeFault> {
     let head = read_ddl(sql)?;
     let mut members = members("ddl", head.owner.as_deref(), head.table.as_deref());
     members.insert("ddl_kind".to_owned(), head.kind.text().into());

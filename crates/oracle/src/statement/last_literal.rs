@@ -13,25 +13,25 @@ use super::scanner::Quoted;
 /// LogMiner does not always escape quotes in such a literal, so `''` may mean one quote or two.
 /// This function picks the reading whose length equals `amount`, the length that the redo declares.
 /// If that does not decide the question, `''` is read as one quote.
-pub(super) fn meant(
+pub(super) fn resolve_quotes(
     written: Quoted<'_>,
     amount: Option<u64>,
 ) -> Result<Cow<'_, str>, StatementError> {
-    let as_it_stands = Cow::Borrowed(written.raw);
+    let verbatim = Cow::Borrowed(written.raw);
     let in_pairs = in_pairs(written.raw).then(|| Quoted { is_doubled: true, ..written }.text());
-    let fits = |text: &str| amount.is_none_or(|amount| is_long(text, amount));
+    let fits = |text: &str| amount.is_none_or(|amount| has_length(text, amount));
     match in_pairs {
-        Some(in_pairs) if fits(&in_pairs) || !fits(&as_it_stands) => Ok(in_pairs),
-        None if !fits(&as_it_stands) => {
+        Some(in_pairs) if fits(&in_pairs) || !fits(&verbatim) => Ok(in_pairs),
+        None if !fits(&verbatim) => {
             Err(StatementError::unexpected(written.from, "text of the declared length"))
         }
-        _ => Ok(as_it_stands),
+        _ => Ok(verbatim),
     }
 }
 
 /// Returns true if `amount` equals the text's length in characters or in bytes. Oracle's manual
 /// does not say which it counts.
-fn is_long(text: &str, amount: u64) -> bool {
+fn has_length(text: &str, amount: u64) -> bool {
     [text.len(), text.chars().count()].iter().any(|length| u64::try_from(*length) == Ok(amount))
 }
 
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     fn read(raw: &str, amount: Option<u64>) -> Option<String> {
-        meant(Quoted { raw, from: 1, is_doubled: false }, amount).ok().map(Cow::into_owned)
+        resolve_quotes(Quoted { raw, from: 1, is_doubled: false }, amount).ok().map(Cow::into_owned)
     }
 
     #[test]

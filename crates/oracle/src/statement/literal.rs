@@ -102,7 +102,8 @@ pub(super) fn read<'a>(
     match scanner.peek() {
         Some(b'\'') => {
             let text = Literal::Text(scanner.data(false)?.text());
-            *place = if scanner.peek() == Some(b'|') { joined(scanner, text)? } else { text };
+            *place =
+                if scanner.peek() == Some(b'|') { concatenation(scanner, text)? } else { text };
         }
         Some(b'/') => {
             hint(scanner)?;
@@ -166,7 +167,7 @@ fn call<'a>(scanner: &mut Scanner<'a>, place: &mut Literal<'a>) -> Result<(), St
     scanner.take_word(word);
     match function {
         Function::ToDate => {
-            let (value, mask) = dated(scanner)?;
+            let (value, mask) = date_arguments(scanner)?;
             *place = Literal::Date { value, mask };
         }
         Function::ToTimestamp => {
@@ -177,17 +178,17 @@ fn call<'a>(scanner: &mut Scanner<'a>, place: &mut Literal<'a>) -> Result<(), St
             *place = Literal::Raw(Cow::Borrowed(hexadecimal(argument(scanner)?)?));
             if scanner.peek() == Some(b'|') {
                 let raw = std::mem::replace(place, Literal::Null);
-                *place = joined(scanner, raw)?;
+                *place = concatenation(scanner, raw)?;
             }
         }
-        other => *place = called(scanner, other, at)?,
+        other => *place = rare_call(scanner, other, at)?,
     }
     Ok(())
 }
 
 /// Parses a call of one of the less common functions.
 #[inline(never)]
-fn called<'a>(
+fn rare_call<'a>(
     scanner: &mut Scanner<'a>,
     function: Function,
     at: usize,
@@ -204,7 +205,7 @@ fn called<'a>(
         Function::EmptyBlob => no_argument(scanner).map(|()| Literal::EmptyBlob),
         Function::Chr => {
             let text = character(scanner)?;
-            joined(scanner, Literal::Text(Cow::Owned(text)))
+            concatenation(scanner, Literal::Text(Cow::Owned(text)))
         }
         _ => Err(value_expected(at)),
     }
@@ -248,11 +249,11 @@ impl Function {
             "TO_DATE" => Some(Self::ToDate),
             "TO_TIMESTAMP" => Some(Self::ToTimestamp),
             "HEXTORAW" => Some(Self::HexToRaw),
-            _ => Self::found(word),
+            _ => Self::named_ignoring_case(word),
         }
     }
 
-    fn found(word: &str) -> Option<Self> {
+    fn named_ignoring_case(word: &str) -> Option<Self> {
         let named = Self::NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
         named.map(|(_, function)| *function)
     }
@@ -283,7 +284,9 @@ fn argument<'a>(scanner: &mut Scanner<'a>) -> Result<Quoted<'a>, StatementError>
 
 /// Parses the arguments of `TO_DATE`: the value and its mask.
 #[inline(always)]
-fn dated<'a>(scanner: &mut Scanner<'a>) -> Result<(Cow<'a, str>, Cow<'a, str>), StatementError> {
+fn date_arguments<'a>(
+    scanner: &mut Scanner<'a>,
+) -> Result<(Cow<'a, str>, Cow<'a, str>), StatementError> {
     open(scanner)?;
     let value = scanner.quoted()?.text();
     scanner.expect(b',', "a comma and the date format mask")?;
@@ -366,7 +369,7 @@ fn pieces<'a>(
 
 /// Appends the pieces concatenated with `||` to a text or raw value, and returns the result.
 #[inline(never)]
-fn joined<'a>(
+fn concatenation<'a>(
     scanner: &mut Scanner<'a>,
     mut whole: Literal<'a>,
 ) -> Result<Literal<'a>, StatementError> {

@@ -24,6 +24,7 @@ impl National {
             let mark = from + found;
             self.push_plain(&raw[from..mark])?;
             let is_quote = raw.as_bytes()[mark] == b'\'';
+            // Each arm decodes one escape and yields its length in bytes.
             from = mark
                 + match (raw.as_bytes().get(mark + 1), is_quote) {
                     (_, true) => {

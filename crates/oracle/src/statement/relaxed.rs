@@ -35,12 +35,12 @@ impl<'a> Closing<'a> {
 
     /// Returns true if the text at the scanner's position is what LogMiner writes after a column
     /// value. The preceding quote is then taken as the end of the string literal.
-    pub(super) fn closes(self, mut behind: Scanner<'a>, in_call: bool) -> bool {
-        if in_call && !behind.eat(b')') {
+    pub(super) fn closes(self, mut after_quote: Scanner<'a>, in_call: bool) -> bool {
+        if in_call && !after_quote.eat(b')') {
             return false;
         }
 
-        let rest = behind.rest();
+        let rest = after_quote.rest();
         if let Some(part) = rest.strip_prefix(" || ").or_else(|| rest.strip_prefix("||")) {
             return is_literal(part);
         }
@@ -48,13 +48,13 @@ impl<'a> Closing<'a> {
         match self.list {
             List::Values => match rest.strip_prefix(',') {
                 Some(next) => is_literal(next),
-                None => behind.eat(b')') && behind.end().is_ok(),
+                None => after_quote.eat(b')') && after_quote.end().is_ok(),
             },
             List::Assignments => match rest.strip_prefix(", ") {
                 Some(next) => self.is_column(next, &[" = "]),
-                None => self.is_condition(rest, " where ") || behind.end().is_ok(),
+                None => self.is_condition(rest, " where ") || after_quote.end().is_ok(),
             },
-            List::Terms => self.is_condition(rest, " and ") || behind.end().is_ok(),
+            List::Terms => self.is_condition(rest, " and ") || after_quote.end().is_ok(),
         }
     }
 
@@ -65,10 +65,11 @@ impl<'a> Closing<'a> {
         is_row_id || self.is_column(term, &[" = ", " IS NULL"])
     }
 
-    fn is_column(self, text: &str, behind: &[&str]) -> bool {
+    /// Returns true if `text` begins with a quoted column name that one of `suffixes` follows.
+    fn is_column(self, text: &str, suffixes: &[&str]) -> bool {
         let name = self.unaliased(text).and_then(|text| text.strip_prefix('"'));
         let Some((_, rest)) = name.and_then(|name| name.split_once('"')) else { return false };
-        behind.iter().any(|mark| rest.starts_with(mark))
+        suffixes.iter().any(|mark| rest.starts_with(mark))
     }
 
     fn unaliased(self, text: &str) -> Option<&str> {

@@ -92,6 +92,7 @@ fn values<'a>(scanner: &mut Scanner<'a>, columns: &mut Columns<'a>) -> Result<()
             (Some(text), Ok((_, value))) => *value = Literal::Text(Cow::Borrowed(text)),
             (None, Ok((_, value))) => literal::read(scanner, value)?,
             (Some(_), Err(fault)) => return Err(fault),
+            // The value is surplus. If it is also malformed, that error takes precedence.
             (None, Err(fault)) => return Err(literal(scanner).err().unwrap_or(fault)),
         }
         read += 1;
@@ -109,7 +110,7 @@ fn update<'a>(scanner: &mut Scanner<'a>) -> Result<RowStatement<'a>, StatementEr
     let (owner, table) = table(scanner)?;
     let alias = alias(scanner, "set");
     scanner.expect_keyword("set")?;
-    read_as(scanner, List::Assignments);
+    set_clause(scanner, List::Assignments);
     let after = assignments(scanner, alias)?;
     let (before, row_id) = condition(scanner, alias)?;
     Ok(RowStatement { verb: Verb::Update, owner, table, before, after, row_id })
@@ -149,7 +150,8 @@ pub(super) fn alias<'a>(scanner: &mut Scanner<'a>, keyword: &str) -> Option<&'a 
     Some(alias)
 }
 
-fn read_as(scanner: &mut Scanner<'_>, list: List) {
+/// Tells a relaxed scanner which clause it is in. Has no effect on a strict scanner.
+fn set_clause(scanner: &mut Scanner<'_>, list: List) {
     if let Some(closing) = &mut scanner.closing {
         closing.list = list;
     }
@@ -197,7 +199,7 @@ pub(super) fn condition<'a>(
         return Ok((Vec::new(), None));
     }
 
-    read_as(scanner, List::Terms);
+    set_clause(scanner, List::Terms);
     let mut columns = Vec::with_capacity(COLUMNS);
     let mut row_id = None;
     loop {

@@ -35,13 +35,17 @@ impl<'a> Quoted<'a> {
     /// Returns the unescaped text.
     #[inline(always)]
     pub(super) fn text(self) -> Cow<'a, str> {
-        if self.is_doubled { Cow::Owned(single(self.raw, b'\'')) } else { Cow::Borrowed(self.raw) }
+        if self.is_doubled {
+            Cow::Owned(undouble(self.raw, b'\''))
+        } else {
+            Cow::Borrowed(self.raw)
+        }
     }
 }
 
 /// Replaces each doubled quote with a single one.
 #[cold]
-fn single(raw: &str, quote: u8) -> String {
+fn undouble(raw: &str, quote: u8) -> String {
     let mut text = String::with_capacity(raw.len());
     let mut from = 0;
     let mut quotes = memchr_iter(quote, raw.as_bytes());
@@ -65,7 +69,7 @@ impl<'a> Scanner<'a> {
     /// Returns the byte offset of the next token.
     #[inline]
     pub(super) fn at(&mut self) -> usize {
-        self.blanks();
+        self.skip_whitespace();
         self.at
     }
 
@@ -85,7 +89,7 @@ impl<'a> Scanner<'a> {
     }
 
     #[inline]
-    fn blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         while let Some(b' ' | b'\n' | b'\r' | b'\t') = self.byte() {
             self.at += 1;
         }
@@ -94,7 +98,7 @@ impl<'a> Scanner<'a> {
     /// Returns the first byte of the next token.
     #[inline]
     pub(super) fn peek(&mut self) -> Option<u8> {
-        self.blanks();
+        self.skip_whitespace();
         self.byte()
     }
 
@@ -108,7 +112,7 @@ impl<'a> Scanner<'a> {
 
     /// Consumes the string `marks` and returns true if it is next.
     pub(super) fn eat_all(&mut self, marks: &str) -> bool {
-        self.blanks();
+        self.skip_whitespace();
         let is_next = self.rest().starts_with(marks);
         self.at += if is_next { marks.len() } else { 0 };
         is_next
@@ -132,7 +136,7 @@ impl<'a> Scanner<'a> {
     /// name, keyword or number.
     #[inline]
     pub(super) fn peek_word(&mut self) -> &'a str {
-        self.blanks();
+        self.skip_whitespace();
         let rest = self.rest();
         let end = rest.bytes().position(|byte| !is_word(byte)).unwrap_or(rest.len());
         &rest[..end]
@@ -154,7 +158,7 @@ impl<'a> Scanner<'a> {
     /// fast path.
     #[inline]
     pub(super) fn keyword(&mut self, keyword: &str) -> bool {
-        self.blanks();
+        self.skip_whitespace();
         let bytes = self.text.as_bytes();
         let end = self.at + keyword.len();
         let is_next = bytes.get(self.at..end).is_some_and(|word| {
@@ -178,13 +182,13 @@ impl<'a> Scanner<'a> {
     #[inline(always)]
     pub(super) fn name(&mut self) -> Result<Cow<'a, str>, StatementError> {
         const EXPECTED: &str = "a name in double quotes";
-        self.blanks();
+        self.skip_whitespace();
         let open = self.at;
         self.expect(b'"', EXPECTED)?;
         let name = self.until(b'"').ok_or(StatementError::unexpected(open, EXPECTED))?;
         match name {
             Quoted { raw: "", .. } => Err(StatementError::unexpected(open, EXPECTED)),
-            Quoted { raw, is_doubled: true, .. } => Ok(Cow::Owned(single(raw, b'"'))),
+            Quoted { raw, is_doubled: true, .. } => Ok(Cow::Owned(undouble(raw, b'"'))),
             Quoted { raw, .. } => Ok(Cow::Borrowed(raw)),
         }
     }
@@ -192,7 +196,7 @@ impl<'a> Scanner<'a> {
     /// Consumes a single-quoted literal whose inner quotes are doubled.
     #[inline(always)]
     pub(super) fn quoted(&mut self) -> Result<Quoted<'a>, StatementError> {
-        self.blanks();
+        self.skip_whitespace();
         let open = self.at;
         self.expect(b'\'', QUOTED)?;
         self.until(b'\'').ok_or(StatementError::unterminated(open))
@@ -241,7 +245,7 @@ impl<'a> Scanner<'a> {
 
     /// Consumes a literal that ends at the last quote of the text.
     pub(super) fn quoted_to_last(&mut self) -> Result<Quoted<'a>, StatementError> {
-        self.blanks();
+        self.skip_whitespace();
         let open = self.at;
         self.expect(b'\'', QUOTED)?;
         let rest = self.rest();
@@ -262,7 +266,7 @@ impl<'a> Scanner<'a> {
         let bytes = self.text.as_bytes();
         let end = find(b'\'', bytes, from)?;
         if matches!(bytes.get(end + 1), Some(b'\'' | b'|' | b' ' | b'\n' | b'\r' | b'\t'))
-            && self.goes_on(end + 1)
+            && self.literal_continues(end + 1)
         {
             return None;
         }
@@ -273,8 +277,8 @@ impl<'a> Scanner<'a> {
     /// Returns true if a literal continues after a quote, because the quote is doubled or a
     /// concatenation follows.
     #[inline(always)]
-    fn goes_on(&self, behind: usize) -> bool {
-        let bytes = self.text.as_bytes().get(behind..).unwrap_or_default();
+    fn literal_continues(&self, after_quote: usize) -> bool {
+        let bytes = self.text.as_bytes().get(after_quote..).unwrap_or_default();
         let next = bytes.iter().find(|byte| !matches!(byte, b' ' | b'\n' | b'\r' | b'\t'));
         bytes.first() == Some(&b'\'') || next == Some(&b'|')
     }
@@ -353,7 +357,7 @@ mod tests {
         for (raw, text) in
             [("a''b", "a'b"), ("''", "'"), ("''''x", "''x"), ("x''", "x'"), ("é''é", "é'é")]
         {
-            assert_eq!(single(raw, b'\''), text);
+            assert_eq!(undouble(raw, b'\''), text);
         }
     }
 

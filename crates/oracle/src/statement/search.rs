@@ -19,18 +19,18 @@ pub(super) fn find(mark: u8, bytes: &[u8], from: usize) -> Option<usize> {
     let mut rest = bytes.get(from..)?;
     let mut at = from;
     for _ in 0..PIECES {
-        let Some((piece, behind)) = rest.split_first_chunk() else { break };
+        let Some((piece, remaining)) = rest.split_first_chunk() else { break };
         if let Some(place) = find_in(mark, piece) {
             return Some(at + place);
         }
         at += piece.len();
-        rest = behind;
+        rest = remaining;
     }
-    far(mark, rest, at)
+    find_with_memchr(mark, rest, at)
 }
 
 #[inline(never)]
-fn far(mark: u8, rest: &[u8], at: usize) -> Option<usize> {
+fn find_with_memchr(mark: u8, rest: &[u8], at: usize) -> Option<usize> {
     memchr(mark, rest).map(|place| at + place)
 }
 

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use super::error::StatementError;
-use super::last_literal::meant;
+use super::last_literal::resolve_quotes;
 use super::lob::{assignment, comma, declarations, semicolon, variable};
 use super::scanner::Scanner;
 use super::written_column::{WrittenColumn, updated};
@@ -73,7 +73,7 @@ pub fn read_string_write(sql: &str) -> Result<StringPiece<'_>, StatementError> {
     semicolon(&mut scanner)?;
     let amount = append(&mut scanner, buffer)?;
     scanner.expect_end()?;
-    Ok(StringPiece { text: meant(written, amount)?, amount })
+    Ok(StringPiece { text: resolve_quotes(written, amount)?, amount })
 }
 
 /// Reads `DBMS_LOB.WriteAppend(TempLob, amount, buf_c);`, whose amount may be a call of LENGTH.

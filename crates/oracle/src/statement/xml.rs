@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use super::error::StatementError;
-use super::last_literal::meant;
+use super::last_literal::resolve_quotes;
 use super::literal::Literal;
 use super::scanner::Scanner;
 use super::written_column::{WrittenColumn, selected, updated};
@@ -69,7 +69,7 @@ pub fn read_xml_write(sql: &str) -> Result<XmlPiece<'_>, StatementError> {
     }
     let written = scanner.quoted_to_last()?;
     let amount = amount(&mut scanner)?;
-    Ok(XmlPiece { data: Literal::Text(meant(written, amount)?), amount })
+    Ok(XmlPiece { data: Literal::Text(resolve_quotes(written, amount)?), amount })
 }
 
 /// Parses `('hex')`. LogMiner omits the closing quote of a piece that continues in further rows.
