@@ -39,13 +39,13 @@ impl AgeLimit {
         let mut too_old: Vec<&Entry> = too_old.collect();
         too_old.sort_by_key(|entry| (entry.opened(), entry.key()));
         match (self.action, too_old.first()) {
-            (AgeAction::Fail, Some(oldest)) => Err(over(oldest, too_old.len(), max, now)),
+            (AgeAction::Fail, Some(oldest)) => Err(too_old_error(oldest, too_old.len(), max, now)),
             _ => Ok(too_old.into_iter().map(Entry::key).collect()),
         }
     }
 }
 
-fn over(oldest: &Entry, count: usize, max: Duration, now: Instant) -> OracleError {
+fn too_old_error(oldest: &Entry, count: usize, max: Duration, now: Instant) -> OracleError {
     let age = oldest.age(now).as_millis();
     let max = max.as_millis();
     OracleError::new(

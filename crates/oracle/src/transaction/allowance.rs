@@ -18,27 +18,33 @@ pub(crate) struct Allowance {
     settings: BufferSettings,
     memory: Held,
     /// The memory of the open transactions that could be spilled instead.
-    taken: u64,
+    spillable_bytes: u64,
     may_exceed: bool,
     disk: Meter,
 }
 
 impl Allowance {
     pub(super) fn new(settings: &BufferSettings, memory: &Meter, disk: Meter) -> Self {
-        let taken = memory.bytes();
-        Self { settings: settings.clone(), memory: memory.holder(), taken, may_exceed: false, disk }
+        let spillable_bytes = memory.bytes();
+        Self {
+            settings: settings.clone(),
+            memory: memory.holder(),
+            spillable_bytes,
+            may_exceed: false,
+            disk,
+        }
     }
 
     /// Allows exceeding the memory limit, because no open transaction can release any more.
     pub(crate) fn after_spill(self) -> Self {
-        Self { taken: 0, may_exceed: true, ..self }
+        Self { spillable_bytes: 0, may_exceed: true, ..self }
     }
 
     /// Adds `bytes` to this share, before they are allocated.
     pub(crate) fn reserve(&mut self, bytes: u64) -> Result<(), OracleError> {
         let needed = self.memory.bytes() + bytes;
         let limit = self.settings.memory_max_bytes.max(LEAST_MEMORY);
-        if self.taken + needed > limit {
+        if self.spillable_bytes + needed > limit {
             let what = format!(
                 "ordering a transaction that shifts or swaps keys needs {needed} bytes of memory, \
                  and cdc.buffer.memory.max.bytes is {limit}"
@@ -118,7 +124,7 @@ impl Allowance {
             spill_max_bytes: disk,
         };
         Self {
-            taken: LEAST_MEMORY - memory,
+            spillable_bytes: LEAST_MEMORY - memory,
             ..Self::new(&settings, &Meter::default(), Meter::default())
         }
     }

@@ -108,7 +108,7 @@ impl Buffer {
         if !is_bound {
             self.bounds.insert(key, &at);
         }
-        self.keep_bound(key, is_write_due)
+        self.enforce_memory_limit(key, is_write_due)
     }
 
     fn open(
@@ -144,7 +144,7 @@ impl Buffer {
         if !is_bound {
             self.bounds.insert(key, &undo.at);
         }
-        self.keep_bound(key, is_write_due)
+        self.enforce_memory_limit(key, is_write_due)
     }
 
     /// Removes a committed transaction and returns it, or `None` if it had no captured change. If
@@ -179,6 +179,7 @@ impl Buffer {
         let taken = entry.into_committed(commit, 0)?;
 
         self.open(key, taken.first, Instant::now())?;
+        // `open` has counted the transaction a second time.
         self.counts.opened -= 1;
         Ok(taken.changes)
     }
@@ -320,7 +321,11 @@ impl Buffer {
     }
 
     /// Spills transactions to disk, largest first, until memory use is within its limit.
-    fn keep_bound(&mut self, key: TransactionKey, is_write_due: bool) -> Result<(), OracleError> {
+    fn enforce_memory_limit(
+        &mut self,
+        key: TransactionKey,
+        is_write_due: bool,
+    ) -> Result<(), OracleError> {
         if is_write_due {
             self.spill(key)?;
         }

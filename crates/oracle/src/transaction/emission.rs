@@ -10,7 +10,7 @@ use crate::{Change, LobValue, OracleError};
 /// file.
 pub(super) struct SurvivingChanges {
     log: LoggedChanges,
-    fates: UndoStates,
+    states: UndoStates,
     /// Number of changes in the log, including undone ones.
     logged: u64,
     /// Index of the next change to read.
@@ -20,33 +20,34 @@ pub(super) struct SurvivingChanges {
 }
 
 impl SurvivingChanges {
-    /// Creates the iterator over a log of `logged` changes. `fates` records which of them were
+    /// Creates the iterator over a log of `logged` changes. `states` records which of them were
     /// undone.
     pub(super) const fn new(
         log: LoggedChanges,
-        fates: UndoStates,
+        states: UndoStates,
         logged: u64,
         memory: Held,
     ) -> Self {
-        Self { log, fates, logged, next: 0, has_failed: false, _memory: memory }
+        Self { log, states, logged, next: 0, has_failed: false, _memory: memory }
     }
 
     fn read(&mut self) -> Result<Option<Change>, OracleError> {
-        let fates = &self.fates;
+        let states = &self.states;
         let next = &mut self.next;
         let change = self.log.next_wanted(|| {
             *next += 1;
-            fates.get(*next - 1) != UndoState::Removed
+            states.get(*next - 1) != UndoState::Removed
         })?;
         if change.is_none() && self.next < self.logged {
             let why = format!("the data ends after {} of {} changes", self.next, self.logged);
             return Err(damaged("its spill frames", why));
         }
-        Ok(change.map(|change| self.fated(change)))
+        Ok(change.map(|change| self.apply_undo_state(change)))
     }
 
-    fn fated(&self, mut change: Change) -> Change {
-        if self.fates.get(self.next - 1) == UndoState::Downgraded {
+    /// Marks the large objects of the change that was just read as unavailable, if it is downgraded.
+    fn apply_undo_state(&self, mut change: Change) -> Change {
+        if self.states.get(self.next - 1) == UndoState::Downgraded {
             for lob in &mut change.lobs {
                 lob.value = LobValue::Unavailable;
             }

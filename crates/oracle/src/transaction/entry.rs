@@ -217,7 +217,7 @@ impl Entry {
     pub(super) fn add(&mut self, change: Change) {
         let number = self.log.changes();
         self.log.push(&change);
-        self.reach(change.at, &change.row_id);
+        self.note_row(change.at, &change.row_id);
         self.survivors.added(|| ChangeKey {
             number,
             verb: change.verb,
@@ -231,13 +231,14 @@ impl Entry {
     /// Adds an undo row, and reverses the change that it refers to.
     pub(super) fn undo(&mut self, undo: &Undo) -> Result<(), OracleError> {
         self.log.push_undo(undo);
-        self.reach(undo.at, &undo.row_id);
+        self.note_row(undo.at, &undo.row_id);
         let undone = self.survivors.undo(undo, self.log.changes(), &self.log);
         self.count_memory();
         undone
     }
 
-    fn reach(&mut self, at: RedoPoint, row_id: &str) {
+    /// Records a row as the transaction's last, and extends the span of its redo thread.
+    fn note_row(&mut self, at: RedoPoint, row_id: &str) {
         self.last = at;
         row_id.clone_into(&mut self.last_row_id);
         match self.spans.iter_mut().find(|span| span.last.thread == at.thread) {
@@ -317,10 +318,10 @@ impl Entry {
     ) -> Result<Committed, OracleError> {
         let logged = self.changes();
         let user = self.user();
-        let fates = self.survivors.into_fates();
-        let count = logged - fates.removed();
+        let states = self.survivors.into_states();
+        let count = logged - states.removed();
         let log = self.log.into_changes()?;
-        let changes = SurvivingChanges::new(log, fates, logged, self.memory);
+        let changes = SurvivingChanges::new(log, states, logged, self.memory);
         let key = self.key;
         let first = self.first;
         let changes = Box::new(changes);

@@ -137,6 +137,8 @@ impl OrphanWatch {
                 .absent
                 .get(&entry.key())
                 .filter(|before| rule!("orphans.same", before.first == first => true));
+            // The transaction ended at or below `before.scn`. Once mining has passed that SCN, its
+            // COMMIT or ROLLBACK should have been read.
             if before.is_some_and(|before| rule!("orphans.mined", mined > before.scn => true)) {
                 suspects.push(suspect(entry));
             }
@@ -156,7 +158,7 @@ impl OrphanWatch {
         match self.settings.action {
             _ if rule!("orphans.session", is_alive => false) => Ok(false),
             OrphanAction::Release => Ok(true),
-            OrphanAction::Fail => Err(lost(&suspect.transaction)),
+            OrphanAction::Fail => Err(orphan_error(&suspect.transaction)),
         }
     }
 }
@@ -169,7 +171,7 @@ fn suspect(entry: &Entry) -> Suspect {
     Suspect { transaction: entry.summary(), session }
 }
 
-fn lost(transaction: &EntrySummary) -> OracleError {
+fn orphan_error(transaction: &EntrySummary) -> OracleError {
     OracleError::new(
         Code::OrphanTransaction,
         format!(

@@ -17,17 +17,18 @@ use crate::{OracleError, Verb};
 const CHANGES_PER_PASS: u64 = if cfg!(test) { 2 } else { 1 << 16 };
 
 /// Removes the partly undone large object changes of each table row whose INSERT was also undone.
-pub(super) fn sweep(fates: &mut UndoStates, log: &impl Blocks) -> Result<(), OracleError> {
-    if fates.downgraded() == 0 {
+pub(super) fn sweep(states: &mut UndoStates, log: &impl Blocks) -> Result<(), OracleError> {
+    if states.downgraded() == 0 {
         return Ok(());
     }
-    let parts = fates.downgraded() / CHANGES_PER_PASS + 1;
+    // To bound memory, the rows are partitioned by the hash of their ROWID, with one pass per part.
+    let parts = states.downgraded() / CHANGES_PER_PASS + 1;
     for part in 0..parts {
-        let mut rows = downgraded_rows(fates, log, |row_id| hash(row_id) % parts == part)?;
+        let mut rows = downgraded_rows(states, log, |row_id| hash(row_id) % parts == part)?;
         for block in 0..log.blocks() {
             for mark in log.marks(block)? {
                 if let Some(row) = rows.get_mut(mark.row_id()) {
-                    row.pass(&mark, fates);
+                    row.apply(&mark, states);
                 }
             }
         }
@@ -40,11 +41,11 @@ fn hash(row_id: &str) -> u64 {
 }
 
 fn downgraded_rows(
-    fates: &UndoStates,
+    states: &UndoStates,
     log: &impl Blocks,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<HashMap<Box<str>, RowHistory>, OracleError> {
-    let is_downgraded = |number| fates.get(number) == UndoState::Downgraded;
+    let is_downgraded = |number| states.get(number) == UndoState::Downgraded;
     let mut rows = HashMap::new();
     for block in (0..log.blocks()).filter(|&block| log.numbers(block).any(is_downgraded)) {
         for mark in log.marks(block)? {
@@ -72,11 +73,11 @@ enum Event {
 }
 
 impl RowHistory {
-    fn pass(&mut self, mark: &Mark, fates: &mut UndoStates) {
+    fn apply(&mut self, mark: &Mark, states: &mut UndoStates) {
         match mark {
-            Mark::Change(key) => self.0.extend(event(key, fates)),
-            Mark::Undo { verb: Verb::Delete, .. } => self.undo_insert(fates),
-            Mark::Undo { verb: Verb::Insert, .. } => self.undo_delete(fates),
+            Mark::Change(key) => self.0.extend(event(key, states)),
+            Mark::Undo { verb: Verb::Delete, .. } => self.undo_insert(states),
+            Mark::Undo { verb: Verb::Insert, .. } => self.undo_delete(states),
             Mark::Undo { verb: Verb::Update, .. } => {}
         }
     }
@@ -86,30 +87,30 @@ impl RowHistory {
     ///
     /// The history lacks the INSERT if its real ROWID was unknown. In that case, all large object
     /// changes since the row's last DELETE, or since the start of the history, are removed.
-    fn undo_insert(&mut self, fates: &mut UndoStates) {
+    fn undo_insert(&mut self, states: &mut UndoStates) {
         while let Some(Event::Downgraded(number)) = self.0.last() {
-            fates.remove(*number);
+            states.remove(*number);
             self.0.pop();
         }
         self.0.pop_if(|event| *event == Event::Insert);
     }
 
-    fn undo_delete(&mut self, fates: &mut UndoStates) {
+    fn undo_delete(&mut self, states: &mut UndoStates) {
         let Some(delete) = self.0.iter().rposition(|event| *event == Event::Delete) else { return };
         for event in self.0.drain(delete..) {
             if let Event::Downgraded(number) = event {
-                fates.remove(number);
+                states.remove(number);
             }
         }
     }
 }
 
-fn event(key: &ChangeKey, fates: &UndoStates) -> Option<Event> {
+fn event(key: &ChangeKey, states: &UndoStates) -> Option<Event> {
     match key.verb {
         Verb::Insert => Some(Event::Insert),
         Verb::Delete => Some(Event::Delete),
         Verb::Update => {
-            let is_downgraded = fates.get(key.number) == UndoState::Downgraded;
+            let is_downgraded = states.get(key.number) == UndoState::Downgraded;
             is_downgraded.then_some(Event::Downgraded(key.number))
         }
     }

@@ -92,7 +92,7 @@ impl Undo {
 ///
 /// An undo row of type UPDATE never reverses an INSERT or a DELETE. One large object change can
 /// have several such undo rows, and the extra ones must not remove the row's INSERT.
-pub(super) fn verdict(undo: Verb, newest: Verb) -> UndoEffect {
+pub(super) fn undo_effect(undo: Verb, newest: Verb) -> UndoEffect {
     if newest.inverse() == undo {
         UndoEffect::Takes
     } else if undo == Verb::Update {
@@ -109,22 +109,22 @@ mod tests {
 
     #[test]
     fn undo_reverses_a_change_with_the_inverse_verb() {
-        assert_eq!(verdict(Verb::Delete, Verb::Insert), UndoEffect::Takes);
-        assert_eq!(verdict(Verb::Insert, Verb::Delete), UndoEffect::Takes);
-        assert_eq!(verdict(Verb::Update, Verb::Update), UndoEffect::Takes);
+        assert_eq!(undo_effect(Verb::Delete, Verb::Insert), UndoEffect::Takes);
+        assert_eq!(undo_effect(Verb::Insert, Verb::Delete), UndoEffect::Takes);
+        assert_eq!(undo_effect(Verb::Update, Verb::Update), UndoEffect::Takes);
     }
 
     #[test]
     fn leftover_update_undo_removes_no_insert_or_delete() {
-        assert_eq!(verdict(Verb::Update, Verb::Insert), UndoEffect::Surplus);
-        assert_eq!(verdict(Verb::Update, Verb::Delete), UndoEffect::Surplus);
+        assert_eq!(undo_effect(Verb::Update, Verb::Insert), UndoEffect::Surplus);
+        assert_eq!(undo_effect(Verb::Update, Verb::Delete), UndoEffect::Surplus);
     }
 
     #[test]
     fn undo_of_an_insert_or_delete_voids_later_changes_of_the_row() {
-        assert_eq!(verdict(Verb::Delete, Verb::Update), UndoEffect::Voids);
-        assert_eq!(verdict(Verb::Delete, Verb::Delete), UndoEffect::Voids);
-        assert_eq!(verdict(Verb::Insert, Verb::Update), UndoEffect::Voids);
+        assert_eq!(undo_effect(Verb::Delete, Verb::Update), UndoEffect::Voids);
+        assert_eq!(undo_effect(Verb::Delete, Verb::Delete), UndoEffect::Voids);
+        assert_eq!(undo_effect(Verb::Insert, Verb::Update), UndoEffect::Voids);
     }
 
     #[test]

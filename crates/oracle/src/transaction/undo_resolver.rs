@@ -10,20 +10,20 @@ use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
 use super::sweep::sweep;
-use super::undo::{ChangeKey, Undo, UndoCounts, UndoEffect, verdict};
+use super::undo::{ChangeKey, Undo, UndoCounts, UndoEffect, undo_effect};
 use super::undo_states::{UndoState, UndoStates};
 use crate::{Image, OracleError, Verb};
 
 /// Maximum number of changes cached for matching undo rows. Further changes are reread from the
 /// transaction's log when needed.
-const HELD: usize = if cfg!(test) { 6 } else { 4096 };
+const MAX_CACHED: usize = if cfg!(test) { 6 } else { 4096 };
 
 /// Maximum number of undo rows that wait to be matched with a change. Beyond this number, they are
 /// all resolved in one pass over the transaction's log.
-const WAITING: usize = if cfg!(test) { 5 } else { 1 << 16 };
+const MAX_WAITING: usize = if cfg!(test) { 5 } else { 1 << 16 };
 
 /// Approximate memory per cached change or waiting undo, in bytes.
-const COST: usize = 200;
+const ENTRY_BYTES: usize = 200;
 
 /// The identifying fields of a change or undo row in a transaction's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,7 +64,7 @@ pub(super) trait Blocks {
 /// Tracks which changes of a transaction remain after its undo rows.
 #[derive(Debug, Default)]
 pub(super) struct UndoResolver {
-    fates: UndoStates,
+    states: UndoStates,
     unmatched: u64,
     /// Cache of the newest remaining changes. It is filled only when an undo needs it.
     newest: Option<Newest>,
@@ -86,8 +86,8 @@ impl UndoResolver {
     /// Returns the outcomes of the undo rows so far.
     pub(super) const fn counts(&self) -> UndoCounts {
         UndoCounts {
-            removed: self.fates.removed(),
-            downgraded: self.fates.downgraded(),
+            removed: self.states.removed(),
+            downgraded: self.states.downgraded(),
             unmatched: self.unmatched,
         }
     }
@@ -95,24 +95,24 @@ impl UndoResolver {
     /// Returns the memory in use, in bytes.
     pub(super) fn memory(&self) -> usize {
         let held = self.newest.as_ref().map_or(0, |newest| newest.keys.len());
-        self.fates.memory() + (held + self.waiting.count) * COST
+        self.states.memory() + (held + self.waiting.count) * ENTRY_BYTES
     }
 
     /// Returns the undo state of all changes. Call `settle` first.
-    pub(super) fn into_fates(self) -> UndoStates {
-        self.fates
+    pub(super) fn into_states(self) -> UndoStates {
+        self.states
     }
 
     /// Returns true if the change with this index was undone. Call `settle` first.
     pub(super) fn is_removed(&self, number: u64) -> bool {
-        self.fates.get(number) == super::undo_states::UndoState::Removed
+        self.states.get(number) == super::undo_states::UndoState::Removed
     }
 
     /// Records that a change was appended to the transaction's log.
     pub(super) fn added(&mut self, key: impl FnOnce() -> ChangeKey) {
         self.downgraded = None;
         let Some(newest) = &mut self.newest else { return };
-        if newest.keys.len() < HELD {
+        if newest.keys.len() < MAX_CACHED {
             newest.keys.push(key());
         } else {
             self.newest = None;
@@ -128,26 +128,26 @@ impl UndoResolver {
     ) -> Result<(), OracleError> {
         let is_left_over = self.downgraded.as_ref() == Some(&undo.row_id);
         self.downgraded = None;
-        while let Some(top) = self.surface(log)? {
+        while let Some(top) = self.pop_surviving(log)? {
             if undo.takes_placeholder(&top) {
                 self.take_newest(&top, undo);
                 return Ok(());
             }
             if rule!("undo.row_id", top.row_id != undo.row_id => false) {
-                self.hold(top);
-                return self.older(undo, is_left_over, changes, log);
+                self.push_back_newest(top);
+                return self.defer_undo(undo, is_left_over, changes, log);
             }
 
-            match verdict(undo.verb, top.verb) {
+            match undo_effect(undo.verb, top.verb) {
                 UndoEffect::Takes => {
                     self.take_newest(&top, undo);
                     return Ok(());
                 }
                 UndoEffect::Surplus => {
-                    self.hold(top);
+                    self.push_back_newest(top);
                     break;
                 }
-                UndoEffect::Voids => self.fates.remove(top.number),
+                UndoEffect::Voids => self.states.remove(top.number),
             }
         }
         self.unmatched += 1;
@@ -165,7 +165,7 @@ impl UndoResolver {
     ///
     /// If the previous undo row reversed a large object change to the same table row, this undo row
     /// belongs to that change too. Otherwise it is queued until an older change matches it.
-    fn older(
+    fn defer_undo(
         &mut self,
         undo: &Undo,
         is_left_over: bool,
@@ -178,34 +178,37 @@ impl UndoResolver {
             return Ok(());
         }
         self.waiting.add(undo, changes);
-        if self.waiting.count > WAITING { self.settle_waiting(log) } else { Ok(()) }
+        if self.waiting.count > MAX_WAITING { self.settle_waiting(log) } else { Ok(()) }
     }
 
     /// Removes and returns the transaction's newest change that has not been undone. Queued undo
     /// rows are applied to the cached changes first.
-    fn surface(&mut self, log: &impl Blocks) -> Result<Option<ChangeKey>, OracleError> {
+    fn pop_surviving(&mut self, log: &impl Blocks) -> Result<Option<ChangeKey>, OracleError> {
         while let Some(top) = self.pop(log)? {
-            if self.stands(&top) {
+            if self.survives_waiting(&top) {
                 return Ok(Some(top));
             }
         }
         Ok(None)
     }
 
+    /// Removes and returns the newest cached change. An empty cache is refilled from the log, one
+    /// block at a time, from the newest block to the oldest.
     fn pop(&mut self, log: &impl Blocks) -> Result<Option<ChangeKey>, OracleError> {
         let unread = log.blocks();
         let newest = self.newest.get_or_insert(Newest { keys: Vec::new(), unread });
         while newest.keys.is_empty() && newest.unread > 0 {
             let block = newest.unread - 1;
-            if log.numbers(block).any(|number| self.fates.get(number) == UndoState::Stands) {
-                newest.keys = standing(log.marks(block)?, &self.fates);
+            if log.numbers(block).any(|number| self.states.get(number) == UndoState::Stands) {
+                newest.keys = intact_changes(log.marks(block)?, &self.states);
             }
             newest.unread = block;
         }
         Ok(newest.keys.pop())
     }
 
-    fn hold(&mut self, top: ChangeKey) {
+    /// Returns a change that `pop` removed to the cache.
+    fn push_back_newest(&mut self, top: ChangeKey) {
         if let Some(newest) = &mut self.newest {
             newest.keys.push(top);
         }
@@ -213,9 +216,9 @@ impl UndoResolver {
 
     /// Applies the waiting undo rows that match a change, and returns true if the change was not
     /// undone.
-    fn stands(&mut self, key: &ChangeKey) -> bool {
+    fn survives_waiting(&mut self, key: &ChangeKey) -> bool {
         while let Some((place, undo)) = self.waiting.first_for(key) {
-            match verdict(undo, key.verb) {
+            match undo_effect(undo, key.verb) {
                 UndoEffect::Takes => {
                     self.waiting.remove(key, place);
                     self.take(key);
@@ -226,7 +229,7 @@ impl UndoResolver {
                     self.unmatched += 1;
                 }
                 UndoEffect::Voids => {
-                    self.fates.remove(key.number);
+                    self.states.remove(key.number);
                     return false;
                 }
             }
@@ -240,8 +243,8 @@ impl UndoResolver {
     /// unavailable. It may combine several calls, and an undo row reverses only one of them.
     fn take(&mut self, key: &ChangeKey) {
         match key.image {
-            Image::Statement => self.fates.remove(key.number),
-            Image::Locator => self.fates.downgrade(key.number),
+            Image::Statement => self.states.remove(key.number),
+            Image::Locator => self.states.downgrade(key.number),
         }
     }
 
@@ -249,7 +252,7 @@ impl UndoResolver {
     /// transaction's changes were undone.
     pub(super) fn settle(&mut self, log: &impl Blocks) -> Result<(), OracleError> {
         self.settle_waiting(log)?;
-        sweep(&mut self.fates, log)
+        sweep(&mut self.states, log)
     }
 
     /// Resolves all waiting undos in one backward pass over the log.
@@ -258,8 +261,8 @@ impl UndoResolver {
             if self.waiting.count == 0 {
                 return Ok(());
             }
-            for key in standing(log.marks(block)?, &self.fates).iter().rev() {
-                if !self.stands(key) {
+            for key in intact_changes(log.marks(block)?, &self.states).iter().rev() {
+                if !self.survives_waiting(key) {
                     self.newest = None;
                 }
             }
@@ -269,9 +272,10 @@ impl UndoResolver {
     }
 }
 
-fn standing(marks: Vec<Mark>, fates: &UndoStates) -> Vec<ChangeKey> {
+/// Returns the changes among `marks` that have not been undone.
+fn intact_changes(marks: Vec<Mark>, states: &UndoStates) -> Vec<ChangeKey> {
     let change = |mark| match mark {
-        Mark::Change(key) if fates.get(key.number) == UndoState::Stands => Some(key),
+        Mark::Change(key) if states.get(key.number) == UndoState::Stands => Some(key),
         _ => None,
     };
     marks.into_iter().filter_map(change).collect()

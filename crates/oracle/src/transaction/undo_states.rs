@@ -22,12 +22,14 @@ pub(super) struct UndoStates {
     downgraded: u64,
 }
 
-const CHANGES: u64 = 32;
+/// Each change takes two bits of a 64-bit word.
+const CHANGES_PER_WORD: u64 = 32;
 
 impl UndoStates {
     /// Returns the state of a change.
     pub(super) fn get(&self, number: u64) -> UndoState {
-        let word = self.words.get((number / CHANGES) as usize).copied().unwrap_or_default();
+        let word =
+            self.words.get((number / CHANGES_PER_WORD) as usize).copied().unwrap_or_default();
         match word >> shift(number) & 0b11 {
             0 => UndoState::Stands,
             1 => UndoState::Downgraded,
@@ -65,7 +67,7 @@ impl UndoStates {
     }
 
     fn word(&mut self, number: u64) -> &mut u64 {
-        let index = (number / CHANGES) as usize;
+        let index = (number / CHANGES_PER_WORD) as usize;
         if index >= self.words.len() {
             self.words.resize(index + 1, 0);
         }
@@ -74,7 +76,7 @@ impl UndoStates {
 }
 
 const fn shift(number: u64) -> u64 {
-    number % CHANGES * 2
+    number % CHANGES_PER_WORD * 2
 }
 
 #[cfg(test)]
@@ -83,18 +85,18 @@ mod tests {
 
     #[test]
     fn undo_states_are_tracked_by_change_index() {
-        let mut fates = UndoStates::default();
-        assert_eq!((fates.get(1_000_000), fates.memory()), (UndoState::Stands, 0));
+        let mut states = UndoStates::default();
+        assert_eq!((states.get(1_000_000), states.memory()), (UndoState::Stands, 0));
         for number in [0, 31, 32, 70] {
-            fates.remove(number);
+            states.remove(number);
         }
-        fates.downgrade(33);
-        fates.downgrade(34);
-        fates.remove(34);
+        states.downgrade(33);
+        states.downgrade(34);
+        states.remove(34);
         let gone: Vec<u64> =
-            (0..100).filter(|&number| fates.get(number) == UndoState::Removed).collect();
+            (0..100).filter(|&number| states.get(number) == UndoState::Removed).collect();
         assert_eq!(gone, [0, 31, 32, 34, 70]);
-        assert_eq!(fates.get(33), UndoState::Downgraded);
-        assert_eq!((fates.removed(), fates.downgraded()), (5, 1));
+        assert_eq!(states.get(33), UndoState::Downgraded);
+        assert_eq!((states.removed(), states.downgraded()), (5, 1));
     }
 }

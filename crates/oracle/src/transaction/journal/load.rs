@@ -132,8 +132,8 @@ impl JournalIndex {
         // generation first.
         for (key, found) in self.chunks.into_iter().rev() {
             match plan.staleness(&key, &found.head, position) {
-                Some(counted) => {
-                    *counted += 1;
+                Some(counter) => {
+                    *counter += 1;
                     plan.tombstones.push(key.tombstone());
                 }
                 None => {
@@ -155,16 +155,16 @@ impl JournalPlan {
         head: &ChunkHead,
         position: &dyn StoredPosition,
     ) -> Option<&mut u64> {
-        let stale = &mut self.stale;
+        let counts = &mut self.stale;
         if rule!("journal.fencing", key.generation > position.generation() => false) {
-            Some(&mut stale.unacknowledged)
+            Some(&mut counts.unacknowledged)
         } else if rule!("journal.released", position.is_released(key.transaction) => false) {
-            Some(&mut stale.released)
+            Some(&mut counts.released)
         } else if rule!("journal.mined_again", is_mined_again(head, &position.resume(head.thread())) => false)
         {
-            Some(&mut stale.mined_again)
+            Some(&mut counts.mined_again)
         } else if self.unread.contains_key(&(key.transaction, key.number)) {
-            Some(&mut stale.superseded)
+            Some(&mut counts.superseded)
         } else {
             None
         }
@@ -184,17 +184,19 @@ impl JournalPlan {
                     restored: BTreeMap::new(),
                 }
             });
-            let before = journaled.chunks.last().map(|_| journaled.last);
+
+            // For the first chunk, neither `previous_end` nor `head.after` has a value.
+            let previous_end = journaled.chunks.last().map(|_| journaled.last);
             let missing = journaled.chunks.len();
             if rule!("journal.hole", key.number as usize != missing => false) {
                 let why = format!(
                     "the preceding chunk {missing} is missing; the transaction began at SCN {}",
-                    began(head)
+                    start_scn(head)
                 );
                 return Err(damaged(key, &why));
             }
 
-            if head.after.map(place) != before.map(place) {
+            if head.after.map(place) != previous_end.map(place) {
                 return Err(damaged(
                     key,
                     &"the chunk does not start where the previous chunk ends",
@@ -230,16 +232,16 @@ impl JournalPlan {
     /// Returns summaries of the transactions to restore. Call it before the first call of `frames`.
     pub fn returning(&self) -> Vec<Returning> {
         let firsts = self.unread.values().filter(|(key, _)| key.number == 0);
-        let told = |(key, IndexedChunk { head, .. }): &(ChunkKey, IndexedChunk)| {
+        let summarize = |(key, IndexedChunk { head, .. }): &(ChunkKey, IndexedChunk)| {
             let Journaled { chunks, last, changes, .. } =
                 self.transactions.get(&key.transaction)?;
             let user = head.start.as_ref().and_then(|start| start.user.clone());
-            let first = began(head);
+            let first = start_scn(head);
             let last = last.scn;
             let chunks = chunks.len();
             Some(Returning { key: key.transaction, user, first, last, chunks, changes: *changes })
         };
-        firsts.filter_map(told).collect()
+        firsts.filter_map(summarize).collect()
     }
 
     /// Returns the first redo row of each valid chunk, by transaction. Call it before the first
@@ -287,8 +289,8 @@ impl JournalPlan {
     }
 
     fn check_order(&self, key: &ChunkKey) -> Result<(), OracleError> {
-        let first = (key.transaction, 0)..(key.transaction, key.number);
-        match self.unread.range(first).next() {
+        let earlier_chunks = (key.transaction, 0)..(key.transaction, key.number);
+        match self.unread.range(earlier_chunks).next() {
             Some(((_, earlier), _)) => {
                 Err(damaged(key, &format!("the chunk precedes chunk {earlier} in the topic")))
             }
@@ -332,12 +334,12 @@ const fn place(point: RedoPoint) -> (Scn, Option<RedoAddress>) {
 fn is_mined_again(head: &ChunkHead, resume: &RedoPoint) -> bool {
     match head.first.address.zip(resume.address) {
         Some((first, resume)) => first >= resume,
-        None => began(head) >= resume.scn,
+        None => start_scn(head) >= resume.scn,
     }
 }
 
 /// Returns the SCN at which a chunk's transaction began.
-fn began(head: &ChunkHead) -> Scn {
+fn start_scn(head: &ChunkHead) -> Scn {
     head.start.as_ref().map_or(head.first_captured.scn, |start| start.at.scn)
 }
 

@@ -100,6 +100,7 @@ pub(super) struct Restored {
 impl Restored {
     /// Returns true if the next mined row at this address was already restored.
     fn has(&mut self, address: RedoAddress) -> bool {
+        // At the last restored address, only `rows` rows are skipped. Each call uses up one.
         let is_last =
             address == self.through && rule!("journal.one_address", self.rows > 0 => true);
         self.rows = self.rows.saturating_sub(u64::from(is_last));

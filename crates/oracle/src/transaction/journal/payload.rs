@@ -72,18 +72,18 @@ pub(crate) fn frames(
     let bytes = &mut payload;
     let tables = TableDictionary::decode(bytes).map_err(|error| damaged(key, &error))?;
     let mut frames = Vec::new();
-    let mut gathered = (0, 0);
+    let mut counts = (0, 0);
     while !bytes.is_empty() {
         let frame = Frame::decode(bytes, &tables).map_err(|error| damaged(key, &error))?;
         match frame {
-            Frame::Change(_) => gathered.0 += 1,
-            Frame::Undo(_) => gathered.1 += 1,
+            Frame::Change(_) => counts.0 += 1,
+            Frame::Undo(_) => counts.1 += 1,
         }
         frames.push(frame);
     }
 
-    let (events, undos) = gathered;
-    if gathered != (head.events, head.undos) {
+    let (events, undos) = counts;
+    if counts != (head.events, head.undos) {
         let of_events = head.events;
         let of_undos = head.undos;
         let why = format!(

@@ -42,7 +42,7 @@ pub struct LobSettings {
 /// first row of the unfinished change.
 #[derive(Debug)]
 pub struct LobAssembler {
-    keeping: ContentLimit,
+    content_limit: ContentLimit,
     transactions: HashMap<TransactionKey, Assembly>,
 }
 
@@ -78,11 +78,11 @@ struct Located {
 impl LobAssembler {
     /// Creates an assembler with no open changes.
     pub fn new(settings: LobSettings) -> Self {
-        let keeping = match settings.mode {
+        let content_limit = match settings.mode {
             LobMode::Skip => ContentLimit::Nothing,
             LobMode::Inline | LobMode::Reselect => ContentLimit::UpTo(settings.max_bytes),
         };
-        Self { keeping, transactions: HashMap::new() }
+        Self { content_limit, transactions: HashMap::new() }
     }
 
     /// Processes a row of a table with large objects, or a row with a placeholder ROWID. Returns
@@ -94,30 +94,32 @@ impl LobAssembler {
                 open.complete(piece);
                 vec![open.close()]
             }
-            open => self.after(key, open, piece),
+            open => self.close_and_start(key, open, piece),
         }
     }
 
-    fn after(
+    /// Closes the transaction's `open` change, and handles the unrelated row that follows it. A row
+    /// with a placeholder ROWID opens the next change, and any other row is complete by itself.
+    fn close_and_start(
         &mut self,
         key: TransactionKey,
         open: Option<OpenChange>,
         piece: RowPiece,
     ) -> Vec<Change> {
-        let mut whole: Vec<Change> = open.map(OpenChange::close).into_iter().collect();
+        let mut completed: Vec<Change> = open.map(OpenChange::close).into_iter().collect();
         if is_placeholder(&piece.change.row_id) {
-            let open = Some(OpenChange::row(piece, self.keeping));
+            let open = Some(OpenChange::row(piece, self.content_limit));
             self.transactions.insert(key, Assembly { open, locator: None });
         } else {
-            whole.push(piece.change);
+            completed.push(piece.change);
         }
-        whole
+        completed
     }
 
     /// Processes a large object row. Returns the changes that are now complete, in redo order.
     pub fn lob(&mut self, key: TransactionKey, piece: LobPiece) -> Vec<Change> {
-        let keeping = self.keeping;
-        self.transactions.entry(key).or_default().lob(piece, keeping)
+        let content_limit = self.content_limit;
+        self.transactions.entry(key).or_default().lob(piece, content_limit)
     }
 
     /// Handles a redo row that marks the end of a statement that wrote large objects. Returns the
@@ -180,7 +182,7 @@ impl LobAssembler {
 }
 
 impl Assembly {
-    fn lob(&mut self, piece: LobPiece, keeping: ContentLimit) -> Vec<Change> {
+    fn lob(&mut self, piece: LobPiece, content_limit: ContentLimit) -> Vec<Change> {
         let LobPiece { change, head, mut edit } = piece;
         if edit == LobEdit::Locator {
             self.locator = Some(Locator { change, head, is_fresh: true });
@@ -204,6 +206,7 @@ impl Assembly {
 
         let row = self.located(change, head, &edit);
         let Some(head) = row.head else { return self.unlocated(row.change) };
+        // Extend the open change if the row belongs to it. Otherwise the row starts a new one.
         let closed = match &self.open {
             Some(_) if row.must_join => None,
             Some(open) if open.takes(&row.change, &head, &edit) => None,
@@ -212,7 +215,7 @@ impl Assembly {
                     let why = "a rollback row writes to a large object of an earlier change";
                     edit = LobEdit::NotUnderstood(why.to_owned());
                 }
-                self.open.replace(OpenChange::lobs(row.change, head.row, keeping))
+                self.open.replace(OpenChange::lobs(row.change, head.row, content_limit))
             }
         };
         if let Some(open) = &mut self.open {
@@ -244,13 +247,15 @@ impl Assembly {
                 let row_id = row_id(change.row_id, &locator.change.row_id);
                 Located { change: Change { at, row_id, ..change }, head, must_join: false }
             }
-            (_, head) => Located { change: self.joined(change, edit), head, must_join: false },
+            (_, head) => {
+                Located { change: self.inherit_row_id(change, edit), head, must_join: false }
+            }
         }
     }
 
     /// Gives a trim or erase row the ROWID of the change being assembled, because LogMiner always
     /// reports a placeholder ROWID for such rows.
-    fn joined(&self, mut change: Change, edit: &LobEdit) -> Change {
+    fn inherit_row_id(&self, mut change: Change, edit: &LobEdit) -> Change {
         if let (LobEdit::Trim { .. } | LobEdit::Erase { .. }, Some(open)) = (edit, &self.open) {
             change.row_id = row_id(change.row_id, open.row_id());
         }

@@ -31,7 +31,7 @@ pub(crate) struct OpenChange {
     written: Vec<WrittenLob>,
     /// The XML or extended string column whose value has begun but not ended.
     begun: Option<LobTarget>,
-    keeping: ContentLimit,
+    content_limit: ContentLimit,
 }
 
 /// A large object that is written by separate redo rows.
@@ -47,17 +47,17 @@ struct WrittenLob {
 impl OpenChange {
     /// Starts assembling a change from an INSERT or UPDATE whose large object values and real ROWID
     /// follow in later redo rows.
-    pub(crate) fn row(piece: RowPiece, keeping: ContentLimit) -> Self {
+    pub(crate) fn row(piece: RowPiece, content_limit: ContentLimit) -> Self {
         let RowPiece { change, before, after, lobs } = piece;
-        Self { change, before, after, set: lobs, written: Vec::new(), begun: None, keeping }
+        Self { change, before, after, set: lobs, written: Vec::new(), begun: None, content_limit }
     }
 
     /// Opens a change that only writes large objects, starting at its first row.
-    pub(crate) fn lobs(change: Change, row: RowImage, keeping: ContentLimit) -> Self {
+    pub(crate) fn lobs(change: Change, row: RowImage, content_limit: ContentLimit) -> Self {
         let after = RowImage::default();
         let set = Vec::new();
         let written = Vec::new();
-        Self { change, before: row, after, set, written, begun: None, keeping }
+        Self { change, before: row, after, set, written, begun: None, content_limit }
     }
 
     /// Returns the position at which the change begins.
@@ -140,17 +140,18 @@ impl OpenChange {
     }
 
     fn limit(&self, kind: LobKind) -> u64 {
-        match self.keeping {
+        match self.content_limit {
             _ if kind == LobKind::String => STRING_MAX_BYTES,
             ContentLimit::Nothing => 0,
             ContentLimit::UpTo(limit) => limit,
         }
     }
 
+    /// Returns the entry for a large object column, adding it at the column's first write.
     fn written(&mut self, target: LobTarget, at: RedoPoint) -> &mut WrittenLob {
         let known = self.written.iter().position(|lob| lob.column == target.column);
         let place = known.unwrap_or_else(|| {
-            let content = self.base(&target);
+            let content = self.initial_content(&target);
             let column = target.column;
             self.written.push(WrittenLob { column, content, has_writes: false, last: at });
             self.written.len() - 1
@@ -160,7 +161,7 @@ impl OpenChange {
 
     /// Returns the initial content of a large object column, to which the writes in the following
     /// redo rows are applied.
-    fn base(&self, target: &LobTarget) -> LobContent {
+    fn initial_content(&self, target: &LobTarget) -> LobContent {
         let set = self.set.iter().find(|set| set.target.column == target.column);
         match set {
             _ if !self.is_kept(target) => LobContent::NotKept,
@@ -172,7 +173,7 @@ impl OpenChange {
 
     fn is_kept(&self, target: &LobTarget) -> bool {
         target.is_captured
-            && (target.kind == LobKind::String || self.keeping != ContentLimit::Nothing)
+            && (target.kind == LobKind::String || self.content_limit != ContentLimit::Nothing)
     }
 
     /// Returns true if an UPDATE is the last redo row of this change's statement. Such an UPDATE

@@ -127,7 +127,7 @@ impl LobContent {
     fn edited_in_place(self, edit: LobEdit, limit: u64) -> Self {
         let content = match self {
             Self::Null(kind) => Self::empty(kind),
-            known => known.with_room(&edit, limit),
+            known => known.discard_if_fill_exceeds(&edit, limit),
         };
         let edited = match content {
             Self::Text(ranges) => edit_ranges(ranges, edit, characters).map(Self::Text),
@@ -153,21 +153,21 @@ impl LobContent {
 
     /// Discards a large object's content before an edit that would fill more than `limit`
     /// characters or bytes with blanks. This avoids allocating an oversized value.
-    fn with_room(self, edit: &LobEdit, limit: u64) -> Self {
+    fn discard_if_fill_exceeds(self, edit: &LobEdit, limit: u64) -> Self {
         let filled = match &self {
             Self::Text(ranges) => filled(ranges, edit),
             Self::Bytes(ranges) => filled(ranges, edit),
             _ => 0,
         };
-        if filled > limit { self.let_go() } else { self }
+        if filled > limit { self.discard_content() } else { self }
     }
 
     /// Discards the content if it exceeds `limit` bytes.
     fn within(self, limit: u64) -> Self {
-        if self.bytes() > limit { self.let_go() } else { self }
+        if self.bytes() > limit { self.discard_content() } else { self }
     }
 
-    fn let_go(self) -> Self {
+    fn discard_content(self) -> Self {
         match self {
             Self::Text(ranges) => Self::TooLarge(ranges.map(|run| Blank(run.units()))),
             Self::Bytes(ranges) => Self::TooLarge(ranges.map(|run| Blank(run.units()))),

@@ -73,10 +73,11 @@ impl Number {
             return None;
         }
         let exponent = exponent.checked_sub(fraction.len() as i64)?;
-        Self::plain(mantissa.starts_with('-'), &digits, exponent)
+        Self::normalize(mantissa.starts_with('-'), &digits, exponent)
     }
 
-    fn plain(is_negative: bool, digits: &str, exponent: i64) -> Option<Self> {
+    /// Strips leading and trailing zeros, so that equal numbers have equal representations.
+    fn normalize(is_negative: bool, digits: &str, exponent: i64) -> Option<Self> {
         let significant = digits.trim_end_matches('0');
         let zeros = (digits.len() - significant.len()) as i64;
         let significant = significant.trim_start_matches('0');

@@ -110,10 +110,11 @@ fn join<R: Run>(touched: Vec<(u64, R)>, start: u64, content: R) -> (u64, R) {
     let end = start + content.units();
     let mut joined = (start, content);
     for (at, mut run) in touched {
-        let is_first = at < start;
-        let rest = run.split_off(if is_first { start - at } else { 0 });
-        let tail = after(rest, if is_first { start } else { at }, end);
-        if is_first {
+        // An existing range keeps the parts that lie before and after the new content.
+        let starts_earlier = at < start;
+        let rest = run.split_off(if starts_earlier { start - at } else { 0 });
+        let tail = after(rest, if starts_earlier { start } else { at }, end);
+        if starts_earlier {
             run.append(joined.1);
             joined = (at, run);
         }

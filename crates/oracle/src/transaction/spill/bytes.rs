@@ -33,6 +33,7 @@ impl<'a> Bytes<'a> {
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
             let bits = u64::from(byte & 0x7f);
+            // Reject a number that overflows 64 bits.
             if (bits << shift) >> shift != bits {
                 return None;
             }

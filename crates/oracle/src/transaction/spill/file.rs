@@ -22,7 +22,8 @@ pub(crate) struct SpillDirectory {
     path: PathBuf,
     max_bytes: u64,
     used: Meter,
-    made: u64,
+    /// The number of files handed out so far, which makes each file name unique.
+    file_count: u64,
 }
 
 /// An error while spilling to disk.
@@ -56,13 +57,13 @@ impl SpillDirectory {
             fs::read_dir(path)?.try_for_each(|file| remove_stale(&file?.path()))
         };
         open().map_err(|error| failed(path, error))?;
-        Ok(Self { path: path.to_owned(), max_bytes, used: Meter::default(), made: 0 })
+        Ok(Self { path: path.to_owned(), max_bytes, used: Meter::default(), file_count: 0 })
     }
 
     /// Returns a new spill file. It is created on disk by its first write.
     pub(crate) fn file(&mut self, key: TransactionKey) -> SpillFile {
-        self.made += 1;
-        let name = format!("{}-{}-{}.{SUFFIX}", key.container, key.xid, self.made);
+        self.file_count += 1;
+        let name = format!("{}-{}-{}.{SUFFIX}", key.container, key.xid, self.file_count);
         let path = self.path.join(name);
         SpillFile {
             path,

@@ -47,11 +47,12 @@ pub struct TableDictionary {
     names: Vec<Arc<TableName>>,
     /// Index by name, built only when there are too many names for a linear search.
     numbers: HashMap<Arc<TableName>, u32>,
+    /// The number that was returned last. Consecutive changes often have the same table.
     last: u32,
 }
 
 /// Maximum number of names that are searched linearly.
-const COMPARED: usize = 8;
+const MAX_LINEAR_SEARCH: usize = 8;
 
 impl TableDictionary {
     /// Returns a table's number, assigning a new one if necessary.
@@ -64,7 +65,7 @@ impl TableDictionary {
     }
 
     fn find(&self, table: &Arc<TableName>) -> Option<u32> {
-        if self.names.len() > COMPARED {
+        if self.names.len() > MAX_LINEAR_SEARCH {
             return self.numbers.get(table).copied();
         }
         self.names.iter().position(|name| name == table).map(|number| number as u32)
@@ -72,7 +73,7 @@ impl TableDictionary {
 
     fn push(&mut self, table: Arc<TableName>) -> u32 {
         self.names.push(table);
-        if self.names.len() > COMPARED {
+        if self.names.len() > MAX_LINEAR_SEARCH {
             let known = self.numbers.len();
             let numbered = self.names.iter().zip(0..).skip(known);
             self.numbers.extend(numbered.map(|(name, number)| (Arc::clone(name), number)));
@@ -192,8 +193,8 @@ pub(crate) fn split_frame<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], FrameErr
 /// Verifies a payload's checksum. An empty payload is rejected, so that zeroed bytes never pass as
 /// a frame.
 pub(crate) fn check_payload(payload: &[u8], checksum: u32) -> Result<(), FrameError> {
-    let is_sound = !payload.is_empty() && crc_fast::crc32_iscsi(payload) == checksum;
-    if is_sound { Ok(()) } else { Err(FrameError::Checksum) }
+    let is_valid = !payload.is_empty() && crc_fast::crc32_iscsi(payload) == checksum;
+    if is_valid { Ok(()) } else { Err(FrameError::Checksum) }
 }
 
 /// Returns the length and checksum of the payload that follows a header.
@@ -238,6 +239,7 @@ impl<'a> Head<'a> {
     }
 }
 
+// The flags in the first byte of a payload. The upper four bits of that byte hold the verb.
 const UNDO: u8 = 1;
 const LOCATOR: u8 = 2;
 

@@ -17,7 +17,7 @@ const WRITE_BYTES: usize = if cfg!(test) { 300 } else { 64 << 10 };
 const BLOCK_BYTES: u64 = if cfg!(test) { 400 } else { 64 << 10 };
 
 /// Size in bytes at which the in-memory buffer switches from growing fourfold to growing twofold.
-const MANY_BYTES: usize = if cfg!(test) { 100 } else { 8 << 10 };
+const FAST_GROWTH_BYTES: usize = if cfg!(test) { 100 } else { 8 << 10 };
 
 /// Approximate size of a change without its SQL, in bytes.
 const HEAD_BYTES: usize = 100;
@@ -34,6 +34,7 @@ pub(crate) struct FrameLog {
     tables: TableDictionary,
     changes: u64,
     undos: u64,
+    /// Size in bytes of the longest frame.
     longest: u64,
     /// The starting points that divide the transaction's log into blocks, so that it can be read
     /// backwards one block at a time. The first block starts at 0 and is not listed.
@@ -103,7 +104,7 @@ impl FrameLog {
     fn make_room(&mut self, more: usize) {
         let length = self.memory.len();
         let capacity = self.memory.capacity();
-        if (1..MANY_BYTES).contains(&length) && length + HEAD_BYTES + more > capacity {
+        if (1..FAST_GROWTH_BYTES).contains(&length) && length + HEAD_BYTES + more > capacity {
             self.memory.reserve(3 * capacity);
         }
     }

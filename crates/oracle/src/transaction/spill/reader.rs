@@ -24,6 +24,7 @@ pub(crate) struct FrameReader<M> {
 struct FilePart {
     reader: BufReader<File>,
     name: String,
+    /// Number of unread bytes in the file.
     left: u64,
     longest: u64,
     payload: Vec<u8>,
@@ -54,6 +55,9 @@ impl<M: AsRef<[u8]>> FrameReader<M> {
         if self.has_failed {
             return Ok(None);
         }
+        // The file holds the older frames, so it is read to its end before the memory. `rule!`
+        // evaluates the condition before `=>`. The one after it is a deliberately wrong variant,
+        // which only mutation tests use.
         let read = match &mut self.file {
             Some(file) if rule!("spill.order", file.left > 0 => file.left > 0 && self.at == self.memory.as_ref().len()) => {
                 file.read()
