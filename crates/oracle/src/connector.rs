@@ -67,14 +67,14 @@ impl OracleConnector {
             return Ok(OffsetDecision::Accepted(None));
         }
 
-        let settings = checked(config)?;
+        let settings = parse_settings(config)?;
         let change = change.clone();
         let sessions = Arc::clone(&self.sessions);
-        session_factory::aside(move || {
+        session_factory::offload(move || {
             let check = |session: &mut dyn Session| {
                 check_move(session, &settings.mining, &change, may_advance)
             };
-            let (_, verdict) = session_factory::ask(&*sessions, &settings, check)?;
+            let (_, verdict) = session_factory::with_new_session(&*sessions, &settings, check)?;
             if let OffsetDecision::Accepted(Some(offset)) = &verdict
                 && let Ok(moved) = Position::read(offset)
             {
@@ -174,6 +174,7 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         change: &OffsetChange,
     ) -> Result<OffsetDecision, ConnectorError> {
+        // `true` is `may_advance`.
         self.check_move(config, change, true).await
     }
 
@@ -191,14 +192,14 @@ impl SourceConnector for OracleConnector {
         current: Option<&SourceOffset>,
         target: &MoveTarget,
     ) -> Result<MovePlan, ConnectorError> {
-        let settings = checked(config)?;
+        let settings = parse_settings(config)?;
         let current = current.cloned();
         let target = target.clone();
         let sessions = Arc::clone(&self.sessions);
         let plan = move || {
             operator_actions::move_plan::plan(&*sessions, &settings, current.as_ref(), &target)
         };
-        session_factory::aside(plan).await
+        session_factory::offload(plan).await
     }
 
     async fn examine(
@@ -206,10 +207,10 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         offset: Option<&SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
-        let settings = checked_at(config, offset)?;
+        let settings = parse_settings_at(config, offset)?;
         let stored = offset.map(Position::read).transpose()?;
         let sessions = Arc::clone(&self.sessions);
-        session_factory::aside(move || {
+        session_factory::offload(move || {
             let mut found = match sessions.examine(&settings, stored.as_ref(), DOCTOR_TIMEOUT) {
                 Ok(found) => found,
                 Err(error) => return Ok(vec![failed_login(error)]),
@@ -228,9 +229,9 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         detail: Detail,
     ) -> Result<Option<Definitions>, ConnectorError> {
-        let settings = checked(config)?;
+        let settings = parse_settings(config)?;
         let sessions = Arc::clone(&self.sessions);
-        session_factory::aside(move || {
+        session_factory::offload(move || {
             let read = sessions.definitions(&settings, detail);
             read.map_err(|error| OracleError::from(MiningError::from(error)).into())
         })
@@ -242,7 +243,11 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         context: ReadContext<'_>,
     ) -> Result<Option<Box<dyn RowReader>>, ConnectorError> {
-        Ok(Some(Box::new(OracleRows::new(Arc::clone(&self.sessions), checked(config)?, context))))
+        Ok(Some(Box::new(OracleRows::new(
+            Arc::clone(&self.sessions),
+            parse_settings(config)?,
+            context,
+        ))))
     }
 
     fn finds_every_fault(&self) -> bool {
@@ -258,7 +263,7 @@ impl SourceConnector for OracleConnector {
     ) -> Result<Option<serde_json::Value>, ConnectorError> {
         reports::report(
             Arc::clone(&self.sessions),
-            checked_at(config, offset)?,
+            parse_settings_at(config, offset)?,
             name,
             offset,
             topics,
@@ -271,10 +276,10 @@ impl SourceConnector for OracleConnector {
         config: &Config,
         order: &OperatorAction,
     ) -> Result<Option<Outcome>, ConnectorError> {
-        let settings = checked_at(config, order.offset.as_ref())?;
+        let settings = parse_settings_at(config, order.offset.as_ref())?;
         let order = order.clone();
         let sessions = Arc::clone(&self.sessions);
-        session_factory::aside(move || operator_actions::outcome(&*sessions, &settings, &order))
+        session_factory::offload(move || operator_actions::outcome(&*sessions, &settings, &order))
             .await
     }
 
@@ -307,7 +312,7 @@ impl SourceConnector for OracleConnector {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SourceTask>, ConnectorError> {
-        Ok(Box::new(OracleTask::new(checked(config)?, Arc::clone(&self.sessions))))
+        Ok(Box::new(OracleTask::new(parse_settings(config)?, Arc::clone(&self.sessions))))
     }
 }
 
@@ -322,14 +327,17 @@ fn failed_login(error: SessionError) -> Finding {
 }
 
 /// Returns the settings with the names that the listed tables have at `offset`.
-fn checked_at(config: &Config, offset: Option<&SourceOffset>) -> Result<Settings, ConnectorError> {
-    let settings = checked(config)?;
+fn parse_settings_at(
+    config: &Config,
+    offset: Option<&SourceOffset>,
+) -> Result<Settings, ConnectorError> {
+    let settings = parse_settings(config)?;
     let renamed = offset.and_then(|it| it.text("renamed_tables"));
     settings.tables.tables.follow(FollowedNames::read(renamed));
     Ok(settings)
 }
 
-fn checked(config: &Config) -> Result<Settings, ConnectorError> {
+fn parse_settings(config: &Config) -> Result<Settings, ConnectorError> {
     Settings::new(config).map_err(|problems| {
         let what: Vec<_> =
             problems.iter().map(|problem| format!("{} {}", problem.key, problem.message)).collect();

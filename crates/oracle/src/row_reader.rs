@@ -39,7 +39,7 @@ pub(crate) struct OracleRows {
     layouts: BTreeMap<String, TableLayout>,
 }
 
-fn failure(error: SessionError) -> ReadError {
+fn read_error(error: SessionError) -> ReadError {
     const INVALID_CREDENTIALS: u32 = 1_017;
     const ACCOUNT_LOCKED: u32 = 28_000;
     const PASSWORD_EXPIRED: u32 = 28_001;
@@ -76,7 +76,7 @@ impl OracleRows {
     }
 
     /// Runs blocking work on the session. After a failure, the next work gets a new session.
-    async fn ask<T: Send + 'static>(
+    async fn with_session<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut dyn Session) -> Result<T, SessionError> + Send + 'static,
     ) -> Result<T, ReadError> {
@@ -89,7 +89,7 @@ impl OracleRows {
             work(&mut *session).map(|answer| (session, answer))
         });
         let (session, answer) =
-            asked.await.map_err(|error| incomplete(error.to_string()))?.map_err(failure)?;
+            asked.await.map_err(|error| incomplete(error.to_string()))?.map_err(read_error)?;
         self.session = Some(session);
         Ok(answer)
     }
@@ -97,7 +97,7 @@ impl OracleRows {
     /// Returns true if a rule excludes, masks or truncates a column. A rule for one of its former
     /// names still applies.
     fn is_hidden(&self, table: &TableName, column: &str) -> bool {
-        let is_ruled = |table: &TableName, column: &str| {
+        let has_rule = |table: &TableName, column: &str| {
             let mut schema = ColumnSchema::new(column, LogicalType::Text, true);
             self.settings.tables.columns.apply(table, &mut schema, None);
             schema.is_excluded || schema.mask.is_some()
@@ -107,18 +107,19 @@ impl OracleRows {
         let newest = own.max_by_key(|it| it.version);
         let stored = newest.and_then(|it| LayoutVersion::read(it).ok());
         if stored
-            .is_some_and(|it| it.rule_names(column).any(|name| is_ruled(&name.table, name.column)))
+            .is_some_and(|it| it.rule_names(column).any(|name| has_rule(&name.table, name.column)))
         {
             return true;
         }
 
+        // Follow the column's id through all descriptions, to find a rule for an earlier name.
         let newest = newest.into_iter().flat_map(|it| &it.columns);
         let id = newest.filter(|it| it.name == column).find_map(|it| it.id.as_ref());
-        let was_ruled = |version: &TableDescription| {
+        let had_rule = |version: &TableDescription| {
             let mut former = version.columns.iter().filter(|it| it.id.as_ref() == id);
-            former.any(|it| is_ruled(&TableName::parse(&version.table), &it.name))
+            former.any(|it| has_rule(&TableName::parse(&version.table), &it.name))
         };
-        is_ruled(table, column) || id.is_some() && self.descriptions.iter().any(was_ruled)
+        has_rule(table, column) || id.is_some() && self.descriptions.iter().any(had_rule)
     }
 
     fn kind(&self, table: &TableName, column: &ColumnLayout) -> ValueKind {
@@ -147,8 +148,9 @@ impl OracleRows {
 #[async_trait(?Send)]
 impl RowReader for OracleRows {
     async fn tables(&mut self) -> Result<Vec<ReadTable>, ReadError> {
-        let (database, objects) =
-            self.ask(|session| Ok((session.database()?.name, session.table_objects()?))).await?;
+        let (database, objects) = self
+            .with_session(|session| Ok((session.database()?.name, session.table_objects()?)))
+            .await?;
         let filter =
             self.settings.tables.tables.clone().within(self.settings.database.pdbs.clone());
         let mut names: Vec<_> = objects.into_iter().map(|object| object.table).collect();
@@ -168,8 +170,9 @@ impl RowReader for OracleRows {
 
     async fn layout(&mut self, table: &ReadTable) -> Result<ReadLayout, ReadError> {
         let name = TableName::parse(&table.name);
-        let (layout, computed) =
-            self.ask(move |it| Ok((it.layout(&name)?, it.virtual_columns(&name)?))).await?;
+        let (layout, computed) = self
+            .with_session(move |it| Ok((it.layout(&name)?, it.virtual_columns(&name)?)))
+            .await?;
         let layout = layout.ok_or_else(|| incomplete("the table no longer exists"))?;
         let column = |it: &ColumnLayout| ReadColumn::new(&it.name, self.kind(&layout.name, it));
         let key = layout.paging_key().into_iter().map(|column| column.name).collect();
@@ -190,7 +193,7 @@ impl RowReader for OracleRows {
         let changed = || incomplete("the table's columns have changed");
         let layout = self.layouts.get(&table.name).ok_or_else(changed)?;
         let column = |name: &&str| layout.columns.iter().find(|it| it.name == *name).cloned();
-        let request = Request {
+        let request = RowRequest {
             table: layout.name.clone(),
             columns: columns.iter().map(column).collect::<Option<_>>().ok_or_else(changed)?,
             key: layout.paging_key(),
@@ -217,7 +220,8 @@ impl RowReader for OracleRows {
         match rows {
             RowChoice::Page { after, rows } => {
                 let after = after.to_vec();
-                let (rows, next) = self.ask(move |it| request.page(it, &after, rows)).await?;
+                let (rows, next) =
+                    self.with_session(move |it| request.page(it, &after, rows)).await?;
                 deliver(rows);
                 Ok(next)
             }
@@ -225,7 +229,8 @@ impl RowReader for OracleRows {
                 while !keys.is_empty() {
                     let request = Arc::clone(&request);
                     let wanted = keys.to_vec();
-                    let (rows, done) = self.ask(move |it| request.keyed(it, &wanted)).await?;
+                    let (rows, done) =
+                        self.with_session(move |it| request.keyed(it, &wanted)).await?;
                     deliver(rows);
                     keys = &keys[done..];
                 }
@@ -247,30 +252,30 @@ impl Drop for OracleRows {
 }
 
 /// The columns to read of one table.
-struct Request {
+struct RowRequest {
     table: TableName,
     columns: Vec<ColumnLayout>,
     key: Vec<ColumnLayout>,
     large_max_bytes: u64,
 }
 
-impl Request {
-    /// Returns the first `most` rows, or fewer if they reach [`PAGE_BYTES`].
+impl RowRequest {
+    /// Returns the first `max_rows` rows, or fewer if they reach [`PAGE_BYTES`].
     fn select(
         &self,
         session: &mut dyn Session,
         selections: &[TableRows<'_>],
-        most: usize,
-    ) -> Result<Selected, SessionError> {
+        max_rows: usize,
+    ) -> Result<SelectedRows, SessionError> {
         let mut attempt = || {
             let as_of = session.current_scn()?;
-            let mut selected = Selected::default();
+            let mut selected = SelectedRows::default();
             let table = &self.table;
             let columns = &self.columns;
             let large_max_bytes = self.large_max_bytes;
             for &rows in selections {
                 let read = TableRead { table, as_of, columns, large_max_bytes, rows };
-                session.table_rows(&read, &mut |row| selected.push(row, most))?;
+                session.table_rows(&read, &mut |row| selected.push(row, max_rows))?;
                 selected.queries += 1;
                 if selected.is_full {
                     break;
@@ -295,7 +300,7 @@ impl Request {
         limit: usize,
     ) -> Result<(Vec<TableRow>, Option<Vec<String>>), SessionError> {
         let rows = TableRows::Behind { order: &self.key, frontier, condition: None, limit };
-        let Selected { rows, is_full, .. } = self.select(session, &[rows], limit)?;
+        let SelectedRows { rows, is_full, .. } = self.select(session, &[rows], limit)?;
         let next = rows.last().filter(|_| is_full).map(|row| row.frontier.clone());
         Ok((rows, next))
     }
@@ -311,14 +316,14 @@ impl Request {
         });
         let spellings: Vec<(usize, _)> = spellings.collect();
         let selections: Vec<_> = spellings.iter().map(|(_, key)| TableRows::Keyed(key)).collect();
-        let Selected { rows, queries, .. } = self.select(session, &selections, usize::MAX)?;
+        let SelectedRows { rows, queries, .. } = self.select(session, &selections, usize::MAX)?;
         // A read ends early only after a row, so the other spelling of that key is not needed.
         Ok((rows, spellings[..queries].last().map_or(keys.len(), |(number, _)| *number)))
     }
 }
 
 #[derive(Default)]
-struct Selected {
+struct SelectedRows {
     rows: Vec<TableRow>,
     bytes: usize,
     is_full: bool,
@@ -326,11 +331,11 @@ struct Selected {
     queries: usize,
 }
 
-impl Selected {
-    fn push(&mut self, row: TableRow, most: usize) -> ControlFlow<()> {
+impl SelectedRows {
+    fn push(&mut self, row: TableRow, max_rows: usize) -> ControlFlow<()> {
         self.bytes += row.bytes();
         self.rows.push(row);
-        self.is_full = self.rows.len() >= most || self.bytes >= PAGE_BYTES;
+        self.is_full = self.rows.len() >= max_rows || self.bytes >= PAGE_BYTES;
         if self.is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }

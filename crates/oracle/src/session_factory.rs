@@ -71,7 +71,7 @@ pub trait Sessions: Send + Sync {
 ///
 /// # Errors
 /// Fails with CDC-1001 if the database is unreachable, or with the error of `question`.
-pub(crate) fn ask<T, E: Into<MiningError>>(
+pub(crate) fn with_new_session<T, E: Into<MiningError>>(
     sessions: &dyn Sessions,
     settings: &Settings,
     question: impl FnOnce(&mut dyn Session) -> Result<T, E>,
@@ -91,16 +91,16 @@ pub fn try_first_start(sessions: &dyn Sessions, settings: &Settings) -> Result<(
         let topology = Topology::probe(session, &settings.mining, None)?;
         FirstStart::take(session, &settings.mining, &topology)
     };
-    ask(sessions, settings, start).map(drop)
+    with_new_session(sessions, settings, start).map(drop)
 }
 
 /// Runs blocking database work on Tokio's blocking thread pool.
 ///
 /// # Errors
 /// Returns the work's error, or CDC-1001 if it panics.
-pub(crate) async fn aside<T: Send + 'static, E: From<OracleError> + Send + 'static>(
+pub(crate) async fn offload<T: Send + 'static, E: From<OracleError> + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, E> {
-    let ended = tokio::task::spawn_blocking(work).await;
-    ended.map_err(|error| OracleError::again(format!("could not query the database: {error}")))?
+    let joined = tokio::task::spawn_blocking(work).await;
+    joined.map_err(|error| OracleError::again(format!("could not query the database: {error}")))?
 }

@@ -22,7 +22,8 @@ impl BatchLimits {
     pub fn join(self, items: &mut [SourceItem]) {
         let mut records = 0;
         let mut bytes = 0;
-        let mut spare: Option<&mut bool> = None;
+        // The latest boundary below the limits. It is cleared if another boundary follows.
+        let mut removable_boundary: Option<&mut bool> = None;
         for item in items {
             let SourceItem::Record(record) = item else { continue };
             records += 1;
@@ -30,13 +31,13 @@ impl BatchLimits {
             if !record.boundary {
                 continue;
             }
-            if let Some(earlier) = spare.take() {
+            if let Some(earlier) = removable_boundary.take() {
                 *earlier = false;
             }
             if records >= self.records || bytes >= self.bytes {
                 (records, bytes) = (0, 0);
             } else {
-                spare = Some(&mut record.boundary);
+                removable_boundary = Some(&mut record.boundary);
             }
         }
     }

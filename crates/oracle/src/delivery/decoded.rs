@@ -19,8 +19,9 @@ impl Delivery {
     /// Fails if the change cannot be decoded.
     pub fn decode(&mut self, change: &Change, layouts: &Layouts) -> Result<Bytes, OracleError> {
         let version = (&change.table, change.table_version);
-        let nowhere = || Arc::new(SourceOffset::default()) as _;
-        let shape = self.shape(version, layouts, ("", 0), nowhere, &mut Vec::new())?;
+        // Any table description is discarded, so its position does not matter.
+        let dummy_position = || Arc::new(SourceOffset::default()) as _;
+        let shape = self.shape(version, layouts, ("", 0), dummy_position, &mut Vec::new())?;
         let read = event::read(&shape, change, self.output.quoting)?;
         let before = &read.before;
         let after = &read.after;

@@ -78,7 +78,7 @@ pub struct Emission {
     /// Number of changes read so far, per table.
     tables: TableCounts,
     split: Split,
-    /// The indexes of the deletes and inserts that were made from updates.
+    /// The indexes of the deletes and inserts that replace an update. Each is one half of it.
     halves: BTreeSet<u64>,
     /// The next change, if it has been peeked at.
     upcoming: Option<Change>,
@@ -95,8 +95,8 @@ impl Emission {
         self.halves = halves;
     }
 
-    /// Returns the operation that the next change had in the redo, if it now has another.
-    /// `skipped.operations` applies to that one, because half of an update would lose the row.
+    /// Returns `Update` if the next change is half of an update. `skipped.operations` applies to the
+    /// original operation, because skipping only one half would lose the row.
     pub(crate) fn original_verb(&self) -> Option<Verb> {
         self.halves.contains(&self.index).then_some(Verb::Update)
     }
@@ -113,8 +113,8 @@ impl Emission {
     /// as delivered. Otherwise a crash just before `END` would require a restart to write that
     /// record alone, which the connector cannot do.
     fn position(&self, changes: u64) -> Arc<dyn Position> {
-        let most = self.committed.count.saturating_sub(self.metadata.is_some().into());
-        (self.positions)(changes.min(most).max(self.skip))
+        let max_changes = self.committed.count.saturating_sub(self.metadata.is_some().into());
+        (self.positions)(changes.min(max_changes).max(self.skip))
     }
 
     /// Returns the number of changes read, including skipped ones.
@@ -141,14 +141,14 @@ impl Emission {
         let Committed { changes, count, .. } = &mut self.committed;
         let change = changes.next().transpose()?;
         let is_last = self.index + 1 == *count;
-        let is_promised = self.index < *count;
-        if change.is_some() != is_promised || (is_last && changes.next().is_some()) {
-            return Err(self.miscounted());
+        let is_expected = self.index < *count;
+        if change.is_some() != is_expected || (is_last && changes.next().is_some()) {
+            return Err(self.count_mismatch_error());
         }
         Ok(change)
     }
 
-    fn miscounted(&self) -> OracleError {
+    fn count_mismatch_error(&self) -> OracleError {
         let Committed { key, commit, count, .. } = &self.committed;
         OracleError::new(
             Code::Corruption,
@@ -205,15 +205,18 @@ impl Delivery {
         let verb = emission.original_verb().unwrap_or(change.verb);
         let is_wanted = !self.output.debezium.skipped.contains(&verb);
         if is_wanted && index >= emission.skip {
-            let made = self.change(emission, &change, layouts, (in_table, now_ms), out);
-            made.or_else(|error| self.refused(emission, &change, (error, layouts), now_ms, out))
+            let result = self.change(emission, &change, layouts, (in_table, now_ms), out);
+            result
+                .or_else(|error| {
+                    self.dead_letter_or_fail(emission, &change, (error, layouts), now_ms, out)
+                })
                 .map_err(|error| error::at(error, &change.at, &emission.committed.key))?;
         } else if is_wanted && emission.metadata.is_some() {
             // The metadata must also count changes delivered before the restart. An error is
             // ignored, because that change already became a dead letter.
-            let mut again = Vec::new();
-            drop(self.change(emission, &change, layouts, (in_table, now_ms), &mut again));
-            out.extend(again.into_iter().filter(|it| it.kind == RecordKind::TableDescription));
+            let mut replayed = Vec::new();
+            drop(self.change(emission, &change, layouts, (in_table, now_ms), &mut replayed));
+            out.extend(replayed.into_iter().filter(|it| it.kind == RecordKind::TableDescription));
         }
         self.advance(emission, out)
     }
@@ -295,8 +298,10 @@ impl Delivery {
             return Ok(());
         }
 
+        // A key change becomes two events: a delete and a create.
         let events = 1 + u64::from(matches!(op, Op::Update { key_changed: true, .. }));
         let name = emission.metadata.as_ref().map(|_| self.output.debezium_names(&change.table));
+        // Adding zero events reads the change's order in the transaction and in its table.
         let order =
             emission.metadata.as_mut().zip(name.as_ref()).map(|(it, [name, _])| it.add(name, 0));
         let is_debezium = self.output.debezium.options.has_defaults;
@@ -326,15 +331,17 @@ impl Delivery {
         let table = &shape.schema;
         let now_us = now_ms.saturating_mul(1_000);
         let change = highwater_cdc::Change { op, table, row_id, origin, source, now_us };
+
+        // Only the last record of a change advances the position past that change.
         let position = |is_last| emission.position(index + u64::from(is_last));
-        let from = out.len();
+        let first_added = out.len();
         self.records.records(
             &change,
             |it| position(rule!("key_change.parts", it => it || true)),
             out,
         )?;
         let is_split = emission.split.is_split();
-        let added = &mut out[from..];
+        let added = &mut out[first_added..];
         for record in &mut *added {
             let own = emission.headers.change(&mut self.headers, &shape, scn, index, is_split);
             let context = std::mem::replace(&mut record.headers, own);
@@ -343,9 +350,10 @@ impl Delivery {
 
         let added = (added.len() as u64, added.iter().map(size).sum());
         if let Some((metadata, [name, _])) = emission.metadata.as_mut().zip(name) {
+            // BEGIN goes before the records of the transaction's first event.
             let begin = (metadata.add(&name, events).0 == 1).then(|| metadata.begin());
             let begin = begin.and_then(|begin| self.metadata(begin, emission.position(index)));
-            out.splice(from..from, begin);
+            out.splice(first_added..first_added, begin);
         }
         if index >= emission.skip {
             self.end(emission, added, now_ms, out);
@@ -364,10 +372,11 @@ impl Delivery {
     ) {
         let done = emission.index + 1;
         let is_last = done == emission.committed.count;
-        let is_cut = emission.split.cuts_behind(records, bytes, is_last);
+        let is_cut = emission.split.should_cut_after(records, bytes, is_last);
         let is_first_cut = is_cut && emission.split.cuts() == 1;
         if let Some(last) = out.last_mut() {
             let ends = is_last && emission.metadata.is_none();
+            // At the first cut, the ops event below ends the Kafka transaction instead.
             last.boundary = rule!("split.boundary", ends || (is_cut && !is_first_cut) => true);
         }
         if is_first_cut {
@@ -378,7 +387,7 @@ impl Delivery {
 
     /// Sends an undecodable change to the dead letter topic if that is configured. Otherwise
     /// returns the error.
-    fn refused(
+    fn dead_letter_or_fail(
         &self,
         emission: &mut Emission,
         change: &Change,

@@ -13,19 +13,19 @@ const EXCLUDE: &str = "exclude the column with cdc.columns.exclude, exclude the 
 
 /// Returns a decode error for a whole row. Unlike the errors for single columns, its message does
 /// not suggest excluding a column.
-fn of_row(what: String) -> OracleError {
+fn row_error(what: String) -> OracleError {
     let remedy = "exclude the table with cdc.tables.exclude, or set cdc.on.decode.error=dlq; then reload the table";
     OracleError::new(Code::Decode, what, remedy)
 }
 
 /// Returns the error for redo SQL that cannot be parsed.
 pub(crate) fn unreadable(shape: &Shape, error: &StatementError) -> OracleError {
-    of_row(format!("cannot parse the redo SQL for a row of {}: {error}", shape.table))
+    row_error(format!("cannot parse the redo SQL for a row of {}: {error}", shape.table))
 }
 
 /// Returns the error for a row change without `SQL_REDO`.
 pub(crate) fn no_statement(shape: &Shape, of: Verb) -> OracleError {
-    of_row(format!(
+    row_error(format!(
         "LogMiner returned no redo SQL for the {} of a row of {}",
         verb(of),
         shape.table
@@ -33,18 +33,18 @@ pub(crate) fn no_statement(shape: &Shape, of: Verb) -> OracleError {
 }
 
 /// Returns the error for redo SQL that contradicts its operation code.
-pub(crate) fn other_verb(shape: &Shape, said: Verb, found: Verb) -> OracleError {
-    of_row(format!(
+pub(crate) fn other_verb(shape: &Shape, expected: Verb, found: Verb) -> OracleError {
+    row_error(format!(
         "a row of {} has the operation code for {}, but its redo SQL is {}",
         shape.table,
-        verb(said),
+        verb(expected),
         verb(found)
     ))
 }
 
 /// Returns the error for large object redo SQL that does not identify a row.
 pub(crate) fn no_row(shape: &Shape) -> OracleError {
-    of_row(format!("the redo SQL for a large object in {} does not identify a row", shape.table))
+    row_error(format!("the redo SQL for a large object in {} does not identify a row", shape.table))
 }
 
 /// Returns the error for a column that is not in the layout, such as `COL 2` when the dictionary
@@ -54,7 +54,7 @@ pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
     let version = shape.schema.version();
     let column: String = column.chars().take(128).collect();
     if shape.is_exact {
-        return of_row(format!(
+        return row_error(format!(
             "a row of {table} refers to column {column:?}, which does not exist in schema version {version}"
         ));
     }
@@ -71,7 +71,7 @@ pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
 
 /// Returns the error for redo SQL that contains a column twice.
 pub(crate) fn named_twice(shape: &Shape, column: &str) -> OracleError {
-    of_row(format!("a row of {} contains column {column:?} twice", shape.table))
+    row_error(format!("a row of {} contains column {column:?} twice", shape.table))
 }
 
 /// Returns the error for a value that does not fit its column's type.

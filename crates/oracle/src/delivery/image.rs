@@ -102,6 +102,7 @@ impl RowImage<'_> {
     }
 
     #[inline(never)]
+    /// Returns a masked column's cell. `hash` is `None` for a constant mask.
     fn masked<'s>(&self, index: usize, hash: Option<&Hash>, scratch: &'s mut Scratch) -> Cell<'s> {
         // The value was withheld, and a constant mask also replaces NULL.
         let Some(hash) = hash else { return Cell::Null };
@@ -281,12 +282,14 @@ impl Images {
     }
 }
 
+/// Records in `image` the position of each of a clause's `columns`. `slot_at` builds the slot.
 fn find(
     shape: &Shape,
     columns: &Columns<'_>,
     image: &mut [Slot],
-    cell: impl Fn(usize) -> Slot,
+    slot_at: impl Fn(usize) -> Slot,
 ) -> Result<(), OracleError> {
+    // Columns usually come in table order, so the next one is tried first.
     let mut expected = 0;
     for (at, (name, _)) in columns.iter().enumerate() {
         let place = match shape.place(name, expected) {
@@ -296,7 +299,7 @@ fn find(
         };
         expected = place + 1;
         if let Some(found) = image.get_mut(place)
-            && std::mem::replace(found, cell(at)) != Slot::Absent
+            && std::mem::replace(found, slot_at(at)) != Slot::Absent
         {
             return Err(error::named_twice(shape, name));
         }

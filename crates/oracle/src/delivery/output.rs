@@ -201,11 +201,11 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<Arc<Shape>, OracleError> {
         let Output { database, topics, debezium, .. } = &mut self.output;
-        let compiling = ShapeContext { layouts, topics, database, debezium, at };
-        let (shape, fresh) = self.shapes.shape(table, version, compiling)?;
-        out.extend(
-            fresh.map(|fresh| description_record(&self.own_topics().schema, &fresh, position())),
-        );
+        let context = ShapeContext { layouts, topics, database, debezium, at };
+        let (shape, new_description) = self.shapes.shape(table, version, context)?;
+        out.extend(new_description.map(|new_description| {
+            description_record(&self.own_topics().schema, &new_description, position())
+        }));
         Ok(shape)
     }
 
@@ -222,7 +222,7 @@ impl Delivery {
     }
 
     /// Builds the record that stores a version which no row uses.
-    pub(crate) fn sighting(
+    pub(crate) fn unused_version_record(
         &self,
         version: &LayoutVersion,
         layouts: &Layouts,

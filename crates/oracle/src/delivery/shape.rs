@@ -36,11 +36,12 @@ pub(crate) struct Shape {
 }
 
 /// Returns a column's type as Oracle's JDBC driver reports it.
-fn declared(column: &ColumnLayout) -> DeclaredType {
+fn declared_type(column: &ColumnLayout) -> DeclaredType {
     let name = column.type_name.as_str();
     let scale = column.scale.map(i64::from);
     let precision = column.precision.map(i64::from);
     match name {
+        // A NUMBER without a precision reports 38 if it has a scale, and 0 otherwise.
         "NUMBER" => DeclaredType::new(name, precision.or(Some(scale.map_or(0, |_| 38))), scale),
         _ if name.starts_with("TIMESTAMP") => DeclaredType::new(name, scale, None),
         _ => DeclaredType::new(name, precision.or(column.length.map(i64::from)), scale),
@@ -80,7 +81,7 @@ impl Shape {
             // The value of a masked column is withheld like that of an excluded one.
             column.is_excluded |= is_excluded(&layout.name) && !is_masked(&column);
             let names = [table.without_pdb(), table.to_string()];
-            debezium.options.columns.types.apply(&names, &mut column, || declared(layout));
+            debezium.options.columns.types.apply(&names, &mut column, || declared_type(layout));
             (column, rewrite)
         };
         let (mut columns, mut rewrites): (Vec<_>, Vec<_>) =
@@ -90,6 +91,7 @@ impl Shape {
         }
 
         let names = columns.iter().map(|column| column.name.as_str());
+        // A key from `message.key.columns` overrides the table's own.
         let chosen = debezium.options.columns.key(&table.without_pdb(), names).unwrap_or_default();
         let chosen: Vec<_> = chosen.iter().map(|at| columns[*at].name.clone()).collect();
         let key = match &version.key.source {
@@ -145,9 +147,9 @@ impl Shape {
     /// the table's order.
     pub(crate) fn place(&self, name: &str, expected: usize) -> Option<usize> {
         let columns = self.schema.columns();
-        let is_it = |it: &ColumnSchema| it.name == name;
-        let is_expected = columns.get(expected).is_some_and(is_it);
-        if is_expected { Some(expected) } else { columns.iter().position(is_it) }
+        let has_name = |it: &ColumnSchema| it.name == name;
+        let is_expected = columns.get(expected).is_some_and(has_name);
+        if is_expected { Some(expected) } else { columns.iter().position(has_name) }
     }
 
     /// Returns the name of the column at `index`.

@@ -13,16 +13,16 @@ use crate::schema::Layouts;
 use crate::{OracleError, TableName};
 
 /// Cache key: a table and the layout version under which its rows were buffered.
-type Known = (Arc<TableName>, u32);
+type VersionKey = (Arc<TableName>, u32);
 
 /// Cache of the decoding information (`Shape`) of each table version used so far.
 #[derive(Debug)]
 pub(crate) struct Shapes {
-    known: HashMap<Known, Arc<Shape>>,
+    known: HashMap<VersionKey, Arc<Shape>>,
     /// The most recently used entry. Consecutive rows usually have the same table version.
-    last: Option<(Known, Arc<Shape>)>,
+    last: Option<(VersionKey, Arc<Shape>)>,
     /// The table versions whose descriptions are already in the schema topic (rule R4).
-    described: HashMap<TableKey, Described>,
+    described: HashMap<TableKey, DescriptionSummary>,
     /// The qualified names of columns that are now captured, but are missing from the stored
     /// description of their table.
     pub(super) revealed: Vec<String>,
@@ -31,12 +31,12 @@ pub(crate) struct Shapes {
 /// A summary of a table description in the schema topic: its column names, and whether it has a
 /// table id. It is used to decide whether a more complete description must be written.
 #[derive(Debug)]
-struct Described {
+struct DescriptionSummary {
     has_id: bool,
     columns: Vec<String>,
 }
 
-impl Described {
+impl DescriptionSummary {
     fn of(description: &TableDescription) -> Self {
         let columns = description.columns.iter().map(|column| column.name.clone()).collect();
         Self { has_id: description.identity.id.is_some(), columns }
@@ -58,7 +58,8 @@ impl Shapes {
     /// Creates an empty cache. `stored` holds the descriptions that are already in the schema
     /// topic.
     pub(crate) fn new(stored: &[TableDescription]) -> Self {
-        let described = stored.iter().map(|table| (table.key(), Described::of(table))).collect();
+        let described =
+            stored.iter().map(|table| (table.key(), DescriptionSummary::of(table))).collect();
         Self { known: HashMap::new(), last: None, described, revealed: Vec::new() }
     }
 
@@ -71,7 +72,7 @@ impl Shapes {
         &mut self,
         table: &Arc<TableName>,
         version: u32,
-        compiling: ShapeContext<'_>,
+        context: ShapeContext<'_>,
     ) -> Result<(Arc<Shape>, Option<TableDescription>), OracleError> {
         if let Some(((last, at), shape)) = &self.last
             && *at == version
@@ -82,7 +83,7 @@ impl Shapes {
         let name = (Arc::clone(table), version);
         let (shape, fresh) = match self.known.get(&name) {
             Some(shape) => (Arc::clone(shape), None),
-            None => self.compile(&name, compiling)?,
+            None => self.compile(&name, context)?,
         };
         self.last = Some((name, Arc::clone(&shape)));
         Ok((shape, fresh))
@@ -90,11 +91,11 @@ impl Shapes {
 
     fn compile(
         &mut self,
-        name: &Known,
-        compiling: ShapeContext<'_>,
+        name: &VersionKey,
+        context: ShapeContext<'_>,
     ) -> Result<(Arc<Shape>, Option<TableDescription>), OracleError> {
         let (table, number) = name;
-        let ShapeContext { layouts, topics, database, debezium, at } = compiling;
+        let ShapeContext { layouts, topics, database, debezium, at } = context;
         let version = layouts.numbered(table, *number)?;
         let topic = topics.topic(table)?;
         let is_excluded = |column: &str| layouts.withholds(version, column);
@@ -103,16 +104,18 @@ impl Shapes {
         let shape = Arc::new(shape);
         self.known.insert(name.clone(), Arc::clone(&shape));
         let description = shape.description(version, at, debezium);
-        let now = Described::of(&description);
-        let is_fresh = self.described.get(&description.key()).is_none_or(|stored| {
-            let revealed = now.columns.iter().filter(|name| !stored.columns.contains(name));
+        let current = DescriptionSummary::of(&description);
+        // Store the description if it is new, has more columns, or is the first with a table id. The
+        // closure also records the added columns.
+        let must_store = self.described.get(&description.key()).is_none_or(|stored| {
+            let revealed = current.columns.iter().filter(|name| !stored.columns.contains(name));
             self.revealed.extend(revealed.clone().map(|name| format!("{table}.{name}")));
-            revealed.count() > 0 || now.has_id && !stored.has_id
+            revealed.count() > 0 || current.has_id && !stored.has_id
         });
-        if is_fresh {
-            self.described.insert(description.key(), now);
+        if must_store {
+            self.described.insert(description.key(), current);
         }
-        Ok((shape, is_fresh.then_some(description)))
+        Ok((shape, must_store.then_some(description)))
     }
 
     /// Forgets all versions of a table.

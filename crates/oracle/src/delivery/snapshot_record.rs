@@ -306,8 +306,9 @@ fn as_in_redo<'a>(
     let mut lobs = Vec::new();
     let last = RedoPoint { thread: RedoThread(0), scn, address: None };
     for (nth, (column, value)) in columns.iter().zip(values).enumerate() {
-        let shaped = shape.place(&column.name, nth).and_then(|place| shape.forms.get(place));
-        match shaped.copied().unwrap_or(Form::Unread) {
+        let form_of_column =
+            shape.place(&column.name, nth).and_then(|place| shape.forms.get(place));
+        match form_of_column.copied().unwrap_or(Form::Unread) {
             form if form.is_large() => {
                 lobs.push(LobColumn { column: column.name.clone(), value: value.into(), last });
             }

@@ -42,7 +42,12 @@ impl Split {
 
     /// Counts the records of a change, and returns true if the transaction must be split after it.
     /// It is never split after its last change.
-    pub(crate) const fn cuts_behind(&mut self, records: u64, bytes: u64, is_last: bool) -> bool {
+    pub(crate) const fn should_cut_after(
+        &mut self,
+        records: u64,
+        bytes: u64,
+        is_last: bool,
+    ) -> bool {
         self.records = self.records.saturating_add(records);
         self.bytes = self.bytes.saturating_add(bytes);
         let is_full = self.records >= self.limits.records || self.bytes >= self.limits.bytes;
@@ -66,7 +71,7 @@ mod tests {
         let mut split = Split::new(limits, count);
         let last = changes.len() - 1;
         let cut = |(at, (records, bytes)): (usize, &(u64, u64))| {
-            split.cuts_behind(*records, *bytes, at == last)
+            split.should_cut_after(*records, *bytes, at == last)
         };
         changes.iter().enumerate().map(cut).collect()
     }
@@ -87,6 +92,6 @@ mod tests {
         assert!(Split::new(limits, 3).is_split());
         let mut split = Split::new(limits, 2);
         assert!(!split.is_split());
-        assert!(split.cuts_behind(1, 100, false) && split.is_split());
+        assert!(split.should_cut_after(1, 100, false) && split.is_split());
     }
 }

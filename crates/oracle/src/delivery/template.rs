@@ -37,7 +37,7 @@ impl Template {
         while let Some((text, variable)) = rest.split_once("${") {
             pieces.push(Piece::Text(text.to_owned()));
             let end = variable.split_once('}');
-            let (name, behind) =
+            let (name, after_variable) =
                 end.ok_or_else(|| format!("${{{variable} has no closing brace"))?;
             pieces.push(match name {
                 "prefix" => Piece::Text(prefix.to_owned()),
@@ -47,7 +47,7 @@ impl Template {
                 "table" => Piece::Table,
                 other => return Err(unknown(other)),
             });
-            rest = behind;
+            rest = after_variable;
         }
         pieces.push(Piece::Text(rest.to_owned()));
         Ok(Self(pieces))

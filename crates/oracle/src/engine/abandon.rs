@@ -11,7 +11,7 @@ use crate::transaction::entry::EntrySummary;
 use crate::transaction::orphans::{OpenInDatabase, Suspect};
 
 impl<O: RecordOutput> Engine<O> {
-    pub(super) fn give_up(&mut self) -> Result<(), Stopped> {
+    pub(super) fn abandon_transactions(&mut self) -> Result<(), Stopped> {
         self.discard_old()?;
         self.release_orphans()
     }
@@ -26,9 +26,9 @@ impl<O: RecordOutput> Engine<O> {
             let mut details = details(&entry.summary());
             details.push(("age_ms", age_ms.to_string()));
             self.release(key);
-            let position = self.safe();
+            let position = self.safe_position();
             self.records.push(self.delivery.dead_letter(&letter, position, now_ms()));
-            self.say(&OpsEvent::new(OpsKind::TransactionDiscarded, details));
+            self.emit_event(&OpsEvent::new(OpsKind::TransactionDiscarded, details));
         }
         Ok(())
     }
@@ -40,11 +40,11 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        let open = self.ask(|session| session.open_transactions())?;
+        let open = self.query(|session| session.open_transactions())?;
         let transactions = open.into_iter().map(|open| open.key).collect();
         // Read after the list, so that any transaction missing from the list ended at or below this
         // SCN.
-        let scn = self.ask(|session| session.current_scn())?;
+        let scn = self.query(|session| session.current_scn())?;
         let database = OpenInDatabase { transactions: &transactions, scn };
         let mined = self.miner.cursor().scn;
         // A standby lists no transaction as open.
@@ -63,7 +63,7 @@ impl<O: RecordOutput> Engine<O> {
 
     fn release_orphan(&mut self, suspect: &Suspect) -> Result<(), Stopped> {
         let is_alive = match &suspect.session {
-            Some(client) => self.ask(|session| session.is_alive(client))?,
+            Some(client) => self.query(|session| session.is_alive(client))?,
             None => false,
         };
         if !self.orphans.is_released(suspect, is_alive)? {
@@ -71,7 +71,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.release(suspect.transaction.key);
         let details = details(&suspect.transaction);
-        self.say(&OpsEvent::new(OpsKind::TransactionOrphanReleased, details));
+        self.emit_event(&OpsEvent::new(OpsKind::TransactionOrphanReleased, details));
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use crate::{Change, Code, Committed, OracleError, RedoPoint, RedoRow, Transactio
 
 impl<O: RecordOutput> Engine<O> {
     pub(super) fn commit(&mut self, row: &RedoRow) -> Result<(), Stopped> {
-        if self.is_of_earlier(row) {
+        if self.ends_earlier_transaction(row) {
             return Ok(());
         }
         let key = row.transaction;
@@ -27,7 +27,7 @@ impl<O: RecordOutput> Engine<O> {
         self.progress.check_released(&commit)?;
         self.check_journal(&commit)?;
         self.publish(commit, row.time_us)?;
-        self.unlist(key, row.at.scn);
+        self.unlist_journaled(key, row.at.scn);
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let first = (!is_journaled).then_some(committed.first);
-        let Some((skip, positions)) = self.passed(commit, first, committed.count)? else {
+        let Some((skip, positions)) = self.advance_to(commit, first, committed.count)? else {
             return Ok(());
         };
         self.deliver(committed, &reinserted, halves, skip, positions)
@@ -129,7 +129,7 @@ impl<O: RecordOutput> Engine<O> {
     ///
     /// A transaction in the journal topic advances the position even if it is empty. Its journal
     /// records are deleted only after a position with its commit has been stored.
-    pub(super) fn passed(
+    pub(super) fn advance_to(
         &mut self,
         commit: CommitPoint,
         first: Option<RedoPoint>,
@@ -177,6 +177,7 @@ impl<O: RecordOutput> Engine<O> {
             {
                 let verb = original.unwrap_or(change.verb);
                 let is_skipped = self.settings.output.debezium.skipped.contains(&verb);
+                // True only for the first change of each table whose values cannot be filled in.
                 let is_lacking = !is_skipped
                     && !self.fill_in(change, commit, is_reinserted)?
                     && outdated.insert(Arc::clone(&change.table));
@@ -188,7 +189,8 @@ impl<O: RecordOutput> Engine<O> {
 
                 let signal = self.signal_in(change);
                 if is_lacking || signal.is_some() {
-                    // The position that covers the row must also hold the mark and the signal's effect.
+                    // The position that covers the row must also hold the table's stale mark and the
+                    // signal's effect.
                     if let Some(signal) = signal {
                         self.handle_debezium_signal(signal);
                     }
@@ -200,7 +202,7 @@ impl<O: RecordOutput> Engine<O> {
             let delivered = self.deliver_change(&mut emission, &positions, now_ms)?;
             if let Some(table) = emission.incomplete.take() {
                 self.mark_stale(&table);
-                // The position that covers the dead letter must also hold the mark.
+                // The position that covers the dead letter must also hold the table's stale mark.
                 let marked = at(positions.rebased(&self.progress.position().base));
                 let dead_letters = &self.delivery.own_topics().dead_letters;
                 let added = self.records.iter_mut().skip(first);
@@ -224,13 +226,15 @@ impl<O: RecordOutput> Engine<O> {
     /// If the last record does not allow a Kafka transaction to end, adds a heartbeat record.
     fn end_delivery(&mut self) {
         for record in self.deferred.take().unwrap_or_default() {
-            let position = self.safe();
+            let position = self.safe_position();
             self.records.push(SourceRecord { position, ..record });
         }
         // The last change has no record if its operation is skipped.
-        let last = self.records.last().map(|it| it.boundary).or(self.put.as_ref().map(|it| it.1));
+        // Without a pending record, use the boundary flag of the last one that was handed over.
+        let last =
+            self.records.last().map(|it| it.boundary).or(self.last_put.as_ref().map(|it| it.1));
         if last == Some(false) {
-            self.say_heartbeat(HeartbeatReason::Quiet);
+            self.emit_heartbeat(HeartbeatReason::Quiet);
         }
     }
 }

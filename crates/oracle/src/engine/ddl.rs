@@ -24,7 +24,7 @@ struct Announcement {
 
 impl<O: RecordOutput> Engine<O> {
     /// Reads the layouts of tables that became captured since the last step.
-    pub(super) fn meet_tables(&mut self) -> Result<(), Stopped> {
+    pub(super) fn load_new_layouts(&mut self) -> Result<(), Stopped> {
         let changes = self.miner.take_table_changes();
         self.follow_objects();
         if !changes.added.is_empty() || std::mem::take(&mut self.migrations.has_new_names) {
@@ -36,13 +36,13 @@ impl<O: RecordOutput> Engine<O> {
                 if !self.migrations.waiting.contains_key(table) {
                     self.note_appeared(table)?;
                 }
-                let position = self.safe();
-                self.meet(table, &position)?;
-                self.recheck(table);
+                let position = self.safe_position();
+                self.load_layout(table, &position)?;
+                self.update_defect_warning(table);
             }
         }
         self.follow_replaced_objects()?;
-        self.say_tables(&changes);
+        self.report_table_changes(&changes);
         Ok(())
     }
 
@@ -51,7 +51,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn follow_objects(&mut self) {
         for version in self.layouts.follow_objects(self.miner.objects().table_numbers()) {
             self.delivery.forget(&version.table);
-            self.withholding.forget(&version.table);
+            self.redactor.forget(&version.table);
             for warning in self.layouts.hiding_warnings(&version) {
                 self.warn_until_restart(warning);
             }
@@ -63,16 +63,16 @@ impl<O: RecordOutput> Engine<O> {
     ///
     /// Waiting for the table's first row would be unsafe. If that row and a later DDL statement
     /// occur while no task runs, the dictionary no longer has the row's layout.
-    pub(super) fn meet(
+    pub(super) fn load_layout(
         &mut self,
         table: &TableName,
         position: &RecordPosition,
     ) -> Result<(), Stopped> {
-        let Some(layout) = self.ask(|session| session.layout(table))? else { return Ok(()) };
+        let Some(layout) = self.query(|session| session.layout(table))? else { return Ok(()) };
         let has_defect = self.must_wait(&layout);
         self.note_missed_ddl(&layout, position)?;
         if has_defect || self.still_waits_for_key(&layout) {
-            self.sight(&layout, position);
+            self.record_sighting(&layout, position);
             return Ok(());
         }
 
@@ -84,7 +84,8 @@ impl<O: RecordOutput> Engine<O> {
             resume.marks = Marks::None;
         }
 
-        // A statement that only seems to be missed would withhold columns, and even a new key.
+        // The mapped SCN may precede the DDL. The statement would then look missed although it is
+        // still to be mined, and columns, even a new key, would be withheld. Use a later SCN.
         if let LastDdl::At(mapped) = last_ddl
             && mapped <= resume.scn
             && resume.marks != Marks::None
@@ -95,6 +96,7 @@ impl<O: RecordOutput> Engine<O> {
             last_ddl = LastDdl::At(self.scn_after_ddl(layout.last_ddl_us, mapped)?);
         }
 
+        // After a schema mismatch, the second attempt adopts the dictionary's layout.
         match self.begin_layout(layout.clone(), last_ddl, &resume, position) {
             // The table is read again, so consumers need none of the statements that were missed.
             Err(Stopped::Failed(error))
@@ -196,7 +198,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn adopt_layout(&mut self, table: &TableName) -> Result<(), Stopped> {
         let Some((layout, _)) = self.pending_layouts.remove(table) else { return Ok(()) };
         let resume = Cursor { scn: self.miner.cursor().scn, marks: Marks::None };
-        let position = self.safe();
+        let position = self.safe_position();
         self.begin_layout(layout, LastDdl::LongAgo, &resume, &position)
     }
 
@@ -214,13 +216,13 @@ impl<O: RecordOutput> Engine<O> {
     fn lacks_only_invisible(&mut self, layout: &TableLayout) -> Result<bool, Stopped> {
         let stored = self.layouts.current(&layout.name).filter(|it| it.columns != layout.columns);
         let Some(stored) = stored.cloned() else { return Ok(false) };
-        let invisible = self.ask(|session| session.invisible_columns(&layout.name))?;
+        let invisible = self.query(|session| session.invisible_columns(&layout.name))?;
         Ok(layout.columns.iter().filter(|it| !invisible.contains(&it.name)).eq(&stored.columns))
     }
 
     pub(super) fn last_ddl(&mut self, layout: &TableLayout) -> Result<LastDdl, Stopped> {
         let with_slack = layout.last_ddl_us.saturating_add(crate::schema::TIME_SLACK_US);
-        let scn = self.ask(|session| session.scn_at(with_slack))?;
+        let scn = self.query(|session| session.scn_at(with_slack))?;
         Ok(scn.map_or(LastDdl::LongAgo, LastDdl::At))
     }
 
@@ -229,13 +231,13 @@ impl<O: RecordOutput> Engine<O> {
     /// The database maps a time to its last sample of the SCN. If it took no sample within the
     /// slack, `mapped` may precede the statement, and only the next sample is known to follow it.
     fn scn_after_ddl(&mut self, time_us: i64, mapped: Scn) -> Result<Scn, Stopped> {
-        if self.ask(|session| session.scn_at(time_us))? != Some(mapped) {
+        if self.query(|session| session.scn_at(time_us))? != Some(mapped) {
             return Ok(mapped);
         }
         // The last attempt is a week later.
         for doublings in 1..=16_u32 {
             let later_us = time_us.saturating_add(crate::schema::TIME_SLACK_US << doublings);
-            let later = self.ask(|session| session.scn_at(later_us))?;
+            let later = self.query(|session| session.scn_at(later_us))?;
             if let Some(later) = later.filter(|scn| *scn > mapped) {
                 return Ok(later);
             }
@@ -250,15 +252,15 @@ impl<O: RecordOutput> Engine<O> {
             return self.index_ddl(row, &class, sql);
         }
 
-        let Some(table) = named(row) else { return Ok(()) };
+        let Some(table) = table_of_row(row) else { return Ok(()) };
         if class == DdlClass::Partition && !self.was_acknowledged(row)? {
             self.mark_exchanged(&table, sql);
         }
 
         self.follow_hidden(row, &table, &class, sql)?;
-        let is_of_name =
+        let affects_name =
             matches!(class, DdlClass::Create | DdlClass::Drop | DdlClass::Rename { .. });
-        if is_of_name && !self.was_acknowledged(row)? {
+        if affects_name && !self.was_acknowledged(row)? {
             self.follow_listed(row, &table, &class)?;
             self.follow_name(row, &table, &class)?;
         }
@@ -266,10 +268,10 @@ impl<O: RecordOutput> Engine<O> {
         match &class {
             DdlClass::Rename { to } if !self.settings.tables.captures(&table) => {
                 self.layouts.note_rename(&table, &to.beside(&table));
-                return self.joins_with_rows(row, &to.beside(&table), sql);
+                return self.capture_table_with_rows(row, &to.beside(&table), sql);
             }
             DdlClass::Create if may_bring_rows(sql) => {
-                return self.joins_with_rows(row, &table, sql);
+                return self.capture_table_with_rows(row, &table, sql);
             }
             _ if !self.settings.tables.captures(&table) => return Ok(()),
             DdlClass::Rename { to } => {
@@ -286,7 +288,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Handles a table that already has rows when it appears under a new name, as after a rename.
     /// The table may need a snapshot, because the redo has no inserts for those rows under the new
     /// name.
-    fn joins_with_rows(
+    fn capture_table_with_rows(
         &mut self,
         row: &RedoRow,
         table: &TableName,
@@ -335,8 +337,8 @@ impl<O: RecordOutput> Engine<O> {
     /// those tables.
     fn index_ddl(&mut self, row: &RedoRow, class: &DdlClass, sql: &str) -> Result<(), Stopped> {
         let DdlClass::Index { index, on } = class else { return Ok(()) };
-        let own = named(row);
-        let on = on.as_ref().zip(own.as_ref()).map(|(on, own)| on.beside(own));
+        let row_table = table_of_row(row);
+        let on = on.as_ref().zip(row_table.as_ref()).map(|(on, row_table)| on.beside(row_table));
         for table in self.layouts.keyed_by(&index.name, on.as_ref()) {
             self.apply_ddl(row, &table, class, sql)?;
         }
@@ -353,7 +355,7 @@ impl<O: RecordOutput> Engine<O> {
         let is_alter = words(sql).next().is_some_and(|word| word.is("ALTER"));
         self.snapshot_ddl(table, is_alter && !self.was_acknowledged(row)?);
         let mut layout = match class.reads_layout() {
-            true => self.ask(|session| session.layout(table))?,
+            true => self.query(|session| session.layout(table))?,
             false => None,
         };
         if layout.as_ref().is_some_and(|layout| self.must_wait(layout)) {
@@ -362,6 +364,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let has_layout = layout.is_some();
+        // `before` is the version before this statement, and `layout` is the dictionary's present one.
         let before = self.layouts.current(table).cloned();
         let may_derive = self.may_derive(row, table)?;
         let is_missing = self.migrations.rereads && class.reads_layout() && !has_layout;
@@ -379,6 +382,7 @@ impl<O: RecordOutput> Engine<O> {
             }
         }
 
+        // If later DDL has changed the table again, derive the layout right after this statement.
         let present = layout.as_ref().filter(|_| may_derive);
         let interim = present.and_then(|present| self.layouts.interim(class, sql, present));
         if interim.is_some() {
@@ -405,14 +409,14 @@ impl<O: RecordOutput> Engine<O> {
         }
         if matches!(effect, Effect::Next { .. } | Effect::Forgotten { .. }) {
             self.pending_layouts.remove(table);
-            self.recheck(table);
+            self.update_defect_warning(table);
         }
         if !self.was_acknowledged(row)? {
             self.follow_staleness(&ddl, before.as_deref(), &effect);
         }
 
         if let Effect::Next { version, .. } = &effect {
-            let position = self.safe();
+            let position = self.safe_position();
             self.describe(version, &position);
             self.repair_unproven(row, version)?;
             if let Some(before) = &before {
@@ -421,7 +425,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let announcement = self.announcement(row, &ddl, before.as_deref(), &effect)?;
-        self.say_ddl(row, table, &announcement.sql, &effect);
+        self.report_ddl(row, table, &announcement.sql, &effect);
         let version = self.layouts.current(table).or(before.as_ref()).map(|version| version.number);
         if let Some(version) = version.filter(|_| rule!("ddl.record", effect.is_record() => false))
         {
@@ -518,7 +522,7 @@ impl<O: RecordOutput> Engine<O> {
         announcement: &Announcement,
     ) -> Result<(), Stopped> {
         let commit = CommitPoint { key: row.transaction, at: row.at };
-        let Some((_, positions)) = self.passed(commit, Some(row.at), 1)? else { return Ok(()) };
+        let Some((_, positions)) = self.advance_to(commit, Some(row.at), 1)? else { return Ok(()) };
         let event = DdlEvent {
             at: row.at,
             transaction: row.transaction,
@@ -538,7 +542,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(self.delivery.ddl(&event, &self.layouts, &position, now_ms(), &mut self.records)?)
     }
 
-    fn say_ddl(&mut self, row: &RedoRow, table: &TableName, sql: &str, effect: &Effect) {
+    fn report_ddl(&mut self, row: &RedoRow, table: &TableName, sql: &str, effect: &Effect) {
         let kind = match effect {
             Effect::Next { .. } => OpsKind::DdlApplied,
             _ => OpsKind::DdlSeen,
@@ -548,7 +552,7 @@ impl<O: RecordOutput> Engine<O> {
             ("scn", row.at.scn.to_string()),
             ("sql", sql.to_owned()),
         ];
-        self.say(&OpsEvent::new(kind, details));
+        self.emit_event(&OpsEvent::new(kind, details));
     }
 }
 
@@ -572,6 +576,6 @@ fn unproven(table: &TableName) -> String {
 }
 
 /// Returns the name of the table that a redo row refers to, if the row has one.
-fn named(row: &RedoRow) -> Option<TableName> {
+fn table_of_row(row: &RedoRow) -> Option<TableName> {
     Some(TableName { pdb: row.pdb.clone(), owner: row.owner.clone()?, table: row.table.clone()? })
 }

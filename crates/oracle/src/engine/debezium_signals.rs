@@ -26,7 +26,7 @@ impl<O: RecordOutput> Engine<O> {
         if let Some(value) = value {
             self.handle_debezium_signal(Signal::of_record(value));
             // The snapshot report shows the signal's effect only once an offset has it.
-            self.say_heartbeat(HeartbeatReason::Quiet);
+            self.emit_heartbeat(HeartbeatReason::Quiet);
         }
     }
 
@@ -59,6 +59,8 @@ impl<O: RecordOutput> Engine<O> {
                 _ => None,
             }
         };
+
+        // The first three columns of a signal table are the id, the type and the data.
         let [id, kind, data] = [0, 1, 2].map(text);
         let id = id.unwrap_or_default();
         Some(match kind.zip(data) {
@@ -101,8 +103,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Pauses the running snapshot, or else keeps queued ones from beginning. A connector that
-    /// rereads tables feeds copies, which rely on the initial snapshot, so there that continues.
+    /// Pauses the running snapshot, or else keeps queued ones from beginning. The initial snapshot
+    /// of a connector that rereads tables is not paused, because copies rely on it.
     fn pause(&mut self, id: &str) {
         let progress = &self.snapshots.progress;
         let is_pausable = progress.is_scoped() || progress.is_running() && !self.migrations.rereads;
@@ -131,7 +133,7 @@ impl<O: RecordOutput> Engine<O> {
                         ("outcome", "cancelled".to_owned()),
                         ("request", id.clone()),
                     ];
-                    self.say(&OpsEvent::new(OpsKind::SnapshotComplete, details));
+                    self.emit_event(&OpsEvent::new(OpsKind::SnapshotComplete, details));
                 }
             }
         }
@@ -161,6 +163,7 @@ impl<O: RecordOutput> Engine<O> {
         (names, tables): (&[String], &Patterns),
         conditions: &[(Patterns, String)],
     ) -> Result<(), String> {
+        // Tables with the same row condition share one request.
         let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for table in self.captured().map(|it| &it.table).filter(|it| self.is_named(it, tables)) {
             let condition = conditions.iter().find(|(tables, _)| self.is_named(table, tables));
@@ -185,8 +188,9 @@ impl<O: RecordOutput> Engine<O> {
             return Err(format!("at most {MAX_QUEUED} snapshots can wait"));
         }
 
-        let tables = self.collections(|name| added.iter().any(|it| it == name));
+        let tables = self.debezium_table_list(|name| added.iter().any(|it| it == name));
         let before = self.snapshots.progress.queued.clone();
+        // The ids of the requests that the new one has displaced completely.
         let mut replaced = Vec::from_iter(before.iter().map(|it| it.id.as_str()));
         replaced.retain(|id| queued.iter().all(|it| it.id != *id));
         replaced.dedup();
@@ -219,7 +223,7 @@ impl<O: RecordOutput> Engine<O> {
             }
         });
         self.report_dequeued(&waiting);
-        let tables = self.collections(|name| stopped.iter().any(|it| it == name));
+        let tables = self.debezium_table_list(|name| stopped.iter().any(|it| it == name));
         self.notify(Some(id), "ABORTED", vec![("data_collections", tables)]);
         if self.snapshots.progress.request().is_some()
             && self.next_table(&self.snapshots.progress).is_none()

@@ -19,14 +19,14 @@ const WITHHELD: &str = "(withheld)";
 
 /// Maps each captured column's name to an optional hash function. If there is a hash function, the
 /// column's values must be hashed before they are buffered.
-type Captured = HashMap<String, Option<Hash>>;
+type CapturedColumns = HashMap<String, Option<Hash>>;
 
 /// Removes or hashes the values of excluded and masked columns in redo SQL.
 pub(super) struct ColumnRedactor {
     filter: ColumnFilter,
     quoting: Quoting,
     /// The captured columns of each table version. `None` if all columns are captured.
-    captured: HashMap<(Arc<TableName>, u32), Option<Captured>>,
+    captured: HashMap<(Arc<TableName>, u32), Option<CapturedColumns>>,
 }
 
 impl ColumnRedactor {
@@ -63,7 +63,7 @@ impl ColumnRedactor {
             }
         };
         if let Some(captured) = captured {
-            let text = rewritten(change, captured, self.quoting);
+            let text = redacted_sql(change, captured, self.quoting);
             change.sql = text.map_or_else(|| WITHHELD.into(), Into::into);
             for LobColumn { column, value, .. } in &mut change.lobs {
                 if let (Some(Some(hash)), LobValue::Text(text)) = (captured.get(column), value) {
@@ -75,7 +75,8 @@ impl ColumnRedactor {
     }
 }
 
-fn rewritten(change: &Change, captured: &Captured, quoting: Quoting) -> Option<String> {
+/// Returns a change's SQL without the values of hidden columns, or `None` if it cannot be parsed.
+fn redacted_sql(change: &Change, captured: &CapturedColumns, quoting: Quoting) -> Option<String> {
     // Not NULL, which would be taken for the value if the column is captured again before the commit.
     let withhold = |columns: &mut Columns<'_>| {
         for (name, value) in columns {

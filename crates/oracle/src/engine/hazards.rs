@@ -14,7 +14,7 @@ impl<O: RecordOutput> Engine<O> {
     /// a lost connection is left to the next mining step.
     pub(crate) fn check_hazards(&mut self) {
         self.note_work_tables();
-        if self.settings.snapshot.mode == SnapshotMode::Only || self.lost.is_some() {
+        if self.settings.snapshot.mode == SnapshotMode::Only || self.unreachable_since.is_some() {
             return;
         }
         let tables = self.captured().map(|version| version.table.clone()).collect();

@@ -11,10 +11,10 @@ use crate::delivery::{Heartbeat, HeartbeatReason};
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<O: RecordOutput> Engine<O> {
-    pub(super) fn beat(&mut self) -> Result<(), Stopped> {
+    pub(super) fn send_heartbeats(&mut self) -> Result<(), Stopped> {
         self.advance_position()?;
         if self.delivery.is_debezium_heartbeat_due() {
-            let position = self.safe();
+            let position = self.safe_position();
             self.records.extend(self.delivery.debezium_heartbeat(position, now_ms()));
         }
         Ok(())
@@ -22,15 +22,15 @@ impl<O: RecordOutput> Engine<O> {
 
     fn advance_position(&mut self) -> Result<(), Stopped> {
         if !self.records.is_empty() {
-            self.said = Instant::now();
+            self.last_output_at = Instant::now();
             return Ok(());
         }
-        let quiet = self.said.elapsed();
+        let quiet = self.last_output_at.elapsed();
         match self.settings.heartbeat_interval {
-            Some(interval) if quiet >= interval => self.say_heartbeat(HeartbeatReason::Quiet),
+            Some(interval) if quiet >= interval => self.emit_heartbeat(HeartbeatReason::Quiet),
             None if quiet >= IDLE_INTERVAL => {
-                let position = self.safe();
-                self.said = Instant::now();
+                let position = self.safe_position();
+                self.last_output_at = Instant::now();
                 self.outlet.idle(position)?;
             }
             _ => {}
@@ -38,15 +38,15 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    pub(super) fn say_heartbeat(&mut self, reason: HeartbeatReason) {
-        let position = self.safe();
+    pub(super) fn emit_heartbeat(&mut self, reason: HeartbeatReason) {
+        let position = self.safe_position();
         let heartbeat = Heartbeat {
             reason,
             resume: self.progress.resume_scn(),
             mined_to: Some(self.miner.cursor().scn),
         };
         self.records.push(self.delivery.heartbeat(&heartbeat, position, now_ms()));
-        self.said = Instant::now();
+        self.last_output_at = Instant::now();
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) fn restore(
         Frame::Change(change) => settings.tables.captures(&change.table),
         Frame::Undo(undo) => settings.tables.captures(&undo.table),
     };
-    each(topic, |offset, record| match plan.frames(offset, &record)? {
+    for_each_record(topic, |offset, record| match plan.frames(offset, &record)? {
         Some((key, frames)) => buffer.restore(key, frames.into_iter().filter(is_captured), now),
         None => Ok(()),
     })?;
@@ -71,6 +71,8 @@ pub(super) fn restore(
 
     let uncaptured: Vec<_> = plan.transactions().filter(|key| buffer.get(*key).is_none()).collect();
     let mut journal = plan.into_journal(settings.journal.clone(), generation)?;
+    // A listed transaction is missing if it is truncated, or if neither the journal nor the redo that
+    // is read again has it.
     let mut missing = stored.base.journaled.clone();
     missing.retain(|key, first| {
         truncated.contains(key) || (!journal.contains(*key) && !stored.reads_again(first))
@@ -86,20 +88,20 @@ fn plan(
     now: Instant,
 ) -> Result<JournalPlan, OracleError> {
     let mut index = JournalIndex::new(server);
-    each(topic, |offset, record| index.add(offset, &record))?;
+    for_each_record(topic, |offset, record| index.add(offset, &record))?;
     index.plan(stored, now)
 }
 
 /// Passes each record of the journal topic to `take`. Stops at the first error that `take` returns.
-fn each(
+fn for_each_record(
     topic: &dyn JournalTopic,
     mut take: impl FnMut(u64, JournalRecord) -> Result<(), OracleError> + Send,
 ) -> Result<(), OracleError> {
-    let mut taken = Ok(());
+    let mut result = Ok(());
     topic.read(&mut |offset, record| {
-        if taken.is_ok() {
-            taken = take(offset, record);
+        if result.is_ok() {
+            result = take(offset, record);
         }
     })?;
-    taken
+    result
 }

@@ -14,12 +14,12 @@ use crate::{Code, OracleError, RedoPoint, Scn, TransactionKey};
 /// Maximum number of transactions in the journal topic. The number is limited because every offset
 /// lists all of them. Further transactions are not journaled, so a restart reads them from the redo
 /// again.
-const MOST_JOURNALED: usize = 1_024;
+const MAX_JOURNALED: usize = 1_024;
 
 impl<O: RecordOutput> Engine<O> {
     /// Copies long-running transactions to the journal topic. Also deletes the journal chunks of
     /// ended transactions once a stored position records their end.
-    pub(super) fn keep_journal(&mut self) -> Result<(), Stopped> {
+    pub(super) fn maintain_journal(&mut self) -> Result<(), Stopped> {
         self.remove_ended()?;
         let now = Instant::now();
         let due = self.buffer.entries().filter(|entry| self.journal.is_due(entry, now));
@@ -32,12 +32,12 @@ impl<O: RecordOutput> Engine<O> {
     /// These records carry the source position from before this call. A stored position therefore
     /// never depends on a journal record that is not yet written.
     fn write_to_journal(&mut self, key: TransactionKey, now: Instant) -> Result<(), Stopped> {
-        let has_room = self.journal.contains(key) || self.journal.len() < MOST_JOURNALED;
-        if !has_room || self.missing(key).is_some() {
+        let has_room = self.journal.contains(key) || self.journal.len() < MAX_JOURNALED;
+        if !has_room || self.missing_journal_start(key).is_some() {
             return Ok(());
         }
 
-        let position = self.safe();
+        let position = self.safe_position();
         let Some(entry) = self.buffer.get(key) else { return Ok(()) };
         let mut chunks = self.journal.flush(entry, now)?;
         while let Some(chunk) = chunks.next() {
@@ -52,7 +52,7 @@ impl<O: RecordOutput> Engine<O> {
             }
             self.records.push(self.delivery.journal(chunk, Arc::clone(&position)));
             // Flush after each chunk, so that only one is in memory.
-            put(&mut self.outlet, &mut self.records, &mut self.put)?;
+            put(&mut self.outlet, &mut self.records, &mut self.last_put)?;
         }
 
         self.progress.add_chunks(key, chunks.into_firsts());
@@ -63,7 +63,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Returns the redo position of a transaction's first change if the offset lists the
     /// transaction as journaled but the journal topic lacks it. Otherwise returns `None`.
-    fn missing(&self, key: TransactionKey) -> Option<RedoPoint> {
+    fn missing_journal_start(&self, key: TransactionKey) -> Option<RedoPoint> {
         let listed = self.progress.position().base.journaled.get(&key);
         listed.filter(|_| !self.journal.contains(key)).copied()
     }
@@ -73,7 +73,8 @@ impl<O: RecordOutput> Engine<O> {
     /// This cannot be checked at startup, because the journal records of a finished transaction are
     /// deleted in normal operation.
     pub(super) fn check_journal(&self, commit: &CommitPoint) -> Result<(), OracleError> {
-        let missing = self.missing(commit.key).filter(|first| first.scn <= commit.at.scn);
+        let missing =
+            self.missing_journal_start(commit.key).filter(|first| first.scn <= commit.at.scn);
         let Some(first) = rule!("journal.missing", missing => None) else { return Ok(()) };
         if self.progress.skip(commit, u64::MAX)? == Skip::Whole {
             return Ok(());
@@ -97,7 +98,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Removes a transaction that ended at SCN `end` from the offset's list of transactions in the
     /// journal topic.
-    pub(super) fn unlist(&mut self, key: TransactionKey, end: Scn) {
+    pub(super) fn unlist_journaled(&mut self, key: TransactionKey, end: Scn) {
         let listed = self.progress.position().base.journaled.get(&key);
         if listed.is_some_and(|first| first.scn <= end) {
             self.progress.journaled().remove(&key);
@@ -112,7 +113,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        let position = self.safe();
+        let position = self.safe_position();
         let stored = &self.stored;
         let tombstones = self.journal.tombstones(|key, end| match end {
             End::Committed(at) => {
@@ -120,7 +121,7 @@ impl<O: RecordOutput> Engine<O> {
             }
             End::Released => stored.is_released(key),
         });
-        self.say_to_journal(tombstones, &position);
+        self.emit_journal_records(tombstones, &position);
         Ok(())
     }
 
@@ -128,13 +129,13 @@ impl<O: RecordOutput> Engine<O> {
     /// ROLLBACK row.
     pub(super) fn remove_rolled_back(&mut self, key: TransactionKey) {
         if self.journal.contains(key) {
-            let position = self.safe();
+            let position = self.safe_position();
             let tombstones = self.journal.rolled_back(key);
-            self.say_to_journal(tombstones, &position);
+            self.emit_journal_records(tombstones, &position);
         }
     }
 
-    pub(super) fn say_to_journal(
+    pub(super) fn emit_journal_records(
         &mut self,
         records: Vec<JournalRecord>,
         position: &Arc<dyn highwater_connector::Position>,

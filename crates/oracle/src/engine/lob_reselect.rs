@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// ORA codes meaning that the column, the table or the ROWID's segment has since been dropped.
-const GONE: [Option<u32>; 3] = [Some(904), Some(942), Some(1410)];
+const DROPPED_OBJECT_CODES: [Option<u32>; 3] = [Some(904), Some(942), Some(1410)];
 
 /// The result of a query for one row.
 pub(super) enum Reselected {
@@ -98,6 +98,7 @@ impl<O: RecordOutput> Engine<O> {
             Reselected::Unreadable => {
                 let is_written =
                     |it: &ColumnLayout| change.lobs.iter().any(|lob| lob.column == it.name);
+                // Nothing is lost if an update wrote none of the unread values.
                 return Ok(change.verb == Verb::Update && !columns.iter().any(is_written));
             }
         };
@@ -174,6 +175,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(true)
     }
 
+    /// Reads `columns` of a change's row as of the commit. `rows` identifies the row, if possible.
     pub(super) fn query_row(
         &mut self,
         change: &Change,
@@ -185,7 +187,7 @@ impl<O: RecordOutput> Engine<O> {
         let large_max_bytes = self.settings.lobs.max_bytes;
         let as_of = rule!("reselect.commit", commit => commit.previous());
         let read = TableRead { table: &change.table, as_of, columns, large_max_bytes, rows };
-        self.ask(|session| the_row(session, &read))
+        self.query(|session| read_single_row(session, &read))
     }
 }
 
@@ -245,7 +247,10 @@ fn key(
 }
 
 /// Runs a table read that should match one row.
-fn the_row(session: &mut dyn Session, read: &TableRead<'_>) -> Result<Reselected, SessionError> {
+fn read_single_row(
+    session: &mut dyn Session,
+    read: &TableRead<'_>,
+) -> Result<Reselected, SessionError> {
     use ErrorClass::{SnapshotTooOld, TableChanged};
     let mut rows = Vec::new();
     let read = session.table_rows(read, &mut |row| {
@@ -258,7 +263,7 @@ fn the_row(session: &mut dyn Session, read: &TableRead<'_>) -> Result<Reselected
         Err(error) if matches!(error.class, SnapshotTooOld | TableChanged) => {
             Ok(Reselected::Unreadable)
         }
-        Err(error) if GONE.contains(&error.ora) => Ok(Reselected::Unreadable),
+        Err(error) if DROPPED_OBJECT_CODES.contains(&error.ora) => Ok(Reselected::Unreadable),
         Err(error) => Err(error),
     }
 }

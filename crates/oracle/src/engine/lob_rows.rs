@@ -35,13 +35,17 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Processes a row change on a table that has large object columns. If the redo SQL cannot be
     /// parsed, the change is buffered as it is and causes an error when its transaction commits.
-    pub(super) fn row_piece(&mut self, key: TransactionKey, change: Change) -> Result<(), Stopped> {
+    pub(super) fn process_row_piece(
+        &mut self,
+        key: TransactionKey,
+        change: Change,
+    ) -> Result<(), Stopped> {
         let quoting = self.settings.output.quoting;
         let version = self.layouts.numbered(&change.table, change.table_version)?;
         let sql = change.sql.clone();
         let Ok(read) = read_row(&sql, quoting) else {
             self.close_large_objects(key)?;
-            return self.hold(key, change);
+            return self.buffer_change(key, change);
         };
 
         // A shorter string column is stored in its row, so an update of it is a statement of its own.
@@ -57,17 +61,17 @@ impl<O: RecordOutput> Engine<O> {
         let before = image(version, read.before);
         let after = image(version, after);
         let piece = RowPiece { before, after, lobs: lobs.collect(), change };
-        let whole = self.lobs.row(key, piece);
-        self.add_all(key, whole)
+        let completed = self.lobs.row(key, piece);
+        self.add_all(key, completed)
     }
 
     /// Processes a piece of a large object, an XML document or an extended string.
-    pub(super) fn large_object(&mut self, row: RedoRow) -> Result<(), Stopped> {
+    pub(super) fn process_lob_piece(&mut self, row: RedoRow) -> Result<(), Stopped> {
         let Some(table) = self.miner.objects().table_of(&row) else { return Ok(()) };
         let key = row.transaction;
         let operation = row.operation;
         let is_undo = row.is_undo;
-        let mut change = self.changed(row, Verb::Update, table, Image::Locator)?;
+        let mut change = self.change_from_row(row, Verb::Update, table, Image::Locator)?;
         let version = self.layouts.numbered(&change.table, change.table_version)?;
         let sql = change.sql.clone();
         let (written, mut edit) = match read_piece(operation, &sql) {
@@ -93,8 +97,8 @@ impl<O: RecordOutput> Engine<O> {
             });
             LobHead { target, row: image(version, row.before) }
         });
-        let whole = self.lobs.lob(key, LobPiece { change, head, edit });
-        self.add_all(key, whole)
+        let completed = self.lobs.lob(key, LobPiece { change, head, edit });
+        self.add_all(key, completed)
     }
 
     /// Processes a redo row that has no values and only marks the end of a statement that writes
@@ -112,13 +116,13 @@ impl<O: RecordOutput> Engine<O> {
         {
             (change.image, change.sql) = (Image::Statement, update.into());
         }
-        self.hold(key, change).map(|()| true)
+        self.buffer_change(key, change).map(|()| true)
     }
 
     /// Completes a transaction's pending large object change and buffers it.
     pub(super) fn close_large_objects(&mut self, key: TransactionKey) -> Result<(), Stopped> {
-        let whole = self.lobs.close(key);
-        self.add_all(key, whole)
+        let completed = self.lobs.close(key);
+        self.add_all(key, completed)
     }
 
     fn add_all(
@@ -126,9 +130,10 @@ impl<O: RecordOutput> Engine<O> {
         key: TransactionKey,
         changes: impl IntoIterator<Item = Change>,
     ) -> Result<(), Stopped> {
-        changes.into_iter().try_for_each(|change| self.hold(key, change))
+        changes.into_iter().try_for_each(|change| self.buffer_change(key, change))
     }
 
+    /// Describes the column that a piece writes. Returns `None` if it cannot hold a large value.
     fn target(&self, version: &LayoutVersion, column: &str) -> Option<LobTarget> {
         if is_system_column(column) && version.column(column).is_none() {
             return Some(LobTarget {

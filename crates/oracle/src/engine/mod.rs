@@ -157,7 +157,7 @@ pub struct Engine<O> {
     /// restart, and once a partial transaction has been reported.
     first_backlog: Option<RangeInclusive<Scn>>,
     lobs: LobAssembler,
-    withholding: excluded_columns::ColumnRedactor,
+    redactor: excluded_columns::ColumnRedactor,
     orphans: OrphanWatch,
     journal: Journal,
     snapshots: snapshot_reader::Snapshots,
@@ -186,13 +186,13 @@ pub struct Engine<O> {
     orphaned_marks: Option<stale_tables::OrphanedMarks>,
     /// Access to the tables' topics. `None` if the engine runs outside a task.
     pub(crate) topic_search: Option<Box<dyn TopicSearch>>,
-    put: LastPut,
+    last_put: LastPut,
     /// Time of the engine's last output, which is either a record or a report of its position while
     /// idle.
-    said: Instant,
+    last_output_at: Instant,
     backoff: Backoff,
     /// Time at which the database became unreachable. `None` while it is reachable.
-    lost: Option<Instant>,
+    unreachable_since: Option<Instant>,
     /// Tables whose rows in the current mining step were written under an older table definition
     /// than the data dictionary now shows.
     lagging: BTreeSet<TableName>,
@@ -209,7 +209,7 @@ pub(crate) const BATCH: usize = 256;
 
 /// Size in bytes above which a record's value counts as large. A batch is sent as soon as it
 /// contains a large value, which limits the batch's memory use.
-const LARGE: usize = 8 << 10;
+const LARGE_VALUE_BYTES: usize = 8 << 10;
 
 /// A type-erased source position, as carried by records.
 type RecordPosition = Arc<dyn highwater_connector::Position>;
@@ -234,7 +234,7 @@ impl<O: RecordOutput> Engine<O> {
         self.has_found_changes = false;
         let read = self.read();
         if matches!(read, Ok(Step::Rows(_) | Step::Idle | Step::Scanned)) {
-            self.lost = None;
+            self.unreachable_since = None;
             self.backoff.reset();
         }
 
@@ -251,20 +251,21 @@ impl<O: RecordOutput> Engine<O> {
             }
             Err(MiningError::Stop(error)) => return Err(error.into()),
         };
+
         self.check_migrations(false)?;
-        let turn = if self.join_chunks()? { Turn::Moved } else { turn };
-        self.give_up()?;
-        self.keep_journal()?;
-        self.beat()?;
+        let turn = if self.deliver_due_chunks()? { Turn::Moved } else { turn };
+        self.abandon_transactions()?;
+        self.maintain_journal()?;
+        self.send_heartbeats()?;
         self.flush()?;
         Ok(turn)
     }
 
     /// Runs the part of an iteration that needs no new redo.
-    pub(crate) fn rest(&mut self) -> Result<Turn, Stopped> {
+    pub(crate) fn turn_without_mining(&mut self) -> Result<Turn, Stopped> {
         self.begin_pending();
-        self.keep_journal()?;
-        self.beat()?;
+        self.maintain_journal()?;
+        self.send_heartbeats()?;
         self.flush()?;
         Ok(Turn::Idle)
     }
@@ -293,7 +294,7 @@ impl<O: RecordOutput> Engine<O> {
             journaled_transactions: self.journal.len(),
             buffered_bytes: self.buffer.memory_bytes(),
             spilled_bytes: self.buffer.spilled_bytes(),
-            is_lost: self.lost.is_some(),
+            is_lost: self.unreachable_since.is_some(),
             has_tables: !self.miner.objects().is_empty(),
             snapshot: self.snapshots.progress.explain().or_else(|| self.explain_held()),
             events: self.warnings.events(),
@@ -307,7 +308,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Returns an SCN that is higher than the SCN of every commit in the database so far.
     pub(crate) fn redo_end(&mut self) -> Result<Scn, Stopped> {
         // The SCN comes first, so that the check sees the end of every transaction before it.
-        let scn = self.ask(|session| session.current_scn())?;
+        let scn = self.query(|session| session.current_scn())?;
         self.check_migrations(true)?;
         // On a primary, the query itself advances the SCN.
         Ok(if self.miner.topology().is_standby() { scn.next() } else { scn })
@@ -333,6 +334,7 @@ impl<O: RecordOutput> Engine<O> {
         self.migrations.undecodable.clear();
         self.miner.limit(self.snapshots.barrier().unwrap_or(Scn::MAX));
         match self.read_decoded() {
+            // No dictionary matches the redo. Try the columns' stored positions, then placeholders.
             Err(MiningError::Stop(mut error)) if error.code == Code::DictionaryUnavailable => {
                 let tables = std::mem::take(&mut self.lagging);
                 let version_of = |table: &TableName| self.layouts.current_unless_doubtful(table);
@@ -357,13 +359,13 @@ impl<O: RecordOutput> Engine<O> {
     fn read_decoded(&mut self) -> Result<Step, MiningError> {
         let step = self.miner.step(&mut *self.session, &mut open_keys(&self.buffer, &self.lobs))?;
         let Step::Lagging { tables, .. } = step else { return Ok(step) };
-        self.say_replay(&tables);
+        self.report_replay(&tables);
         self.lagging = tables;
         self.miner.replay(&mut *self.session, &mut open_keys(&self.buffer, &self.lobs))
     }
 
     fn apply(&mut self, mut step: StagedStep) -> Result<(), Stopped> {
-        self.meet_tables()?;
+        self.load_new_layouts()?;
         for row in step.rows.by_ref() {
             self.row(row?)?;
             self.flush_if_full()?;
@@ -377,12 +379,12 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Runs a database query, reconnecting and retrying after transient errors.
-    fn ask<T>(
+    fn query<T>(
         &mut self,
-        mut question: impl FnMut(&mut dyn Session) -> Result<T, SessionError>,
+        mut query: impl FnMut(&mut dyn Session) -> Result<T, SessionError>,
     ) -> Result<T, Stopped> {
         loop {
-            match question(&mut *self.session) {
+            match query(&mut *self.session) {
                 Ok(answer) => return Ok(answer),
                 Err(error) => self.recover(&error)?,
             }
@@ -395,14 +397,14 @@ impl<O: RecordOutput> Engine<O> {
             return Err(crate::mining::ora::stop(error).into());
         }
 
-        let lost = *self.lost.get_or_insert_with(Instant::now);
+        let lost = *self.unreachable_since.get_or_insert_with(Instant::now);
         let pause = self.backoff.next(lost.elapsed(), jitter(lost), error)?;
         tracing::warn!(ora = error.ora, ?pause, "the database is unreachable; reconnecting");
         self.flush()?;
         self.outlet.wait(pause)?;
         match self.miner.reconnect(&mut *self.session) {
             Ok(()) => {
-                self.say_reconnected(error, lost.elapsed());
+                self.report_reconnected(error, lost.elapsed());
                 Ok(())
             }
             Err(MiningError::Session(_)) => Ok(()),
@@ -413,27 +415,28 @@ impl<O: RecordOutput> Engine<O> {
     /// Returns, for each redo thread, the earliest redo position that an unfinished transaction
     /// still needs. A restart must resume at or before these positions.
     fn open_work(&self) -> OpenBounds {
-        let large =
+        let of_large_objects =
             self.lobs.open().map(|(_, at)| at).take(rule!("resume.lob_held", usize::MAX => 0));
-        let ended = self.journal.open_bounds().take(rule!("journal.ended", usize::MAX => 0));
-        self.buffer.open_bounds().chain(large).chain(ended).collect()
+        let of_ended_journaled =
+            self.journal.open_bounds().take(rule!("journal.ended", usize::MAX => 0));
+        self.buffer.open_bounds().chain(of_large_objects).chain(of_ended_journaled).collect()
     }
 
     /// Returns the source position to attach to a record that is not part of a database
     /// transaction, such as a heartbeat.
-    fn safe(&mut self) -> RecordPosition {
+    fn safe_position(&mut self) -> RecordPosition {
         let open = rule!("heartbeat.open_work", self.open_work() => OpenBounds::default());
         self.progress.safe(&open, self.miner.cursor())
     }
 
     fn flush(&mut self) -> Result<(), Closed> {
-        put(&mut self.outlet, &mut self.records, &mut self.put)
+        put(&mut self.outlet, &mut self.records, &mut self.last_put)
     }
 
     fn flush_if_full(&mut self) -> Result<(), Closed> {
         // One change yields at most three records.
         let mut newest = self.records.iter().rev().take(3).map(crate::delivery::value_size);
-        let is_full = self.records.len() >= BATCH || newest.any(|size| size > LARGE);
+        let is_full = self.records.len() >= BATCH || newest.any(|size| size > LARGE_VALUE_BYTES);
         if is_full { self.flush() } else { Ok(()) }
     }
 }

@@ -19,9 +19,9 @@ impl<O: RecordOutput> Engine<O> {
         }
         if options.notification_topic.is_some() {
             let notification = Notification { request: request.map(str::to_owned), kind, data };
-            let position = self.safe();
+            let position = self.safe_position();
             if let Some(record) = self.delivery.notification(&notification, position, now_ms()) {
-                self.report(record);
+                self.emit_internal(record);
             }
         }
     }
@@ -38,6 +38,7 @@ impl<O: RecordOutput> Engine<O> {
         let request = progress.request().map(str::to_owned);
         let has_more = progress.queued.iter().any(|it| Some(&it.id) == request.as_ref());
         let is_reported = progress.is_running() && (request.is_some() || !progress.is_scoped());
+        // A request that is queued in several parts completes with its last part.
         if is_reported && !(kind == "COMPLETED" && has_more) {
             self.notify(request.as_deref(), kind, data);
         }
@@ -54,16 +55,19 @@ impl<O: RecordOutput> Engine<O> {
         let progress = &self.snapshots.progress;
         let named = progress.named_tables();
         let is_scoped = progress.is_scoped();
-        let all = ("data_collections", self.collections(|it| !is_scoped || named.contains_key(it)));
-        let before = self.scanned.remove(&name);
-        if rows > 0 && (is_scoped || before.is_none()) {
+        let collections = (
+            "data_collections",
+            self.debezium_table_list(|it| !is_scoped || named.contains_key(it)),
+        );
+        let earlier_rows = self.scanned.remove(&name);
+        if rows > 0 && (is_scoped || earlier_rows.is_none()) {
             self.notify_progress(
                 "IN_PROGRESS",
-                vec![all.clone(), ("current_collection_in_progress", name.clone())],
+                vec![collections.clone(), ("current_collection_in_progress", name.clone())],
             );
         }
 
-        let total = before.unwrap_or(0) + rows;
+        let total = earlier_rows.unwrap_or(0) + rows;
         let status = match status {
             None => {
                 self.scanned.insert(name, total);
@@ -73,7 +77,7 @@ impl<O: RecordOutput> Engine<O> {
             Some(status) => status,
         };
         let data = vec![
-            all,
+            collections,
             ("scanned_collection", name),
             ("total_rows_scanned", total.to_string()),
             ("status", status.to_owned()),
@@ -83,7 +87,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Returns the comma-separated Debezium names of the captured tables that `is_wanted` accepts.
     /// `is_wanted` receives Highwater's name for each table, not Debezium's.
-    pub(super) fn collections(&self, is_wanted: impl Fn(&str) -> bool) -> String {
+    pub(super) fn debezium_table_list(&self, is_wanted: impl Fn(&str) -> bool) -> String {
         let tables = self.captured().map(|it| &it.table).filter(|it| is_wanted(&it.to_string()));
         let names = tables.map(|table| self.settings.output.debezium_names(table));
         names.map(|[name, _]| name).collect::<Vec<_>>().join(",")

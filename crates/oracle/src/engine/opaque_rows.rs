@@ -53,7 +53,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Buffers a marker for a change of a table with a BOOLEAN column. Returns false for any other
     /// row. An undo row is a marker too, because the queries show what is left.
-    pub(super) fn hold_opaque(&mut self, row: &RedoRow) -> Result<bool, Stopped> {
+    pub(super) fn buffer_opaque(&mut self, row: &RedoRow) -> Result<bool, Stopped> {
         if row.operation != Operation::Unsupported || !self.captures_booleans() {
             return Ok(false);
         }
@@ -87,8 +87,10 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let CommitPoint { key, at } = *commit;
+
         let mut seen = BTreeSet::new();
-        // A row that came and went has two markers. A single one has a ROWID that finds no row.
+        // Rows that exist neither before nor after the commit. A second marker explains that as an
+        // insert and a delete. With a single marker, the ROWID is wrong, so the row is unreadable.
         let mut absent = BTreeMap::new();
         let mut unreadable = BTreeMap::<Arc<TableName>, Change>::new();
         for change in self.buffer.take_changes(key, at)? {
@@ -108,7 +110,7 @@ impl<O: RecordOutput> Engine<O> {
             let net =
                 if is_bulk { NetChange::Unreadable } else { self.net_change(&change, at.scn)? };
             match net {
-                NetChange::Changed(change) => self.hold(key, change)?,
+                NetChange::Changed(change) => self.buffer_change(key, change)?,
                 NetChange::Unchanged => {}
                 NetChange::Absent => drop(absent.insert(row, change)),
                 NetChange::Unreadable => drop(unreadable.insert(row.0, change)),

@@ -17,17 +17,17 @@ use crate::session::SessionError;
 
 impl<O: RecordOutput> Engine<O> {
     /// Reports an event on the ops topic.
-    pub(super) fn say(&mut self, event: &OpsEvent) {
-        let position = self.safe();
+    pub(super) fn emit_event(&mut self, event: &OpsEvent) {
+        let position = self.safe_position();
         let resume = Some(self.progress.resume_scn());
-        self.report(self.delivery.ops(event, resume, position, now_ms()));
+        self.emit_internal(self.delivery.ops(event, resume, position, now_ms()));
     }
 
     /// Emits an internal record, such as an operational event.
     ///
     /// The record is held back while a transaction is only partly delivered. Its source position
     /// would otherwise mark that whole transaction as delivered.
-    pub(super) fn report(&mut self, record: SourceRecord) {
+    pub(super) fn emit_internal(&mut self, record: SourceRecord) {
         self.deferred.as_mut().unwrap_or(&mut self.records).push(record);
     }
 
@@ -35,7 +35,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(crate) fn report_gap(&mut self) -> Result<(), Stopped> {
         let Some(from) = self.progress.position().base.skipped_from else { return Ok(()) };
         let to = self.progress.resume_scn();
-        let position = self.safe();
+        let position = self.safe_position();
         let what = format!("an operator skipped the changes from SCN {from} to SCN {to}");
         tracing::warn!("{what}; reload the captured tables in their consumers");
         let tables: Vec<_> =
@@ -50,19 +50,19 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         self.progress.base().skipped_from = None;
-        self.say(&OpsEvent::new(
+        self.emit_event(&OpsEvent::new(
             OpsKind::Gap,
             vec![("from_scn", from.to_string()), ("to_scn", to.to_string())],
         ));
         Ok(self.flush()?)
     }
 
-    pub(super) fn say_startup(&mut self) {
+    pub(super) fn report_startup(&mut self) {
         let details = vec![
             ("tables", self.miner.objects().tables().len().to_string()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ];
-        self.say(&OpsEvent::new(OpsKind::Startup, details));
+        self.emit_event(&OpsEvent::new(OpsKind::Startup, details));
     }
 
     /// Writes a stop event to the ops topic as the last record, if the engine stopped because of an
@@ -75,10 +75,10 @@ impl<O: RecordOutput> Engine<O> {
     /// Fails if the output is closed.
     pub fn say_stop(&mut self, why: &Stopped) -> Result<(), Closed> {
         let Stopped::Failed(error) = why else { return Ok(()) };
-        let whole = self.records.iter().rposition(|record| record.boundary);
-        self.records.truncate(rule!("stop.whole", whole.map_or(0, |last| last + 1) => 0));
+        let last_boundary = self.records.iter().rposition(|record| record.boundary);
+        self.records.truncate(rule!("stop.whole", last_boundary.map_or(0, |last| last + 1) => 0));
         self.flush()?;
-        let Some((position, boundary)) = self.put.clone() else { return Ok(()) };
+        let Some((position, boundary)) = self.last_put.clone() else { return Ok(()) };
         let mut event = self.delivery.ops(&OpsEvent::stop(error), None, position, now_ms());
         // An event inside a source transaction must not end the Kafka transaction.
         event.boundary = boundary;
@@ -92,30 +92,30 @@ impl<O: RecordOutput> Engine<O> {
             Ok(()) => vec![("outcome", "built".to_owned())],
             Err(error) => vec![("outcome", "failed".to_owned()), ("message", error.to_string())],
         };
-        self.say(&OpsEvent::new(OpsKind::DictionaryBuild, details));
+        self.emit_event(&OpsEvent::new(OpsKind::DictionaryBuild, details));
     }
 
-    pub(super) fn say_reconnected(&mut self, error: &SessionError, lost: Duration) {
+    pub(super) fn report_reconnected(&mut self, error: &SessionError, lost: Duration) {
         let details = vec![
             ("after_ms", lost.as_millis().to_string()),
             ("message", error.to_string()),
             ("mined_to_scn", self.miner.cursor().scn.to_string()),
         ];
-        self.say(&OpsEvent::new(OpsKind::Reconnected, details));
+        self.emit_event(&OpsEvent::new(OpsKind::Reconnected, details));
     }
 
-    pub(super) fn say_replay(&mut self, tables: &BTreeSet<TableName>) {
+    pub(super) fn report_replay(&mut self, tables: &BTreeSet<TableName>) {
         let details =
             vec![("tables", listed(tables)), ("from_scn", self.miner.cursor().scn.to_string())];
-        self.say(&OpsEvent::new(OpsKind::DictionaryReplay, details));
+        self.emit_event(&OpsEvent::new(OpsKind::DictionaryReplay, details));
     }
 
-    pub(super) fn say_tables(&mut self, changes: &TableChanges) {
-        let told =
+    pub(super) fn report_table_changes(&mut self, changes: &TableChanges) {
+        let events =
             [(OpsKind::TableAdded, &changes.added), (OpsKind::TableRemoved, &changes.removed)];
-        for (kind, tables) in told {
+        for (kind, tables) in events {
             if !tables.is_empty() {
-                self.say(&OpsEvent::new(kind, vec![("tables", listed(tables))]));
+                self.emit_event(&OpsEvent::new(kind, vec![("tables", listed(tables))]));
             }
         }
     }

@@ -30,7 +30,7 @@ impl<O: RecordOutput> Engine<O> {
 
         self.has_found_changes |=
             row.operation.is_content() && self.miner.objects().holds(row.object);
-        if self.hold_opaque(&row)? || self.hold_undecodable(&row)? {
+        if self.buffer_opaque(&row)? || self.buffer_undecodable(&row)? {
             return Ok(());
         }
 
@@ -48,7 +48,7 @@ impl<O: RecordOutput> Engine<O> {
             | Operation::XmlEnd
             | Operation::StringBegin
             | Operation::StringWrite
-            | Operation::StringEnd => return self.large_object(row),
+            | Operation::StringEnd => return self.process_lob_piece(row),
             Operation::Internal => return self.internal(&row),
             Operation::Commit => return self.commit(&row),
             Operation::Rollback => self.rollback(&row),
@@ -73,6 +73,7 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
+    /// Handles an INTERNAL row, which may mark the end of a statement that writes large objects.
     fn internal(&mut self, row: &RedoRow) -> Result<(), Stopped> {
         // A row without an address is read again with each step of its log.
         let is_end = !row.is_undo && row.at.address.is_some() && !is_placeholder(&row.row_id);
@@ -97,6 +98,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         let key = row.transaction;
+        // Status 0 means that LogMiner has reconstructed the row's SQL.
         let is_empty_update = verb == Verb::Update && row.status == 0 && row.lacks_statement();
         let may_be_empty = is_empty_update || (verb == Verb::Update && row.is_temporary());
         let is_decoded = row.status == 0 && !may_be_empty && !row.is_temporary();
@@ -104,19 +106,19 @@ impl<O: RecordOutput> Engine<O> {
             // The online catalog decoded the row, so it has the dictionary's layout.
             self.adopt_layout(&table)?;
             if self.migrations.waiting.contains_key(&*table) {
-                return self.hold_undecodable(&row).map(drop);
+                return self.buffer_undecodable(&row).map(drop);
             }
         }
 
-        let change = self.changed(row, verb, table, Image::Statement)?;
-        if may_be_empty && self.absorb(key, &change)? {
+        let change = self.change_from_row(row, verb, table, Image::Statement)?;
+        if may_be_empty && self.merge_empty_row(key, &change)? {
             return Ok(());
         }
         if self.has_large_objects(key, &change) {
-            return self.row_piece(key, change);
+            return self.process_row_piece(key, change);
         }
         self.close_large_objects(key)?;
-        self.hold(key, change)
+        self.buffer_change(key, change)
     }
 
     /// Returns true if a redo row without SQL belongs to the preceding change of the same table
@@ -125,8 +127,9 @@ impl<O: RecordOutput> Engine<O> {
     /// It belongs to that change if both are in the same redo record, or if it marks the end of a
     /// statement on an XML column. Any other redo row without SQL may represent a change that
     /// cannot be decoded, so it causes an error when its transaction commits.
-    fn absorb(&mut self, key: TransactionKey, change: &Change) -> Result<bool, Stopped> {
+    fn merge_empty_row(&mut self, key: TransactionKey, change: &Change) -> Result<bool, Stopped> {
         let Change { at, table, row_id, .. } = change;
+        // Rows of one redo record differ only in their SSN.
         let record = |at: RedoPoint| at.address.map(|address| RedoAddress { ssn: 0, ..address });
         let buffered = self.buffer.get(key).and_then(|entry| entry.last_of(row_id));
         let previous = self.lobs.began(key, table, row_id).or(buffered);
@@ -144,14 +147,18 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Buffers a change until its transaction ends.
-    pub(super) fn hold(&mut self, key: TransactionKey, mut change: Change) -> Result<(), Stopped> {
-        rule!("columns.withheld", self.withholding.apply(&mut change, &self.layouts) => Ok(()))?;
+    pub(super) fn buffer_change(
+        &mut self,
+        key: TransactionKey,
+        mut change: Change,
+    ) -> Result<(), Stopped> {
+        rule!("columns.withheld", self.redactor.apply(&mut change, &self.layouts) => Ok(()))?;
         Ok(self.buffer.add(key, change, Instant::now())?)
     }
 
     /// Converts a redo row into a `Change`, using the table definition that was valid when the row
     /// was written.
-    pub(super) fn changed(
+    pub(super) fn change_from_row(
         &self,
         row: RedoRow,
         verb: Verb,
@@ -188,9 +195,9 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn rollback(&mut self, row: &RedoRow) {
-        if !self.is_of_earlier(row) {
+        if !self.ends_earlier_transaction(row) {
             self.remove_rolled_back(row.transaction);
-            self.unlist(row.transaction, row.at.scn);
+            self.unlist_journaled(row.transaction, row.at.scn);
             self.lobs.forget(row.transaction);
             self.buffer.rollback(row.transaction);
         }
@@ -199,7 +206,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Returns true if a COMMIT or ROLLBACK row belongs to an earlier transaction with the same
     /// key. This can happen because transaction keys are reused, and rows without a redo address
     /// are returned again by every query of their log.
-    pub(super) fn is_of_earlier(&self, end: &RedoRow) -> bool {
+    pub(super) fn ends_earlier_transaction(&self, end: &RedoRow) -> bool {
         let key = end.transaction;
         let buffered = self.buffer.get(key).map(|entry| entry.first().scn);
         let held = self.lobs.open().find(|(open, _)| *open == key).map(|(_, at)| at.scn);
@@ -212,7 +219,7 @@ impl<O: RecordOutput> Engine<O> {
         // Such a row is reread in each step of its log. A pending large object change may have
         // begun after it and is still valid, so the transaction was not fully rolled back.
         let is_held = self.lobs.open().any(|(open, _)| open == key);
-        if rule!("slots.earlier", is_held || self.is_of_earlier(row) => false) {
+        if rule!("slots.earlier", is_held || self.ends_earlier_transaction(row) => false) {
             return Ok(());
         }
         self.close_large_objects(key)?;
@@ -234,11 +241,11 @@ impl<O: RecordOutput> Engine<O> {
         let has_excluded = self.settings.output.has_transforms()
             || version.is_none_or(|version| self.layouts.has_excluded(version));
         self.mark_stale(&table);
-        let position = self.safe();
+        let position = self.safe_position();
         let letter = DeadLetter::unsupported(row, &table, has_excluded);
         self.records.push(self.delivery.dead_letter(&letter, position, now_ms()));
         let details = vec![("table", table.to_string()), ("scn", row.at.scn.to_string())];
-        self.say(&OpsEvent::new(OpsKind::UnsupportedRow, details));
+        self.emit_event(&OpsEvent::new(OpsKind::UnsupportedRow, details));
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::snapshot::{SnapshotMode, repair};
 use crate::{ErrorClass, Session, SessionError, TableName, TableRead, TableRows};
 
 /// Maximum number of open transactions listed in an answer.
-const LARGEST: usize = 20;
+const MAX_LISTED_TRANSACTIONS: usize = 20;
 
 /// A description of what a signal did, or the reason it was rejected.
 type Outcome = Result<String, Refusal>;
@@ -69,11 +69,12 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         };
 
+        // For a snapshot request, whether it must wait for a running snapshot.
         let is_queued = matches!(request, Ok(Request::Snapshot { .. }))
             .then(|| self.snapshots.progress.is_running());
         let outcome = match (value.and_then(repair::of_signal), request) {
             (Some(repair), _) => self.queue_repair(&repair),
-            (None, Ok(request)) => self.follow(&id, request)?,
+            (None, Ok(request)) => self.execute_request(&id, request)?,
             (None, Err(refusal)) => Err(refusal),
         };
         self.progress.set_signal_offset(rule!("signal.once", Some(offset) => None));
@@ -83,11 +84,11 @@ impl<O: RecordOutput> Engine<O> {
         let mut details = vec![("id", id), ("signal", kind)];
         details.extend(queued);
         details.extend([("outcome", outcome.to_owned()), ("message", message)]);
-        self.say(&OpsEvent::new(OpsKind::SignalAck, details));
+        self.emit_event(&OpsEvent::new(OpsKind::SignalAck, details));
         Ok(self.flush()?)
     }
 
-    fn follow(&mut self, id: &str, request: Request) -> Result<Outcome, Stopped> {
+    fn execute_request(&mut self, id: &str, request: Request) -> Result<Outcome, Stopped> {
         if matches!(request, Request::Pause | Request::Stop) {
             // The snapshot may have been requested in the same batch of signals.
             self.begin_pending();
@@ -95,10 +96,10 @@ impl<O: RecordOutput> Engine<O> {
 
         let was_held = request == Request::Resume && self.release_held();
         let done = match request {
-            Request::Snapshot { tables, predicate } => return self.ask_for(id, &tables, predicate),
+            Request::Snapshot { tables, predicate } => return self.enqueue(id, &tables, predicate),
             Request::Baseline { tables } => return Ok(self.begin_baseline(id, &tables)),
             Request::RefreshTables => self.refresh_tables()?,
-            Request::LogState => self.state(),
+            Request::LogState => self.describe_state(),
             _ if was_held && !self.snapshots.progress.is_running() => {
                 "Requested snapshots are no longer paused.".to_owned()
             }
@@ -126,7 +127,7 @@ impl<O: RecordOutput> Engine<O> {
     /// If another snapshot is running, a request without a row filter is queued instead of
     /// rejected. The request must not be lost, because an operator may need it to recover changes
     /// from missing redo.
-    fn ask_for(
+    fn enqueue(
         &mut self,
         id: &str,
         names: &[String],
@@ -155,7 +156,9 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         for table in &tables {
-            if let Some(fault) = self.ask(|session| predicate_fault(session, table, &predicate))? {
+            if let Some(fault) =
+                self.query(|session| predicate_fault(session, table, &predicate))?
+            {
                 return Ok(Err(Refusal::Invalid(format!(
                     "data.predicate is invalid for {table}: {fault}"
                 ))));
@@ -165,8 +168,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(Ok(done))
     }
 
-    /// Stores the reason for a request. Its tables join those that the source reads again by itself,
-    /// and only the requested reads may have an operator's consent to remove rows.
+    /// Stores the reason for a request. Its tables share a queue with those that the source rereads
+    /// automatically, but only a requested read may have an operator's consent to remove rows.
     fn note_request(&mut self, id: &str, tables: &[String]) {
         let reasons = tables.iter().map(|table| (table.clone(), ReadReason::of_request(id)));
         self.change_snapshot(|it| requested_reads(&mut it.progress).extend(reasons));
@@ -217,28 +220,29 @@ impl<O: RecordOutput> Engine<O> {
     /// Finds a captured table by name. An exact match is preferred to a case-insensitive one.
     fn captured_as(&self, name: &str) -> Result<TableName, Refusal> {
         let tables = self.captured().map(|version| &version.table);
-        let alike = tables.filter(|table| table.to_string().eq_ignore_ascii_case(name));
-        let found = alike.min_by_key(|table| table.to_string() != name).cloned();
+        let matches = tables.filter(|table| table.to_string().eq_ignore_ascii_case(name));
+        let found = matches.min_by_key(|table| table.to_string() != name).cloned();
         found.ok_or_else(|| Refusal::Invalid(format!("table {name} is not captured")))
     }
 
     fn refresh_tables(&mut self) -> Result<String, Stopped> {
-        let listed = self.ask(|session| Ok((session.table_objects()?, session.current_scn()?)))?;
+        let listed =
+            self.query(|session| Ok((session.table_objects()?, session.current_scn()?)))?;
         let before = self.miner.objects().tables();
         self.miner.take_objects(listed, None);
         let after = self.miner.objects().tables();
         if self.settings.snapshot.mode == SnapshotMode::Initial {
             self.add_pending(after.difference(&before).map(|table| table.to_string()));
         }
-        self.meet_tables()?;
+        self.load_new_layouts()?;
         Ok(format!("{} tables are captured; previously {}.", after.len(), before.len()))
     }
 
-    fn state(&self) -> String {
+    fn describe_state(&self) -> String {
         let progress = self.progress();
         let mut open: Vec<_> = self.buffer.entries().collect();
         open.sort_by_key(|entry| std::cmp::Reverse(entry.changes()));
-        let largest = open.iter().take(LARGEST).map(|entry| {
+        let largest = open.iter().take(MAX_LISTED_TRANSACTIONS).map(|entry| {
             format!(
                 " {} has {} changes since SCN {}.",
                 entry.key(),

@@ -111,6 +111,7 @@ impl<O: RecordOutput> Engine<O> {
                         self.flush_if_full()?;
                     }
                 }
+                // The search has finished.
                 Ok(Ok(None)) => return Ok(()),
                 Ok(Err(error)) => return Err(OracleError::again(error.what).into()),
                 Err(TryRecvError::Empty) => self.outlet.wait(SEARCH_POLL)?,
@@ -129,6 +130,7 @@ impl<O: RecordOutput> Engine<O> {
         let generation = self.settings.output.generation;
         for (name, start) in self.change_starts(|starts| starts.clone()) {
             if start.generation != generation && self.is_reading_whole(&name) {
+                // Renaming a table to its own name restarts its read.
                 self.change_snapshot(|snapshots| snapshots.rename(&name, &name));
             }
         }

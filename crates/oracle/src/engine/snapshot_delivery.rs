@@ -21,9 +21,9 @@ use crate::snapshot::repair;
 /// The source position of a snapshot record, which marks the snapshot as delivered up to and
 /// including that row.
 #[derive(Debug)]
-struct AfterRow(Arc<Position>, RowProgress);
+struct SnapshotRowPosition(Arc<Position>, RowProgress);
 
-impl highwater_connector::Position for AfterRow {
+impl highwater_connector::Position for SnapshotRowPosition {
     fn offset(&self) -> SourceOffset {
         let mut position = Position::clone(&self.0);
         Arc::make_mut(&mut position.base).snapshot = Some(self.1.get().write());
@@ -34,14 +34,16 @@ impl highwater_connector::Position for AfterRow {
 impl<O: RecordOutput> Engine<O> {
     /// Delivers each snapshot chunk whose read SCN has been reached by mining, and returns true if
     /// any chunk was delivered. In snapshot-only mode, chunks are delivered immediately.
-    pub(super) fn join_chunks(&mut self) -> Result<bool, Stopped> {
+    pub(super) fn deliver_due_chunks(&mut self) -> Result<bool, Stopped> {
         let is_streaming = self.settings.snapshot.mode != SnapshotMode::Only;
         let reached = is_streaming.then_some(self.miner.cursor().scn);
-        let mut has_joined = false;
+        let mut has_delivered = false;
         while let Some(chunk) = self.snapshots.take_due(reached) {
-            has_joined = true;
+            has_delivered = true;
             match self.layouts.current(&chunk.context.table) {
-                Some(version) if version.number == chunk.context.version => self.join(chunk)?,
+                Some(version) if version.number == chunk.context.version => {
+                    self.deliver_chunk(chunk)?
+                }
                 // A DDL changed the table after the read. The later chunks continue from this one,
                 // so they are discarded too.
                 _ => self.snapshots.discard(),
@@ -53,10 +55,10 @@ impl<O: RecordOutput> Engine<O> {
             self.notify_progress("COMPLETED", Vec::new());
             self.end_snapshot("complete");
         }
-        Ok(has_joined)
+        Ok(has_delivered)
     }
 
-    fn join(&mut self, mut chunk: Chunk) -> Result<(), Stopped> {
+    fn deliver_chunk(&mut self, mut chunk: Chunk) -> Result<(), Stopped> {
         let mut details = vec![
             ("table", chunk.table.clone()),
             ("scn", chunk.until.previous().to_string()),
@@ -67,10 +69,11 @@ impl<O: RecordOutput> Engine<O> {
         let rows = chunk.row_count();
         let is_baseline = self.snapshots.progress.is_baseline();
         let repair = repair::running(&self.snapshots.progress);
-        // Marks would make the sink remove the rows that only it has.
+        // A repair with a condition gets no begin and end marks, because they would make the sink
+        // remove the rows that this read omits.
         let has_marks = repair.as_ref().is_none_or(|repair| repair.condition.is_none());
         if !is_baseline {
-            self.repair_with(&chunk);
+            self.clear_stale_if_reread(&chunk);
             self.note_reread(&chunk);
         } else if has_marks {
             self.note_baseline(&chunk);
@@ -79,6 +82,7 @@ impl<O: RecordOutput> Engine<O> {
         let reason = self.read_reason(&chunk);
         let mut after = self.snapshots.progress.clone();
         chunk.advance(&mut after);
+        // The second argument is true if this chunk ends the whole snapshot.
         let steps = chunk.steps(self.snapshots.progress.clone(), self.next_table(&after).is_none());
         let point = chunk.until.previous();
         let time_us = now_ms().saturating_mul(1_000);
@@ -95,7 +99,8 @@ impl<O: RecordOutput> Engine<O> {
                 Step::Row(row, index, mark, progress) => {
                     let base = before_rows
                         .get_or_insert_with(|| Arc::new(self.progress.position().clone()));
-                    let position: RecordPosition = Arc::new(AfterRow(Arc::clone(base), progress));
+                    let position: RecordPosition =
+                        Arc::new(SnapshotRowPosition(Arc::clone(base), progress));
                     let columns = &layout.columns[..];
                     let row_id = Some(&*row.row_id);
                     let row = SnapshotRow { columns, values: row.values, row_id, mark };
@@ -121,7 +126,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        self.say(&OpsEvent::new(OpsKind::SnapshotChunkDone, details));
+        self.emit_event(&OpsEvent::new(OpsKind::SnapshotChunkDone, details));
         self.notify_chunk(&layout.table, rows, chunk.is_last.then_some("SUCCEEDED"));
         Ok(())
     }
@@ -164,12 +169,12 @@ impl<O: RecordOutput> Engine<O> {
         if edge == SnapshotEdge::Begin {
             self.note_start(table);
         } else if cleanup == Cleanup::Tombstones {
-            let position = last_row.unwrap_or_else(|| self.safe());
+            let position = last_row.unwrap_or_else(|| self.safe_position());
             self.write_tombstones(table, &position)?;
         }
 
         self.change_snapshot(|snapshots| snapshots.progress = progress);
-        let position = self.safe();
+        let position = self.safe_position();
         let layouts = &self.layouts;
         let out = &mut self.records;
         match cleanup {
@@ -210,6 +215,8 @@ impl<O: RecordOutput> Engine<O> {
             repair.as_ref().is_some_and(|it| it.condition.is_none())
                 && self.snapshots.progress.wants(name)
         };
+
+        // `begun` maps a table to true if its read has begun.
         let voided =
             self.captured().filter(was_voided).map(|version| &version.table).filter(|table| {
                 let name = table.to_string();
@@ -255,7 +262,7 @@ impl<O: RecordOutput> Engine<O> {
         let mut details =
             vec![("table", table.to_string()), ("skipped", why), ("reason", reason.to_owned())];
         details.extend(self.request_detail().into_iter().chain(detail));
-        self.say(&OpsEvent::new(OpsKind::SnapshotComplete, details));
+        self.emit_event(&OpsEvent::new(OpsKind::SnapshotComplete, details));
         self.notify_chunk(table, 0, Some("SQL_EXCEPTION"));
     }
 
@@ -265,6 +272,9 @@ impl<O: RecordOutput> Engine<O> {
         self.warnings.clear(super::debezium_signals::UNPAUSED, "");
         self.scanned.clear();
         self.session.end_snapshot();
-        self.say(&OpsEvent::new(OpsKind::SnapshotComplete, vec![("outcome", outcome.to_owned())]));
+        self.emit_event(&OpsEvent::new(
+            OpsKind::SnapshotComplete,
+            vec![("outcome", outcome.to_owned())],
+        ));
     }
 }

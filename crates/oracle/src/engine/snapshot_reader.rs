@@ -39,10 +39,10 @@ impl<O: RecordOutput> Engine<O> {
     /// the tables are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
         self.begin_pending();
-        if !self.snapshots.is_active() || self.lost.is_some() {
+        if !self.snapshots.is_active() || self.unreachable_since.is_some() {
             return Ok(());
         }
-        let until = self.ask(|session| session.current_scn())?;
+        let until = self.query(|session| session.current_scn())?;
         while let Some(ahead) = self.snapshots.read_ahead() {
             let Some(version) = self.next_table(&ahead) else { break };
             if !self.read_chunk(&version, &ahead, until)? {
@@ -77,7 +77,7 @@ impl<O: RecordOutput> Engine<O> {
         until: Scn,
     ) -> Result<bool, Stopped> {
         let table = &version.table;
-        let Some(layout) = self.ask(|session| session.layout(table))? else {
+        let Some(layout) = self.query(|session| session.layout(table))? else {
             // The table may have been renamed by a DDL that has not been mined yet.
             if self.awaits_ddl(table, until) {
                 return Ok(false);
@@ -93,10 +93,10 @@ impl<O: RecordOutput> Engine<O> {
             return match self.awaits_ddl(table, until) {
                 true => Ok(false),
                 false if self.migrations.rereads => {
-                    let position = self.safe();
-                    self.meet(table, &position).map(|()| false)
+                    let position = self.safe_position();
+                    self.load_layout(table, &position).map(|()| false)
                 }
-                false => Err(unexplained(table).into()),
+                false => Err(schema_mismatch(table).into()),
             };
         }
 
@@ -105,7 +105,7 @@ impl<O: RecordOutput> Engine<O> {
             Form::of(column) == Form::Unread || is_boolean(column) && !self.captures_booleans()
         };
         if let Some(unread) = columns.iter().find(is_unread) {
-            self.unreadable(table, unread)?;
+            self.reject_unreadable(table, unread)?;
             return Ok(true);
         }
 
@@ -114,12 +114,12 @@ impl<O: RecordOutput> Engine<O> {
                 let is_last = chunk.is_last;
                 self.awaited_ddl = None;
                 if self.is_stale(table) {
-                    self.recheck(table);
+                    self.update_defect_warning(table);
                 }
                 self.snapshots.hold(chunk);
                 Ok(is_last)
             }
-            Err(error) => self.failed(table, &error).map(|()| false),
+            Err(error) => self.handle_read_failure(table, &error).map(|()| false),
         }
     }
 
@@ -142,7 +142,8 @@ impl<O: RecordOutput> Engine<O> {
         until: Scn,
     ) -> Result<Chunk, SessionError> {
         let table = &version.table;
-        // The frontier is stored in offsets, which must not contain values of excluded columns.
+        // The last key read (the frontier) is stored in offsets, which must not contain values of
+        // hidden columns. An empty order reads the table in ROWID order instead.
         let mut order = layout.paging_key();
         if order.iter().any(|it| !columns.contains(it) || self.layouts.withholds(version, &it.name))
         {
@@ -160,8 +161,8 @@ impl<O: RecordOutput> Engine<O> {
 
         let frontier = &chunk.after.clone().unwrap_or_default();
         let condition = chunk.condition.clone();
-        // One more row shows that the chunk is not the table's last.
         let condition = condition.as_deref();
+        // One more row shows that the chunk is not the table's last.
         let limit = chunk.max_rows().saturating_add(1);
         let read = TableRead {
             table,
@@ -178,6 +179,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(chunk)
     }
 
+    /// Returns true if the settings give a table's first snapshot a row condition.
     pub(super) fn has_override(&self, table: &TableName) -> bool {
         let mut own = self.settings.snapshot.conditions.keys();
         own.any(|name| name.eq_ignore_ascii_case(&table.to_string()))
@@ -197,9 +199,14 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Handles a failed read of a snapshot chunk. Unless retries are exhausted, a later iteration
     /// of the engine's loop reads the chunk again at a later SCN.
-    fn failed(&mut self, table: &TableName, error: &SessionError) -> Result<(), Stopped> {
+    fn handle_read_failure(
+        &mut self,
+        table: &TableName,
+        error: &SessionError,
+    ) -> Result<(), Stopped> {
         use ErrorClass::{OutOfMemory, SnapshotTooOld, TableChanged, Timeout, Transient, Unknown};
         let has_predicate = self.snapshots.progress.condition().is_some();
+        // The argument is true for the errors that a smaller chunk may avoid.
         let retry =
             self.snapshots.fail(matches!(error.class, SnapshotTooOld | Timeout | OutOfMemory));
         tracing::warn!(%table, class = ?error.class, ?retry, "could not read a snapshot chunk");
@@ -207,7 +214,7 @@ impl<O: RecordOutput> Engine<O> {
             (Retry::Exhausted(rows), class)
                 if class != Transient && self.snapshots.progress.is_baseline() =>
             {
-                self.skip_table(table, &given_up(table, rows, error).what, None);
+                self.skip_table(table, &retries_exhausted(table, rows, error).what, None);
                 Ok(())
             }
             // A predicate may fail on only some rows. A signal's sender must not be able to stop
@@ -224,18 +231,18 @@ impl<O: RecordOutput> Engine<O> {
                 let remedy = format!(
                     "correct the snapshot condition of {table} in cdc.snapshot.select.override or snapshot.select.statement.overrides"
                 );
-                Err(OracleError { remedy, ..given_up(table, rows, error) }.into())
+                Err(OracleError { remedy, ..retries_exhausted(table, rows, error) }.into())
             }
             // A table that the connector chose to read stays stale, and blocks no other.
             (Retry::Exhausted(rows), ErrorClass::Privilege)
                 if self.is_stale(table) && self.snapshots.progress.is_scoped() =>
             {
-                let OracleError { what, remedy, .. } = given_up(table, rows, error);
+                let OracleError { what, remedy, .. } = retries_exhausted(table, rows, error);
                 self.warnings.raise(super::table_check::DEFECT, table, format!("{what}; {remedy}"));
                 self.skip_table(table, &what, None);
                 Ok(())
             }
-            (Retry::Exhausted(rows), _) => Err(given_up(table, rows, error).into()),
+            (Retry::Exhausted(rows), _) => Err(retries_exhausted(table, rows, error).into()),
             (_, TableChanged) => Ok(self.outlet.wait(DELAY_AFTER_DDL)?),
             (_, Transient) => self.recover(error),
             _ => Ok(()),
@@ -247,8 +254,8 @@ impl<O: RecordOutput> Engine<O> {
     fn awaits_ddl(&mut self, table: &TableName, until: Scn) -> bool {
         let awaited = &mut self.awaited_ddl;
         awaited.take_if(|(other, _)| **other != *table);
-        let (_, by) = awaited.get_or_insert_with(|| (Arc::new(table.clone()), until.next()));
-        self.settings.snapshot.mode != SnapshotMode::Only && self.miner.cursor().scn <= *by
+        let (_, due) = awaited.get_or_insert_with(|| (Arc::new(table.clone()), until.next()));
+        self.settings.snapshot.mode != SnapshotMode::Only && self.miner.cursor().scn <= *due
     }
 
     /// Updates the running snapshot after a DDL statement on a table. An ALTER may have moved rows,
@@ -276,7 +283,11 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    fn unreadable(&mut self, table: &TableName, column: &ColumnLayout) -> Result<(), OracleError> {
+    fn reject_unreadable(
+        &mut self,
+        table: &TableName,
+        column: &ColumnLayout,
+    ) -> Result<(), OracleError> {
         let why = format!("column {} has the unsupported type {}", column.name, column.type_name);
         if self.settings.output.on_decode_error == OnDecodeError::DeadLetter
             || self.snapshots.progress.is_baseline()
@@ -333,7 +344,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 }
 
-fn unexplained(table: &TableName) -> OracleError {
+fn schema_mismatch(table: &TableName) -> OracleError {
     OracleError::new(
         Code::SchemaMismatch,
         format!(
@@ -345,7 +356,7 @@ fn unexplained(table: &TableName) -> OracleError {
     )
 }
 
-fn given_up(table: &TableName, rows: usize, error: &SessionError) -> OracleError {
+fn retries_exhausted(table: &TableName, rows: usize, error: &SessionError) -> OracleError {
     let mut stop = match error.class {
         ErrorClass::SnapshotTooOld => OracleError::new(
             Code::SnapshotTooOld,

@@ -15,11 +15,11 @@ use crate::{Scn, TableName};
 
 /// The explanation shown in the connector status for every stale table. The specific cause is only
 /// logged, because storing it would enlarge the offset.
-const REASON: &str = "rows changed without change records, or a snapshot was cancelled";
+const STALE_REASON: &str = "rows changed without change records, or a snapshot was cancelled";
 
 /// The tables that need a snapshot because DDL changed their rows without change records. The value
 /// is true once a full snapshot of the table has begun. This map is stored in the offset as JSON.
-type Marks = BTreeMap<String, bool>;
+type StaleMarks = BTreeMap<String, bool>;
 
 /// Stale names that belonged to no captured table at some SCN.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn note_orphaned_marks(&mut self) -> Result<(), Stopped> {
         let names = self.orphaned_names();
         if self.orphaned_marks.is_none() && !names.is_empty() {
-            let at = self.ask(|session| session.current_scn())?;
+            let at = self.query(|session| session.current_scn())?;
             self.orphaned_marks = Some(OrphanedMarks { names, at });
         }
         Ok(())
@@ -79,6 +79,7 @@ impl<O: RecordOutput> Engine<O> {
             Effect::Forgotten { renamed_to } => {
                 let new = renamed_to.as_ref().filter(|to| self.settings.tables.captures(to));
                 self.change_marks(|marks| {
+                    // A stale table stays stale under its new name.
                     let moved = marks.remove(&name).and(new);
                     marks.extend(moved.map(|new| (new.to_string(), false)));
                 });
@@ -150,7 +151,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Removes a table from the list of stale tables when `chunk` completes a full snapshot of it.
     /// The snapshot must have no row filter, and must have begun after the table became stale.
-    pub(super) fn repair_with(&mut self, chunk: &Chunk) {
+    pub(super) fn clear_stale_if_reread(&mut self, chunk: &Chunk) {
         self.change_marks(|marks| {
             let Some(has_begun) = marks.get_mut(&chunk.table) else { return };
             *has_begun = chunk.condition.is_none() && (*has_begun || chunk.after.is_none());
@@ -177,7 +178,7 @@ impl<O: RecordOutput> Engine<O> {
             let reason = match self.migrations.waiting.get(&version.table) {
                 Some(cause) => cause.as_str(),
                 None if is_due => return None,
-                None => REASON,
+                None => STALE_REASON,
             };
             marks.contains_key(&table).then(|| StaleTable { table, reason: reason.to_owned() })
         });
@@ -189,17 +190,18 @@ impl<O: RecordOutput> Engine<O> {
         stale.chain(undefined).collect()
     }
 
-    fn marks(&self) -> Marks {
+    fn marks(&self) -> StaleMarks {
         table_flags(self.progress.position().base.stale_tables.as_deref())
     }
 
-    fn change_marks(&mut self, change: impl FnOnce(&mut Marks)) {
+    fn change_marks(&mut self, change: impl FnOnce(&mut StaleMarks)) {
         let before = self.marks();
         let mut marks = before.clone();
         change(&mut marks);
         if marks != before {
             self.progress.base().stale_tables =
                 serde_json::to_string(&marks).ok().filter(|_| !marks.is_empty());
+            // Drops the baselines of the tables that are no longer stale.
             self.change_baselines(|_| {});
         }
     }

@@ -89,6 +89,7 @@ impl<O: RecordOutput> Engine<O> {
 
         let miner = Miner::new(&mut *session, settings.mining.clone(), filter, from)
             .map_err(OracleError::from)?;
+
         let mut progress = Progress::start(position.clone(), &threads(miner.topology()))?;
         let mut buffer = Buffer::new(&settings.buffer)?;
         let Restored { journal, stale, missing, chunks } =
@@ -96,6 +97,7 @@ impl<O: RecordOutput> Engine<O> {
         let restored = buffer.entries().map(|entry| (entry.key(), entry.first()));
         *progress.journaled() = restored.chain(missing).collect();
         chunks.into_iter().for_each(|(key, firsts)| progress.add_chunks(key, firsts));
+
         let columns = settings.columns.clone();
         let is_excluded = move |table: &_, column: &str| columns.excludes(table, column);
         let mut layouts = Layouts::new(settings.keys.clone(), Arc::new(is_excluded));
@@ -104,13 +106,14 @@ impl<O: RecordOutput> Engine<O> {
         layouts.skipped = skipped;
         layouts.restore(stored, miner.cursor());
         layouts.restore_renames(position.base.renamed_columns.as_deref());
+
         let mut engine = Self {
             session,
             layouts,
             buffer,
             first_backlog: None,
             lobs: LobAssembler::new(settings.lobs),
-            withholding: ColumnRedactor::new(settings.columns.clone(), settings.output.quoting),
+            redactor: ColumnRedactor::new(settings.columns.clone(), settings.output.quoting),
             orphans: OrphanWatch::new(settings.orphans, Instant::now()),
             journal,
             snapshots: Snapshots::new(settings.snapshot.clone(), snapshot.0),
@@ -127,10 +130,10 @@ impl<O: RecordOutput> Engine<O> {
             migrations: Migrations::new(mode, &start, following),
             orphaned_marks: None,
             topic_search: None,
-            put: None,
-            said: Instant::now(),
+            last_put: None,
+            last_output_at: Instant::now(),
             backoff: Backoff::new(settings.mining.retry_max_time),
-            lost: None,
+            unreachable_since: None,
             lagging: BTreeSet::new(),
             has_found_changes: false,
             has_opaque_rows: false,
@@ -138,19 +141,21 @@ impl<O: RecordOutput> Engine<O> {
             miner,
             settings,
         };
+
         engine.note_joined(&described)?;
         // The tombstones precede all records of this generation, and carry the position as it was
         // loaded.
         let loaded: RecordPosition = Arc::new(engine.stored.clone());
-        engine.say_to_journal(stale, &loaded);
-        engine.meet_captured(&loaded)?;
+        engine.emit_journal_records(stale, &loaded);
+        engine.load_captured_layouts(&loaded)?;
         engine.check_tables(&described)?;
         engine.reread_stale(|table| !described.contains(table));
         engine.follow_departed()?;
         engine.restart_replayed_snapshots();
+
         engine.migrations.is_running = true;
-        engine.say_heartbeat(HeartbeatReason::Start);
-        engine.say_startup();
+        engine.emit_heartbeat(HeartbeatReason::Start);
+        engine.report_startup();
         if start.offset.is_none() {
             engine.report_first_start()?;
         }
@@ -168,7 +173,7 @@ impl<O: RecordOutput> Engine<O> {
                 "a transaction that was open at cdc.start.scn={scn} and has already committed \
                      arrives without its earlier changes"
             );
-            self.first_backlog = Some(scn..=self.ask(|session| session.current_scn())?);
+            self.first_backlog = Some(scn..=self.query(|session| session.current_scn())?);
         }
         Ok(())
     }
@@ -189,7 +194,7 @@ impl<O: RecordOutput> Engine<O> {
         &self.settings.output.topics
     }
 
-    fn meet_captured(&mut self, position: &RecordPosition) -> Result<(), Stopped> {
+    fn load_captured_layouts(&mut self, position: &RecordPosition) -> Result<(), Stopped> {
         // With cdc.start.scn, the statements that began the stored versions may be mined again.
         if self.layouts.skipped == Skipped::Unknown && self.settings.mining.start_scn.is_none() {
             for version in self.layouts.start_over(self.miner.cursor().scn) {
@@ -202,7 +207,7 @@ impl<O: RecordOutput> Engine<O> {
         self.follow_objects();
         self.note_listed_objects();
         for table in self.miner.objects().tables() {
-            self.meet(&table, position)?;
+            self.load_layout(&table, position)?;
         }
         Ok(())
     }
@@ -227,6 +232,7 @@ fn begin(
         base.signal_offset = start.last_signal;
         base.snapshot = (settings.snapshot.mode != SnapshotMode::OnSignal).then(|| {
             let mut snapshot = Snapshot::default();
+            // All tables, without a row condition.
             snapshot.0.begin(None, None);
             snapshot.write()
         });
@@ -235,8 +241,8 @@ fn begin(
 
     let mut position = Position::read(offset)?;
     position.check_identity(identity)?;
-    // The position refers to a different topic, as after a takeover, so all signals in this one are
-    // new.
+    // A signal offset beyond the topic's end belongs to a different topic, as after a takeover from
+    // another connector. All signals in this topic are then new.
     if position.base.signal_offset > start.last_signal {
         Arc::make_mut(&mut position.base).signal_offset = None;
     }

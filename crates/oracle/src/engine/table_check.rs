@@ -93,7 +93,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Updates the warning about a table that was created or altered while the task runs.
-    pub(super) fn recheck(&mut self, table: &TableName) {
+    pub(super) fn update_defect_warning(&mut self, table: &TableName) {
         if self.migrations.waiting.contains_key(table) {
             return;
         }
@@ -143,7 +143,7 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         // The version is the one at the stored position, and the table may have been fixed since.
-        let layout = self.ask(|session| session.layout(table))?;
+        let layout = self.query(|session| session.layout(table))?;
         let Some(defect) = layout.and_then(|it| self.defect(table, &it.columns, it.logging)) else {
             return Ok(());
         };
@@ -179,6 +179,7 @@ impl<O: RecordOutput> Engine<O> {
                 column.name,
                 column.declared_type()
             );
+            // True if excluding the column would not help.
             let remedy = match is_unsupported(column, true) {
                 true if is_boolean(column) => "set cdc.lob.mode=reselect",
                 true => "change the column's type",
@@ -225,7 +226,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        let as_of = self.ask(|session| session.current_scn())?;
+        let as_of = self.query(|session| session.current_scn())?;
         let rows = TableRows::Meeting("1 = 0");
         let read = TableRead { table, as_of, columns: &columns, large_max_bytes: 0, rows };
         match self.session.table_rows(&read, &mut |_| ControlFlow::Break(())) {

@@ -135,9 +135,11 @@ impl Advance {
         self.cursor.scn = self.cursor.scn.max(end);
         let threads: BTreeSet<_> = logs.iter().map(|log| log.thread).collect();
         for thread in threads {
-            let own = logs.iter().filter(|log| log.thread == thread);
-            let next = own.clone().find(|log| log.next > self.cursor.scn).map(|log| log.sequence);
-            let last = own.map(|log| log.sequence).max();
+            // The thread's first unfinished log, or else the one after its last.
+            let thread_logs = logs.iter().filter(|log| log.thread == thread);
+            let next =
+                thread_logs.clone().find(|log| log.next > self.cursor.scn).map(|log| log.sequence);
+            let last = thread_logs.map(|log| log.sequence).max();
             let sequence = next.or(last.map(|last| last.saturating_add(1)));
             if let Some(sequence) = sequence {
                 rule!("late.quiet_thread", self.mark_log(thread, sequence) => ());

@@ -32,14 +32,14 @@ pub fn logs_with_dictionary(
         ))
     })?;
     let cursor = Cursor { scn: from, marks: Marks::None };
-    let need = InventoryRequest { cursor: &cursor, threads, capture, knows_open: true };
+    let request = InventoryRequest { cursor: &cursor, threads, capture, knows_open: true };
     let mut end_before = |log: &RedoLog| {
         let is_before = |older: &&RedoLog| {
             older.thread == log.thread && older.sequence.checked_add(1) == Some(log.sequence)
         };
         Ok(listed.iter().find(is_before).map(|older| older.next))
     };
-    let inventory = inventory::choose(listed, &need, &mut end_before).map_err(|error| {
+    let inventory = inventory::choose(listed, &request, &mut end_before).map_err(|error| {
         unavailable(&format!(
             "redo is missing between the dictionary at SCN {from} and the current mining step: {error}"
         ))

@@ -64,6 +64,7 @@ impl DroppedObjects {
         let table = named_table(ddl);
         let is_captured = |table| filter.captures(table);
         if let Some(table) = &table {
+            // This statement explains why the dictionary shows the table as altered.
             if self.unexplained.get(table).is_some_and(|range| *range.start() <= ddl.at.scn) {
                 self.unexplained.remove(table);
             }
@@ -103,6 +104,7 @@ impl DroppedObjects {
     /// Returns the captured tables that the scanned statements do not rule out as the owner of a
     /// redo row's dropped object.
     pub(super) fn suspects(&self, row: &RedoRow) -> BTreeSet<TableName> {
+        // The object's name at the time of the row is the one before its next rename or drop.
         let mut names = self.former_names.range((row.object, row.at.scn)..=(row.object, Scn::MAX));
         let former = names.next().map(|(_, name)| name);
         if let Some(Some(table)) = former {

@@ -50,13 +50,14 @@ impl FirstStart {
         let after = session.current_scn()?;
         let floor = settings.start_scn.unwrap_or(after);
         if floor > after {
-            return Err(ahead(floor, after).into());
+            return Err(start_scn_ahead(floor, after).into());
         }
         let start = Self::plan(before.min(floor), &open, floor);
         check_redo(session, settings, topology, &start, &open)?;
         Ok(start)
     }
 
+    /// Starts at `listed`, an SCN from before `open` was read, or at the oldest open transaction.
     fn plan(listed: Scn, open: &[OpenTransaction], floor: Scn) -> Self {
         let open: Vec<_> = open.iter().filter(|open| open.start < floor).collect();
         let oldest = open.iter().map(|open| open.start).min();
@@ -69,7 +70,7 @@ impl FirstStart {
     }
 }
 
-fn ahead(floor: Scn, current: Scn) -> OracleError {
+fn start_scn_ahead(floor: Scn, current: Scn) -> OracleError {
     OracleError::new(
         Code::Topology,
         format!("cdc.start.scn is {floor}, but the database is only at SCN {current}"),
@@ -88,7 +89,7 @@ fn check_redo(
 ) -> Result<(), MiningError> {
     match survey(session, settings, topology, &start.cursor) {
         Err(MiningError::Stop(error)) if is_missing_redo(error.code) => {
-            Err(gone(start, open, &error).into())
+            Err(redo_unavailable(start, open, &error).into())
         }
         other => other.map(drop),
     }
@@ -98,10 +99,14 @@ const fn is_missing_redo(code: Code) -> bool {
     matches!(code, Code::LogGap | Code::LogPurged)
 }
 
-fn gone(start: &FirstStart, open: &[OpenTransaction], error: &OracleError) -> OracleError {
+fn redo_unavailable(
+    start: &FirstStart,
+    open: &[OpenTransaction],
+    error: &OracleError,
+) -> OracleError {
     let from = start.cursor.scn;
-    let holds = open.iter().find(|open| open.start == from);
-    let (what, remedy) = match holds {
+    let oldest_open = open.iter().find(|open| open.start == from);
+    let (what, remedy) = match oldest_open {
         Some(open) => (
             format!(
                 "transaction {} has been open since SCN {from}, and the redo from that SCN",

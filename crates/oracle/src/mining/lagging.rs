@@ -16,23 +16,23 @@ pub(crate) fn is_lagging(row: &RedoRow) -> bool {
     let is_generic = || match row.operation {
         Operation::Unsupported | Operation::XmlWrite | Operation::StringWrite => false,
         // The statement is inside a literal, with its quotes doubled.
-        Operation::StringBegin => {
-            sql.split_once('\'').is_some_and(|(_, update)| names_places(&update.replace("''", "'")))
-        }
-        operation => is_of_table(operation) && names_places(sql),
+        Operation::StringBegin => sql
+            .split_once('\'')
+            .is_some_and(|(_, update)| has_positional_names(&update.replace("''", "'"))),
+        operation => is_of_table(operation) && has_positional_names(sql),
     };
     !row.is_undo && row.status == NOT_EXECUTABLE && is_generic()
 }
 
 /// Returns true if redo SQL contains a generic column name such as `"COL 1"` outside its string
 /// literals.
-fn names_places(sql: &str) -> bool {
+fn has_positional_names(sql: &str) -> bool {
     // Every second part is inside a literal and is skipped. A doubled quote only closes and reopens
     // the literal.
-    sql.split('\'').step_by(2).any(|part| part.split("\"COL ").skip(1).any(begins_with_place))
+    sql.split('\'').step_by(2).any(|part| part.split("\"COL ").skip(1).any(begins_with_position))
 }
 
-fn begins_with_place(rest: &str) -> bool {
+fn begins_with_position(rest: &str) -> bool {
     let digits = rest.len() - rest.trim_start_matches(|letter: char| letter.is_ascii_digit()).len();
     digits > 0 && rest.get(digits..).is_some_and(|rest| rest.starts_with('"'))
 }

@@ -32,7 +32,7 @@ use super::step_reader::{StepContext, StepReader};
 use super::table_filter::TableFilter;
 
 /// Maximum number of consecutive retries of a step before the task stops.
-const RETRIES: u32 = 20;
+const MAX_RETRIES: u32 = 20;
 
 /// The question that a search of the later redo for DDL answers.
 #[derive(Clone, Copy)]
@@ -230,7 +230,7 @@ impl Miner {
         session: &mut dyn Session,
         open: OpenKeys<'_>,
     ) -> Result<Step, MiningError> {
-        self.renew(session)?;
+        self.renew_session(session)?;
         if let Some(ddl) = self.refresh.take() {
             let looked_up = self.look_up_objects(session, Some(&ddl));
             if looked_up.is_err() {
@@ -263,12 +263,14 @@ impl Miner {
         let survey = survey(session, &self.settings, &self.topology, &cursor)?;
         let inventory = &survey.inventory;
         let is_standby = self.topology.is_standby();
-        let safe = safe_end(inventory, self.settings.capture, is_standby, survey.current);
-        if safe <= from {
+        let readable_end = safe_end(inventory, self.settings.capture, is_standby, survey.current);
+        if readable_end <= from {
             return Ok(Step::Idle);
         }
 
-        let plan = Plan::new(inventory, &cursor, self.window.end(from, safe, inventory.logs()));
+        let plan =
+            Plan::new(inventory, &cursor, self.window.end(from, readable_end, inventory.logs()));
+        // Without objects and tables, the query returns only DDL, transaction boundaries and gaps.
         let query = RowQuery {
             marks: Vec::new(),
             objects: Vec::new(),
@@ -315,7 +317,7 @@ impl Miner {
 
     /// Reopens an old or exhausted session. A LogMiner session's server memory keeps growing and is
     /// released only when the session ends.
-    fn renew(&mut self, session: &mut dyn Session) -> Result<(), MiningError> {
+    fn renew_session(&mut self, session: &mut dyn Session) -> Result<(), MiningError> {
         if self.is_exhausted || self.opened.elapsed() >= self.settings.session_max_age {
             session.end_mining();
             self.try_reconnect(session)?;
@@ -332,22 +334,22 @@ impl Miner {
         match session.data_objects() {
             Ok(listed) => self.objects.add_segments(listed),
             Err(error) if error.class == ErrorClass::Transient => return Err(error),
-            // Only the end of a statement on large objects is then found later.
+            // The only effect is that the end of a statement on large objects is detected later.
             Err(error) => tracing::warn!("cannot list the data object numbers: {error}"),
         }
         Ok(())
     }
 
-    /// Updates the captured objects from a listing of the data dictionary. `asked` is an SCN from
+    /// Updates the captured objects from a listing of the data dictionary. `listed_before` is an SCN from
     /// after the listing was read. `ddl` is the DDL row that prompted the listing, if any.
     pub fn take_objects(
         &mut self,
-        (listed, asked): (Vec<TableObject>, Scn),
+        (listed, listed_before): (Vec<TableObject>, Scn),
         ddl: Option<&RedoRow>,
     ) {
         let changes = self.objects.refresh(listed, ddl.and_then(named_table).as_ref());
         if ddl.is_none_or(|ddl| self.objects.may_gain_by(ddl)) {
-            self.objects.may_have_missed(asked);
+            self.objects.may_have_missed(listed_before);
         }
         self.changes.added.extend(changes.added);
         self.changes.removed.extend(changes.removed);
@@ -359,11 +361,11 @@ impl Miner {
         let inventory = &survey.inventory;
         let is_standby = self.topology.is_standby();
         self.redo_end = safe_end(inventory, self.settings.capture, is_standby, survey.current);
-        let safe = self.redo_end.min(self.limit).min(self.positional.limit(cursor.scn));
-        if safe <= cursor.scn {
+        let readable_end = self.redo_end.min(self.limit).min(self.positional.limit(cursor.scn));
+        if readable_end <= cursor.scn {
             return Ok(None);
         }
-        let until = self.window.end(cursor.scn, safe, inventory.logs());
+        let until = self.window.end(cursor.scn, readable_end, inventory.logs());
         Ok(Some(Plan::new(inventory, cursor, until)))
     }
 
@@ -390,9 +392,10 @@ impl Miner {
         session.start_mining(start).map_err(|error| unreadable(error, &start.logs))?;
         let rows = session.rows(&self.query(&plan), &mut |row| reader.take(row));
         rule!("step.whole", rows.map_err(|error| unreadable(error, &start.logs)) => Ok(()))?;
+
         let is_ddl_open = reader.is_cut()
             && session.open_transactions()?.iter().any(|open| reader.is_ddl_of(open));
-        let step = reader.finish(&self.own_logs(&plan), is_ddl_open)?;
+        let step = reader.finish(&self.captured_thread_logs(&plan), is_ddl_open)?;
         if matches!(&step, Step::Rows(step) if step.is_whole) {
             self.window.completed(began.elapsed());
         }
@@ -431,7 +434,7 @@ impl Miner {
 
     /// Returns the logs in `plan` that belong to captured redo threads. Other logs are omitted, so
     /// that the cursor records no progress for their threads.
-    fn own_logs(&self, plan: &Plan) -> Vec<RedoLog> {
+    fn captured_thread_logs(&self, plan: &Plan) -> Vec<RedoLog> {
         let only = self.only_thread();
         let is_own = |log: &&RedoLog| only.is_none_or(|only| only == log.thread);
         plan.logs.iter().filter(is_own).cloned().collect()
@@ -475,6 +478,7 @@ impl Miner {
         let threads = session.threads()?;
         let listed = list(session, &self.topology, Scn(0), Scn::MAX)?;
         let logs = logs_with_dictionary(&listed, &plan, &threads, self.settings.capture)?;
+        // `true` omits the plan's own logs, which `logs` replaces.
         let start = MiningStart { logs, dictionary: Dictionary::Redo, ..plan.mining_start(true) };
         self.read(session, plan, &start, open)
     }
@@ -524,8 +528,9 @@ impl Miner {
                 }
                 Ok(step)
             }
-            Err(MiningError::Session(error)) => self.settle_error(error),
+            Err(MiningError::Session(error)) => self.handle_session_error(error),
             Err(MiningError::Stop(error))
+                // The later DDL may still show that the unnamed objects were never captured.
                 if error.code == Code::DictionaryUnavailable
                     && !self.unnamed.is_empty()
                     && self.objects.unscanned().is_some() =>
@@ -537,7 +542,7 @@ impl Miner {
         }
     }
 
-    fn settle_error(&mut self, error: SessionError) -> Result<Step, MiningError> {
+    fn handle_session_error(&mut self, error: SessionError) -> Result<Step, MiningError> {
         match error.class {
             ErrorClass::StepRetry => self.retry(error.message),
             ErrorClass::Timeout => self.time_out(&error),
@@ -556,7 +561,7 @@ impl Miner {
 
     fn retry(&mut self, reason: String) -> Result<Step, MiningError> {
         self.retries += 1;
-        if self.retries <= RETRIES {
+        if self.retries <= MAX_RETRIES {
             return Ok(Step::Retry(reason));
         }
         let scn = self.cursor().scn;

@@ -44,7 +44,7 @@ pub struct CapturedObjects {
     segments: BTreeMap<ObjectId, ObjectId>,
     /// The SCN of the last lookup of object IDs in the data dictionary. An object with redo after
     /// this SCN still existed at that lookup.
-    asked: Scn,
+    lookup_scn: Scn,
     dropped: DroppedObjects,
     work_tables: BTreeSet<String>,
 }
@@ -57,32 +57,32 @@ impl CapturedObjects {
             filter,
             tables: BTreeMap::new(),
             segments: BTreeMap::new(),
-            asked: Scn(0),
+            lookup_scn: Scn(0),
             dropped: DroppedObjects::new(),
             work_tables: BTreeSet::new(),
         }
     }
 
     /// Records that the last data dictionary lookup may have missed objects of captured tables. The
-    /// lookup was made before SCN `asked`.
+    /// lookup was made before SCN `lookup_scn`.
     ///
-    /// A lookup misses objects that were already dropped. Rows of unknown objects below `asked` may
+    /// A lookup misses objects that were already dropped. Rows of unknown objects below `lookup_scn` may
     /// therefore belong to captured tables.
-    pub const fn may_have_missed(&mut self, asked: Scn) {
-        self.asked = asked;
+    pub const fn may_have_missed(&mut self, lookup_scn: Scn) {
+        self.lookup_scn = lookup_scn;
     }
 
     /// Returns the SCN below which redo rows of unknown, dropped objects may belong to a captured
     /// table. From this SCN on, the object IDs of all captured tables are known.
     pub const fn unnamed_until(&self) -> Scn {
-        self.asked
+        self.lookup_scn
     }
 
     /// Returns true if a redo row has an unknown object ID and no table name, but may still belong
     /// to a captured table.
     pub fn is_unnamed(&self, row: &RedoRow) -> bool {
         is_of_table(row.operation)
-            && rule!("objects.unnamed", row.at.scn < self.asked => false)
+            && rule!("objects.unnamed", row.at.scn < self.lookup_scn => false)
             && !self.tables.contains_key(&row.object)
             && named_table(row).is_none()
             && !row.is_temporary()
@@ -93,7 +93,7 @@ impl CapturedObjects {
     /// Returns the SCN from which redo must still be scanned for DDL statements that dropped
     /// objects. Returns `None` if the scan is complete up to the last data dictionary lookup.
     pub(super) fn unscanned(&self) -> Option<Scn> {
-        Some(self.dropped.scanned).filter(|scanned| *scanned < self.asked)
+        Some(self.dropped.scanned).filter(|scanned| *scanned < self.lookup_scn)
     }
 
     /// Records a DDL row found by scanning the redo ahead of the cursor.
@@ -154,6 +154,9 @@ impl CapturedObjects {
             listed.into_iter().map(|object| (object.id, object.table)).collect();
         let left_out = listed.values().filter(|table| self.filter.leaves_out_work_table(table));
         self.work_tables = left_out.map(ToString::to_string).collect();
+
+        // Forget only the objects that belonged, or now belong, to the table of the mined DDL. Those
+        // that are still captured are added again below.
         let is_stale = |id: &ObjectId, table: &TableName| rule!("objects.gone", cause.is_some_and(|cause| cause == table || listed.get(id) == Some(cause)) => !listed.contains_key(id));
         self.tables.retain(|id, table| rule!("objects.stale", !is_stale(id, table) => true));
         let captured = |(id, table): &(ObjectId, TableName)| {
@@ -164,10 +167,10 @@ impl CapturedObjects {
         }
 
         let after = self.names();
-        let only = |one: &BTreeSet<Arc<TableName>>, other| {
+        let difference = |one: &BTreeSet<Arc<TableName>>, other| {
             one.difference(other).map(|table| TableName::clone(table)).collect()
         };
-        TableChanges { added: only(&after, &before), removed: only(&before, &after) }
+        TableChanges { added: difference(&after, &before), removed: difference(&before, &after) }
     }
 
     /// Mines an object as part of `table`, although the dictionary now gives it another name.

@@ -112,40 +112,40 @@ fn leading_number(text: &str) -> Option<u32> {
 
 /// Converts a database error that is not retried into the error that stops the task.
 pub fn stop(error: &SessionError) -> OracleError {
-    let said = &error.message;
+    let message = &error.message;
     match error.class {
         ErrorClass::LogPurged => OracleError::new(
             Code::LogPurged,
-            format!("cannot read a redo log that is listed in the catalog: {said}"),
+            format!("cannot read a redo log that is listed in the catalog: {message}"),
             format!("restore the log and {RESTART_CONNECTOR}; or {}", start_over()),
         ),
         ErrorClass::Privilege => OracleError::new(
             Code::Privilege,
-            format!("the database denied access that capture requires: {said}"),
+            format!("the database denied access that capture requires: {message}"),
             "check the user's password, and ask a DBA to run the script that highwater oracle setup-sql prints",
         ),
         ErrorClass::Unfit => OracleError::new(
             Code::Topology,
-            said.as_str(),
+            message.as_str(),
             "correct the connector's cdc.database keys or the database configuration, as the error message \
              indicates",
         ),
         ErrorClass::Transient => OracleError::new(
             Code::TransientDatabase,
-            format!("the database is unreachable: {said}"),
+            format!("the database is unreachable: {message}"),
             format!(
                 "check that the database and its listener are running and reachable, then {RESTART_TASK}"
             ),
         ),
-        _ if said.contains("invalid encoded string") => OracleError::new(
+        _ if message.contains("invalid encoded string") => OracleError::new(
             Code::TransientDatabase,
-            format!("the database returned text that is not valid in its character set: {said}"),
+            format!("the database returned text that is not valid in its character set: {message}"),
             "exclude the table that has the text with cdc.tables.exclude, or move past the change with \
              highwater offsets set --allow-skip and reload the table",
         ),
         _ => OracleError::new(
             Code::TransientDatabase,
-            format!("the database returned an unrecognized error: {said}"),
+            format!("the database returned an unrecognized error: {message}"),
             "find the cause of the error; if it is transient, add its code to cdc.retry.extra.error.codes",
         ),
     }

@@ -40,14 +40,14 @@ impl Backoff {
         error: &SessionError,
     ) -> Result<Duration, OracleError> {
         if spent.max(self.waited) >= self.budget {
-            return Err(self.used_up(spent, error));
+            return Err(self.budget_exhausted(spent, error));
         }
         let pause = self.delays.next_delay_with(1.0 - f64::from(jitter) / f64::from(u32::MAX));
         self.waited += pause;
         Ok(pause)
     }
 
-    fn used_up(&self, spent: Duration, error: &SessionError) -> OracleError {
+    fn budget_exhausted(&self, spent: Duration, error: &SessionError) -> OracleError {
         OracleError::new(
             Code::TransientDatabase,
             format!(

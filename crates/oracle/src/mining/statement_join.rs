@@ -6,15 +6,15 @@ use crate::{RedoAddress, RedoPoint, RedoRow, RedoThread, TransactionKey};
 
 /// Identifies the LogMiner rows that together contain one long SQL statement. Rows of other
 /// statements may appear between them.
-type Chain = (RedoThread, TransactionKey, Option<RedoAddress>);
+type StatementKey = (RedoThread, TransactionKey, Option<RedoAddress>);
 
-const fn chain(row: &RedoRow) -> Chain {
+const fn statement_key(row: &RedoRow) -> StatementKey {
     (row.at.thread, row.transaction, row.at.address)
 }
 
 /// A complete or partial statement waiting to be returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Waiting {
+struct QueuedStatement {
     row: RedoRow,
     is_whole: bool,
 }
@@ -26,22 +26,23 @@ struct Waiting {
 /// statement. All fields except the SQL come from the first piece.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StatementJoin {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedStatement>,
     /// The index of the statement at the front of the queue. Statements are numbered in order of
     /// arrival.
     first: u64,
     /// The arrival index of each SQL statement whose last piece has not been read yet.
-    unfinished: HashMap<Chain, u64>,
+    unfinished: HashMap<StatementKey, u64>,
     bytes: usize,
 }
 
 impl StatementJoin {
     /// Adds the next row from LogMiner.
     pub fn push(&mut self, mut row: RedoRow) {
-        let goes_on = rule!("statement.join", std::mem::take(&mut row.is_continued) => false);
-        match self.unfinished.get(&chain(&row)).copied() {
-            Some(number) => self.append(number, row, goes_on),
-            None => self.begin(row, goes_on),
+        let has_more_pieces =
+            rule!("statement.join", std::mem::take(&mut row.is_continued) => false);
+        match self.unfinished.get(&statement_key(&row)).copied() {
+            Some(number) => self.append(number, row, has_more_pieces),
+            None => self.begin(row, has_more_pieces),
         }
     }
 
@@ -55,30 +56,30 @@ impl StatementJoin {
         None
     }
 
-    fn begin(&mut self, row: RedoRow, goes_on: bool) {
-        if goes_on {
-            self.unfinished.insert(chain(&row), self.first + self.waiting.len() as u64);
+    fn begin(&mut self, row: RedoRow, has_more_pieces: bool) {
+        if has_more_pieces {
+            self.unfinished.insert(statement_key(&row), self.first + self.waiting.len() as u64);
         }
         self.bytes += row.bytes();
-        self.waiting.push_back(Waiting { row, is_whole: !goes_on });
+        self.waiting.push_back(QueuedStatement { row, is_whole: !has_more_pieces });
     }
 
-    fn append(&mut self, number: u64, piece: RedoRow, goes_on: bool) {
+    fn append(&mut self, number: u64, piece: RedoRow, has_more_pieces: bool) {
         let index = usize::try_from(number - self.first).unwrap_or(usize::MAX);
         let Some(statement) = self.waiting.get_mut(index) else { return };
         let text = statement.row.sql_redo.get_or_insert_default();
         let more = piece.sql_redo.as_deref().unwrap_or_default();
         text.push_str(more);
         self.bytes += more.len();
-        if !goes_on {
+        if !has_more_pieces {
             statement.is_whole = true;
-            self.unfinished.remove(&chain(&piece));
+            self.unfinished.remove(&statement_key(&piece));
         }
     }
 
     /// Returns true if a row continues an unfinished statement.
     pub fn awaits(&self, row: &RedoRow) -> bool {
-        self.unfinished.contains_key(&chain(row))
+        self.unfinished.contains_key(&statement_key(row))
     }
 
     /// Removes and returns the next row, unless its statement is unfinished.

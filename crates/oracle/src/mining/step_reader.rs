@@ -62,7 +62,7 @@ pub(super) struct StepReader<'a> {
     floor: Option<&'a StartFloor>,
     stage: Stage,
     /// Whether a row beyond the end of the step has been seen.
-    is_over: bool,
+    is_past_end: bool,
     lagging: BTreeSet<TableName>,
     /// Objects of rows whose table is not known.
     unnamed: BTreeSet<ObjectId>,
@@ -79,7 +79,7 @@ pub(super) struct StepReader<'a> {
 }
 
 /// The cursor that a mining step (one LogMiner query) reached, and whether the step ended early.
-struct Reached {
+struct StepProgress {
     scn: Scn,
     ended_by: StepEnd,
     /// The result to report if the mining step ended early without advancing the cursor. `None` if
@@ -88,24 +88,24 @@ struct Reached {
 }
 
 impl<'a> StepReader<'a> {
-    pub(super) fn new(with: StepContext<'a>) -> Self {
-        let StepContext { settings, .. } = with;
+    pub(super) fn new(context: StepContext<'a>) -> Self {
+        let StepContext { settings, .. } = context;
         Self {
-            objects: with.objects,
-            only_thread: with.only_thread,
-            until: with.until,
-            dictionary: with.dictionary,
-            keeps_undecoded: with.keeps_undecoded,
-            positional: with.positional,
-            before: with.before,
-            after: with.before.clone(),
+            objects: context.objects,
+            only_thread: context.only_thread,
+            until: context.until,
+            dictionary: context.dictionary,
+            keeps_undecoded: context.keeps_undecoded,
+            positional: context.positional,
+            before: context.before,
+            after: context.before.clone(),
             begun: BTreeSet::new(),
             join: StatementJoin::default(),
             join_max_bytes: settings.stage_max_bytes,
-            slots: Slots::new(with.open),
-            floor: with.floor,
+            slots: Slots::new(context.open),
+            floor: context.floor,
             stage: Stage::new(settings.stage_max_bytes, settings.stage_directory.clone()),
-            is_over: false,
+            is_past_end: false,
             lagging: BTreeSet::new(),
             unnamed: BTreeSet::new(),
             beyond: BTreeSet::new(),
@@ -134,7 +134,7 @@ impl<'a> StepReader<'a> {
         if is_control && row.at.thread == RedoThread(0) {
             (row.at.thread, row.at.address) = (self.only_thread.unwrap_or(row.at.thread), None);
         }
-        if self.passes(&row.at) {
+        if self.skip_if_before_start(&row.at) {
             return Ok(ControlFlow::Continue(()));
         }
 
@@ -143,12 +143,13 @@ impl<'a> StepReader<'a> {
         // SCN, so their earlier rows have already arrived. Only rows that reached their log late
         // follow, and the next step reads them in log order. A statement that has begun is read to
         // its last piece.
-        self.is_over |= rule!("step.end", row.at.scn >= self.until => false);
-        if self.is_over && self.objects.is_unnamed(&row) {
+        self.is_past_end |= rule!("step.end", row.at.scn >= self.until => false);
+        if self.is_past_end && self.objects.is_unnamed(&row) {
             self.beyond.insert(row.object);
         }
 
-        let is_taken = !self.is_over || self.join.awaits(&row);
+        // A new row is accepted at once, unless it or an earlier row awaits more pieces of its SQL.
+        let is_taken = !self.is_past_end || self.join.awaits(&row);
         if is_taken
             && (self.begun.contains(&row.at.thread) || !self.before.is_applied(&row.at))
             && let Some(row) = self.join.pass(row)
@@ -163,7 +164,7 @@ impl<'a> StepReader<'a> {
             }
         }
 
-        let is_read = self.is_over && self.join.unfinished().is_none();
+        let is_read = self.is_past_end && self.join.unfinished().is_none();
         Ok(if is_read || self.is_full() {
             ControlFlow::Break(())
         } else {
@@ -178,7 +179,7 @@ impl<'a> StepReader<'a> {
     ///
     /// Each skipped row advances the cursor's redo address. Otherwise an idle thread would get the
     /// address of its log's start, and the next step would deliver the skipped rows.
-    fn passes(&mut self, at: &RedoPoint) -> bool {
+    fn skip_if_before_start(&mut self, at: &RedoPoint) -> bool {
         let cursor = self.before.cursor();
         if cursor.mark(at.thread).is_some() || self.begun.contains(&at.thread) {
             return false;
@@ -220,7 +221,8 @@ impl<'a> StepReader<'a> {
     /// Advances the thread's redo address past a row, and adds the row to the step's rows if it is
     /// wanted.
     pub(super) fn put(&mut self, mut row: RedoRow) -> Result<(), OracleError> {
-        // The status stays, because the row does not have the dictionary's layout.
+        // Decode the row by its columns' positions if possible. Its status stays, because the row
+        // does not have the dictionary's layout.
         if is_lagging(&row)
             && let Some(table) = self.objects.table_of(&row)
             && let Some(sql) = self.positional.decode(&table, &row)
@@ -331,17 +333,18 @@ impl<'a> StepReader<'a> {
     ///
     /// If an SQL statement is still incomplete, the cursor stops before it. The next step reads
     /// that statement and all rows that LogMiner returned after it.
-    fn reach(&mut self, is_ddl_open: bool) -> Result<Reached, OracleError> {
-        let before = |scn, held_back| Reached { scn, ended_by: StepEnd::End, held_back };
+    fn reach(&mut self, is_ddl_open: bool) -> Result<StepProgress, OracleError> {
+        let ending_at = |scn, held_back| StepProgress { scn, ended_by: StepEnd::End, held_back };
+        // A DDL whose transaction is still open is left for a later step.
         match (self.ddl.take(), rule!("statement.unfinished", self.join.unfinished() => None)) {
-            (Some(ddl), _) if is_ddl_open => Ok(before(ddl.at.scn, Some(Step::Idle))),
+            (Some(ddl), _) if is_ddl_open => Ok(ending_at(ddl.at.scn, Some(Step::Idle))),
             (Some(ddl), _) => {
                 let scn = ddl.at.scn;
                 self.put(ddl.clone())?;
-                Ok(Reached { scn, ended_by: StepEnd::Cut(Box::new(ddl)), held_back: None })
+                Ok(StepProgress { scn, ended_by: StepEnd::Cut(Box::new(ddl)), held_back: None })
             }
-            (None, Some(at)) => Ok(before(at.scn, Some(unfinished(at)))),
-            (None, None) => Ok(before(self.until, None)),
+            (None, Some(at)) => Ok(ending_at(at.scn, Some(unfinished(at)))),
+            (None, None) => Ok(ending_at(self.until, None)),
         }
     }
 }

@@ -69,7 +69,7 @@ impl TableFilter {
         self.renames.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the listed name that stands for a table now.
+    /// Returns the name under which the include list has a table, following renames.
     pub(crate) fn listed_as(&self, table: &TableName) -> Option<TableName> {
         let names = &self.renames().names;
         let is_own = || self.lists(table) && !names.0.contains_key(table);
@@ -77,7 +77,7 @@ impl TableFilter {
         names.listed_as(table).or_else(|| is_own().then_some(table)).cloned()
     }
 
-    /// Returns true if a listed name must and may stand for a table with the name `to`.
+    /// Returns true if a listed table may stay captured under the name `to`, which no pattern selects.
     pub(crate) fn may_follow_to(&self, to: &TableName) -> bool {
         !self.selects(to)
             && !Self::is_internal(&to.table)
@@ -218,6 +218,7 @@ impl ColumnFilter {
         let Some([rules, hiding]) = &self.rules else { return };
         rules.apply(&table.without_pdb(), column, length);
         if table.pdb.is_some() {
+            // Of two masks, prefer one that hides the value to one that only truncates it.
             let first = column.mask.take();
             hiding.apply(&table.to_string(), column, length);
             column.mask = first.into_iter().chain(column.mask.take()).max_by_key(Mask::hides);
@@ -239,6 +240,7 @@ impl ColumnFilter {
             column.is_excluded |= named.is_excluded;
             column.mask = named.mask.into_iter().chain(column.mask.take()).max_by_key(Mask::hides);
         }
+        // An excluded column needs no mask.
         column.mask.take_if(|_| column.is_excluded);
     }
 
@@ -271,7 +273,7 @@ impl ColumnFilter {
         self.exclude.unmatched(names).into_iter().chain(of_rules).collect()
     }
 
-    /// Returns what the filter leaves of a column's values.
+    /// Returns whether a column's values are delivered, masked or excluded.
     pub fn delivery(&self, table: &TableName, column: &str) -> Delivery {
         let mut column = ColumnSchema::new(column, LogicalType::Text, true);
         self.apply(table, &mut column, None);

@@ -20,27 +20,32 @@ use crate::settings::Settings;
 pub(crate) fn outcome(
     sessions: &dyn Sessions,
     settings: &Settings,
-    order: &OperatorAction,
+    action: &OperatorAction,
 ) -> Result<Option<Outcome>, ConnectorError> {
-    let offset = order.offset.as_ref();
-    if matches!(order.name.as_str(), "resnapshot" | "signal" | "snapshot" | "snapshot-cancel") {
-        signal::would_be_read(settings, offset)?;
+    let offset = action.offset.as_ref();
+    if matches!(action.name.as_str(), "resnapshot" | "signal" | "snapshot" | "snapshot-cancel") {
+        signal::check_signals_are_read(settings, offset)?;
     }
-    Ok(Some(match order.name.as_str() {
-        "set-scn" => read::<offset_move::OffsetMove>(order)?.outcome(sessions, settings, offset)?,
-        "resnapshot" => {
-            read::<resnapshot::Resnapshot>(order)?.outcome(sessions, settings, offset)?
+    Ok(Some(match action.name.as_str() {
+        "set-scn" => parse_arguments::<offset_move::OffsetMove>(action)?
+            .outcome(sessions, settings, offset)?,
+        "resnapshot" => parse_arguments::<resnapshot::Resnapshot>(action)?
+            .outcome(sessions, settings, offset)?,
+        "signal" => parse_arguments::<signal::Signal>(action)?.outcome(settings)?,
+        "snapshot" => {
+            parse_arguments::<snapshot::SnapshotAction>(action)?.outcome(sessions, settings)?
         }
-        "signal" => read::<signal::Signal>(order)?.outcome(settings)?,
-        "snapshot" => read::<snapshot::SnapshotAction>(order)?.outcome(sessions, settings)?,
-        "snapshot-cancel" => read::<snapshot::CancelSnapshotAction>(order)?.outcome(settings)?,
+        "snapshot-cancel" => {
+            parse_arguments::<snapshot::CancelSnapshotAction>(action)?.outcome(settings)?
+        }
         _ => return Ok(None),
     }))
 }
 
-fn read<T: DeserializeOwned>(order: &OperatorAction) -> Result<T, ConnectorError> {
-    T::deserialize(&order.arguments).map_err(|error| {
-        let what = format!("invalid arguments for {}: {error}", order.name);
+/// Deserializes an action's arguments.
+fn parse_arguments<T: DeserializeOwned>(action: &OperatorAction) -> Result<T, ConnectorError> {
+    T::deserialize(&action.arguments).map_err(|error| {
+        let what = format!("invalid arguments for {}: {error}", action.name);
         invalid(what, "see docs/reference/oracle-orders.md for the arguments of each order")
     })
 }
@@ -56,7 +61,7 @@ fn refused(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError
 }
 
 /// Requires a non-blank reason, because it is recorded for later audits.
-fn has_reason(reason: &str) -> Result<(), ConnectorError> {
+fn require_reason(reason: &str) -> Result<(), ConnectorError> {
     match reason.trim() {
         "" => Err(invalid(
             "a reason is required",

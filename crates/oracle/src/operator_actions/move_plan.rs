@@ -29,14 +29,14 @@ pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     let orders = left.lanes.iter().flat_map(|lane| {
         let other = lane_of(&right, lane.thread.0);
         let (resume, mark) = other.map_or((right.lanes.lowest(), None), |it| (it.resume, it.mark));
-        let reading = match (lane.resume.address, resume.address) {
+        let by_resume_point = match (lane.resume.address, resume.address) {
             (Some(left), Some(right)) => left.cmp(&right),
             _ => lane.resume.scn.cmp(&resume.scn),
         };
         let [left, right] = [lane.mark, mark].map(|mark| {
             mark.map(|it| (it.commit.at.address, it.commit.at.scn, it.acknowledged.changes()))
         });
-        [reading, left.cmp(&right)]
+        [by_resume_point, left.cmp(&right)]
     });
     let order = orders.filter(|it| it.is_ne()).max().unwrap_or(Ordering::Equal);
     (left.base.identity == right.base.identity).then_some(order)
@@ -57,9 +57,10 @@ pub(crate) fn plan(
     let check = |current: Option<&SourceOffset>, wanted| {
         let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
         let check = |session: &mut dyn Session| position::check(session, &settings.mining, &change);
-        session_factory::ask(sessions, settings, check)?.1.accepted()
+        session_factory::with_new_session(sessions, settings, check)?.1.accepted()
     };
     let stored = || Ok::<_, ConnectorError>(Position::read(current.ok_or_else(no_offset)?)?);
+
     let scn = match target {
         MoveTarget::Position(text) => {
             let scn = text.parse::<i64>().ok().and_then(|it| u64::try_from(it).ok());
@@ -68,6 +69,7 @@ pub(crate) fn plan(
         MoveTarget::Time(time_us) => Some(scn_at(sessions, settings, *time_us)?),
         _ => None,
     };
+
     let offset = match (target, scn) {
         (_, Some(scn)) => check(current, at_scn(&stored()?, scn)?)?,
         // `--scn` arrives as an edited offset, which looks unchanged if the SCN equals that of the
@@ -81,6 +83,7 @@ pub(crate) fn plan(
             check(current, order.change(&stored)?.wanted)?
         }
         (MoveTarget::Offset(offset), _) => check(current, Some(offset.clone()))?,
+        // A check without a current offset only validates the offset against the available redo.
         (MoveTarget::Previous { offset, is_intact: true }, _) => check(None, Some(offset.clone()))?,
         (MoveTarget::Previous { offset, .. }, _) => {
             let (before, wanted) = restored(&stored()?, Position::read(offset)?)?;
@@ -88,11 +91,14 @@ pub(crate) fn plan(
         }
         _ => return Ok(MovePlan::starting_over(settings.snapshot.mode != SnapshotMode::OnSignal)),
     };
+
     let mut plan = MovePlan::new(offset);
     let Some(offset) = &plan.offset else { return Ok(plan) };
     let to = Position::read(offset)?;
     let first = to.lanes.lowest().scn;
     let from = stored().ok();
+
+    // A released transaction that an edited offset no longer lists.
     let forgotten = from
         .iter()
         .flat_map(|it| it.base.released.iter())
@@ -114,6 +120,7 @@ pub(crate) fn plan(
     plan.effects.extend(scn.filter(|scn| first < *scn).map(|scn| {
         format!("Reading starts at SCN {first}, because redo before SCN {scn} may be undelivered.")
     }));
+
     let order = Mutex::new(RedoOrder::default());
     plan.again = RedeliveryCount::InLog(Box::new(move |record| {
         redelivery(&to, record, &mut order.lock().unwrap_or_else(PoisonError::into_inner))
@@ -127,7 +134,8 @@ fn scn_at(
     settings: &Settings,
     time_us: i64,
 ) -> Result<Scn, ConnectorError> {
-    let (mut session, scn) = session_factory::ask(sessions, settings, |it| it.scn_at(time_us))?;
+    let (mut session, scn) =
+        session_factory::with_new_session(sessions, settings, |it| it.scn_at(time_us))?;
     scn.ok_or_else(|| {
         let available = position::Available::ask(&mut *session, &settings.mining).ok();
         let oldest = available.and_then(|it| it.oldest.into_values().max());
@@ -188,13 +196,15 @@ impl RedoOrder {
             self.may_be_late = true;
             return;
         };
-        if let Some((earlier, its_scn)) = self.last.insert(thread, (address.to_owned(), scn)) {
+        if let Some((earlier, earlier_scn)) = self.last.insert(thread, (address.to_owned(), scn)) {
             let by_address = address.cmp(&earlier);
-            self.may_be_late = by_address.is_ne() && by_address == its_scn.cmp(&scn);
+            // True if the addresses and the SCNs of the two changes are in opposite order.
+            self.may_be_late = by_address.is_ne() && by_address == earlier_scn.cmp(&scn);
         }
     }
 }
 
+/// Predicts whether a delivered record is delivered again after a move to the position `to`.
 fn redelivery(to: &Position, record: DeliveredRecord<'_>, redo: &mut RedoOrder) -> Redelivery {
     let hw = record.hw;
     let thread = hw.position.split_once('/').and_then(|(thread, _)| thread.parse().ok());
@@ -205,6 +215,7 @@ fn redelivery(to: &Position, record: DeliveredRecord<'_>, redo: &mut RedoOrder) 
     };
 
     redo.note(thread, scn, record.value);
+    // Whether `to` still counts the change as acknowledged, or as before the start of capture.
     let is_covered = match lane.mark {
         Some(mark) => {
             let at = mark.commit.at;

@@ -12,7 +12,7 @@ use highwater_connector::{
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{has_reason, invalid, refused};
+use super::{invalid, refused, require_reason};
 use crate::delivery::{OpsEvent, OpsKind};
 use crate::position::{self, Position, Released, ResumePoint};
 use crate::session_factory::{self, Sessions};
@@ -42,13 +42,13 @@ impl OffsetMove {
         settings: &Settings,
         offset: Option<&SourceOffset>,
     ) -> Result<Outcome, ConnectorError> {
-        has_reason(&self.reason)?;
+        require_reason(&self.reason)?;
         let stored = Position::read(offset.ok_or_else(no_offset)?)?;
         let change = self.change(&stored)?;
-        let (_, verdict) = session_factory::ask(sessions, settings, |session| {
+        let (_, verdict) = session_factory::with_new_session(sessions, settings, |session| {
             position::check(session, &settings.mining, &change)
         })?;
-        self.judged(settings, &stored, verdict)
+        self.outcome_of_decision(settings, &stored, verdict)
     }
 
     /// Builds the offset edit that this operator action requests.
@@ -91,6 +91,7 @@ impl OffsetMove {
             })
         };
         let named: Vec<TransactionKey> = named.iter().map(key).collect::<Result<_, _>>()?;
+        // An empty list forgets all of them.
         Ok(released.iter().filter(|key| !named.is_empty() && !named.contains(key)).collect())
     }
 
@@ -98,7 +99,7 @@ impl OffsetMove {
     /// the move. Fails if the edit was rejected.
     ///
     /// The offset is written first, so that no event reports a move that did not happen.
-    pub(super) fn judged(
+    pub(super) fn outcome_of_decision(
         &self,
         settings: &Settings,
         stored: &Position,
@@ -121,10 +122,19 @@ impl OffsetMove {
             "offset": offset, "means": moved.explain(),
         });
         let stored = ActionWrite::Offset { offset, reason: self.reason.clone() };
-        Ok(Outcome { writes: vec![stored, self.trace(settings, from, to, &forgotten)], answer })
+        Ok(Outcome {
+            writes: vec![stored, self.move_event(settings, from, to, &forgotten)],
+            answer,
+        })
     }
 
-    fn trace(&self, settings: &Settings, from: Scn, to: Scn, forgotten: &[String]) -> ActionWrite {
+    fn move_event(
+        &self,
+        settings: &Settings,
+        from: Scn,
+        to: Scn,
+        forgotten: &[String],
+    ) -> ActionWrite {
         let details = vec![
             ("from_scn", from.to_string()),
             ("to_scn", to.to_string()),

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::offset_move::OffsetMove;
 use super::signal::{SNAPSHOT, Signal};
-use super::{has_reason, invalid, refused};
+use super::{invalid, refused, require_reason};
 use crate::mining::logs::survey::survey;
 use crate::mining::logs::topology::Topology;
 use crate::mining::{MiningError, MiningSettings};
@@ -20,7 +20,7 @@ use crate::snapshot::{Pending, Snapshot};
 use crate::{Code, OpenTransaction, Scn, Session};
 
 /// Maximum number of tables or transactions named in a rejection.
-const NAMED: usize = 5;
+const MAX_NAMED_ITEMS: usize = 5;
 
 /// Arguments of the `resnapshot` action.
 #[derive(Debug, Default, Deserialize)]
@@ -77,6 +77,7 @@ pub(super) fn captured(
 
 /// Returns a captured table's name as the dictionary writes it.
 pub(super) fn resolve(captured: &BTreeSet<String>, name: &str) -> Result<String, ConnectorError> {
+    // Try the exact name, then upper case, then the only captured name with that suffix.
     let upper = name.to_uppercase();
     let suffix = format!(".{}", name.to_uppercase());
     let ending: Vec<_> = captured.iter().filter(|it| it.ends_with(&suffix)).collect();
@@ -111,6 +112,7 @@ fn has_gap(
         Err(MiningError::Stop(error)) if matches!(error.code, Code::LogGap | Code::LogPurged) => {
             Ok(true)
         }
+        // `open_logs` raises `oldest` if a listed log cannot be opened, which is a gap too.
         surveyed => surveyed.map(|_| available.oldest != listed),
     }
 }
@@ -122,29 +124,29 @@ impl Resnapshot {
         settings: &Settings,
         offset: Option<&SourceOffset>,
     ) -> Result<Outcome, ConnectorError> {
-        has_reason(&self.reason)?;
+        require_reason(&self.reason)?;
         let stored = offset.map(Position::read).transpose()?;
         let ask =
             |session: &mut dyn Session| DatabaseState::ask(session, settings, stored.as_ref());
-        let (_, found) = session_factory::ask(sessions, settings, ask)?;
-        self.decide(settings, stored, &found)
+        let (_, state) = session_factory::with_new_session(sessions, settings, ask)?;
+        self.decide(settings, stored, &state)
     }
 
     fn decide(
         &self,
         settings: &Settings,
         stored: Option<Position>,
-        found: &DatabaseState,
+        state: &DatabaseState,
     ) -> Result<Outcome, ConnectorError> {
-        let tables = self.tables(found)?;
+        let tables = self.tables(state)?;
         let mut outcome = self.signal(&tables).outcome(settings)?;
-        let (Some(mut stored), Some(end)) = (stored, found.end_of_gap()) else {
+        let (Some(mut stored), Some(end)) = (stored, state.end_of_gap()) else {
             return Ok(outcome);
         };
 
-        self.is_made_up_for(end, &tables, found)?;
+        self.check_gap_is_recovered(end, &tables, state)?;
         let base = Arc::make_mut(&mut stored.base);
-        if let (Some(block), true) = (&mut base.snapshot, tables == found.captured) {
+        if let (Some(block), true) = (&mut base.snapshot, tables == state.captured) {
             // A snapshot of all tables replaces the running one.
             let mut running = Snapshot::read(Some(block))?;
             running.0.end();
@@ -158,22 +160,25 @@ impl Resnapshot {
         base.snapshot_pending = pending.write();
         let reason = self.reason.clone();
         let step = OffsetMove { scn: end.0, reason, allow_skip: true, ..OffsetMove::default() };
-        let moved =
-            step.judged(settings, &stored, judge(&step.change(&stored)?, &found.available))?;
+        let moved = step.outcome_of_decision(
+            settings,
+            &stored,
+            judge(&step.change(&stored)?, &state.available),
+        )?;
         outcome.writes.extend(moved.writes);
         outcome.answer["moved"] = moved.answer;
         Ok(outcome)
     }
 
-    fn tables(&self, found: &DatabaseState) -> Result<BTreeSet<String>, ConnectorError> {
+    fn tables(&self, state: &DatabaseState) -> Result<BTreeSet<String>, ConnectorError> {
         match self.all {
-            true if found.captured.is_empty() => Err(invalid(
+            true if state.captured.is_empty() => Err(invalid(
                 "the connector does not capture any tables",
                 "check cdc.tables.include, which is matched against PDB.OWNER.TABLE, or OWNER.TABLE without \
                  containers",
             )),
-            true => Ok(found.captured.clone()),
-            false => self.tables.iter().map(|name| resolve(&found.captured, name.trim())).collect(),
+            true => Ok(state.captured.clone()),
+            false => self.tables.iter().map(|name| resolve(&state.captured, name.trim())).collect(),
         }
     }
 
@@ -188,17 +193,17 @@ impl Resnapshot {
     ///
     /// The snapshot does not recover changes to other captured tables, or changes of transactions
     /// that are still open.
-    fn is_made_up_for(
+    fn check_gap_is_recovered(
         &self,
         end: Scn,
         tables: &BTreeSet<String>,
-        found: &DatabaseState,
+        state: &DatabaseState,
     ) -> Result<(), ConnectorError> {
-        let open = found.open.iter().filter(|open| open.start < end).map(|open| open.key);
+        let open = state.open.iter().filter(|open| open.start < end).map(|open| open.key);
         let losses = [
-            some(found.captured.difference(tables))
+            summarize_list(state.captured.difference(tables))
                 .map(|them| format!("tables that were not requested ({them})")),
-            some(open).map(|them| format!("transactions that are still open ({them})")),
+            summarize_list(open).map(|them| format!("transactions that are still open ({them})")),
         ];
         let losses: Vec<String> = losses.into_iter().flatten().collect();
         if losses.is_empty() || self.allow_skip {
@@ -218,9 +223,9 @@ impl Resnapshot {
 }
 
 /// Lists the first few items and the number of further ones. Returns `None` if there are no items.
-fn some(items: impl Iterator<Item = impl ToString>) -> Option<String> {
+fn summarize_list(items: impl Iterator<Item = impl ToString>) -> Option<String> {
     let mut items = items.map(|item| item.to_string());
-    let named = items.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");
+    let named = items.by_ref().take(MAX_NAMED_ITEMS).collect::<Vec<_>>().join(", ");
     match items.count() {
         0 => Some(named).filter(|named| !named.is_empty()),
         more => Some(format!("{named} and {more} more")),

@@ -19,7 +19,7 @@ const TYPES: [&str; 6] =
 
 /// Fails if the task would ignore a signal: in `snapshot_only` mode, or before the first offset is
 /// stored. An operator relies on a requested snapshot, so it must not be dropped silently.
-pub(super) fn would_be_read(
+pub(super) fn check_signals_are_read(
     settings: &Settings,
     offset: Option<&SourceOffset>,
 ) -> Result<(), ConnectorError> {

@@ -44,7 +44,9 @@ impl SnapshotAction {
             )
         })?;
         let (mut session, captured) =
-            session_factory::ask(sessions, settings, |session| captured(session, settings))?;
+            session_factory::with_new_session(sessions, settings, |session| {
+                captured(session, settings)
+            })?;
         let tables = self.tables.iter().map(|name| resolve(&captured, name.trim()));
         let tables = Vec::from_iter(tables.collect::<Result<BTreeSet<_>, _>>()?);
         if let Some(condition) = &self.condition {

@@ -43,12 +43,14 @@ impl FormerMark {
     }
 
     fn covers(&self, commit: &CommitPoint) -> bool {
-        let own =
+        let marked_address =
             self.address.as_ref().and_then(|(rs_id, ssn)| RedoAddress::parse(rs_id, *ssn).ok()?);
 
-        match commit.at.address.zip(own) {
+        match commit.at.address.zip(marked_address) {
             _ if commit.at.thread.0 != self.thread => false,
-            Some((address, own)) => address < own || address == own && self.is_whole,
+            Some((address, marked_address)) => {
+                address < marked_address || address == marked_address && self.is_whole
+            }
             None => commit.at.scn.0 < self.scn,
         }
     }
@@ -57,7 +59,7 @@ impl FormerMark {
 impl DeliveryStart {
     pub(super) fn read(fields: Fields<'_>) -> Result<Option<Self>, OracleError> {
         let read = fields.block(FIELD)?.map(|block| serde_json::from_value(block.into()));
-        read.transpose().map_err(|_| fields.wrong(FIELD, "the value that a move has stored"))
+        read.transpose().map_err(|_| fields.invalid(FIELD, "the value that a move has stored"))
     }
 
     pub(super) fn skips(&self, commit: &CommitPoint) -> bool {
@@ -82,6 +84,7 @@ impl Position {
 
         let resume = self.lanes.lowest().scn;
         let is_unmoved = self.lanes == current.lanes;
+        // A stored start stays valid unless the edit sets another resume SCN.
         let given = self.delivery_start().filter(|it| is_unmoved || it.mined_from == resume.0);
         Some(given.map_or(resume, |it| Scn(it.scn)))
     }
@@ -101,6 +104,7 @@ impl Position {
             is_needed.then_some(DeliveryStart { scn: scn.0, mined_from, acknowledged });
     }
 
+    /// Returns each thread's last acknowledged commit, or else its last one before an earlier move.
     fn former_marks(&self) -> Vec<FormerMark> {
         let mut marks =
             Vec::from_iter(self.lanes.iter().filter_map(|it| it.mark).map(FormerMark::of));

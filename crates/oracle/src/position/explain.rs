@@ -11,14 +11,14 @@ impl Position {
     pub fn explain(&self) -> Vec<String> {
         let mut said = vec![self.last_commit()];
         for lane in self.lanes.iter() {
-            said.push(reading(lane));
+            said.push(resume_sentence(lane));
             said.extend(lane.mark.as_ref().map(|mark| skipped(lane, mark)));
         }
         said.extend(self.floor().map(floor));
         said.extend(self.delivery_start().map(|start| format!("Commits from SCN {} on are delivered again; earlier acknowledged ones are skipped.", start.scn)));
         said.extend(self.journaled());
         said.extend(self.released());
-        said.extend(self.rest());
+        said.extend(self.other_fields());
         said
     }
 
@@ -27,11 +27,11 @@ impl Position {
         else {
             return "No commit has been acknowledged yet.".to_owned();
         };
-        let where_ = at.address.map(|address| format!(", {address}")).unwrap_or_default();
+        let address_text = at.address.map(|address| format!(", {address}")).unwrap_or_default();
         format!(
-            "The last acknowledged commit is transaction {key} at SCN {}{where_}; {} safe.",
+            "The last acknowledged commit is transaction {key} at SCN {}{address_text}; {} safe.",
             at.scn,
-            safe(*acknowledged)
+            acknowledged_phrase(*acknowledged)
         )
     }
 
@@ -56,10 +56,10 @@ impl Position {
         })
     }
 
-    fn rest(&self) -> Vec<String> {
+    fn other_fields(&self) -> Vec<String> {
         let base = &self.base;
         let identity = base.identity;
-        let mut said = vec![
+        let mut sentences = vec![
             format!(
                 "The journal is at generation {}; records of later generations were never acknowledged.",
                 base.journal_generation
@@ -70,34 +70,34 @@ impl Position {
             ),
         ];
         let snapshot = Snapshot::read(base.snapshot.as_deref());
-        said.extend(snapshot.map_or_else(|error| Some(error.to_string()), |it| it.explain()));
-        said.extend(base.signal_offset.map(|offset| {
+        sentences.extend(snapshot.map_or_else(|error| Some(error.to_string()), |it| it.explain()));
+        sentences.extend(base.signal_offset.map(|offset| {
             format!("Signals up to offset {offset} of the signal topic have been processed.")
         }));
-        said.extend(
+        sentences.extend(
             base.snapshot_pending
                 .as_ref()
                 .map(|tables| format!("These tables are waiting for a snapshot: {tables}.")),
         );
-        said.extend(base.skipped_from.map(|scn| {
+        sentences.extend(base.skipped_from.map(|scn| {
             format!("Changes from SCN {scn} were skipped; the next start reports the gap.")
         }));
-        said.extend((!base.extras.is_empty()).then(|| {
+        sentences.extend((!base.extras.is_empty()).then(|| {
             let fields: Vec<&str> = base.extras.keys().map(String::as_str).collect();
             format!("Fields unknown to this release are preserved: {}.", fields.join(", "))
         }));
-        said
+        sentences
     }
 }
 
-fn of_thread(lane: &Lane) -> String {
+fn thread_phrase(lane: &Lane) -> String {
     match lane.thread {
         Lanes::UNNAMED => "the redo thread".to_owned(),
         thread => format!("redo thread {thread}"),
     }
 }
 
-fn safe(acknowledged: Acknowledged) -> String {
+fn acknowledged_phrase(acknowledged: Acknowledged) -> String {
     match acknowledged {
         Acknowledged::First { changes, of: None } => format!("the first {changes} changes are"),
         Acknowledged::First { changes, of: Some(of) } if changes < of => {
@@ -109,8 +109,8 @@ fn safe(acknowledged: Acknowledged) -> String {
     }
 }
 
-fn reading(lane: &Lane) -> String {
-    let thread = of_thread(lane);
+fn resume_sentence(lane: &Lane) -> String {
+    let thread = thread_phrase(lane);
     match lane.resume {
         ResumePoint { scn, address: Some(address) } => format!(
             "After a restart, {thread} is read from address {address}, inclusive; SCN {scn} is used to find \
@@ -124,16 +124,16 @@ fn reading(lane: &Lane) -> String {
 
 fn skipped(lane: &Lane, mark: &CommitMark) -> String {
     let CommitMark { commit, acknowledged } = mark;
-    let rest = match acknowledged {
+    let ending = match acknowledged {
         Acknowledged::First { changes, .. } if !acknowledged.is_all() => {
             format!("along with the first {changes} changes of that transaction")
         }
         _ => "along with that transaction".to_owned(),
     };
     format!(
-        "Commits that {} wrote before transaction {} (SCN {}) are skipped, {rest}. All later commits are \
+        "Commits that {} wrote before transaction {} (SCN {}) are skipped, {ending}. All later commits are \
          delivered, even those with a lower SCN.",
-        of_thread(lane),
+        thread_phrase(lane),
         commit.key,
         commit.at.scn
     )

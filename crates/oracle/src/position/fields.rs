@@ -26,7 +26,7 @@ impl<'a> Fields<'a> {
         };
         match number.and_then(|number| u64::try_from(number).ok()) {
             Some(number) => Ok(Some(number)),
-            None => Err(self.wrong(field, "a non-negative integer")),
+            None => Err(self.invalid(field, "a non-negative integer")),
         }
     }
 
@@ -37,13 +37,13 @@ impl<'a> Fields<'a> {
     pub(super) fn thread(self, field: &str) -> Result<Option<RedoThread>, OracleError> {
         let Some(number) = self.number(field)? else { return Ok(None) };
         let thread =
-            u32::try_from(number).map_err(|_| self.wrong(field, "a redo thread number"))?;
+            u32::try_from(number).map_err(|_| self.invalid(field, "a redo thread number"))?;
         Ok(Some(RedoThread(thread)))
     }
 
     pub(super) fn text(self, field: &str) -> Result<Option<&'a str>, OracleError> {
         let Some(value) = self.value(field) else { return Ok(None) };
-        value.as_str().map(Some).ok_or_else(|| self.wrong(field, "text"))
+        value.as_str().map(Some).ok_or_else(|| self.invalid(field, "text"))
     }
 
     pub(super) fn address(
@@ -54,7 +54,7 @@ impl<'a> Fields<'a> {
         let Some(text) = self.text(rs_id)? else { return Ok(None) };
         let ssn = self.number(ssn)?.unwrap_or(0);
         RedoAddress::parse(text, ssn)
-            .map_err(|_| self.wrong(rs_id, "a redo byte address such as 0x00002a.00001f40.0010"))
+            .map_err(|_| self.invalid(rs_id, "a redo byte address such as 0x00002a.00001f40.0010"))
     }
 
     pub(super) fn key(self, field: &str) -> Result<Option<TransactionKey>, OracleError> {
@@ -71,9 +71,11 @@ impl<'a> Fields<'a> {
             Some(Value::String(text)) => text.split(',').collect(),
             Some(Value::Array(list)) => list
                 .iter()
-                .map(|key| key.as_str().ok_or_else(|| self.wrong(field, "a list of transactions")))
+                .map(|key| {
+                    key.as_str().ok_or_else(|| self.invalid(field, "a list of transactions"))
+                })
                 .collect::<Result<_, _>>()?,
-            Some(_) => return Err(self.wrong(field, "a comma-separated list of transactions")),
+            Some(_) => return Err(self.invalid(field, "a comma-separated list of transactions")),
         };
         let given = texts.into_iter().filter(|text| !text.trim().is_empty());
         given.map(|text| self.parsed(field, text)).collect()
@@ -96,11 +98,11 @@ impl<'a> Fields<'a> {
     }
 
     fn parsed<T: FromStr>(self, field: &str, text: &str) -> Result<T, OracleError> {
-        text.trim().parse().map_err(|_| self.wrong(field, "a transaction ID such as 3:5.12.614"))
+        text.trim().parse().map_err(|_| self.invalid(field, "a transaction ID such as 3:5.12.614"))
     }
 
     /// Returns the error for an invalid field. `right` describes the expected value.
-    pub(super) fn wrong(self, field: &str, right: &str) -> OracleError {
+    pub(super) fn invalid(self, field: &str, right: &str) -> OracleError {
         let value = self.0.get(field).map(Value::to_string).unwrap_or_default();
         let value: String = value.chars().take(64).collect();
         damaged(format!("field {field} of the offset is {value}, which is not {right}"))

@@ -28,7 +28,7 @@ pub(super) fn write(journaled: &Journaled) -> String {
 pub(super) fn read(fields: Fields<'_>) -> Result<Journaled, OracleError> {
     let entries = fields.text(FIELD)?.unwrap_or_default().split_terminator(',');
     let read: Option<Journaled> = entries.map(entry).collect();
-    read.ok_or_else(|| fields.wrong(FIELD, "a list of XID/THREAD/SCN/RS_ID/SSN"))
+    read.ok_or_else(|| fields.invalid(FIELD, "a list of XID/THREAD/SCN/RS_ID/SSN"))
 }
 
 fn entry(text: &str) -> Option<(TransactionKey, RedoPoint)> {
@@ -85,5 +85,5 @@ pub(super) fn read_chunks(
     };
     let entries = fields.text(CHUNKS_FIELD)?.unwrap_or_default().split_terminator(',');
     let read: Option<_> = entries.map(entry).collect();
-    read.ok_or_else(|| fields.wrong(CHUNKS_FIELD, "a list of XID/COUNT"))
+    read.ok_or_else(|| fields.invalid(CHUNKS_FIELD, "a list of XID/COUNT"))
 }

@@ -140,6 +140,7 @@ impl Lanes {
         };
         let mut captured = threads.iter().copied();
         match (captured.next(), captured.next()) {
+            // One thread is captured, and the position is that thread's or names none.
             (Some(thread), None) if [thread, Self::UNNAMED].contains(&lane.thread) => {
                 lane.thread = thread;
                 lane.mark.iter_mut().for_each(|mark| mark.commit.at.thread = thread);

@@ -24,13 +24,13 @@ pub(super) fn verdict(
     may_advance: bool,
     available: &Available,
 ) -> OffsetDecision {
-    match checked(change, may_advance, available) {
+    match validate_edit(change, may_advance, available) {
         Ok(position) => OffsetDecision::Accepted(position.map(|position| position.write())),
         Err((what, remedy)) => OffsetDecision::Refused { what, remedy },
     }
 }
 
-fn checked(
+fn validate_edit(
     change: &OffsetChange,
     may_advance: bool,
     available: &Available,
@@ -39,19 +39,20 @@ fn checked(
     // Only Kafka Connect's plain PATCH advances without consent. Like an offset for a connector
     // that has none, it may come from another connector, whose fields must survive.
     let is_takeover = change.current.is_none() || may_advance && !change.allow_skip;
-    known_fields(edited, change, is_takeover)?;
+    check_known_fields(edited, change, is_takeover)?;
     // An unreadable stored offset must not prevent its replacement.
     let current = change.current.as_ref().and_then(|offset| Position::read(offset).ok());
     let edited = &with_journal(&without_stale_address(edited, change), current.as_ref());
     let mut wanted = Position::read(edited)
         .map_err(|error| (error.what, "correct the edited offset".to_owned()))?;
-    same_database(&wanted, current.as_ref(), available)?;
-    is_reached(&wanted, available)?;
+
+    check_same_database(&wanted, current.as_ref(), available)?;
+    check_scn_reached(&wanted, available)?;
     if let Some(current) = &current {
-        kept(&wanted, current, change.allow_skip)?;
-        address_moves_too(&wanted, current)?;
-        marks(edited, &wanted, current, change.allow_skip)?;
-        let is_forward = forward(&wanted, current, may_advance)?;
+        check_fields_kept(&wanted, current, change.allow_skip)?;
+        check_address_moves_too(&wanted, current)?;
+        check_commit_marks(edited, &wanted, current, change.allow_skip)?;
+        let is_forward = check_forward_move(&wanted, current, may_advance)?;
         let requested_start = wanted.requested_start(current);
         note_gap(&mut wanted, current, is_forward);
         if is_forward {
@@ -74,34 +75,34 @@ fn checked(
         }
 
         // An earlier position needs fewer chunks. The next start counts them again.
-        let kept = (wanted.cursor() == current.cursor()).then(|| current.base.chunks.clone());
+        let chunks = (wanted.cursor() == current.cursor()).then(|| current.base.chunks.clone());
         let base = Arc::make_mut(&mut wanted.base);
-        base.chunks = kept.unwrap_or_default();
+        base.chunks = chunks.unwrap_or_default();
         // An edit that omits this field must not reveal a hidden column (rule R10).
         base.renamed_columns.clone_from(&current.base.renamed_columns);
         base.renamed_tables.clone_from(&current.base.renamed_tables);
     } else if change.current.is_none() {
         wanted.mark_as_imported();
     }
-    redo_is_there(&wanted, current.as_ref(), available)?;
+    check_redo_available(&wanted, current.as_ref(), available)?;
     Ok(Some(wanted))
 }
 
 /// Rejects a new field that this release does not know. In a takeover, only a name that resembles a
 /// known one is rejected, because the edit that it was meant to make would have no effect.
-fn known_fields(
+fn check_known_fields(
     edited: &SourceOffset,
     change: &OffsetChange,
     is_takeover: bool,
 ) -> Result<(), Refusal> {
-    let mut checked = edited.clone();
+    let mut candidates = edited.clone();
     if is_takeover {
         // Each name is compared alone, because `nearest` suggests nothing if two are equally near.
         let is_near =
             |field: &str| all_fields().any(|it| nearest(field, [it].into_iter()).is_some());
-        checked.0.retain(|field, _| is_near(field));
+        candidates.0.retain(|field, _| is_near(field));
     }
-    match checked.stray_field(&Vec::from_iter(all_fields()), change.current.as_ref()) {
+    match candidates.stray_field(&Vec::from_iter(all_fields()), change.current.as_ref()) {
         Some(stray) => refuse(stray, "correct the name of the field, or remove it"),
         None => Ok(()),
     }
@@ -149,7 +150,7 @@ fn refuse<T>(what: impl Into<String>, remedy: impl Into<String>) -> Result<T, Re
 
 /// Checks that an edited offset names the same database and incarnation as the connected database.
 /// Also compares it with the stored offset, if that is readable.
-fn same_database(
+fn check_same_database(
     wanted: &Position,
     current: Option<&Position>,
     available: &Available,
@@ -175,7 +176,11 @@ fn same_database(
 
 /// Rejects an edit that removes the `threads` field. Unless `allow_skip` is set, also rejects one
 /// that removes a transaction from `released_xids`.
-fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), Refusal> {
+fn check_fields_kept(
+    wanted: &Position,
+    current: &Position,
+    allow_skip: bool,
+) -> Result<(), Refusal> {
     if current.lanes.are_several() && !wanted.lanes.are_several() {
         return refuse(
             "the threads field was removed, but it holds the position of each redo thread",
@@ -200,11 +205,11 @@ fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), R
 
 /// Rejects a changed SCN with an unchanged address. The address determines where reading resumes,
 /// so the edit would have no effect.
-fn address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusal> {
+fn check_address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusal> {
     let wanted = wanted.lanes.lowest();
     let current = current.lanes.lowest();
-    let is_left = wanted.address.is_some() && wanted.address == current.address;
-    if wanted.scn == current.scn || !is_left {
+    let is_address_unchanged = wanted.address.is_some() && wanted.address == current.address;
+    if wanted.scn == current.scn || !is_address_unchanged {
         return Ok(());
     }
     refuse(
@@ -219,22 +224,22 @@ fn address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusa
 
 /// Checks that an edit leaves the last commit fields unchanged or removes them all. Setting them is
 /// not allowed, because everything before that commit would be skipped.
-fn marks(
+fn check_commit_marks(
     edited: &SourceOffset,
     wanted: &Position,
     current: &Position,
     allow_skip: bool,
 ) -> Result<(), Refusal> {
-    let all_five = "remove last_commit_scn, last_commit_xid, last_commit_thread, last_commit_rs_id and \
+    let remedy = "remove last_commit_scn, last_commit_xid, last_commit_thread, last_commit_rs_id and \
          last_commit_ssn, and set event_index=0; or keep their stored values";
-    let is_there = |field: &&str| edited.0.get(*field).is_some_and(|value| !value.is_null());
+    let is_set = |field: &&str| edited.0.get(*field).is_some_and(|value| !value.is_null());
     if wanted.lanes.last().is_none() {
-        let left =
+        let other_fields =
             ["last_commit_scn", "last_commit_rs_id", "last_commit_ssn", "last_commit_thread"];
-        return match left.iter().find(|field| is_there(field)) {
+        return match other_fields.iter().find(|field| is_set(field)) {
             None => Ok(()),
             Some(field) => {
-                refuse(format!("last_commit_xid is missing, but {field} is set"), all_five)
+                refuse(format!("last_commit_xid is missing, but {field} is set"), remedy)
             }
         };
     }
@@ -247,14 +252,18 @@ fn marks(
                  that commit would never be delivered",
                 lane.thread
             );
-            return refuse(what, all_five);
+            return refuse(what, remedy);
         }
     }
-    counted(wanted, current, allow_skip)
+    check_event_index(wanted, current, allow_skip)
 }
 
 /// Rejects a raised `event_index` unless `allow_skip` is set.
-fn counted(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), Refusal> {
+fn check_event_index(
+    wanted: &Position,
+    current: &Position,
+    allow_skip: bool,
+) -> Result<(), Refusal> {
     let changes =
         |position: &Position| position.lanes.last().map_or(0, |mark| mark.acknowledged.changes());
     let wanted = changes(wanted);
@@ -272,10 +281,14 @@ fn counted(wanted: &Position, current: &Position, allow_skip: bool) -> Result<()
 }
 
 /// Returns true if the edit skips redo. Rejects such an edit unless `allow_skip` is set.
-fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bool, Refusal> {
+fn check_forward_move(
+    wanted: &Position,
+    current: &Position,
+    allow_skip: bool,
+) -> Result<bool, Refusal> {
     let moved = wanted.lanes.iter().find_map(|lane| {
         let from = resume_of(current, lane.thread);
-        lies_after(from, lane.resume).then_some((lane, from))
+        is_later(from, lane.resume).then_some((lane, from))
     });
     match moved {
         Some((lane, from)) if !allow_skip => refuse(
@@ -318,14 +331,15 @@ fn resume_of(position: &Position, thread: RedoThread) -> ResumePoint {
     position.lanes.get(thread).map_or_else(|| position.lanes.unlisted(), |lane| lane.resume)
 }
 
-fn lies_after(from: ResumePoint, wanted: ResumePoint) -> bool {
+fn is_later(from: ResumePoint, wanted: ResumePoint) -> bool {
     match (from.address, wanted.address) {
         (Some(from), Some(wanted)) => wanted > from,
         _ => wanted.scn > from.scn,
     }
 }
 
-fn is_reached(wanted: &Position, available: &Available) -> Result<(), Refusal> {
+/// Rejects a resume SCN that the database has not reached.
+fn check_scn_reached(wanted: &Position, available: &Available) -> Result<(), Refusal> {
     let highest = wanted.lanes.iter().map(|lane| lane.resume.scn).max().unwrap_or_default();
     if highest > available.current {
         let now = available.current;
@@ -337,7 +351,8 @@ fn is_reached(wanted: &Position, available: &Available) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn redo_is_there(
+/// Rejects an edit that moves a thread to redo that is no longer available.
+fn check_redo_available(
     wanted: &Position,
     current: Option<&Position>,
     available: &Available,

@@ -72,6 +72,7 @@ impl Progress {
         }
 
         let floor = self.position.floor().map(|floor| floor.scn);
+        // Only with several threads can a new commit lie before its thread's resume point.
         let is_checked = self.position.lanes.are_several();
         let resumed = self.acknowledged.get(commit.at.thread).filter(|_| is_checked);
         skip::rule(commit, size, lane, floor, resumed.map(|lane| lane.resume))
@@ -143,10 +144,12 @@ impl Progress {
         // A row without an address never becomes the point to resume from.
         let is_addressed = rule!("zero_address.resume", commit.at.address.is_some() => true);
         let read = if is_addressed { commit.at.into() } else { before };
+
+        // `inside` is the resume point for a restart in the middle of this transaction.
         let mut inside = read;
         if let Some(lane) = self.position.lanes.get_mut(thread) {
             let applied = self.applied.get(&thread).copied().max(before.address);
-            let marked = placed(commit, applied, lane.mark.as_ref());
+            let marked = with_address(commit, applied, lane.mark.as_ref());
             lane.resume = lane.resume.advanced_to(resume(read, open, thread));
             inside = rule!("resume.inside", first => None)
                 .map_or(lane.resume, |first| lane.resume.with_open(first.into()));
@@ -257,7 +260,7 @@ impl Progress {
 
 /// Returns the commit with a redo address. If the COMMIT row has no address, the address of the
 /// preceding row is used.
-fn placed(
+fn with_address(
     mut commit: CommitPoint,
     applied: Option<RedoAddress>,
     last: Option<&CommitMark>,

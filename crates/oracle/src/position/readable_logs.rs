@@ -63,7 +63,7 @@ impl Available {
             let own = listed.iter().filter(|log| log.thread == *thread);
             let logs = archived(own, from.max(*oldest));
             let mut opens = |logs: &[RedoLog]| opens(session, logs, from, is_range_mode);
-            *oldest = last_lost(&logs, &mut opens)?.map_or(*oldest, |lost| lost.next);
+            *oldest = last_unreadable(&logs, &mut opens)?.map_or(*oldest, |lost| lost.next);
         }
         Ok(())
     }
@@ -81,23 +81,24 @@ fn archived<'a>(logs: impl Iterator<Item = &'a RedoLog>, from: Scn) -> Vec<RedoL
 
 /// Finds the last log that cannot be opened, by bisection. If all logs open, LogMiner is started
 /// only once.
-fn last_lost<'a>(
+fn last_unreadable<'a>(
     logs: &'a [RedoLog],
-    opens: &mut dyn FnMut(&[RedoLog]) -> Result<bool, SessionError>,
+    can_open: &mut dyn FnMut(&[RedoLog]) -> Result<bool, SessionError>,
 ) -> Result<Option<&'a RedoLog>, SessionError> {
-    if opens(logs)? {
+    if can_open(logs)? {
         return Ok(None);
     }
     if let [lost] = logs {
         return Ok(Some(lost));
     }
     let (earlier, later) = logs.split_at(logs.len() / 2);
-    match last_lost(later, opens)? {
-        None => last_lost(earlier, opens),
+    match last_unreadable(later, can_open)? {
+        None => last_unreadable(earlier, can_open),
         lost => Ok(lost),
     }
 }
 
+/// Returns true if LogMiner can open all of `logs`.
 fn opens(
     session: &mut dyn Session,
     logs: &[RedoLog],

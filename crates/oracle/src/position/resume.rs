@@ -45,12 +45,12 @@ impl ResumePoint {
     /// address finds redo that reaches the log late.
     #[must_use]
     pub(super) fn advanced_to(self, next: Self) -> Self {
-        let is_behind = match (self.address, next.address) {
+        let is_backwards = match (self.address, next.address) {
             (Some(address), Some(next)) => next < address,
             (None, None) => next.scn < self.scn,
             (address, _) => address.is_some(),
         };
-        if rule!("resume.never_back", is_behind => false) { self } else { next }
+        if rule!("resume.never_back", is_backwards => false) { self } else { next }
     }
 
     /// Returns true if this point is after the row: by address if both have one, and otherwise by

@@ -32,6 +32,7 @@ impl Position {
     /// transactions to its own journal. Such an offset does not list those transactions.
     pub(crate) fn may_rely_on_foreign_journal(&self) -> bool {
         let is_unmoved = |lane: &Lane| lane.mark.is_none() && lane.resume.address.is_none();
+        // The offset of a connector's very first start cannot have moved past any change.
         let is_first = self.base.journal_generation == 1 && self.lanes.iter().all(is_unmoved);
         self.base.journal_generation > 0 && self.base.journaled.is_empty() && !is_first
     }
@@ -180,6 +181,7 @@ pub(crate) fn rewind(
     let highest = position.lanes.iter().map(|lane| lane.resume.scn).max().unwrap_or(lowest);
     let mut scan = TransactionScan { session, settings, topology: &topology };
 
+    // Scan forward for the transactions that were open at the position and have ended since.
     let mut found =
         OpenAtPosition { position, started: BTreeMap::new(), committed: BTreeMap::new() };
     let mut passed = position.clone();
@@ -194,6 +196,7 @@ pub(crate) fn rewind(
     let still_open = listed.iter().filter(|open| open.start <= highest);
     starts.extend(still_open.map(|open| (open.key, Some(open.start))));
 
+    // Scan backward for their START rows, until every start is known and has been passed.
     let oldest = available.oldest.values().max().copied().unwrap_or(lowest).min(lowest);
     for window in windows(&available, oldest, lowest).into_iter().rev() {
         if starts.values().all(|start| start.is_some_and(|scn| scn >= window.end)) {
@@ -222,8 +225,9 @@ pub(crate) fn rewind(
 /// Splits a range of SCNs at each log switch, so that no query reads much redo.
 fn windows(available: &Available, from: Scn, until: Scn) -> Vec<Range<Scn>> {
     let switches = available.log_starts.values().copied().filter(|scn| from < *scn && *scn < until);
-    let edges = Vec::from_iter(switches.chain([from, until.max(from)]).collect::<BTreeSet<_>>());
-    edges.iter().zip(edges.iter().skip(1)).map(|(start, end)| *start..*end).collect()
+    let boundaries =
+        Vec::from_iter(switches.chain([from, until.max(from)]).collect::<BTreeSet<_>>());
+    boundaries.iter().zip(boundaries.iter().skip(1)).map(|(start, end)| *start..*end).collect()
 }
 
 fn incomplete(cause: &str) -> OracleError {

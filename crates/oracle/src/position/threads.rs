@@ -64,12 +64,13 @@ pub(super) fn lanes(fields: Fields<'_>, flat: Lane, generation: u64) -> Result<L
         return Ok(Lanes::one(flat));
     };
     if fields.number(GENERATION)? == Some(generation) {
-        return edited(flat, stored);
+        return apply_edits(flat, stored);
     }
     if rule!("threads.old_block", !agrees(&flat, &stored) => false) {
         return Ok(Lanes::one(flat));
     }
-    edited(Lane { resume: stored.lowest(), ..flat }, stored)
+    // An older release wrote the offset, but did not advance it, so `threads` is still current.
+    apply_edits(Lane { resume: stored.lowest(), ..flat }, stored)
 }
 
 fn read(fields: Fields<'_>) -> Result<Option<Lanes>, OracleError> {
@@ -79,8 +80,8 @@ fn read(fields: Fields<'_>) -> Result<Option<Lanes>, OracleError> {
 }
 
 fn read_lane(thread: &str, lane: &Value) -> Result<Lane, OracleError> {
-    let number = thread.parse().map_err(|_| wrong(thread, "is not a redo thread number"))?;
-    let fields = Fields(lane.as_object().ok_or_else(|| wrong(thread, "is not an object"))?);
+    let number = thread.parse().map_err(|_| invalid(thread, "is not a redo thread number"))?;
+    let fields = Fields(lane.as_object().ok_or_else(|| invalid(thread, "is not an object"))?);
     let scn = fields.scn("commit_scn")?;
     let mark = match (scn, fields.key("commit_xid")?) {
         (None, None) => None,
@@ -90,7 +91,7 @@ fn read_lane(thread: &str, lane: &Value) -> Result<Lane, OracleError> {
             let commit = CommitPoint { key, at };
             Some(CommitMark { commit, acknowledged: acknowledged(fields)? })
         }
-        _ => return Err(wrong(thread, "must have both commit_scn and commit_xid, or neither")),
+        _ => return Err(invalid(thread, "must have both commit_scn and commit_xid, or neither")),
     };
     Ok(Lane { thread: RedoThread(number), resume: resume(fields)?, mark })
 }
@@ -102,21 +103,21 @@ fn acknowledged(fields: Fields<'_>) -> Result<Acknowledged, OracleError> {
     })
 }
 
-fn wrong(thread: &str, what: &str) -> OracleError {
+fn invalid(thread: &str, what: &str) -> OracleError {
     let thread: String = thread.chars().take(16).collect();
     damaged(format!("entry {thread} of field {BLOCK} of the offset {what}"))
 }
 
 /// Returns true if the `threads` field is consistent with the top-level fields.
 fn agrees(flat: &Lane, stored: &Lanes) -> bool {
-    let marks = match &flat.mark {
+    let marks_agree = match &flat.mark {
         None => stored.iter().all(|lane| lane.mark.is_none()),
-        Some(mark) => holds(stored, &mark.commit),
+        Some(mark) => has_last_commit(stored, &mark.commit),
     };
-    stored.lowest().scn == flat.resume.scn && marks
+    stored.lowest().scn == flat.resume.scn && marks_agree
 }
 
-fn holds(stored: &Lanes, commit: &CommitPoint) -> bool {
+fn has_last_commit(stored: &Lanes, commit: &CommitPoint) -> bool {
     let mark = stored.get(commit.at.thread).and_then(|lane| lane.mark.as_ref());
     mark.is_some_and(|mark| (mark.commit.key, mark.commit.at.scn) == (commit.key, commit.at.scn))
 }
@@ -126,7 +127,7 @@ fn holds(stored: &Lanes, commit: &CommitPoint) -> bool {
 /// An SCN without a redo address becomes every thread's resume point. Removing the last commit
 /// removes it in every thread. The number of acknowledged changes in the last commit always comes
 /// from the top-level fields.
-fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
+fn apply_edits(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
     if flat.resume != stored.lowest() {
         resume_all(flat.resume, &mut stored)?;
     }
@@ -135,7 +136,7 @@ fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
         return Ok(stored);
     };
 
-    if !holds(&stored, &mark.commit) {
+    if !has_last_commit(&stored, &mark.commit) {
         return Err(damaged(format!(
             "last_commit_xid {} at SCN {} is not the last acknowledged commit of redo thread {}; the five \
              last_commit fields can be removed together, but cannot be set",

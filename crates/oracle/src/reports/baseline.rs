@@ -29,6 +29,8 @@ pub(super) async fn report(
         ..SourceTables::default()
     };
     let Some(stored) = offset.map(Position::read).transpose()? else { return Ok(report) };
+
+    // The tables of the baseline and repair signals that the task has not handled yet.
     let mut requested = BTreeSet::new();
     let mut take_signal = |record: OwnRecord| {
         if stored.base.signal_offset < Some(record.offset.unsigned_abs())
@@ -42,6 +44,7 @@ pub(super) async fn report(
         }
     };
     topics.read(&settings.topics.signals, &mut take_signal).await?;
+
     let Snapshot(progress) = Snapshot::read(stored.base.snapshot.as_deref())?;
     let Pending(pending) = Pending::read(stored.base.snapshot_pending.as_deref());
     // The engine runs one snapshot at a time, and rejects a baseline meanwhile.
@@ -65,6 +68,7 @@ pub(super) async fn report(
             ReadState::Idle
         }
     };
+
     let tables = captured(settings, topics).await?;
     report.has_pending_signals = !requested.is_empty();
     // The first offset is stored before the tables are described.

@@ -26,8 +26,8 @@ pub(super) struct Inspection {
     pub(super) damage: Option<OracleError>,
 }
 
-/// An error that ends the reading of the journal.
-enum Fault {
+/// An error that ends the reading of the journal: the topic is unreadable, or its content is corrupt.
+enum InspectionError {
     Log(ConnectorError),
     Damage(OracleError),
 }
@@ -45,11 +45,11 @@ impl Inspection {
         // Without a stored offset, use a first start's position, under which no chunk is valid.
         let start = ResumePoint { scn: Scn(0), address: None };
         let first = Position::first(Identity::default(), start, None, &[].into());
-        let mut found = Self::default();
-        match found.load(settings, stored.unwrap_or(&first), topics).await {
-            Ok(()) => Ok(found),
-            Err(Fault::Damage(damage)) => Ok(Self { damage: Some(damage), ..found }),
-            Err(Fault::Log(error)) => Err(error),
+        let mut inspection = Self::default();
+        match inspection.load(settings, stored.unwrap_or(&first), topics).await {
+            Ok(()) => Ok(inspection),
+            Err(InspectionError::Damage(damage)) => Ok(Self { damage: Some(damage), ..inspection }),
+            Err(InspectionError::Log(error)) => Err(error),
         }
     }
 
@@ -58,25 +58,26 @@ impl Inspection {
         settings: &Settings,
         stored: &Position,
         topics: &dyn SideTopics,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), InspectionError> {
         let topic = &settings.topics.journal;
         let mut index = JournalIndex::new(&settings.journal.server);
-        each(topics, topic, |place, record| {
+        each(topics, topic, |offset, record| {
             self.records += 1;
             self.bytes += record.value.as_ref().map_or(0, Vec::len) as u64;
-            index.add(place, record)
+            index.add(offset, record)
         })
         .await?;
-        let mut plan = index.plan(stored, Instant::now()).map_err(Fault::Damage)?;
+        let mut plan = index.plan(stored, Instant::now()).map_err(InspectionError::Damage)?;
         (self.stale, self.returning) = (plan.stale(), plan.returning());
         self.missing = stored.base.journaled.clone();
-        let returns = |key: &_| {
+        let is_restored = |key: &_| {
             self.returning
                 .iter()
                 .any(|it| it.key == *key && it.chunks >= stored.needed_chunks(it.key))
         };
-        self.missing.retain(|key, first| !returns(key) && !stored.reads_again(first));
-        each(topics, topic, |place, record| plan.frames(place, record).map(drop)).await
+        self.missing.retain(|key, first| !is_restored(key) && !stored.reads_again(first));
+        // A second pass decodes the frames, only to detect corruption.
+        each(topics, topic, |offset, record| plan.frames(offset, record).map(drop)).await
     }
 
     pub(super) fn report(&self, topic: &str) -> Value {
@@ -114,7 +115,7 @@ async fn each(
     topics: &dyn SideTopics,
     topic: &str,
     mut take: impl FnMut(u64, &JournalRecord) -> Result<(), OracleError> + Send,
-) -> Result<(), Fault> {
+) -> Result<(), InspectionError> {
     let mut taken = Ok(());
     let mut each = |OwnRecord { offset, key, value }| {
         if taken.is_ok() {
@@ -123,6 +124,6 @@ async fn each(
             taken = take(offset.unsigned_abs(), &JournalRecord { key, value });
         }
     };
-    topics.read(topic, &mut each).await.map_err(Fault::Log)?;
-    taken.map_err(Fault::Damage)
+    topics.read(topic, &mut each).await.map_err(InspectionError::Log)?;
+    taken.map_err(InspectionError::Damage)
 }

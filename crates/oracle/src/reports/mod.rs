@@ -37,7 +37,7 @@ pub(crate) async fn report(
     topics: &dyn SideTopics,
 ) -> Result<Option<Value>, ConnectorError> {
     if name == "redo-profile" {
-        return Ok(Some(session_factory::aside(move || profile(&*sessions, &settings)).await?));
+        return Ok(Some(session_factory::offload(move || profile(&*sessions, &settings)).await?));
     }
     if name == highwater_cdc::baseline::REPORT {
         return Ok(Some(serde_json::json!(baseline::report(&settings, offset, topics).await?)));
@@ -55,14 +55,17 @@ pub(crate) async fn report(
         return Ok(Some(journal.report(&settings.topics.journal)));
     }
 
-    let open = session_factory::aside(move || {
-        Ok(session_factory::ask(&*sessions, &settings, |session| session.open_transactions())?.1)
+    let open = session_factory::offload(move || {
+        Ok(session_factory::with_new_session(&*sessions, &settings, |session| {
+            session.open_transactions()
+        })?
+        .1)
     });
     Ok(Some(transactions::report(stored.as_ref(), &journal, open.await)))
 }
 
 fn profile(sessions: &dyn Sessions, settings: &Settings) -> Result<Value, OracleError> {
-    let (_, topology) = session_factory::ask(sessions, settings, |session| {
+    let (_, topology) = session_factory::with_new_session(sessions, settings, |session| {
         Topology::probe(session, &settings.mining, None)
     })?;
     let profile =

@@ -10,14 +10,14 @@ use crate::mining::table_filter::TableFilter;
 use crate::{Operation, RedoLog, TableName};
 
 /// Maximum number of tables counted individually.
-const COUNTED: usize = 10_000;
+const MAX_COUNTED_TABLES: usize = 10_000;
 
 /// Maximum number of tables listed in the report.
-const LISTED: usize = 20;
+const MAX_LISTED_TABLES: usize = 20;
 
 /// Minimum number of inserts into a table for the report to classify its activity as a reload of
 /// the table.
-const RELOAD: u64 = 1_000;
+const MIN_RELOAD_ROWS: u64 = 1_000;
 
 /// The redo that one thread archived in one hour.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -34,7 +34,7 @@ pub struct RedoHour {
 
 /// Counts of the LogMiner rows of one table.
 #[derive(Clone, Copy, Debug, Default)]
-struct Counts {
+struct TableRowCounts {
     rows: u64,
     inserts: u64,
     updates: u64,
@@ -52,10 +52,10 @@ pub struct RedoProfile {
     /// Whether the time limit expired before the sample was fully read.
     pub is_cut: bool,
     rows: u64,
-    /// Number of sampled rows that were not attributed to their table, because `COUNTED` tables
+    /// Number of sampled rows that were not attributed to their table, because `MAX_COUNTED_TABLES` tables
     /// were already being counted.
     uncounted: u64,
-    tables: BTreeMap<TableName, Counts>,
+    tables: BTreeMap<TableName, TableRowCounts>,
 }
 
 impl RedoProfile {
@@ -68,7 +68,7 @@ impl RedoProfile {
     pub fn count(&mut self, operation: Operation, table: Option<TableName>, ddl: &str) {
         self.rows += 1;
         let Some(table) = table else { return };
-        if self.tables.len() < COUNTED || self.tables.contains_key(&table) {
+        if self.tables.len() < MAX_COUNTED_TABLES || self.tables.contains_key(&table) {
             self.tables.entry(table).or_default().add(operation, ddl);
         } else {
             self.uncounted += 1;
@@ -79,7 +79,8 @@ impl RedoProfile {
     pub fn report(&self, filter: &TableFilter) -> Value {
         let mut tables = Vec::from_iter(&self.tables);
         tables.sort_by_key(|(_, it)| (it.pattern().is_none(), Reverse(it.rows)));
-        let listed = tables.iter().take(LISTED).map(|(name, it)| it.report(name, filter));
+        let listed =
+            tables.iter().take(MAX_LISTED_TABLES).map(|(name, it)| it.report(name, filter));
         let log = |log: &RedoLog| json!({"thread": log.thread.0, "sequence": log.sequence});
         json!({
             "hours": self.hours, "logs": Vec::from_iter(self.logs.iter().map(log)),
@@ -97,7 +98,7 @@ impl RedoProfile {
     }
 }
 
-impl Counts {
+impl TableRowCounts {
     fn add(&mut self, operation: Operation, ddl: &str) {
         let is_truncate =
             ddl.split_whitespace().next().is_some_and(|it| it.eq_ignore_ascii_case("TRUNCATE"));
@@ -108,10 +109,11 @@ impl Counts {
         self.truncates += u64::from(is_truncate);
     }
 
+    /// Recognizes a table that is emptied and loaded again.
     const fn pattern(&self) -> Option<&'static str> {
         match self {
-            Self { inserts: RELOAD.., truncates: 1.., .. } => Some("truncate-and-reload"),
-            Self { inserts: RELOAD.., deletes: RELOAD.., .. }
+            Self { inserts: MIN_RELOAD_ROWS.., truncates: 1.., .. } => Some("truncate-and-reload"),
+            Self { inserts: MIN_RELOAD_ROWS.., deletes: MIN_RELOAD_ROWS.., .. }
                 if self.deletes * 2 >= self.inserts =>
             {
                 Some("delete-and-reload")

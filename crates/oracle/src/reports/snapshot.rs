@@ -25,7 +25,7 @@ pub(super) async fn report(
         return Ok(json!({ "pending_requests": [], "tables": [] }));
     };
 
-    let mut history = History::default();
+    let mut history = SnapshotHistory::default();
     let mut pending_requests = Vec::new();
     let mut take_signal = |record: OwnRecord| {
         let value = record.value.filter(|_| settings.takes_signal(record.key.as_deref()));
@@ -43,12 +43,15 @@ pub(super) async fn report(
     };
     topics.read(&settings.topics.signals, &mut take_signal).await?;
     pending_requests.dedup();
+
     let mut take_event = |record: OwnRecord| {
         if let Ok(event) = serde_json::from_slice(&record.value.unwrap_or_default()) {
             history.apply(event);
         }
     };
     topics.read(&settings.topics.ops, &mut take_event).await?;
+
+    // Baselines and repairs serve single consumers, so the report leaves them out.
     let Snapshot(mut progress) = Snapshot::read(stored.base.snapshot.as_deref())?;
     if progress.is_baseline() {
         progress.end();
@@ -107,7 +110,7 @@ struct Event {
 
 /// Snapshot state accumulated from the ops events.
 #[derive(Default)]
-struct History {
+struct SnapshotHistory {
     /// The tables that each snapshot signal requested, keyed by the signal's ID.
     requests: HashMap<String, Vec<String>>,
     tables: BTreeMap<String, Entry>,
@@ -117,23 +120,23 @@ struct History {
     is_running: bool,
 }
 
-impl History {
+impl SnapshotHistory {
     fn apply(&mut self, Event { kind, details }: Event) {
         let detail = |name: &str| details.get(name).map_or("", String::as_str);
         if kind == OpsKind::SignalAck.text() && detail("signal") == "snapshot" {
             let message = detail("message");
             let is_queued =
                 detail("queued").parse().unwrap_or_else(|_| self.is_queued_in_0_3(message));
-            self.acknowledged(detail("id"), detail("outcome") == "ok", is_queued, message);
+            self.apply_acknowledgement(detail("id"), detail("outcome") == "ok", is_queued, message);
         } else if kind == OpsKind::SnapshotChunkDone.text() {
-            let Some(entry) = self.reading(detail("table")) else { return };
+            let Some(entry) = self.begin_reading(detail("table")) else { return };
             entry.request = details.get("request").cloned().or(entry.request.take());
             entry.rows = Some(entry.rows.unwrap_or(0) + detail("rows").parse().unwrap_or(0));
             if detail("table_done") == "true" {
                 entry.state = State::Completed;
             }
         } else if kind == OpsKind::SnapshotComplete.text() && details.contains_key("skipped") {
-            let Some(entry) = self.reading(detail("table")) else { return };
+            let Some(entry) = self.begin_reading(detail("table")) else { return };
             entry.reason =
                 details.get("reason").cloned().or_else(|| reason_in_0_3(detail("skipped")));
             entry.request = details.get("request").cloned().or(entry.request.take());
@@ -147,6 +150,7 @@ impl History {
                 self.tables.insert(detail("table").to_owned(), cancelled);
             }
         } else if kind == OpsKind::SnapshotComplete.text() {
+            // The whole snapshot has ended. Queued tables stay open, and belong to the next one.
             let is_stopped = detail("outcome") == "stopped";
             self.is_running = false;
             for entry in self.tables.values_mut().filter(|entry| entry.is_open()) {
@@ -163,7 +167,13 @@ impl History {
         message.ends_with("that runs.") || (self.is_running && !message.ends_with("begins."))
     }
 
-    fn acknowledged(&mut self, id: &str, is_accepted: bool, is_queued: bool, message: &str) {
+    fn apply_acknowledgement(
+        &mut self,
+        id: &str,
+        is_accepted: bool,
+        is_queued: bool,
+        message: &str,
+    ) {
         for table in self.requests.get(id).into_iter().flatten() {
             let entry = Entry { request: Some(id.to_owned()), ..Entry::default() };
             if is_accepted {
@@ -179,7 +189,7 @@ impl History {
 
     /// Sets a table's state in the snapshot report to being read, and returns the table's entry.
     /// Returns `None` if the table's snapshot request is still queued.
-    fn reading(&mut self, table: &str) -> Option<&mut Entry> {
+    fn begin_reading(&mut self, table: &str) -> Option<&mut Entry> {
         self.is_running = true;
         if !self.tables.contains_key(table) {
             // A signal may name the table in any case.
@@ -200,6 +210,7 @@ impl History {
     /// Lists the tables with their snapshot states. A table counts as finished only once the stored
     /// offset covers its rows.
     fn finish(mut self, progress: &Progress, Pending(pending): &Pending) -> Vec<Value> {
+        // `named` maps each table of the running snapshot to true if its read has begun.
         let named = progress.named_tables();
         for table in named.keys().copied().chain(pending.iter().map(String::as_str)) {
             let state = State::Completed;
@@ -256,7 +267,7 @@ mod tests {
     }
 
     fn tables(events: &[Value], progress: &Progress) -> Vec<Value> {
-        let mut history = History::default();
+        let mut history = SnapshotHistory::default();
         history.requests.insert("1".to_owned(), vec!["S.A".to_owned()]);
         events.iter().for_each(|event| history.apply(Event::deserialize(event).unwrap()));
         history.finish(progress, &Pending::default())

@@ -11,12 +11,12 @@ use crate::{OpenTransaction, OracleError, Scn, TransactionKey};
 
 /// Maximum number of transactions listed. Journaled and discarded transactions are listed with
 /// priority, and the limit is high enough for all of them.
-const LISTED: usize = 2_000;
+const MAX_LISTED: usize = 2_000;
 
 /// The information about one transaction from the database, the journal topic and the stored
 /// offset.
 #[derive(Default)]
-struct Known {
+struct TransactionInfo {
     first: Option<Scn>,
     is_open: bool,
     /// The connector's record of this transaction: `journaled` (in the journal topic), `missing`
@@ -33,12 +33,14 @@ pub(super) fn report(
     journal: &Inspection,
     open: Result<Vec<OpenTransaction>, OracleError>,
 ) -> Value {
-    let mut known: Vec<_> = joined(stored, journal, open.as_deref().unwrap_or_default()).collect();
-    let total = known.len();
-    known.sort_by_key(|(_, it)| (it.kept.is_none(), it.first));
-    known.truncate(LISTED);
-    known.sort_by_key(|(_, it)| it.first);
-    let row = |(key, it): &(TransactionKey, Known)| {
+    let mut transactions: Vec<_> =
+        merge_sources(stored, journal, open.as_deref().unwrap_or_default()).collect();
+    let total = transactions.len();
+    // Truncate those that only the database knows, then restore the order by age.
+    transactions.sort_by_key(|(_, it)| (it.kept.is_none(), it.first));
+    transactions.truncate(MAX_LISTED);
+    transactions.sort_by_key(|(_, it)| it.first);
+    let row = |(key, it): &(TransactionKey, TransactionInfo)| {
         json!({
             "xid": key.to_string(), "first_scn": it.first.map(|scn| scn.to_string()),
             "open": open.is_ok().then_some(it.is_open), "kept": it.kept,
@@ -48,25 +50,30 @@ pub(super) fn report(
     json!({
         "resume_scn": stored.map(|stored| stored.lanes.lowest().scn.to_string()),
         "total": total,
-        "transactions": known.iter().map(row).collect::<Vec<_>>(),
+        "transactions": transactions.iter().map(row).collect::<Vec<_>>(),
         "errors": journal.damage.iter().chain(open.as_ref().err()).map(error).collect::<Vec<_>>(),
     })
 }
 
-fn joined(
+fn merge_sources(
     stored: Option<&Position>,
     journal: &Inspection,
     open: &[OpenTransaction],
-) -> impl Iterator<Item = (TransactionKey, Known)> + use<> {
-    let mut known = BTreeMap::new();
+) -> impl Iterator<Item = (TransactionKey, TransactionInfo)> + use<> {
+    let mut transactions = BTreeMap::new();
     for key in stored.into_iter().flat_map(|stored| stored.base.released.iter()) {
-        known.insert(key, Known { kept: Some("released"), ..Known::default() });
+        transactions
+            .insert(key, TransactionInfo { kept: Some("released"), ..TransactionInfo::default() });
     }
 
     for (key, first) in &journal.missing {
-        known.insert(
+        transactions.insert(
             *key,
-            Known { kept: Some("missing"), first: Some(first.scn), ..Known::default() },
+            TransactionInfo {
+                kept: Some("missing"),
+                first: Some(first.scn),
+                ..TransactionInfo::default()
+            },
         );
     }
 
@@ -74,15 +81,15 @@ fn joined(
         let first = Some(it.first);
         let changes = Some(it.changes);
         let user = it.user.clone();
-        known.insert(
+        transactions.insert(
             it.key,
-            Known { kept: Some("journaled"), first, changes, user, is_open: false },
+            TransactionInfo { kept: Some("journaled"), first, changes, user, is_open: false },
         );
     }
 
     for open in open {
-        let it = known.entry(open.key).or_default();
+        let it = transactions.entry(open.key).or_default();
         (it.is_open, it.first) = (true, Some(open.start));
     }
-    known.into_iter()
+    transactions.into_iter()
 }

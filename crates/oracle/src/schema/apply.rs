@@ -79,7 +79,7 @@ impl WrittenName {
 
 /// The change that a DDL requires in a table's versions.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Decision {
+enum VersionDecision {
     Nothing,
     Forget,
     Known(Arc<LayoutVersion>),
@@ -124,15 +124,18 @@ impl Layouts {
         let versions = self.tables.entry(ddl.table.clone()).or_default();
         let renamed = self.renamed.remove(ddl.table);
         let edit = ColumnEdit::read(ddl.sql);
-        let is_other = renamed.is_some()
+        // These need a new version even if the dictionary's layout equals the current one.
+        let needs_new_version = renamed.is_some()
             || has_missed
             || changes_identity(versions, ddl, &edit)
             || versions.current().is_some_and(|current| self.objects.has_later_rename(current));
-        match (decide(versions, ddl, layout.as_ref(), is_other), layout) {
-            (Decision::Next { is_exact }, Some((layout, key))) => {
+        match (decide(versions, ddl, layout.as_ref(), needs_new_version), layout) {
+            (VersionDecision::Next { is_exact }, Some((layout, key))) => {
                 let mut version = next(versions, ddl, layout, key, is_exact);
                 let before = predecessor(versions, ddl, renamed.as_deref());
                 version.identify(before, &edit, &self.is_excluded);
+
+                // Unmined statements may have renamed hidden columns, so hide every candidate.
                 let is_doubtful = versions.may_have_skipped || has_missed;
                 if let Some(current) = versions.current().filter(|_| is_doubtful) {
                     let has_skipped =
@@ -149,15 +152,15 @@ impl Layouts {
                 }
                 Ok(Effect::Next { version: self.push(version), is_new: true })
             }
-            (Decision::Known(version), _) => {
+            (VersionDecision::Known(version), _) => {
                 versions.set_current(Some(Arc::clone(&version)));
                 Ok(Effect::Next { version, is_new: false })
             }
-            (Decision::Nothing, _) => {
+            (VersionDecision::Nothing, _) => {
                 versions.confirm();
                 Ok(Effect::Kept)
             }
-            (Decision::Forget | Decision::Next { .. }, _) => {
+            (VersionDecision::Forget | VersionDecision::Next { .. }, _) => {
                 // The dictionary lacks this name, so a later statement may rename the table again.
                 self.renamed.extend(renamed.map(|last| (ddl.table.clone(), last)));
                 Ok(self.forget(ddl.table, None))
@@ -231,19 +234,20 @@ fn decide(
     ddl: &Ddl<'_>,
     layout: Option<&(TableLayout, Key)>,
     changes_identity: bool,
-) -> Decision {
+) -> VersionDecision {
     if let Some(version) = versions.begun_by(ddl.at) {
-        return Decision::Known(Arc::clone(version));
+        return VersionDecision::Known(Arc::clone(version));
     }
-    let Some((layout, key)) = layout else { return Decision::Forget };
+    let Some((layout, key)) = layout else { return VersionDecision::Forget };
+    // The dictionary already shows a later DDL, so its layout may not be this statement's result.
     let is_ahead = layout.last_ddl_us > ddl.time_us.saturating_add(TIME_SLACK_US);
     match versions.current() {
         Some(current)
             if !changes_identity && current.fits(layout, key) && (current.is_exact || is_ahead) =>
         {
-            Decision::Nothing
+            VersionDecision::Nothing
         }
-        _ => Decision::Next { is_exact: !is_ahead },
+        _ => VersionDecision::Next { is_exact: !is_ahead },
     }
 }
 

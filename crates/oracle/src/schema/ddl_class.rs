@@ -248,20 +248,20 @@ fn create_index(mut rest: Words<'_>) -> Option<DdlClass> {
 
 fn drop_object(mut rest: Words<'_>) -> DdlClass {
     match object(&mut rest) {
-        Object::Table => table_gone(rest),
-        Object::Index | Object::UniqueIndex => index_gone(rest),
+        Object::Table => classify_table_drop(rest),
+        Object::Index | Object::UniqueIndex => classify_index_change(rest),
         Object::Other => DdlClass::NoChange,
     }
 }
 
 /// Classifies a DROP of a table or materialized view. With PRESERVE TABLE, the view's table
 /// remains.
-fn table_gone(mut rest: Words<'_>) -> DdlClass {
+fn classify_table_drop(mut rest: Words<'_>) -> DdlClass {
     let is_named = name(&mut rest).is_some();
     if is_named && begins_with(&rest, &["PRESERVE"]) { DdlClass::NoChange } else { DdlClass::Drop }
 }
 
-fn index_gone(mut rest: Words<'_>) -> DdlClass {
+fn classify_index_change(mut rest: Words<'_>) -> DdlClass {
     let index = name(&mut rest).map(|index| DdlClass::Index { index, on: None });
     index.unwrap_or(DdlClass::Unknown)
 }
@@ -296,10 +296,10 @@ fn alter(mut rest: Words<'_>) -> DdlClass {
 /// RENAME, REBUILD or UNUSABLE may change the key.
 fn alter_index(rest: Words<'_>) -> DdlClass {
     let mut after = rest.clone();
-    let is_other = name(&mut after)
+    let may_change_key = name(&mut after)
         .and_then(|_| after.next())
         .is_some_and(|word| word.is_any(&["RENAME", "UNUSABLE", "REBUILD"]));
-    if is_other { index_gone(rest) } else { DdlClass::NoChange }
+    if may_change_key { classify_index_change(rest) } else { DdlClass::NoChange }
 }
 
 fn alter_table(mut rest: Words<'_>) -> DdlClass {
@@ -406,13 +406,14 @@ fn enable(rest: Words<'_>) -> DdlClass {
 /// If ADD, MODIFY or DROP appears later, the statement is classified as a column change. This does
 /// not apply after ILM, NO or ANNOTATIONS, because those clauses contain the same keywords.
 fn storage(verb: &str, clauses: Words<'_>) -> DdlClass {
-    let is_alone = matches!(verb, "ILM" | "NO" | "ANNOTATIONS");
-    let is_more = !is_alone && outside(clauses).any(|word| word.is_any(&["ADD", "MODIFY", "DROP"]));
-    if is_more { DdlClass::Columns } else { DdlClass::NoChange }
+    let has_own_keywords = matches!(verb, "ILM" | "NO" | "ANNOTATIONS");
+    let has_column_clause = !has_own_keywords
+        && outside_parentheses(clauses).any(|word| word.is_any(&["ADD", "MODIFY", "DROP"]));
+    if has_column_clause { DdlClass::Columns } else { DdlClass::NoChange }
 }
 
 /// Returns the words outside parentheses.
-fn outside(words: Words<'_>) -> impl Iterator<Item = Word> {
+fn outside_parentheses(words: Words<'_>) -> impl Iterator<Item = Word> {
     let mut depth = 0_usize;
     words.filter(move |word| {
         match word {

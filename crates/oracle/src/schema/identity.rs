@@ -173,6 +173,7 @@ impl LayoutVersion {
         }
     }
 
+    /// Takes over the ids and the hidden columns of `before`, the same table's previous version.
     fn continue_from(&mut self, before: &Self, edit: &ColumnEdit, hides: &IsExcluded) {
         let kept = kept_columns(before, self, edit);
         let mut dropped = before.identity.dropped.clone();
@@ -188,6 +189,7 @@ impl LayoutVersion {
                 self.hide(to, &hidden);
             }
 
+            // The column is kept, provably dropped, or has vanished without an explanation.
             if let Some(name) = kept.get(&old.name) {
                 self.hide(name, &hidden);
                 if let Some((own, id)) = self.identity.columns.get_mut(name).zip(id) {
@@ -216,9 +218,10 @@ impl LayoutVersion {
         }
 
         let names = self.columns.iter().map(|column| column.name.clone());
+        // Any new column may be a lost hidden one under another name.
         let new: Vec<String> =
             names.filter(|name| kept.values().all(|kept| kept != name)).collect();
-        self.withhold(&new, &lost);
+        self.hide_all(&new, &lost);
         lost.sort();
         lost.dedup();
         self.identity = Identity {
@@ -284,7 +287,7 @@ impl LayoutVersion {
             let hidden = before.hidden_names(&old.name, hides);
             self.hide(&old.name, &hidden);
             if self.column(&old.name).is_none() {
-                self.withhold(&new, &hidden);
+                self.hide_all(&new, &hidden);
             }
         }
         self.inherit_optional_rules(before, hides);
@@ -322,7 +325,7 @@ impl LayoutVersion {
                 column.name != old.name && !stays_key && (!is_unchanged || is_alike)
             });
             let suspects: Vec<String> = suspects.map(|column| column.name.clone()).collect();
-            self.withhold(&suspects, &hidden);
+            self.hide_all(&suspects, &hidden);
             let origin = self.origin();
             for name in &suspects {
                 if let Some(own) = self.identity.columns.get_mut(name) {
@@ -333,7 +336,7 @@ impl LayoutVersion {
         }
     }
 
-    /// Hides the columns that missed statements may have made of the hidden columns of `before`.
+    /// Hides each column that may be a hidden column of `before`, renamed by a missed statement.
     /// Unlike [`Self::distrust_names`], it changes no id.
     pub(super) fn hide_suspects(&mut self, before: &Self, hides: &IsExcluded) {
         let mut guess = self.clone();
@@ -374,8 +377,9 @@ impl LayoutVersion {
         }
     }
 
-    /// Removes the suspicions from the key columns that have kept their names and places, because no
-    /// row could be delivered without them. Mined statements must account for the marks of `before`.
+    /// Stops hiding, on mere suspicion, the key columns that have kept their names and positions,
+    /// because no row could be delivered without them. Call this only if all statements since
+    /// `before` were mined.
     pub(super) fn trust_key(&mut self, before: &Self, hides: &IsExcluded) {
         // The statement that renamed a missing column may never be mined.
         let is_hidden = |name: &str| !before.hidden_names(name, hides).is_empty();
@@ -391,10 +395,11 @@ impl LayoutVersion {
         }
     }
 
-    fn withhold(&mut self, columns: &[String], names: &[FormerName]) {
+    fn hide_all(&mut self, columns: &[String], names: &[FormerName]) {
         columns.iter().for_each(|column| self.hide(column, names));
     }
 
+    /// Makes the rules for the former `names` apply to `column`, if this version has that column.
     fn hide(&mut self, column: &str, names: &[FormerName]) {
         if let Some(own) = self.identity.columns.get_mut(column) {
             own.hidden_as.extend_from_slice(names);
@@ -409,6 +414,7 @@ impl LayoutVersion {
         // An include list that omits a whole table says nothing about its columns.
         let is_omitted = || self.columns.iter().all(|column| hides(&self.table, &column.name));
         let names = self.rule_names(column).enumerate();
+        // Index 0 is the current name.
         let names = names.filter(|(index, name)| {
             hides(&name.table, name.column) && (*index > 0 || !is_omitted())
         });
@@ -441,6 +447,8 @@ fn kept_columns(
         Some((after.position(&name)?, old.name.clone(), name))
     });
     let candidates: Vec<_> = candidates.collect();
+
+    // Columns keep their relative order, so a name at an unexpected place is another column's.
     let mut order: Vec<usize> = candidates.iter().map(|(position, ..)| *position).collect();
     order.sort_unstable();
     let in_order = candidates.into_iter().zip(order);

@@ -10,7 +10,7 @@ use super::versions::{LayoutVersion, Layouts};
 use crate::{ColumnLayout, RedoRow, TableLayout};
 
 impl Layouts {
-    /// Returns the layout that a statement leaves, if `present`, the dictionary's, has lost columns
+    /// Returns the layout right after a statement, if the dictionary's layout `present` lacks columns
     /// that the statement keeps. The result is not proved, so the caller must read the table again.
     pub(crate) fn interim(
         &self,
@@ -18,7 +18,7 @@ impl Layouts {
         sql: &str,
         present: &TableLayout,
     ) -> Option<TableLayout> {
-        // A wrong guess must never take a rule's mark from a hidden column.
+        // A wrong guess must never reveal a hidden column.
         let versions = self.tables.get(&present.name)?;
         let is_followed = !versions.may_have_skipped && self.follows_names(&present.name);
         let before = versions.current().filter(|it| is_followed || !self.has_excluded(it))?;
@@ -43,6 +43,7 @@ impl Layouts {
         }
 
         if *class == DdlClass::Columns && edit == ColumnEdit::None {
+            // The statement has added the new columns that it names.
             let is_added = |column: &&ColumnLayout| {
                 before.column(&column.name).is_none()
                     && words(sql).any(|it| it.into_name().is_some_and(|it| it == [&*column.name]))

@@ -162,6 +162,7 @@ impl Layouts {
     ) {
         let edit = ColumnEdit::read(sql);
         let known = || self.objects.numbers.get(table).copied();
+        // A DDL row may have no object number, which shows as 0.
         let Some(number) = Some(number).filter(|it| *it != 0).or_else(known) else { return };
         let key = ObjectKey::new(table, number);
         if (edit == ColumnEdit::None && leaving.is_empty())
@@ -170,13 +171,14 @@ impl Layouts {
             return;
         }
 
-        // An include list hides every name of a table that it omits, and says nothing about them.
         let hides = |column: &str| (self.is_excluded)(table, column);
         let mut names = self.known_columns(table);
         if let ColumnEdit::Rename { to, .. } = &edit {
             names.push(to.clone());
         }
 
+        // Only an include list hides the empty name. If it hides all columns too, it does not mention
+        // this table, and says nothing about its columns.
         let is_omitted = hides("") && names.iter().all(|name| hides(name));
         let renamed = self.objects.renamed.entry(key.clone()).or_default();
         // A column that no version has may have been created under another name of its table.

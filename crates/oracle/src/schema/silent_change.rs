@@ -20,29 +20,29 @@ pub(crate) fn silent_change(
     after: &LayoutVersion,
     is_delivered: impl Fn(&str) -> bool,
 ) -> Option<String> {
-    let all: Vec<Word> = words(ddl.sql).collect();
-    if *ddl.class == DdlClass::Create || !all.first()?.is("ALTER") {
+    let tokens: Vec<Word> = words(ddl.sql).collect();
+    if *ddl.class == DdlClass::Create || !tokens.first()?.is("ALTER") {
         return None;
     }
 
     let has_pair = |first: &[&str], second: &[&str]| {
-        all.windows(2).any(|pair| pair[0].is_any(first) && pair[1].is_any(second))
+        tokens.windows(2).any(|pair| pair[0].is_any(first) && pair[1].is_any(second))
     };
-    if has_pair(&["DROP", "TRUNCATE", "EXCHANGE"], &PARTITIONS) && all.get(1)?.is("TABLE") {
+    if has_pair(&["DROP", "TRUNCATE", "EXCHANGE"], &PARTITIONS) && tokens.get(1)?.is("TABLE") {
         return Some("a partition was dropped, truncated or exchanged".to_owned());
     }
     if has_pair(&["INCLUDING"], &["ROWS"]) {
         return Some("INCLUDING ROWS has removed rows".to_owned());
     }
 
-    let moves_rows = all.iter().any(|word| word.is_any(&["MOVE", "SHRINK", "SPLIT", "MERGE"]));
-    if moves_rows && after.key.source == KeySource::RowId && all.get(1)?.is("TABLE") {
+    let moves_rows = tokens.iter().any(|word| word.is_any(&["MOVE", "SHRINK", "SPLIT", "MERGE"]));
+    if moves_rows && after.key.source == KeySource::RowId && tokens.get(1)?.is("TABLE") {
         return Some("its rows have new ROWIDs, which are their keys".to_owned());
     }
 
     let delivered = || after.columns.iter().filter(|column| is_delivered(&column.name));
     // The dictionary may have shown the column at an earlier statement, so the text decides.
-    let added = all.iter().position(|word| word.is("ADD")).map_or(&[][..], |at| &all[at..]);
+    let added = tokens.iter().position(|word| word.is("ADD")).map_or(&[][..], |at| &tokens[at..]);
     let is_added = |column: &&ColumnLayout| {
         added
             .iter()

@@ -126,6 +126,7 @@ impl Layouts {
         resume: &Cursor,
     ) -> Result<Option<Arc<LayoutVersion>>, OracleError> {
         let (layout, key) = self.keyed(layout)?;
+        // The dictionary shows a DDL statement that is still to be mined.
         let is_ahead = last_ddl.is_after(resume.scn);
         let rules = self.rules.clone();
         let has_missed = self.may_have_missed(&layout.name);
@@ -140,7 +141,7 @@ impl Layouts {
                 LastDdl::LongAgo if versions.all().is_empty() => Scn(0),
                 LastDdl::LongAgo => resume.scn,
             };
-            let mut version = first(versions, layout, key, from, true);
+            let mut version = version_from_dictionary(versions, layout, key, from, true);
             version.identify(Predecessor::None, &ColumnEdit::None, &self.is_excluded);
             for before in self.renamed.get(&version.table).into_iter().chain(versions.all().last())
             {
@@ -157,21 +158,23 @@ impl Layouts {
                 versions.confirm();
                 return Ok(None);
             }
-            let mut version = first(versions, layout, key, resume.scn, !is_ahead);
+            let mut version = version_from_dictionary(versions, layout, key, resume.scn, !is_ahead);
             version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
             version.distrust_names(current, true, &self.is_excluded);
             return Ok((has_missed || version.identity.is_unproven).then(|| self.push(version)));
         }
 
-        let is_allowed = rules.allow(&layout.name, &current.key);
-        match verdict(current, &layout, is_allowed, is_ahead, &resume.marks) {
+        let is_key_allowed = rules.allow(&layout.name, &current.key);
+        match decide_layout(current, &layout, is_key_allowed, is_ahead, &resume.marks) {
             LayoutDecision::Keep => {
                 versions.may_have_skipped |= resume.marks == Marks::None;
                 Ok(None)
             }
             LayoutDecision::Adopt => {
-                let mut version = first(versions, layout, key, resume.scn, !is_ahead);
+                let mut version =
+                    version_from_dictionary(versions, layout, key, resume.scn, !is_ahead);
                 version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
+                // Unmined statements may have given a hidden column's name to another column.
                 let may_reuse = has_missed || (has_skipped && current.columns != version.columns);
                 version.distrust_names(current, may_reuse, &self.is_excluded);
                 if is_followed && versions.was_only_waiting {
@@ -190,16 +193,16 @@ impl Layouts {
 /// A different record key is accepted, because the configuration may have changed. Different
 /// columns are accepted if an operator set the position manually, which shows in its lack of redo
 /// addresses.
-fn verdict(
+fn decide_layout(
     current: &LayoutVersion,
     layout: &TableLayout,
-    is_allowed: bool,
+    is_key_allowed: bool,
     is_ahead: bool,
     marks: &Marks,
 ) -> LayoutDecision {
     let same_columns = current.columns == layout.columns;
     match (same_columns, is_ahead) {
-        (true, _) if !is_allowed => LayoutDecision::Adopt,
+        (true, _) if !is_key_allowed => LayoutDecision::Adopt,
         (_, true) => LayoutDecision::Keep,
         (true, false) => LayoutDecision::Adopt,
         (false, false) if *marks == Marks::None => LayoutDecision::Adopt,
@@ -207,7 +210,8 @@ fn verdict(
     }
 }
 
-fn first(
+/// Creates a version from the dictionary's layout, without a DDL position and without ids.
+fn version_from_dictionary(
     versions: &TableVersions,
     layout: TableLayout,
     key: Key,

@@ -45,6 +45,7 @@ impl Layouts {
         table: &TableName,
         change: impl FnOnce(&mut Self),
     ) -> Option<String> {
+        // Apply the change to a copy that holds only this table's state.
         let mut trial = Self::new(self.rules.clone(), Arc::clone(&self.is_excluded));
         trial.tables.extend(self.tables.get(table).map(|it| (table.clone(), it.clone())));
         trial.renamed.extend(self.renamed.get(table).map(|it| (table.clone(), Arc::clone(it))));
@@ -172,7 +173,8 @@ impl Layouts {
             }
         }
 
-        // Other columns may result from statements that are never mined, so the sighting stays.
+        // A sighting whose columns differ from the version's stays, because the difference may come
+        // from statements that are never mined.
         let used = self.sightings.extract_if(.., |seen| {
             seen.is_of(&table, object)
                 && (seen.identity.may_have_missed || seen.columns == version.columns)
@@ -194,7 +196,8 @@ impl Layouts {
             !seen.identity.may_have_missed
                 && (seen.columns != layout.columns || skipped.may_hide(last_ddl, seen.from))
         };
-        let mut own = Vec::from_iter(self.sightings_of(table).filter(|it| is_missed(it)).cloned());
+        let mut doubtful =
+            Vec::from_iter(self.sightings_of(table).filter(|it| is_missed(it)).cloned());
         if let Some(other) = self.objects.other_version(table, self.current(table))
             && self.has_excluded(other)
             && !self.sightings_of(table).any(|it| it.identity.may_have_missed)
@@ -202,14 +205,14 @@ impl Layouts {
             let mut seen = self.new_sighting(table, other.columns.clone(), other.from);
             seen.key = other.key.clone();
             seen.hide_namesakes(other, &self.is_excluded);
-            own.push(seen);
+            doubtful.push(seen);
         }
 
-        let doubt = |mut seen: LayoutVersion| {
+        let store_as_doubtful = |mut seen: LayoutVersion| {
             seen.identity.may_have_missed = true;
             self.store_sighting(table, &seen)
         };
-        own.into_iter().map(doubt).collect()
+        doubtful.into_iter().map(store_as_doubtful).collect()
     }
 
     /// Starts a version with the same columns, which records that statements may have been missed.
@@ -227,7 +230,8 @@ impl Layouts {
 }
 
 impl LayoutVersion {
-    /// Returns true if this version is of the given object, or without a number has the given name.
+    /// Returns true if this version belongs to `object`. If either object number is unknown, the
+    /// table names are compared.
     fn is_of(&self, table: &TableName, object: Option<u64>) -> bool {
         let numbers = self.identity.object.zip(object);
         numbers.map_or(self.table == *table, |(own, other)| {

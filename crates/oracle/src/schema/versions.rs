@@ -69,6 +69,7 @@ impl LayoutVersion {
     }
 }
 
+/// Returns the cursor's redo address in the thread of the point `of`.
 fn mark(cursor: &Cursor, of: RedoPoint) -> Option<crate::RedoAddress> {
     match &cursor.marks {
         Marks::None => None,
@@ -242,8 +243,8 @@ impl Layouts {
     /// # Errors
     /// Fails with CDC-6001 if there is no such version, or it is not exact.
     pub fn at(&self, table: &TableName, scn: Scn) -> Result<&Arc<LayoutVersion>, OracleError> {
-        let held = self.versions(table).iter().rev().find(|version| version.from <= scn);
-        held.filter(|version| version.is_exact).ok_or_else(|| no_layout(table, scn, held))
+        let in_effect = self.versions(table).iter().rev().find(|version| version.from <= scn);
+        in_effect.filter(|version| version.is_exact).ok_or_else(|| no_layout(table, scn, in_effect))
     }
 
     /// Returns true if a table of this name was known before `scn`.
@@ -254,7 +255,7 @@ impl Layouts {
     /// Notes that a running task begins to pass over a table's DDL statements.
     pub(crate) fn note_wait(&mut self, table: &TableName) {
         if let Some(versions) = self.tables.get_mut(table) {
-            // A mark that no statement has explained could not be followed by name.
+            // A column that is hidden only on suspicion cannot be followed by name.
             versions.was_only_waiting |= !versions.may_have_skipped
                 && versions.current().is_none_or(|it| it.has_proven_names());
         }
@@ -369,8 +370,8 @@ fn not_stored(table: &TableName, number: u32) -> OracleError {
     )
 }
 
-fn no_layout(table: &TableName, scn: Scn, held: Option<&Arc<LayoutVersion>>) -> OracleError {
-    let fault = match held {
+fn no_layout(table: &TableName, scn: Scn, in_effect: Option<&Arc<LayoutVersion>>) -> OracleError {
+    let fault = match in_effect {
         Some(version) => format!(
             "schema version {} from SCN {} was read after a later DDL statement, so it may not match the row",
             version.number, version.from

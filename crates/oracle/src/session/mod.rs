@@ -335,8 +335,8 @@ pub trait Session: Send {
     /// Fails if the database call fails.
     fn table_objects(&mut self) -> Result<Vec<TableObject>, SessionError>;
 
-    /// Lists the objects whose data object number differs from their object number, each with the
-    /// former. ROWIDs begin with that number, which TRUNCATE and MOVE change.
+    /// Lists the objects whose data object number differs from their object number, each with its
+    /// data object number. ROWIDs begin with that number, which TRUNCATE and MOVE change.
     ///
     /// # Errors
     /// Fails if the database call fails.

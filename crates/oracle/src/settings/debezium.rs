@@ -53,13 +53,14 @@ pub fn own_properties(all: &BTreeMap<String, String>) -> BTreeMap<String, String
     let keys = keys();
     let mut own = all.clone();
     // A converter's keys match those of transforms, such as `transforms.unwrap.type`.
-    let is_part = |name: &str| {
+    let belongs_to_plugin = |name: &str| {
         ["transforms.", "predicates.", "key.converter.", "value.converter.", "header.converter."]
             .iter()
             .any(|prefix| name.starts_with(prefix))
     };
-    let is_common =
-        |name: &str| keys.iter().any(|key| key.name == name || key.covers(name) && !is_part(name));
+    let is_common = |name: &str| {
+        keys.iter().any(|key| key.name == name || key.covers(name) && !belongs_to_plugin(name))
+    };
     own.retain(|name, _| name.starts_with("cdc.") || name == "topic.routing" || is_common(name));
     if all.get("connector.class").is_some_and(|class| class == INHERITED_CLASS) {
         own.entry("topic.routing".to_owned()).or_insert_with(|| "table".to_owned());

@@ -5,7 +5,7 @@ use sha2::{Digest as _, Sha256};
 
 /// The configuration keys that affect which changes of a transaction are captured, or their order,
 /// and thus the index of each change.
-const COUNTED: [&str; 9] = [
+const NUMBERING_KEYS: [&str; 9] = [
     "cdc.database.pdbs",
     "cdc.tables.include",
     "cdc.tables.exclude",
@@ -22,20 +22,21 @@ const COUNTED: [&str; 9] = [
 /// Increment it if a new release derives different changes from the same redo. A partly delivered
 /// transaction is then delivered again in full after the upgrade, instead of resuming at the wrong
 /// change.
-const NUMBERING: &str = "3";
+const NUMBERING_VERSION: &str = "3";
 
 /// Returns a hash of all settings that affect the events of a transaction.
 pub fn fingerprint(config: &Config) -> String {
-    let mut hash = Sha256::new_with_prefix(NUMBERING);
+    let mut hash = Sha256::new_with_prefix(NUMBERING_VERSION);
     // With per-table topics, a DDL is not an event.
     let routing = super::routing_name(config);
     let signal_table = super::debezium::signal_table_pattern(config);
-    let counted = COUNTED.map(|name| config.text(name));
+    let values = NUMBERING_KEYS.map(|name| config.text(name));
     // On a trail, a skipped delete has no index.
     let skips = super::debezium::skipped(config).is_ok_and(|verbs| !verbs.is_empty());
     let optional =
         signal_table.as_deref().into_iter().chain((skips && routing != "table").then_some("d"));
-    for value in counted.into_iter().chain([routing]).chain(optional) {
+    for value in values.into_iter().chain([routing]).chain(optional) {
+        // The length keeps neighboring values apart.
         hash.update(value.len().to_le_bytes());
         hash.update(value);
     }
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn every_fingerprinted_key_is_defined() {
         let definition = crate::settings::definition();
-        for name in COUNTED {
+        for name in NUMBERING_KEYS {
             assert!(definition.keys().iter().any(|key| key.name == name), "{name}");
         }
     }

@@ -97,9 +97,9 @@ pub(super) fn keys() -> Vec<ConfigKey> {
     let kind =
         |name: &str| if name.ends_with("properties") { KeyType::Password } else { KeyType::String };
     let fixed = FIXED.iter().map(|fixed| key(kind(fixed.key), (fixed.key, fixed.why)));
-    let idle = WITHOUT_EFFECT.map(|it| key(KeyType::String, it));
+    let ignored = WITHOUT_EFFECT.map(|it| key(KeyType::String, it));
     let secrets = SECRETS_WITHOUT_EFFECT.map(|it| key(KeyType::Password, it));
-    formats::keys().into_iter().chain(fixed).chain(idle).chain(secrets).collect()
+    formats::keys().into_iter().chain(fixed).chain(ignored).chain(secrets).collect()
 }
 
 /// Returns a problem for each value that is not supported.

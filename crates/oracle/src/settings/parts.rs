@@ -73,17 +73,19 @@ impl TableSettings {
         }
 
         include.extend(super::debezium::signal_table_pattern(config));
+
+        // Compile each list alone first, so that an error names the key at fault.
         let faults = [(PATTERNS[0], &include), (PATTERNS[1], &exclude)];
         let fault = faults.into_iter().find_map(|(key, list)| {
             let error = TableFilter::new(list, &[], is_case_sensitive).err()?;
-            Some(no_pattern(key, &error))
+            Some(invalid_pattern(key, &error))
         });
         let whole = TableFilter::new(&include, &exclude, is_case_sensitive);
         Ok(Self {
             tables: whole
-                .map_err(|error| fault.unwrap_or_else(|| no_pattern(PATTERNS[0], &error)))?,
+                .map_err(|error| fault.unwrap_or_else(|| invalid_pattern(PATTERNS[0], &error)))?,
             columns: ColumnFilter::new(&columns, is_case_sensitive)
-                .map_err(|error| no_pattern(PATTERNS[2], &error))?
+                .map_err(|error| invalid_pattern(PATTERNS[2], &error))?
                 .with_rules(config)?,
         })
     }
@@ -92,7 +94,7 @@ impl TableSettings {
 /// Keys whose values are patterns.
 const PATTERNS: [&str; 3] = ["cdc.tables.include", "cdc.tables.exclude", "cdc.columns.exclude"];
 
-fn no_pattern(key: &str, error: &impl std::fmt::Display) -> Problem {
+fn invalid_pattern(key: &str, error: &impl std::fmt::Display) -> Problem {
     Problem::new(key, format!("contains an invalid regular expression: {error}"))
 }
 

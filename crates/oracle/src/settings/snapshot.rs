@@ -146,24 +146,24 @@ pub(super) fn threads(config: &Config) -> usize {
 /// # Errors
 /// Fails if the time, the interval or the URL is invalid.
 pub(super) fn builds(config: &Config) -> Result<Option<BuildSettings>, Problem> {
-    let [every, at, url] = [
+    let [interval_key, time_key, url_key] = [
         "cdc.dictionary.build.interval.ms",
         "cdc.dictionary.build.time",
         "cdc.dictionary.database.url",
     ];
-    let time_of_day_s = time_of_day_s(config.text(at));
-    let time_of_day_s =
-        time_of_day_s.ok_or_else(|| Problem::new(at, "must be a time of day such as 02:00"))?;
+    let time_of_day_s = time_of_day_s(config.text(time_key));
+    let time_of_day_s = time_of_day_s
+        .ok_or_else(|| Problem::new(time_key, "must be a time of day such as 02:00"))?;
     // Problems with the database's own keys are reported under those keys.
-    let mut database = match (config.int(every), DatabaseSettings::read(config)) {
-        (1..60_000, _) => return Err(Problem::new(every, "must be 0 or at least 60000")),
+    let mut database = match (config.int(interval_key), DatabaseSettings::read(config)) {
+        (1..60_000, _) => return Err(Problem::new(interval_key, "must be 0 or at least 60000")),
         (0, _) | (_, Err(_)) => return Ok(None),
         (_, Ok(database)) => database,
     };
-    if !config.text(url).is_empty() {
-        database.target = Target::of_url(config, url)?;
+    if !config.text(url_key).is_empty() {
+        database.target = Target::of_url(config, url_key)?;
     }
-    Ok(Some(BuildSettings { interval: config.millis(every), time_of_day_s, database }))
+    Ok(Some(BuildSettings { interval: config.millis(interval_key), time_of_day_s, database }))
 }
 
 fn time_of_day_s(text: &str) -> Option<i64> {

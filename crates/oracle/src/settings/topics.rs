@@ -47,8 +47,11 @@ pub(super) fn problem(config: &Config) -> Option<Problem> {
                 format!("is {name:?}, which is not a valid topic name"),
             ));
         }
-        let of = taken.insert(Arc::clone(name), key)?;
-        Some(Problem::new(key, format!("is {name:?}, which is already the topic for {of}")))
+        let earlier_use = taken.insert(Arc::clone(name), key)?;
+        Some(Problem::new(
+            key,
+            format!("is {name:?}, which is already the topic for {earlier_use}"),
+        ))
     })
 }
 

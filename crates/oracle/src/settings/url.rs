@@ -182,6 +182,7 @@ fn connection(
     let mut set = |key: &str, value: &str| {
         keys.extend((!value.is_empty()).then(|| (key.to_owned(), value.to_owned())));
     };
+    // Later calls override earlier ones, so a password in the URL wins over the environment's.
     set(PASSWORD, &environment(PASSWORD_VARIABLE).unwrap_or_default());
     set(HOST, &url.host);
     set(PORT, if url.port.is_empty() { "1521" } else { &url.port });

@@ -1,4 +1,5 @@
-//! A repair as a snapshot's progress stores it: a baseline whose request names the sink.
+//! Repairs, which read one table again for one sink. A snapshot's progress stores a repair as a
+//! baseline whose request id names the sink.
 
 use highwater_cdc::repair::Repair;
 use highwater_cdc::snapshot::{Progress, QueuedSnapshot, Refusal};
@@ -8,7 +9,8 @@ use serde::Deserialize;
 /// The condition of a repair that reads every row and removes none.
 pub(crate) const ALL_ROWS: &str = "1 = 1";
 
-/// The prefixes of the sink's name in a stored request, for a repair with and without marks.
+/// The prefixes of the sink's name in a stored request. A repair with begin and end marks makes
+/// the sink remove the rows that it does not deliver; one without marks removes none.
 const WITH_MARKS: &str = "hw.repair/";
 const WITHOUT_MARKS: &str = "hw.repair.rows/";
 

@@ -16,6 +16,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(30);
 /// stops the thread.
 pub(super) struct ActionQuery {
     failure: watch::Receiver<Option<String>>,
+    /// Never used for sending. Dropping it closes the channel, which ends the thread's loop.
     _running: Sender<()>,
 }
 
@@ -45,10 +46,14 @@ impl ActionQuery {
                     .take()
                     .map_or_else(|| sessions.open(&settings.database, &settings.queries), Ok);
                 let is_refused = opened.as_ref().is_err_and(|it| it.class == ErrorClass::Privilege);
+                // The session was taken above and is put back only if the query succeeds. After a
+                // failure, the next iteration therefore opens a new session.
                 let ran = opened.and_then(|mut it| it.execute(&query).map(|()| session = Some(it)));
                 let warning =
                     ran.err().map(|error| format!("heartbeat.action.query failed: {error}"));
                 pause = if warning.is_some() { interval.max(ERROR_PAUSE) } else { interval };
+                // Publish the outcome. `send_replace` returns the previous warning, so only the first
+                // of consecutive failures is logged.
                 if let (None, Some(warning)) = (report.send_replace(warning.clone()), warning) {
                     span.in_scope(|| tracing::warn!("{warning}"));
                 }

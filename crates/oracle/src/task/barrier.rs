@@ -11,15 +11,13 @@ use crate::engine::{Engine, Stopped};
 /// The counters that the task and the engine's thread share.
 #[derive(Debug, Default)]
 pub(super) struct BarrierCounters {
-    /// The sequence number of the newest barrier. A barrier is a request to deliver all changes
-    /// committed so far.
+    /// The sequence number of the newest barrier.
     requested: AtomicU64,
     /// The number of the newest barrier whose records the engine has sent to the task.
     passed: AtomicU64,
     /// The number of items that the engine has sent to the task.
     sent: AtomicU64,
-    /// The number of items that the engine had sent to the task when it completed the last barrier
-    /// (a request to deliver all committed changes).
+    /// The number of items that the engine had sent to the task when it completed the last barrier.
     covered: AtomicU64,
 }
 
@@ -40,8 +38,7 @@ impl BarrierCounters {
     }
 }
 
-/// The engine thread's state for the newest barrier, which is a request to deliver all changes
-/// committed so far.
+/// The engine thread's state for the newest barrier.
 pub(super) struct Barrier {
     counters: Arc<BarrierCounters>,
     /// The number of the barrier to which `end` belongs.
@@ -56,8 +53,7 @@ impl Barrier {
         Self { counters, number: 0, end: None }
     }
 
-    /// Returns the sequence number of a new barrier (a request to deliver all committed changes)
-    /// that the engine has not started on yet.
+    /// Returns the sequence number of a new barrier that the engine has not started on yet.
     pub(super) fn waiting(&self) -> Option<u64> {
         Some(self.counters.requested.load(Ordering::SeqCst)).filter(|number| *number != self.number)
     }

@@ -18,7 +18,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(600);
 pub(crate) struct DictionaryBuilder {
     /// The result of each build.
     pub(crate) outcomes: Receiver<Result<(), SessionError>>,
-    _lives: Sender<()>,
+    /// Never used for sending. Dropping it closes the channel, which ends the thread's loop.
+    _keep_alive: Sender<()>,
 }
 
 impl DictionaryBuilder {
@@ -27,18 +28,18 @@ impl DictionaryBuilder {
         settings: &Settings,
         sessions: &Arc<dyn Sessions>,
     ) -> Result<Self, OracleError> {
-        let (told, outcomes) = mpsc::sync_channel(1);
-        let (lives, ended) = mpsc::channel();
+        let (outcome_sender, outcomes) = mpsc::sync_channel(1);
+        let (keep_alive, stop) = mpsc::channel();
         if let Some(builds) = settings.builds.clone() {
             let queries = settings.queries.clone();
             let sessions = Arc::clone(sessions);
-            let building = BuildLoop { builds, queries, sessions, told };
+            let building = BuildLoop { builds, queries, sessions, outcome_sender };
             let thread = std::thread::Builder::new().name("oracle-build".to_owned());
-            thread.spawn(move || building.run(&ended)).map_err(|error| {
+            thread.spawn(move || building.run(&stop)).map_err(|error| {
                 OracleError::again(format!("cannot start the dictionary build thread: {error}"))
             })?;
         }
-        Ok(Self { outcomes, _lives: lives })
+        Ok(Self { outcomes, _keep_alive: keep_alive })
     }
 }
 
@@ -46,19 +47,19 @@ struct BuildLoop {
     builds: BuildSettings,
     queries: QuerySettings,
     sessions: Arc<dyn Sessions>,
-    told: SyncSender<Result<(), SessionError>>,
+    outcome_sender: SyncSender<Result<(), SessionError>>,
 }
 
 impl BuildLoop {
-    fn run(&self, ended: &Receiver<()>) {
+    fn run(&self, stop: &Receiver<()>) {
         let mut pause = Duration::ZERO;
         let mut is_first = true;
-        while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+        while stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             match self.build(is_first) {
                 Ok(next) => (pause, is_first) = (next, false),
                 Err(error) => {
                     let is_refused = error.class == ErrorClass::Privilege;
-                    if self.told.send(Err(error)).is_err() || is_refused {
+                    if self.outcome_sender.send(Err(error)).is_err() || is_refused {
                         return;
                     }
                     pause = RETRY_DELAY.min(self.builds.interval);
@@ -75,7 +76,7 @@ impl BuildLoop {
         if !is_first || !has_dictionary(&mut *session)? {
             session.build_dictionary()?;
             // If the receiver is gone, the next wait ends the thread.
-            let _ = self.told.send(Ok(()));
+            let _ = self.outcome_sender.send(Ok(()));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(until_next(now.as_secs(), due.unsigned_abs(), self.builds.interval.as_secs()))

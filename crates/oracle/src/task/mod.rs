@@ -107,10 +107,13 @@ impl OracleTask {
         let settings = Arc::clone(&self.settings);
         let sessions = Arc::clone(&self.sessions);
         let identify = move || {
-            let asked = session_factory::ask(&*sessions, &settings, |session| session.database());
+            let asked = session_factory::with_new_session(&*sessions, &settings, |session| {
+                session.database()
+            });
             asked.map(|(_, database)| database.identity)
         };
-        let found = session_factory::aside(identify).await.ok().filter(|found| *found != stored)?;
+        let found =
+            session_factory::offload(identify).await.ok().filter(|found| *found != stored)?;
 
         Some(if found.dbid == stored.dbid {
             crate::error::RESETLOGS
@@ -145,9 +148,10 @@ impl OracleTask {
             let rewind = |session: &mut dyn Session| {
                 takeover::rewind(session, &settings.mining, &settings.tables.tables, &position)
             };
-            session_factory::ask(&*sessions, &settings, rewind).map(|(_, rewound)| rewound)
+            session_factory::with_new_session(&*sessions, &settings, rewind)
+                .map(|(_, rewound)| rewound)
         };
-        let Some(rewound) = session_factory::aside(rewind).await? else { return Ok(unmoved) };
+        let Some(rewound) = session_factory::offload(rewind).await? else { return Ok(unmoved) };
         let scn = rewound.lanes.lowest().scn;
         tracing::info!(%scn, "moved the position back to the oldest transaction open at the takeover");
         Ok(Some(rewound.write()))
@@ -210,7 +214,7 @@ impl SourceTask for OracleTask {
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceItem>, ConnectorError> {
-        let most = self.settings.poll_max_records;
+        let max_items = self.settings.poll_max_records;
         let Some(engine) = &mut self.engine else {
             tokio::time::sleep(POLL).await;
             return Ok(Vec::new());
@@ -218,7 +222,7 @@ impl SourceTask for OracleTask {
 
         engine.checkpoint().await?;
         let linger = self.settings.poll_linger.clamp(SHORTEST_POLL, POLL);
-        match timeout(linger, engine.next(most)).await {
+        match timeout(linger, engine.next(max_items)).await {
             Ok(items) if items.is_empty() => Err(self.ended().await),
             Ok(mut items) => {
                 self.settings.batch.join(&mut items);

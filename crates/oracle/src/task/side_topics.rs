@@ -18,20 +18,20 @@ use crate::transaction::journal::record::JournalRecord;
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of signals taken per poll of a topic. The rest wait for the next poll.
-const MOST_SIGNALS: usize = 64;
+const MAX_SIGNALS: usize = 64;
 
 /// Blocking access to the journal and signal topics, for the engine's thread.
 pub(crate) struct SideTopics {
     store: Arc<dyn TaskStore>,
     settings: Arc<Settings>,
     runtime: Handle,
-    next_look: Instant,
+    next_poll: Instant,
 }
 
 impl SideTopics {
     /// Creates the reader. Must be called inside the Tokio runtime.
     pub(crate) fn new(store: Arc<dyn TaskStore>, settings: Arc<Settings>) -> Self {
-        Self { store, settings, runtime: Handle::current(), next_look: Instant::now() }
+        Self { store, settings, runtime: Handle::current(), next_poll: Instant::now() }
     }
 
     /// Returns the offset of the last record in the signal topic.
@@ -61,7 +61,7 @@ impl SideTopics {
         &mut self,
         engine: &mut Engine<O>,
     ) -> Result<bool, Stopped> {
-        if self.settings.snapshot.mode == SnapshotMode::Only || Instant::now() < self.next_look {
+        if self.settings.snapshot.mode == SnapshotMode::Only || Instant::now() < self.next_poll {
             return Ok(false);
         }
 
@@ -69,15 +69,15 @@ impl SideTopics {
         let [mut own, mut debezium] = engine.signal_topics();
         // An unavailable broker also fails the task's records. Otherwise the next poll finds the signals.
         let signals = self.unread(&settings.topics.signals, &mut own).ok();
-        let others = settings.debezium.options.signal_topic.as_ref().and_then(|topic| {
+        let debezium_signals = settings.debezium.options.signal_topic.as_ref().and_then(|topic| {
             self.skip_old_signals(topic, &mut debezium).ok()?;
             self.unread(topic, &mut debezium).ok()
         });
         engine.set_signal_topics([own, debezium]);
         let is_whole =
-            |read: &Option<Vec<_>>| read.as_ref().is_some_and(|all| all.len() < MOST_SIGNALS);
+            |read: &Option<Vec<_>>| read.as_ref().is_some_and(|all| all.len() < MAX_SIGNALS);
         let is_drained = is_whole(&signals)
-            && (settings.debezium.options.signal_topic.is_none() || is_whole(&others));
+            && (settings.debezium.options.signal_topic.is_none() || is_whole(&debezium_signals));
         for (offset, OwnRecord { key, value, .. }) in signals.unwrap_or_default() {
             engine.signal(
                 offset,
@@ -85,11 +85,11 @@ impl SideTopics {
             )?;
         }
 
-        for (offset, OwnRecord { key, value, .. }) in others.unwrap_or_default() {
+        for (offset, OwnRecord { key, value, .. }) in debezium_signals.unwrap_or_default() {
             let is_for_connector = key.as_deref() == Some(settings.records.prefix.as_bytes());
             engine.debezium_signal(offset, value.as_deref().filter(|_| is_for_connector));
         }
-        self.next_look = Instant::now() + SIGNAL_POLL_INTERVAL;
+        self.next_poll = Instant::now() + SIGNAL_POLL_INTERVAL;
         Ok(is_drained)
     }
 
@@ -120,7 +120,7 @@ impl SideTopics {
         }
         let from = state.handled.map_or(0, |last| last.saturating_add(1));
         self.read_back(topic, from, &mut |at, record| {
-            if records.len() < MOST_SIGNALS {
+            if records.len() < MAX_SIGNALS {
                 records.push((at, record));
             }
         })?;

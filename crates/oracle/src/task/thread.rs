@@ -58,20 +58,21 @@ impl EngineThread {
         start: Start,
         store: Arc<dyn TaskStore>,
     ) -> std::io::Result<Self> {
-        let waiting = settings.poll_max_records.saturating_mul(4).max(1_000);
-        let (sender, items) = mpsc::channel(waiting.div_ceil(BATCH));
-        let (said, progress) = watch::channel(None);
+        let capacity = settings.poll_max_records.saturating_mul(4).max(1_000);
+        let (sender, items) = mpsc::channel(capacity.div_ceil(BATCH));
+        let (progress_sender, progress) = watch::channel(None);
         let (opening, opened) = oneshot::channel();
-        let (go, gone) = oneshot::channel();
-        let (stored, storing) = watch::channel(None);
+        let (go, go_receiver) = oneshot::channel();
+        let (stored, stored_receiver) = watch::channel(None);
         let is_stopped = Arc::new(AtomicBool::new(false));
         let barriers = Arc::<BarrierCounters>::default();
         let queue = Queue {
             items: sender,
-            stored: storing,
+            stored: stored_receiver,
             barriers: Arc::clone(&barriers),
             is_stopped: Arc::clone(&is_stopped),
         };
+
         let topics = SideTopics::new(Arc::clone(&store), Arc::clone(&settings));
         let (requests, checkpoints) = mpsc::unbounded_channel();
         let searches = Searches {
@@ -79,13 +80,23 @@ impl EngineThread {
             runtime: Handle::current(),
             checkpoints: requests,
         };
-        let starting =
-            ThreadContext { settings, sessions, start, topics, searches, opening, gone, said };
-        let name = format!("oracle-{}", starting.settings.records.prefix);
+
+        let context = ThreadContext {
+            settings,
+            sessions,
+            start,
+            topics,
+            searches,
+            opening,
+            go_receiver,
+            progress_sender,
+        };
+        let name = format!("oracle-{}", context.settings.records.prefix);
         // The task's span names the connector in every log line.
         let span = tracing::Span::current();
-        let run = move || span.in_scope(|| starting.run(queue));
+        let run = move || span.in_scope(|| context.run(queue));
         let work = thread::Builder::new().name(name).spawn(run)?;
+
         let received = VecDeque::new();
         Ok(Self {
             items,
@@ -103,10 +114,10 @@ impl EngineThread {
         })
     }
 
-    /// Waits for the next items and returns at most `most`. An empty result means that the engine
+    /// Waits for the next items and returns at most `max_items`. An empty result means that the engine
     /// has ended. Cancelling the wait loses nothing.
-    pub(crate) async fn next(&mut self, most: usize) -> Vec<SourceItem> {
-        let items = self.receive(most).await;
+    pub(crate) async fn next(&mut self, max_items: usize) -> Vec<SourceItem> {
+        let items = self.receive(max_items).await;
         self.returned += items.len() as u64;
         items
     }
@@ -125,19 +136,20 @@ impl EngineThread {
         Ok(())
     }
 
-    async fn receive(&mut self, most: usize) -> Vec<SourceItem> {
+    async fn receive(&mut self, max_items: usize) -> Vec<SourceItem> {
         if self.received.is_empty() {
             let Some(items) = self.items.recv().await else { return Vec::new() };
             self.received = items.into();
         }
-        if self.items.is_empty() && self.received.len() <= most {
+        if self.items.is_empty() && self.received.len() <= max_items {
             return std::mem::take(&mut self.received).into();
         }
 
-        let mut next = Vec::with_capacity(most.min(self.received.len() + self.items.len() * BATCH));
+        let mut next =
+            Vec::with_capacity(max_items.min(self.received.len() + self.items.len() * BATCH));
         // Take at most one queue's worth, however fast the engine refills it.
         for _ in 0..self.items.max_capacity() {
-            let room = most - next.len();
+            let room = max_items - next.len();
             next.extend(self.received.drain(..room.min(self.received.len())));
             if self.received.is_empty() {
                 let Ok(items) = self.items.try_recv() else { break };
@@ -161,17 +173,17 @@ impl EngineThread {
     }
 
     /// Stops the engine and returns its error. Returns `None` if the engine stopped cleanly or did
-    /// not stop within `patience`.
+    /// not stop within `time_limit`.
     ///
     /// A thread that does not stop in time is abandoned. A hung database call ends with its own
     /// timeout.
-    pub(crate) async fn end(mut self, patience: Duration) -> Option<Stopped> {
+    pub(crate) async fn end(mut self, time_limit: Duration) -> Option<Stopped> {
         self.is_stopped.store(true, Ordering::Release);
         self.items.close();
         drop((self.items, self.go));
         self.work.thread().unpark();
         let joined = tokio::task::spawn_blocking(move || self.work.join());
-        let Ok(joined) = tokio::time::timeout(patience, joined).await else { return None };
+        let Ok(joined) = tokio::time::timeout(time_limit, joined).await else { return None };
         match joined {
             Ok(Ok(ended)) => ended.err().filter(|why| !matches!(why, Stopped::Closed(_))),
             // The worker handles a task's panic.
@@ -238,8 +250,8 @@ struct ThreadContext {
     topics: SideTopics,
     searches: Searches,
     opening: oneshot::Sender<(SourceOffset, TopicNames)>,
-    gone: oneshot::Receiver<()>,
-    said: watch::Sender<Option<EngineProgress>>,
+    go_receiver: oneshot::Receiver<()>,
+    progress_sender: watch::Sender<Option<EngineProgress>>,
 }
 
 impl ThreadContext {
@@ -258,13 +270,14 @@ impl ThreadContext {
         }
 
         let opened = (engine.position(), engine.topic_names().clone());
-        if self.opening.send(opened).is_err() || self.gone.blocking_recv().is_err() {
+        if self.opening.send(opened).is_err() || self.go_receiver.blocking_recv().is_err() {
             return Err(Closed.into());
         }
 
         engine.report_gap()?;
         let takes_over = self.settings.takes_over_copies;
         engine.report_start_over(|it| takes_over || described.contains(&it.described()))?;
+
         let builder = DictionaryBuilder::spawn(&self.settings, &self.sessions)?;
         let mut barrier = Barrier::new(Arc::clone(&pausing.barriers));
         engine.warn_of_unknown_fields();
@@ -285,18 +298,20 @@ impl ThreadContext {
                 ready.map_or(Ok(()), |number| barrier.begin(number, &mut engine))
             });
 
-            let mines = pace.is_due(now) || !engine.is_idle() || barrier.needs_redo(&engine);
+            let should_mine = pace.is_due(now) || !engine.is_idle() || barrier.needs_redo(&engine);
             let turn = handled
-                .and_then(|()| if mines { engine.turn() } else { engine.rest() })
+                .and_then(
+                    |()| if should_mine { engine.turn() } else { engine.turn_without_mining() },
+                )
                 .or_else(|why| {
                     engine.say_stop(&why)?;
                     Err(why)
                 })?;
-            if mines {
+            if should_mine {
                 pace.note_step(engine.has_found_changes, Instant::now());
             }
 
-            self.said.send_replace(Some(engine.progress()));
+            self.progress_sender.send_replace(Some(engine.progress()));
             barrier.advance(&engine);
             let is_busy = turn == Turn::Moved && engine.has_backlog();
             pausing.wait(if is_busy { Duration::ZERO } else { pause })?;
@@ -313,7 +328,7 @@ impl Settings {
         outlet: O,
     ) -> Result<Engine<O>, Stopped> {
         let (session, database) =
-            session_factory::ask(sessions, self, |session| session.database())?;
+            session_factory::with_new_session(sessions, self, |session| session.database())?;
         let settings = self.engine(&database, start.generation)?;
         let Start { offset, tables, .. } = start;
         let starts_over = offset.is_none() && (self.takes_over_copies || !tables.is_empty());

@@ -226,11 +226,11 @@ fn qualified(
     it: &mut Translator<'_>,
     key: &str,
     list: &str,
-    behind: &str,
+    suffix: &str,
 ) -> (PropertyOutcome, String) {
     let pdb = it.given("database.pdb.name").map_or(String::new(), |_| r"[^.]+\.".to_owned());
     let new =
-        patterns(list).into_iter().map(|item| format!("{pdb}(?:{}){behind}", unanchored(&item)));
+        patterns(list).into_iter().map(|item| format!("{pdb}(?:{}){suffix}", unanchored(&item)));
     let all: Vec<String> = it.new.config.get(key).cloned().into_iter().chain(new).collect();
     it.mapped(key, &all.join(","))
 }
@@ -239,16 +239,16 @@ fn qualified(
 /// match in the middle of the translated pattern.
 fn unanchored(pattern: &str) -> String {
     let mut plain = String::new();
-    let mut before = ' ';
+    let mut previous = ' ';
     let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
         let is_anchor = match letter {
-            '^' => !matches!(before, '[' | '\\'),
-            '$' => before != '\\' && matches!(letters.peek(), None | Some('|' | ')')),
+            '^' => !matches!(previous, '[' | '\\'),
+            '$' => previous != '\\' && matches!(letters.peek(), None | Some('|' | ')')),
             _ => false,
         };
         plain.extend((!is_anchor).then_some(letter));
-        before = letter;
+        previous = letter;
     }
     plain
 }

@@ -37,11 +37,12 @@ pub(super) struct Translator<'a> {
 }
 
 impl<'a> Translator<'a> {
+    /// Translates one property with the first rule that matches its key, and reports the outcome.
     pub(super) fn take(&mut self, rules: &[Rules], key: &str, value: &str) {
         let mut rules = rules.iter().copied().flatten();
-        let rule = rules.find(|(names, _)| names.split(' ').any(|name| stands_for(name, key)));
+        let rule = rules.find(|(names, _)| names.split(' ').any(|name| matches_key(name, key)));
         let unknown = Rule::Manual("has no known equivalent");
-        let (fate, note) = match rule.map_or(&unknown, |(_, rule)| rule) {
+        let (outcome, note) = match rule.map_or(&unknown, |(_, rule)| rule) {
             Rule::Kept => self.mapped(key, value),
             Rule::Renamed(_) if value.is_empty() => {
                 (PropertyOutcome::Dropped, "the value is empty".to_owned())
@@ -56,7 +57,7 @@ impl<'a> Translator<'a> {
             Rule::Form(ours) => return self.form(key, ours),
             Rule::By(rule) => rule(self, value),
         };
-        self.new.tell(key, fate, note);
+        self.new.tell(key, outcome, note);
     }
 
     /// Returns an old property's value, unless it is blank.
@@ -85,8 +86,8 @@ impl<'a> Translator<'a> {
         values: &[(&str, &str)],
         value: &str,
     ) -> (PropertyOutcome, String) {
-        let is_it = |old: &str| old.eq_ignore_ascii_case(value.trim());
-        let Some((_, new)) = values.iter().find(|(olds, _)| olds.split(' ').any(is_it)) else {
+        let is_match = |old: &str| old.eq_ignore_ascii_case(value.trim());
+        let Some((_, new)) = values.iter().find(|(olds, _)| olds.split(' ').any(is_match)) else {
             return (PropertyOutcome::Manual, format!("this value has no equivalent; see {key}"));
         };
         self.new.set(key, new);
@@ -107,7 +108,8 @@ impl<'a> Translator<'a> {
     }
 }
 
-fn stands_for(name: &str, key: &str) -> bool {
+/// Returns true if a rule's property name matches `key`. A trailing `*` matches any suffix.
+fn matches_key(name: &str, key: &str) -> bool {
     name.strip_suffix('*').map_or(name == key, |head| key.starts_with(head))
 }
 

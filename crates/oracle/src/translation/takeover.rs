@@ -28,12 +28,12 @@ pub(super) fn entries(offsets: &Value) -> Result<Vec<Entry>, String> {
 /// the start SCNs of the transactions that were open during Debezium's snapshot.
 pub(super) fn of_debezium(old: &Properties, entries: &[Entry]) -> Result<Scn, String> {
     let prefix = old.get("topic.prefix").or_else(|| old.get("database.server.name"));
-    let is_its = |entry: &&Entry| {
+    let matches_prefix = |entry: &&Entry| {
         entry.partition.0.get("server").and_then(Value::as_str) == prefix.map(String::as_str)
     };
     let offset = &entries
         .iter()
-        .find(is_its)
+        .find(matches_prefix)
         .ok_or("no offset matches the connector's topic.prefix")?
         .offset;
     if is_in_snapshot(offset) {

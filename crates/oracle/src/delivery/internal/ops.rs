@@ -6,7 +6,7 @@ use bytes::Bytes;
 use highwater_cdc::route::plain_record;
 use highwater_connector::{Position, SourceRecord};
 
-use super::record::{Object, cut, server_key};
+use super::record::{Object, server_key, truncate_text};
 use crate::delivery::output::Delivery;
 use crate::{Change, Committed, OracleError, Scn};
 
@@ -120,7 +120,7 @@ impl OpsEvent {
         let details =
             self.details.iter().filter(|(name, _)| !["sql", "message", "action"].contains(name));
         let details: Vec<_> =
-            details.map(|(name, text)| format!(" {name}={:?}", cut(text))).collect();
+            details.map(|(name, text)| format!(" {name}={:?}", truncate_text(text))).collect();
         let kind = self.kind.text();
         let details = details.concat();
         let is_skipped = self.details.iter().any(|(name, _)| *name == "skipped");

@@ -24,7 +24,7 @@ impl Object {
 
     /// Adds a string member, truncated to [`LONGEST_TEXT`].
     pub(crate) fn text(mut self, name: &str, text: &str) -> Self {
-        self.name(name).string(cut(text));
+        self.name(name).string(truncate_text(text));
         self
     }
 
@@ -55,7 +55,8 @@ impl Object {
     }
 }
 
-pub(super) fn cut(text: &str) -> &str {
+/// Truncates text to [`LONGEST_TEXT`] characters.
+pub(super) fn truncate_text(text: &str) -> &str {
     text.char_indices().nth(LONGEST_TEXT).map_or(text, |(end, _)| text.get(..end).unwrap_or(text))
 }
 

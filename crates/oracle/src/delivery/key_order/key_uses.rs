@@ -105,11 +105,12 @@ pub(super) fn read(
             && let Ok(version) = layouts.numbered(&change.table, change.table_version)
         {
             // Delivery reports a change that cannot be decoded.
-            let uses = of_change(&change, count, version, quoting).unwrap_or_default();
+            let uses = uses_of_change(&change, count, version, quoting).unwrap_or_default();
             uses.into_iter().flatten().try_for_each(&mut add)?;
         }
 
         count += 1;
+        // The schedule numbers two sides for each change in a `u32`.
         if count > u32::MAX / 2 {
             let what =
                 format!("a transaction that changes keys has more than {} changes", count - 1);
@@ -122,7 +123,9 @@ pub(super) fn read(
     Ok(count)
 }
 
-fn of_change(
+/// Returns a change's key uses: two for an update that changes the key, and one otherwise. Returns
+/// `None` if the change cannot be parsed or lacks its key.
+fn uses_of_change(
     change: &Change,
     index: u32,
     version: &LayoutVersion,
@@ -141,21 +144,24 @@ fn of_change(
         let mut hasher = DefaultHasher::new();
         row_id.hash(&mut hasher);
         let segment = object_number(row_id).unwrap_or_default() as u32;
+        // Setting the lowest bit makes the hash nonzero.
         Location { hash: NonZeroU64::MIN | hasher.finish(), segment }
     });
+
+    // The new row takes each column from SET, or else from WHERE.
     let old_row: &[_] = &[&before];
     let new_row: &[_] = &[&after, &before];
     let values = (values_hash(version, old_row), values_hash(version, new_row));
-    let used = |effect, image| {
+    let key_use = |effect, image| {
         let (before, after) = values;
         Some(KeyUse { key: key_hash(version, image)?, index, effect, row, before, after })
     };
     Some(match change.verb {
-        Verb::Insert => [used(Effect::Insert, new_row), None],
-        Verb::Delete => [used(Effect::Delete, old_row), None],
+        Verb::Insert => [key_use(Effect::Insert, new_row), None],
+        Verb::Delete => [key_use(Effect::Delete, old_row), None],
         Verb::Update => {
-            let old = used(Effect::MoveOut, old_row)?;
-            let new = used(Effect::MoveIn, new_row)?;
+            let old = key_use(Effect::MoveOut, old_row)?;
+            let new = key_use(Effect::MoveIn, new_row)?;
             match old.key == new.key {
                 true => [Some(KeyUse { effect: Effect::Update, ..old }), None],
                 false => [Some(old), Some(new)],
@@ -165,6 +171,7 @@ fn of_change(
 }
 
 fn key_hash(version: &LayoutVersion, image: &[&Columns<'_>]) -> Option<[u64; 2]> {
+    // A table without key columns has no key hash.
     version.key.columns.first()?;
     let mut hasher = DefaultHasher::new();
     version.table.hash(&mut hasher);

@@ -64,16 +64,22 @@ impl KeyOrder {
 
         let mut uses = Partitions::new(allowance.file());
         let count = key_uses::read(changes()?, &tables, layouts, quoting, |used| uses.push(used))?;
-        let mut doubts = BTreeSet::new();
+        let mut unproven_indexes = BTreeSet::new();
         let mut plan = KeyPlan::default();
-        if uses.any(|partition| !schedule::order_keys(partition, &mut doubts).is_empty())? {
+        // Load all uses into memory only if some key needs another order.
+        if uses
+            .any(|partition| !schedule::order_keys(partition, &mut unproven_indexes).is_empty())?
+        {
             allowance.reserve(uses.loaded_bytes() + u64::from(count) * BYTES_PER_CHANGE)?;
-            let steps = schedule::steps(uses.load()?, count, &mut doubts);
+            let steps = schedule::steps(uses.load()?, count, &mut unproven_indexes);
             plan.order = steps.map(|steps| Self { steps, quoting, allowance });
         }
 
-        let Some(last) = doubts.last() else { return Ok(plan) };
-        for (_, change) in (0..=*last).zip(changes()?).filter(|(index, _)| doubts.contains(index)) {
+        // Find the tables of the changes whose order is unproven.
+        let Some(last) = unproven_indexes.last() else { return Ok(plan) };
+        for (_, change) in
+            (0..=*last).zip(changes()?).filter(|(index, _)| unproven_indexes.contains(index))
+        {
             let Change { table, table_version, .. } = change?;
             // A key from `cdc.key.columns` need not be unique, and no snapshot would change that.
             if layouts.numbered(&table, table_version)?.key.source != KeySource::Override {

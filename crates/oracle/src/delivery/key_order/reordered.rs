@@ -13,14 +13,14 @@ use crate::{Change, Changes, OracleError, Verb};
 /// Size in bytes above which the waiting changes are moved to a file.
 const MEMORY_BYTES: usize = if cfg!(test) { 300 } else { 1 << 20 };
 
-const PLACE: &str = "the temporary file of changes that wait for their keys";
+const FILE_DESCRIPTION: &str = "the temporary file of changes that wait for their keys";
 
 pub(super) struct Reordered {
     changes: Changes,
     /// Number of changes read from `changes`.
     read: u32,
     steps: std::vec::IntoIter<Step>,
-    waiting: Waiting,
+    waiting: WaitingChanges,
     quoting: Quoting,
     /// Keeps the memory reserved until the transaction is delivered.
     _allowance: Allowance,
@@ -33,7 +33,7 @@ impl Reordered {
         quoting: Quoting,
         allowance: Allowance,
     ) -> Self {
-        let waiting = Waiting {
+        let waiting = WaitingChanges {
             file: allowance.file(),
             written: 0,
             memory: Vec::new(),
@@ -49,27 +49,32 @@ impl Reordered {
             return Ok(change);
         }
         if part == Part::Delete {
+            // Keep the update, because its insert half follows in a later step.
             self.waiting.put(index, &change)?;
             change.lobs.clear();
         }
-        let row = read_row(&change.sql, self.quoting).map_err(|error| damaged(PLACE, error))?;
+        let row = read_row(&change.sql, self.quoting)
+            .map_err(|error| damaged(FILE_DESCRIPTION, error))?;
         let half = half_of(row, part);
         let verb = half.verb;
         let sql = half.to_sql().into();
         Ok(Change { verb, sql, ..change })
     }
 
+    /// Returns the change with this index in redo order. Changes that are read on the way wait.
     fn fetch(&mut self, index: u32) -> Result<Change, OracleError> {
         while self.read <= index {
-            let change =
-                self.changes.next().ok_or_else(|| damaged(PLACE, "a change is missing"))??;
+            let change = self
+                .changes
+                .next()
+                .ok_or_else(|| damaged(FILE_DESCRIPTION, "a change is missing"))??;
             self.read += 1;
             if self.read > index {
                 return Ok(change);
             }
             self.waiting.put(self.read - 1, &change)?;
         }
-        self.waiting.take(index).map_err(|error| damaged(PLACE, error))
+        self.waiting.take(index).map_err(|error| damaged(FILE_DESCRIPTION, error))
     }
 }
 
@@ -78,9 +83,11 @@ fn half_of(mut row: RowStatement<'_>, part: Part) -> RowStatement<'_> {
     if part == Part::Delete {
         return RowStatement { verb: Verb::Delete, after: Vec::new(), ..row };
     }
-    let mut kept = std::mem::take(&mut row.before);
-    kept.retain(|(name, _)| row.after.iter().all(|(set, _)| set != name));
-    row.after.append(&mut kept);
+
+    // The new row has the columns of SET, and the old values of all other columns.
+    let mut unchanged = std::mem::take(&mut row.before);
+    unchanged.retain(|(name, _)| row.after.iter().all(|(set, _)| set != name));
+    row.after.append(&mut unchanged);
     RowStatement { verb: Verb::Insert, ..row }
 }
 
@@ -96,7 +103,7 @@ impl Iterator for Reordered {
 }
 
 /// The changes that were read but not yet returned, as frames. The oldest are in an unnamed file.
-struct Waiting {
+struct WaitingChanges {
     file: ScratchFile,
     /// Number of bytes in `file`. The offsets of the frames in `memory` continue from there.
     written: u64,
@@ -106,7 +113,7 @@ struct Waiting {
     frames: HashMap<u32, (u64, usize)>,
 }
 
-impl Waiting {
+impl WaitingChanges {
     fn put(&mut self, index: u32, change: &Change) -> Result<(), OracleError> {
         if self.frames.is_empty() {
             self.written = 0;

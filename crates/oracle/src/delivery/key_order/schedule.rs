@@ -53,12 +53,12 @@ pub(super) fn steps(
 pub(super) fn order_keys(uses: &mut [KeyUse], unproven: &mut BTreeSet<u32>) -> Vec<u32> {
     uses.sort_unstable_by_key(|it| (it.key, it.index));
     let mut reordered = Vec::new();
-    for of_key in uses.chunk_by_mut(|one, other| one.key == other.key).filter(|it| it.len() > 1) {
-        let first = of_key[0].index;
-        if !order_key(of_key) {
+    for key_uses in uses.chunk_by_mut(|one, other| one.key == other.key).filter(|it| it.len() > 1) {
+        let first = key_uses[0].index;
+        if !order_key(key_uses) {
             unproven.insert(first);
         }
-        if !of_key.is_sorted_by_key(|it| it.index) {
+        if !key_uses.is_sorted_by_key(|it| it.index) {
             reordered.push(first);
         }
     }
@@ -72,13 +72,15 @@ fn order_key(uses: &mut [KeyUse]) -> bool {
         return true;
     }
 
-    let is_left = has([Effect::MoveOut, Effect::Delete]);
+    let has_departure = has([Effect::MoveOut, Effect::Delete]);
     // A statement that shifts keys is the likely cause of an arrival by update. After any other
     // change, only a deferred constraint lets another row have the key.
     let Some(likely) = row_by_row(uses, |last| last.effect == Effect::MoveIn) else {
-        return !is_left;
+        return !has_departure;
     };
 
+    // ROWIDs identify the rows within one segment. Across segments, the order is proven only if it
+    // is the same for either guess.
     let segments = || uses.iter().filter_map(|it| Some(it.row?.segment));
     let agrees = |is_other: bool| {
         let other = row_by_row(uses, |_| is_other);
@@ -114,15 +116,19 @@ fn is_other_row(last: &KeyUse, next: &KeyUse) -> Option<bool> {
 /// Orders the uses of one key by row: first the row that had the key before the transaction, then
 /// the others in the order in which they leave it. Returns `None` if several rows keep the key.
 ///
-/// If the redo does not show it, `guess` says whether another row than this use's comes next.
+/// Where the redo does not show whether two uses belong to the same row, `guess` receives the
+/// earlier use and returns true if the later one belongs to another row.
 fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<KeyUse>> {
     /// The uses of one row, from its arrival at the key.
     struct Stay {
         uses: Vec<KeyUse>,
         is_first: bool,
     }
+
+    // `first`: the uses of the row that had the key at the start. `departed`: those of the other rows
+    // that have left the key. `open`: the rows that have the key now.
     let mut first = None;
-    let mut left = Vec::new();
+    let mut departed = Vec::new();
     let mut open = Vec::<Stay>::new();
     let mut has_first = false;
     for used in uses {
@@ -130,6 +136,7 @@ fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<Ke
         let find = |test: &dyn Fn(&KeyUse) -> bool| {
             open.iter().rposition(|stay| stay.uses.last().is_some_and(test))
         };
+        // Find the open row that this use continues: by ROWID, or else any that is not another row.
         let found = match is_arrival {
             true => None,
             false => find(&|last| last.row.is_some() && last.row == used.row)
@@ -137,6 +144,7 @@ fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<Ke
         };
         let mut stay = match found {
             Some(at) => open.remove(at),
+            // A second row had the key before the transaction, or too many share it: it is not unique.
             None if !is_arrival && has_first || open.len() >= MAX_SHARING => return None,
             None => Stay { uses: Vec::new(), is_first: !is_arrival },
         };
@@ -145,7 +153,7 @@ fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<Ke
         stay.uses.push(KeyUse { row, ..*used });
         match used.effect {
             Effect::MoveOut | Effect::Delete if stay.is_first => first = Some(stay.uses),
-            Effect::MoveOut | Effect::Delete => left.append(&mut stay.uses),
+            Effect::MoveOut | Effect::Delete => departed.append(&mut stay.uses),
             _ => open.push(stay),
         }
     }
@@ -154,7 +162,7 @@ fn row_by_row(uses: &[KeyUse], guess: impl Fn(&KeyUse) -> bool) -> Option<Vec<Ke
         return None;
     }
     let staying = open.into_iter().flat_map(|stay| stay.uses);
-    Some(first.into_iter().flatten().chain(left).chain(staying).collect())
+    Some(first.into_iter().flatten().chain(departed).chain(staying).collect())
 }
 
 /// The value of a link that has no side.
@@ -197,6 +205,7 @@ impl Schedule {
         Self { sides, steps: Vec::new(), finished: 0, splittable: BTreeSet::new() }
     }
 
+    /// Returns the old and the new side of a change.
     fn of(&self, index: u32) -> [Side; 2] {
         [0, 1].map(|side| self.sides[2 * index as usize + side])
     }
@@ -215,6 +224,7 @@ impl Schedule {
             self.release(read, read);
             // No later change can free a key, so the changes that still wait form a cycle.
             while read >= awaited && self.finished <= read {
+                // Break the cycle: deliver an update's delete half, which frees its old key.
                 let index = self.splittable.pop_first()?;
                 self.steps.push(Step { index, part: Part::Delete });
                 self.sides[2 * index as usize].is_done = true;

@@ -45,8 +45,8 @@ pub(crate) fn column_type(
 ) -> (LogicalType, Option<Rewrite>) {
     use LogicalType as T;
     let precision = column.scale.and_then(|it| it.try_into().ok()).unwrap_or(6);
-    // Microseconds must fit into 64 bits.
-    let most = |count| if modes.interval == IntervalMode::Micros { count } else { u32::MAX };
+    // In microseconds mode, limit an interval's years or days so that it fits into 64 bits.
+    let limit = |count| if modes.interval == IntervalMode::Micros { count } else { u32::MAX };
     match (Form::of(column), column.column_type()) {
         (_, ColumnType::Number) => number(column, modes.decimal, has_legacy_decimals),
         (_, ColumnType::BinaryFloat) => (T::Float32, None),
@@ -59,8 +59,8 @@ pub(crate) fn column_type(
         (Form::ZonedTimestamp | Form::LocalTimestamp, _) => {
             (T::TimeText("ZonedTimestamp"), Some(Rewrite::Iso(precision)))
         }
-        (Form::YearToMonth, _) => (T::Interval, Some(Rewrite::Months(most(292_270)))),
-        (Form::DayToSecond, _) => (T::Interval, Some(Rewrite::Days(most(106_751_990)))),
+        (Form::YearToMonth, _) => (T::Interval, Some(Rewrite::Months(limit(292_270)))),
+        (Form::DayToSecond, _) => (T::Interval, Some(Rewrite::Days(limit(106_751_990)))),
         (form, _) => (form.logical_type(), None),
     }
 }
@@ -78,6 +78,7 @@ fn number(
     }
 
     let follows_mode = scale == 0 && mode != DecimalMode::Precise && !has_legacy_decimals;
+    // The scale is zero or negative here, so this is the number of integer digits.
     match precision - scale {
         width if follows_mode || width > 18 => {
             let rewrite = (mode == DecimalMode::Double).then_some(Rewrite::ExactDouble);
@@ -97,7 +98,7 @@ impl Rewrite {
         let (sign, unsigned) = text.strip_prefix('-').map_or(("", text), |rest| ("-", rest));
         match self {
             Self::Scale(scale) => {
-                let (whole, fraction) = at_point(text);
+                let (whole, fraction) = split_at_point(text);
                 (fraction.len() <= scale).then(|| format!("{whole}.{fraction:0<scale$}"))
             }
             Self::ExactDouble => {
@@ -110,7 +111,7 @@ impl Rewrite {
                     if unsigned.is_some() { iso_day_before_christ(day)? } else { day.to_owned() };
                 let (time, offset) = time.split_at(time.find(['+', '-']).unwrap_or(time.len()));
                 let offset = if matches!(offset, "" | "+00:00" | "-00:00") { "Z" } else { offset };
-                let (time, fraction) = at_point(time);
+                let (time, fraction) = split_at_point(time);
                 let point = if digits == 0 && fraction.is_empty() { "" } else { "." };
                 Some(format!("{day}T{time}{point}{fraction:0<digits$}{offset}"))
             }
@@ -118,14 +119,14 @@ impl Rewrite {
             Self::LocalIso => Some(Self::Iso(0).apply(text)?.trim_end_matches('Z').to_owned()),
             Self::Micros => oso::micros(sign, unsigned),
             Self::IsoInterval => oso::iso_interval(sign, unsigned),
-            Self::Months(most) => {
+            Self::Months(limit) => {
                 let (years, months) = unsigned.split_once('-')?;
-                let fits = years.parse::<u32>().ok()? <= most;
+                let fits = years.parse::<u32>().ok()? <= limit;
                 fits.then(|| format!("{sign}{years} years {sign}{months} mons"))
             }
-            Self::Days(most) => {
+            Self::Days(limit) => {
                 let (days, time) = unsigned.split_once(' ')?;
-                let fits = days.parse::<u32>().ok()? <= most && at_point(time).1.len() <= 6;
+                let fits = days.parse::<u32>().ok()? <= limit && split_at_point(time).1.len() <= 6;
                 fits.then(|| format!("{sign}{days} days {sign}{time}"))
             }
         }
@@ -148,6 +149,7 @@ fn iso_day_before_christ(day: &str) -> Option<String> {
     Some(format!("{}{year:04}-{rest}", if year == 0 { "" } else { "-" }))
 }
 
-fn at_point(text: &str) -> (&str, &str) {
+/// Splits text into the parts before and after its decimal point.
+fn split_at_point(text: &str) -> (&str, &str) {
     text.split_once('.').unwrap_or((text, ""))
 }

@@ -145,15 +145,15 @@ impl Form {
 
         let out = &mut scratch.text;
         // Some releases give a mask, which must then be the session's.
-        let is = |mask: &Option<Cow<'_, str>>, expected| {
+        let has_mask = |mask: &Option<Cow<'_, str>>, expected| {
             mask.as_deref().is_none_or(|mask| temporal::is_mask(mask, expected))
         };
         let text = match (self, literal) {
             (Self::Unread, _) => return Err(LiteralError::Unread),
             (_, L::Null) => return Ok(Cell::Null),
             (Self::Text | Self::Clob, L::Text(text) | L::National(text)) => Some(&**text),
-            (Self::Integer, L::Text(text)) => number::integer(text).map(|it| kept(it, out)),
-            (Self::Decimal, L::Text(text)) => number::decimal(text).map(|it| kept(it, out)),
+            (Self::Integer, L::Text(text)) => number::integer(text).map(|it| borrow_via(it, out)),
+            (Self::Decimal, L::Text(text)) => number::decimal(text).map(|it| borrow_via(it, out)),
             (Self::Float, L::Text(text)) => number::float(text, out),
             (Self::Raw | Self::Blob, L::Raw(hex)) => {
                 return bytes(hex, &mut scratch.bytes).map(Cell::Bytes).ok_or(LiteralError::Text);
@@ -167,13 +167,13 @@ impl Form {
             }
             (Self::Date, L::Date { value, .. }) => temporal::date(value, out),
             (Self::Timestamp, L::Timestamp { value, mask }) => {
-                temporal::timestamp(value, out).filter(|_| is(mask, TIMESTAMP_MASK))
+                temporal::timestamp(value, out).filter(|_| has_mask(mask, TIMESTAMP_MASK))
             }
             (Self::ZonedTimestamp, L::TimestampTz { value, mask }) => {
-                temporal::zoned(value, out).filter(|_| is(mask, TIMESTAMP_TZ_MASK))
+                temporal::zoned(value, out).filter(|_| has_mask(mask, TIMESTAMP_TZ_MASK))
             }
             (Self::LocalTimestamp, L::TimestampTz { value, mask }) => {
-                temporal::local(value, out).filter(|_| is(mask, TIMESTAMP_TZ_MASK))
+                temporal::local(value, out).filter(|_| has_mask(mask, TIMESTAMP_TZ_MASK))
             }
             (Self::YearToMonth, L::YearToMonth(text)) => temporal::year_to_month(text, out),
             (Self::DayToSecond, L::DayToSecond(text)) => temporal::day_to_second(text, out),
@@ -183,7 +183,8 @@ impl Form {
     }
 }
 
-fn kept<'a>(text: Cow<'a, str>, out: &'a mut String) -> &'a str {
+/// Returns `text` as a slice, moving it into `out` if it is owned.
+fn borrow_via<'a>(text: Cow<'a, str>, out: &'a mut String) -> &'a str {
     match text {
         Cow::Borrowed(text) => text,
         Cow::Owned(text) => {

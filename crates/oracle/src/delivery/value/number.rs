@@ -8,14 +8,14 @@ const LONGEST_EXPONENT: i32 = 200;
 
 /// The parts of a number's text: sign, integer digits, fractional digits and exponent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Written<'a> {
+struct NumberParts<'a> {
     is_negative: bool,
     whole: &'a str,
     fraction: &'a str,
     exponent: &'a str,
 }
 
-impl<'a> Written<'a> {
+impl<'a> NumberParts<'a> {
     fn read(text: &'a str) -> Option<Self> {
         let (is_negative, unsigned) = match text.strip_prefix('-') {
             Some(unsigned) => (true, unsigned),
@@ -51,10 +51,10 @@ pub(crate) fn decimal(text: &str) -> Option<Cow<'_, str>> {
     if is_plain(text.as_bytes()) {
         return Some(Cow::Borrowed(text));
     }
-    let written = Written::read(text)?;
-    let exponent = if written.exponent.is_empty() { 0 } else { written.exponent.parse().ok()? };
+    let parts = NumberParts::read(text)?;
+    let exponent = if parts.exponent.is_empty() { 0 } else { parts.exponent.parse().ok()? };
     (-LONGEST_EXPONENT..=LONGEST_EXPONENT).contains(&exponent).then_some(())?;
-    Some(Cow::Owned(plain(&written, isize::try_from(exponent).ok()?)))
+    Some(Cow::Owned(plain(&parts, isize::try_from(exponent).ok()?)))
 }
 
 /// Returns an integer NUMBER in plain notation, or `None` if the text is not an integer.
@@ -87,8 +87,9 @@ fn is_plain(text: &[u8]) -> bool {
         }
 }
 
-fn plain(written: &Written<'_>, exponent: isize) -> String {
-    let digits = [written.whole, written.fraction].concat();
+/// Writes a number without an exponent, by moving its decimal point `exponent` places to the right.
+fn plain(parts: &NumberParts<'_>, exponent: isize) -> String {
+    let digits = [parts.whole, parts.fraction].concat();
     let significant = digits.trim_start_matches('0');
     let leading = digits.len() - significant.len();
     let significant = significant.trim_end_matches('0');
@@ -97,8 +98,8 @@ fn plain(written: &Written<'_>, exponent: isize) -> String {
     }
 
     // The number of significant digits before the decimal point.
-    let point = written.whole.len().cast_signed() + exponent - leading.cast_signed();
-    let sign = written.sign();
+    let point = parts.whole.len().cast_signed() + exponent - leading.cast_signed();
+    let sign = parts.sign();
     match usize::try_from(point) {
         Err(_) | Ok(0) => format!("{sign}0.{}{significant}", "0".repeat(point.unsigned_abs())),
         Ok(point) if point >= significant.len() => format!("{sign}{significant:0<point$}"),
@@ -115,11 +116,11 @@ pub(crate) fn float<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     if let Some(name) = special(text) {
         return Some(name);
     }
-    let written = Written::read(text)?;
-    let whole = written.whole.trim_start_matches('0');
+    let parts = NumberParts::read(text)?;
+    let whole = parts.whole.trim_start_matches('0');
     out.clear();
-    out.extend([written.sign(), if whole.is_empty() { "0" } else { whole }]);
-    for (mark, digits) in [(".", written.fraction), ("E", written.exponent)] {
+    out.extend([parts.sign(), if whole.is_empty() { "0" } else { whole }]);
+    for (mark, digits) in [(".", parts.fraction), ("E", parts.exponent)] {
         if !digits.is_empty() {
             out.extend([mark, digits]);
         }
@@ -130,12 +131,12 @@ pub(crate) fn float<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
 /// Recognizes NaN and the infinities. LogMiner's spelling is undocumented, so every spelling that
 /// Oracle's functions accept is recognized.
 fn special(text: &str) -> Option<&'static str> {
-    let (sign, name) = match text.strip_prefix(['+', '-']) {
+    let (is_negative, name) = match text.strip_prefix(['+', '-']) {
         Some(name) => (text.starts_with('-'), name),
         None => (false, text),
     };
     let is = |known: &str| name.eq_ignore_ascii_case(known);
-    match sign {
+    match is_negative {
         _ if is("Nan") => Some("NaN"),
         false if is("Inf") || is("Infinity") => Some("Infinity"),
         true if is("Inf") || is("Infinity") => Some("-Infinity"),
@@ -201,7 +202,7 @@ mod tests {
         assert_eq!(integer("150E-1").as_deref(), Some("15"));
     }
 
-    fn written(text: &str) -> Option<String> {
+    fn parts(text: &str) -> Option<String> {
         let mut json = highwater_connector::Json::default();
         json.number(float(text, &mut String::new())?);
         Some(json.into_text())
@@ -221,10 +222,10 @@ mod tests {
             ("-INF", "\"-Infinity\""),
             ("Nan", "\"NaN\""),
         ] {
-            assert_eq!(written(text).as_deref(), Some(json), "{text}");
+            assert_eq!(parts(text).as_deref(), Some(json), "{text}");
         }
-        assert_eq!(written("Info"), None);
-        assert_eq!(written("1e"), None);
+        assert_eq!(parts("Info"), None);
+        assert_eq!(parts("1e"), None);
     }
 
     /// Returns the value of a number's text as sign, significant digits and scale.
@@ -266,7 +267,7 @@ mod tests {
         #[test]
         fn arbitrary_text_never_panics(text in ".{0,12}") {
             let _ = decimal(&text);
-            if let Some(json) = written(&text) {
+            if let Some(json) = parts(&text) {
                 prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{}", json);
             }
         }

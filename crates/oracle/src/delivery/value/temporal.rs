@@ -23,7 +23,7 @@ pub(crate) fn is_mask(mask: &str, expected: &str) -> bool {
 /// Returns `None` if `text` is not a DATE.
 pub(crate) fn date<'a>(text: &'a str, out: &'a mut String) -> Option<&'a str> {
     let (text, era) = era(text);
-    is_moment(text.as_bytes()).then(|| with_era(text, era, out))
+    is_date_time(text.as_bytes()).then(|| with_era(text, era, out))
 }
 
 /// Returns a TIMESTAMP without trailing zeros: `2024-05-06 07:08:09.5`.
@@ -64,7 +64,7 @@ fn with_era<'a>(text: &'a str, era: &str, out: &'a mut String) -> &'a str {
 fn wall_clock(text: &str) -> Option<&str> {
     let (seconds, rest) = text.split_at_checked(SECONDS.len())?;
     let (between, fraction) = fraction(rest)?;
-    let is_timestamp = between.is_empty() && is_moment(seconds.as_bytes());
+    let is_timestamp = between.is_empty() && is_date_time(seconds.as_bytes());
     text.get(..seconds.len() + fraction.len()).filter(|_| is_timestamp)
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn year_to_month<'a>(text: &str, out: &'a mut String) -> Option<&'a s
     let (sign, unsigned) = signed(text);
     let (years, months) = unsigned.split_once('-')?;
     let is_interval = is_count(years) && fits(months, "00");
-    is_interval.then(|| joined(&[sign, stripped(years), "-", months], out))
+    is_interval.then(|| joined(&[sign, without_leading_zeros(years), "-", months], out))
 }
 
 /// Returns an INTERVAL DAY TO SECOND as SQL writes it: `-2 03:04:05.6`.
@@ -82,7 +82,7 @@ pub(crate) fn day_to_second<'a>(text: &str, out: &'a mut String) -> Option<&'a s
     let (days, clock) = unsigned.split_once(' ')?;
     let (clock, fraction) = fraction(clock)?;
     let is_interval = is_count(days) && fits(clock, "00:00:00");
-    is_interval.then(|| joined(&[sign, stripped(days), " ", clock, fraction], out))
+    is_interval.then(|| joined(&[sign, without_leading_zeros(days), " ", clock, fraction], out))
 }
 
 fn joined<'a>(parts: &[&str], out: &'a mut String) -> &'a str {
@@ -94,19 +94,20 @@ fn joined<'a>(parts: &[&str], out: &'a mut String) -> &'a str {
 /// The expected shape of a date and time text. Each `0` in the pattern matches any digit.
 const SECONDS: [u8; 19] = *b"0000-00-00 00:00:00";
 
+/// Returns true if `text` matches `shape`, in which each `0` stands for any digit.
 fn fits(text: &str, shape: &str) -> bool {
     text.len() == shape.len()
-        && text.bytes().zip(shape.bytes()).all(|(byte, wanted)| fit(byte, wanted))
+        && text.bytes().zip(shape.bytes()).all(|(byte, wanted)| byte_fits(byte, wanted))
 }
 
-const fn fit(byte: u8, wanted: u8) -> bool {
+const fn byte_fits(byte: u8, wanted: u8) -> bool {
     if wanted == b'0' { byte.is_ascii_digit() } else { byte == wanted }
 }
 
 /// Returns true if the text is a date and time. Checks all bytes without branching.
-fn is_moment(text: &[u8]) -> bool {
+fn is_date_time(text: &[u8]) -> bool {
     let Ok(text) = <&[u8; SECONDS.len()]>::try_from(text) else { return false };
-    text.iter().zip(SECONDS).fold(true, |fits, (byte, wanted)| fits & fit(*byte, wanted))
+    text.iter().zip(SECONDS).fold(true, |fits, (byte, wanted)| fits & byte_fits(*byte, wanted))
 }
 
 /// Splits text at the decimal point. The fraction includes the point but no trailing zeros, and is
@@ -138,7 +139,7 @@ fn is_count(digits: &str) -> bool {
     (1..=9).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn stripped(digits: &str) -> &str {
+fn without_leading_zeros(digits: &str) -> &str {
     let kept = digits.trim_start_matches('0');
     if kept.is_empty() { "0" } else { kept }
 }

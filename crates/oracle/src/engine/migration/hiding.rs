@@ -1,5 +1,7 @@
-//! Keeps the hidden columns of tables that wait, or that were renamed before they were described
-//! (rule R10).
+//! Keeps the hidden (excluded or masked) columns of tables that wait, or that were renamed before
+//! they were described (rule R10).
+//!
+//! A *sighting* is a stored table version that no row uses. It only records the hidden columns.
 
 use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, RecordPosition, Stopped};
@@ -52,8 +54,8 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(Vec::new());
         }
 
-        let listed = self.ask(|session| session.table_objects())?;
-        let present = listed.into_iter().find(|it| it.id == row.object).map(|it| it.table);
+        let objects = self.query(|session| session.table_objects())?;
+        let present = objects.into_iter().find(|it| it.id == row.object).map(|it| it.table);
         let Some(present) = present.filter(|it| !it.is_recycled()) else { return Ok(Vec::new()) };
         let later = match class {
             DdlClass::Rename { to } => to.beside(table),
@@ -68,11 +70,12 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(Vec::new());
         }
 
-        let layout = self.ask(|session| session.layout(&present))?;
+        let layout = self.query(|session| session.layout(&present))?;
         let mut names = self.layouts.known_columns(table);
         names.extend(layout.into_iter().flat_map(|it| it.columns).map(|column| column.name));
         let hides = |table, column: &str| self.layouts.is_excluded(table, column);
-        // An include list hides every word, and says nothing about a table that it omits.
+        // Only an include list hides the empty name. It would hide every word of the statement, so the
+        // words are not candidates. If it hides all columns, it does not mention this table.
         if !hides(table, "") {
             names.extend(words(sql).filter_map(Word::into_name).flatten());
         } else if names.iter().all(|name| hides(table, name)) {
@@ -97,7 +100,7 @@ impl<O: RecordOutput> Engine<O> {
         table: &TableName,
         layout: Option<&TableLayout>,
     ) {
-        let position = self.safe();
+        let position = self.safe_position();
         if let Some(version) = self.layouts.keep_renames(table, row.at) {
             self.describe(&version, &position);
         }
@@ -105,19 +108,23 @@ impl<O: RecordOutput> Engine<O> {
             if row.object.number != 0 {
                 self.layouts.note_object(table, row.object.number);
             }
-            self.sight(layout, &position);
+            self.record_sighting(layout, &position);
         }
     }
 
     /// Stores the hidden columns of a waiting table that has no version.
-    pub(in crate::engine) fn sight(&mut self, layout: &TableLayout, position: &RecordPosition) {
+    pub(in crate::engine) fn record_sighting(
+        &mut self,
+        layout: &TableLayout,
+        position: &RecordPosition,
+    ) {
         if let Some(sighting) = self.layouts.sight(layout, self.miner.cursor().scn) {
             self.store_sighting(&sighting, position);
         }
     }
 
     fn store_sighting(&mut self, sighting: &LayoutVersion, position: &RecordPosition) {
-        let record = self.delivery.sighting(sighting, &self.layouts, position);
+        let record = self.delivery.unused_version_record(sighting, &self.layouts, position);
         self.records.push(record);
     }
 

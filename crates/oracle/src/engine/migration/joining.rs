@@ -47,14 +47,15 @@ impl<O: RecordOutput> Engine<O> {
         let before: Joins = stored.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let left = described.iter().filter(|table| !self.settings.tables.captures(table));
         let mut joins: Joins = left.map(|table| (table.to_string(), Join::Left)).collect();
-        let mut joined = None;
+        // All tables that join now share one state, so the database's SCN is queried at most once.
+        let mut new_join = None;
         for table in self.miner.objects().tables() {
             let name = table.to_string();
             let join = match before.get(&name) {
                 None if described.contains(&*table) || self.is_reading_whole(&name) => continue,
-                None | Some(Join::Left) => match joined {
+                None | Some(Join::Left) => match new_join {
                     Some(join) => join,
-                    None => *joined.insert(self.joined_now()?),
+                    None => *new_join.insert(self.joined_now()?),
                 },
                 Some(join) => *join,
             };
@@ -92,7 +93,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn joined_now(&mut self) -> Result<Join, Stopped> {
-        let due = self.ask(|session| session.current_scn())?.0;
+        let due = self.query(|session| session.current_scn())?.0;
         Ok(Join::Joined { since: self.miner.cursor().scn.0, due })
     }
 
@@ -127,6 +128,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         let oldest = self.oldest_transaction()?;
         for (name, since) in due {
+            // While an older transaction is open, the table must be read once more later.
             self.read_join(&name, (oldest < Scn(since)).then_some(Join::Read { since }));
         }
         Ok(())
@@ -148,6 +150,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
+    /// Queues the snapshot of a joined table, and replaces its state with `next`.
     fn read_join(&mut self, name: &str, next: Option<Join>) {
         self.change_joins(|joins| {
             joins.remove(name);
@@ -167,7 +170,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn oldest_transaction(&mut self) -> Result<Scn, Stopped> {
-        let open = self.ask(|session| session.open_transactions())?;
+        let open = self.query(|session| session.open_transactions())?;
         Ok(open.iter().map(|open| open.start).min().unwrap_or(Scn::MAX))
     }
 

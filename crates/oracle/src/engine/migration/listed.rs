@@ -36,6 +36,7 @@ impl Following {
         let mut following = Self::default();
         *following.objects.lock() = stored_objects(filter, stored);
 
+        // `names` maps each name in the include list to the name that its table has now.
         let mut names = filter.followed();
         if !following.objects.lock().is_empty() {
             let objects = session.table_objects()?;
@@ -51,6 +52,7 @@ impl Following {
                 following.objects.lock().remove(&table);
             }
 
+            // A listed name that exists again stands for its own table.
             if skipped != Skipped::Nothing {
                 names.0.retain(|listed, _| objects.iter().all(|it| it.table != *listed));
             }
@@ -118,19 +120,20 @@ impl<O: RecordOutput> Engine<O> {
         class: &DdlClass,
     ) -> Result<(), Stopped> {
         let mut names = self.settings.tables.followed();
-        let taken = match class {
+        let new_name = match class {
             DdlClass::Rename { to } => to.beside(table),
             DdlClass::Create => table.clone(),
             _ => return Ok(()),
         };
 
-        if let Some(left) = names.0.remove(&taken).filter(|name| name != table) {
-            self.empty(row, &left)?;
-            self.leave(&left);
+        // A listed name is in use again, so the table that it stood for leaves the capture.
+        if let Some(displaced) = names.0.remove(&new_name).filter(|name| name != table) {
+            self.write_empty_snapshot(row, &displaced)?;
+            self.leave(&displaced);
         }
         if *class != DdlClass::Create {
             names.0.extend(
-                self.follow_rename(row, table, &taken)?.map(|listed| (listed, taken.clone())),
+                self.follow_rename(row, table, &new_name)?.map(|listed| (listed, new_name.clone())),
             );
         }
 
@@ -139,10 +142,10 @@ impl<O: RecordOutput> Engine<O> {
         self.settings.tables.follow_from(table, names);
 
         // A start finds the table by the number in this statement's version.
-        if row.object.number != 0 && self.settings.tables.listed_as(&taken).is_some() {
-            self.layouts.note_object(&taken, row.object.number);
+        if row.object.number != 0 && self.settings.tables.listed_as(&new_name).is_some() {
+            self.layouts.note_object(&new_name, row.object.number);
         }
-        if self.settings.tables.captures(&taken) {
+        if self.settings.tables.captures(&new_name) {
             self.end_departure(row);
         }
         Ok(())
@@ -156,7 +159,7 @@ impl<O: RecordOutput> Engine<O> {
         to: &TableName,
     ) -> Result<Option<TableName>, Stopped> {
         let Some(listed) = self.settings.tables.listed_as(from) else { return Ok(None) };
-        let objects = self.ask(|session| session.table_objects())?;
+        let objects = self.query(|session| session.table_objects())?;
         let following = &mut self.migrations.following;
         following.awaited.remove(from);
         let known = following.objects.lock().remove(from);

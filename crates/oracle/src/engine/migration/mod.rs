@@ -53,7 +53,7 @@ pub enum OnTableChange {
 /// The engine's state for following migrations. What a restart needs is in the offset.
 #[derive(Debug)]
 pub(super) struct Migrations {
-    /// Whether the mode is [`OnTableChange::Snapshot`].
+    /// Whether tables are read again automatically: the mode is [`OnTableChange::Snapshot`].
     pub(super) rereads: bool,
     /// The latest event about work tables, while they exist.
     pub(super) work_tables: Option<String>,
@@ -107,7 +107,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Queues the snapshots of joined and fixed tables that have become due. A barrier sets
     /// `is_urgent`, so that it covers everything that happened before it.
     pub(super) fn check_migrations(&mut self, is_urgent: bool) -> Result<(), Stopped> {
-        if self.lost.is_some() {
+        if self.unreachable_since.is_some() {
             return Ok(());
         }
         self.end_awaited_renames();

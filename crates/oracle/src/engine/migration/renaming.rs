@@ -38,7 +38,7 @@ impl<O: RecordOutput> Engine<O> {
         before: Option<&LayoutVersion>,
     ) -> Result<Option<Arc<LayoutVersion>>, Stopped> {
         let to = created.table;
-        let present = self.ask(|session| session.layout(to))?;
+        let present = self.query(|session| session.layout(to))?;
         if present.as_ref().is_some_and(|layout| self.must_wait(layout)) {
             return Ok(None);
         }
@@ -58,7 +58,7 @@ impl<O: RecordOutput> Engine<O> {
         let after = self.layouts.current(to).cloned();
         // After the statement's record, a restart could not derive this version again.
         if let Some(after) = after.as_ref().filter(|_| is_derived) {
-            let position = self.safe();
+            let position = self.safe_position();
             self.describe(after, &position);
         }
         if let Some((provisional, after)) = provisional.as_ref().zip(after.as_ref()) {
@@ -82,8 +82,9 @@ impl<O: RecordOutput> Engine<O> {
             && !self.was_acknowledged(rename)?;
         if is_due {
             // Once the id has ended, a restart must not continue with it.
-            let position = self.safe();
+            let position = self.safe_position();
             self.describe(after, &position);
+            // `true`: the renamed table displaces it.
             self.report_dropped(provisional, rename.at.scn, true)?;
         }
         Ok(())
@@ -101,12 +102,12 @@ impl<O: RecordOutput> Engine<O> {
         if !self.layouts.may_follow(before, row) {
             return Ok(None);
         }
-        let listed = self.ask(|session| session.table_objects())?;
+        let listed = self.query(|session| session.table_objects())?;
         let present = listed.into_iter().find(|it| it.id == row.object).map(|it| it.table);
         let Some(present) = present.filter(|it| self.settings.tables.captures(it)) else {
             return Ok(None);
         };
-        let layout = self.ask(|session| session.layout(&present))?;
+        let layout = self.query(|session| session.layout(&present))?;
         let layout = layout
             .filter(|it| it.logging != SupplementalLogging::None && !self.layouts.has_rule(it));
         let renamed = layout.map(|layout| TableLayout { name: table.clone(), ..layout });

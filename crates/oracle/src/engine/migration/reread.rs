@@ -27,7 +27,7 @@ impl<O: RecordOutput> Engine<O> {
         if !self.is_reading_whole(&name) {
             self.add_pending([name]);
         } else if self.snapshots.progress.named_tables().get(name.as_str()) == Some(&true) {
-            // The rows that were delivered are outdated, so the snapshot starts over.
+            // The table's read has begun. The rows that it delivered are outdated, so it starts over.
             self.change_snapshot(|snapshots| snapshots.rename(&name, &name));
         }
     }
@@ -82,8 +82,8 @@ impl<O: RecordOutput> Engine<O> {
         }
         for table in self.layouts.renew_replaced(self.miner.cursor().scn) {
             self.outdate(&table, "its name now belongs to another object");
-            let position = self.safe();
-            self.meet(&table, &position)?;
+            let position = self.safe_position();
+            self.load_layout(&table, &position)?;
         }
         Ok(())
     }
@@ -106,7 +106,7 @@ impl<O: RecordOutput> Engine<O> {
                     self.outdate(table, "a new table has taken its name");
                 }
             }
-            DdlClass::Drop if is_captured => self.empty(row, table)?,
+            DdlClass::Drop if is_captured => self.write_empty_snapshot(row, table)?,
             DdlClass::Rename { to } => {
                 let to = to.beside(table);
                 if !is_captured || self.layouts.current(table).is_some() && !self.is_joining(table)
@@ -117,7 +117,7 @@ impl<O: RecordOutput> Engine<O> {
                     self.warnings.clear(UNFOLLOWED, &to);
                 }
                 if !self.keeps_copies(row, table, &to) {
-                    self.empty(row, table)?;
+                    self.write_empty_snapshot(row, table)?;
                 }
                 // Consumers that know only names have no rows under the new one.
                 if self.migrations.rereads && self.settings.tables.captures(&to) {
@@ -141,7 +141,11 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Writes an empty snapshot of a table whose name ceases to exist.
-    pub(super) fn empty(&mut self, row: &RedoRow, table: &TableName) -> Result<(), Stopped> {
+    pub(super) fn write_empty_snapshot(
+        &mut self,
+        row: &RedoRow,
+        table: &TableName,
+    ) -> Result<(), Stopped> {
         // With deletes skipped, consumers keep such rows on purpose.
         let is_wanted = self.migrations.rereads
             && self.settings.tables.captures(table)
@@ -152,7 +156,7 @@ impl<O: RecordOutput> Engine<O> {
 
         let version = version.number;
         let name = Arc::new(table.clone());
-        let position = self.safe();
+        let position = self.safe_position();
         let marked =
             SnapshotTable { table: &name, version, point: row.at.scn, time_us: row.time_us };
         let layouts = &self.layouts;

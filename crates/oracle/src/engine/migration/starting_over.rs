@@ -23,9 +23,9 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
 
-        // The gaps carry the mark themselves, so only a position after all of them clears it.
+        // The gap records' own position still has `is_starting_over`. Only a later one clears it.
         let point = self.progress.resume_scn();
-        let position = self.safe();
+        let position = self.safe_position();
         self.progress.base().is_starting_over = false;
         // A sink reports a table with a gap as incomplete until a whole snapshot of it.
         if self.settings.snapshot.mode != SnapshotMode::Initial {
@@ -63,6 +63,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
         tracing::warn!("{} no longer exists, and is reported as dropped", version.table);
+        // `false`: no other table has displaced it.
         self.report_dropped(version, point, false)?;
         self.store_end(version, None);
         Ok(())
@@ -72,7 +73,7 @@ impl<O: RecordOutput> Engine<O> {
     /// even if the statement that creates it is never mined.
     pub(in crate::engine) fn store_end(&mut self, last: &LayoutVersion, ddl: Option<RedoPoint>) {
         let ended = self.layouts.end(last, ddl);
-        let position = self.safe();
+        let position = self.safe_position();
         let name = (&Arc::new(ended.table.clone()), ended.number);
         self.delivery.describe(name, &self.layouts, &position, &mut self.records);
     }
@@ -92,7 +93,7 @@ impl<O: RecordOutput> Engine<O> {
         (last.identity.is_dropped, last.identity.is_displaced) = (true, is_displaced);
         let Some(change) = SchemaChange::between(None, &last) else { return Ok(()) };
         let table = &Arc::new(version.table.clone());
-        let position = self.safe();
+        let position = self.safe_position();
         let time_us = now_ms().saturating_mul(1_000);
         let marked = SnapshotTable { table, version: version.number, point, time_us };
         let layouts = &self.layouts;

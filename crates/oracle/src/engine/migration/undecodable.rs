@@ -22,7 +22,7 @@ use crate::{Change, Code, Image, Operation, RedoRow, Scn, TableName, TableObject
 pub(in crate::engine) const PLACEHOLDER: &str = "(undecodable)";
 
 /// The parts of a change that are kept while it is delivered, in case that fails.
-struct Attempt {
+struct DeliveryAttempt {
     table: Arc<TableName>,
     version: u32,
     scn: Scn,
@@ -30,7 +30,7 @@ struct Attempt {
 
 impl<O: RecordOutput> Engine<O> {
     /// Buffers a placeholder for a row that cannot be decoded. Returns false for any other row.
-    pub(in crate::engine) fn hold_undecodable(&mut self, row: &RedoRow) -> Result<bool, Stopped> {
+    pub(in crate::engine) fn buffer_undecodable(&mut self, row: &RedoRow) -> Result<bool, Stopped> {
         let may_apply = self.migrations.rereads || !self.migrations.waiting.is_empty();
         let is_row_undo = row.is_undo && !row.operation.is_piece();
         if !may_apply || !is_of_table(row.operation) || is_row_undo {
@@ -43,7 +43,7 @@ impl<O: RecordOutput> Engine<O> {
                 let table = match self.miner.objects().table_of(row) {
                     Some(table) if self.is_decodable(row, &table) => return Ok(false),
                     Some(table) => Some(table),
-                    None => self.blame(row),
+                    None => self.outdate_suspects(row),
                 };
                 // The later pieces of a large object name no column, so they would look decodable.
                 self.migrations.undecodable.insert(row.object, table.clone());
@@ -78,20 +78,22 @@ impl<O: RecordOutput> Engine<O> {
     /// delivered transaction would get lower indexes, and count as delivered.
     pub(in crate::engine) fn follow_departed(&mut self) -> Result<(), Stopped> {
         let numbers = self.miner.objects().table_numbers();
+        // The captured tables whose name no longer has the stored object number.
         let gone = self.captured().filter_map(|it| Some((it.table.clone(), it.identity.object?)));
-        let gone: Vec<_> = gone.filter(|(table, own)| numbers.get(table) != Some(own)).collect();
+        let gone: Vec<_> =
+            gone.filter(|(table, number_then)| numbers.get(table) != Some(number_then)).collect();
         if !self.migrations.rereads || gone.is_empty() {
             return Ok(());
         }
 
-        let mut listed = self.ask(|session| session.table_objects())?;
-        listed.retain(|object| !self.miner.objects().holds(object.id));
+        let mut objects = self.query(|session| session.table_objects())?;
+        objects.retain(|object| !self.miner.objects().holds(object.id));
         for (table, number) in gone {
             let is_own = |it: &&TableObject| it.id.number == number && it.table.pdb == table.pdb;
-            let Some(present) = listed.iter().find(is_own).map(|it| &it.table) else { continue };
-            let Some(layout) = self.ask(|session| session.layout(present))? else { continue };
+            let Some(present) = objects.iter().find(is_own).map(|it| &it.table) else { continue };
+            let Some(layout) = self.query(|session| session.layout(present))? else { continue };
             let LastDdl::At(due) = self.last_ddl(&layout)? else { continue };
-            for object in listed.iter().filter(|it| it.table == *present) {
+            for object in objects.iter().filter(|it| it.table == *present) {
                 if due > self.miner.cursor().scn {
                     self.miner.objects_mut().keep(object.id, table.clone());
                     self.migrations.departed.insert(object.id, (table.clone(), due));
@@ -118,9 +120,9 @@ impl<O: RecordOutput> Engine<O> {
         if departed.is_empty() || departed.values().any(|(_, due)| *due >= reached) {
             return Ok(());
         }
-        let listed = self.ask(|session| session.table_objects())?;
+        let objects = self.query(|session| session.table_objects())?;
         for (object, (table, _)) in std::mem::take(&mut self.migrations.departed) {
-            if !listed.iter().any(|it| it.id == object && it.table == table) {
+            if !objects.iter().any(|it| it.id == object && it.table == table) {
                 self.miner.objects_mut().release(object, &table);
             }
         }
@@ -143,7 +145,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Queues every table to which a row of a dropped object may belong, and returns one of them.
-    fn blame(&mut self, row: &RedoRow) -> Option<Arc<TableName>> {
+    fn outdate_suspects(&mut self, row: &RedoRow) -> Option<Arc<TableName>> {
         let mut suspects = self.miner.objects().suspects(row);
         suspects.retain(|table| self.layouts.current(table).is_some());
         for table in &suspects {
@@ -173,7 +175,7 @@ impl<O: RecordOutput> Engine<O> {
             )?);
         };
 
-        let attempt = Attempt {
+        let attempt = DeliveryAttempt {
             table: Arc::clone(&change.table),
             version: change.table_version,
             scn: change.at.scn,
@@ -188,7 +190,7 @@ impl<O: RecordOutput> Engine<O> {
                 delivered => return Ok(delivered?),
             },
         };
-        let Attempt { table, version, scn } = &attempt;
+        let DeliveryAttempt { table, version, scn } = &attempt;
         let what = format!("a snapshot replaces changes of {table} from SCN {scn} on: {cause}");
         let is_reported = self.migrations.gapped.insert(table.to_string()) || !self.is_stale(table);
         if is_reported {
@@ -234,6 +236,7 @@ fn mentions(sql: &str, column: &str) -> bool {
         part.match_indices(column).any(|(at, _)| {
             let before = &part[..at];
             let after = &part[at + column.len()..];
+            // The quoted name must be followed by `=` or by `IS NULL`.
             let rest = after.strip_prefix('"').map(str::trim_start);
             before.ends_with('"') && rest.is_some_and(|it| it.starts_with(['=', 'I', 'i']))
         })

@@ -16,7 +16,7 @@ use crate::{
     TableRead, TableRow, TableStorage, ThreadState,
 };
 
-type Answer<T> = Result<T, SessionError>;
+type SessionResult<T> = Result<T, SessionError>;
 
 /// ORA-00942.
 const NO_SUCH_TABLE: Option<u32> = Some(942);
@@ -76,7 +76,7 @@ pub(in crate::engine) struct UnminedNames {
 
 impl UnminedNames {
     /// Searches for a table that the dictionary lacks.
-    fn present_name(&mut self, table: &TableName) -> Answer<Option<TableName>> {
+    fn present_name(&mut self, table: &TableName) -> SessionResult<Option<TableName>> {
         if !self.listed.lock().contains_key(table) {
             return Ok(None);
         }
@@ -87,7 +87,7 @@ impl UnminedNames {
 }
 
 impl Session for UnminedNames {
-    fn table_objects(&mut self) -> Answer<Vec<TableObject>> {
+    fn table_objects(&mut self) -> SessionResult<Vec<TableObject>> {
         let mut objects = self.inner.table_objects()?;
         self.renamed = self.listed.renamed(&self.filter, &objects);
 
@@ -99,7 +99,7 @@ impl Session for UnminedNames {
         Ok(objects)
     }
 
-    fn layout(&mut self, table: &TableName) -> Answer<Option<TableLayout>> {
+    fn layout(&mut self, table: &TableName) -> SessionResult<Option<TableLayout>> {
         if let Some(layout) = self.inner.layout(table)? {
             return Ok(Some(layout));
         }
@@ -112,7 +112,7 @@ impl Session for UnminedNames {
         &mut self,
         read: &TableRead<'_>,
         take: &mut dyn FnMut(TableRow) -> ControlFlow<()>,
-    ) -> Answer<()> {
+    ) -> SessionResult<()> {
         let error = match self.inner.table_rows(read, take) {
             Err(error) if error.ora == NO_SUCH_TABLE => error,
             other => return other,
@@ -128,27 +128,27 @@ impl Session for UnminedNames {
         Ok(())
     }
 
-    fn database(&mut self) -> Answer<Database> {
+    fn database(&mut self) -> SessionResult<Database> {
         self.inner.database()
     }
 
-    fn current_scn(&mut self) -> Answer<Scn> {
+    fn current_scn(&mut self) -> SessionResult<Scn> {
         self.inner.current_scn()
     }
 
-    fn threads(&mut self) -> Answer<Vec<ThreadState>> {
+    fn threads(&mut self) -> SessionResult<Vec<ThreadState>> {
         self.inner.threads()
     }
 
-    fn archive_destinations(&mut self) -> Answer<Vec<ArchiveDestination>> {
+    fn archive_destinations(&mut self) -> SessionResult<Vec<ArchiveDestination>> {
         self.inner.archive_destinations()
     }
 
-    fn logs(&mut self, query: &LogQuery) -> Answer<Vec<RedoLog>> {
+    fn logs(&mut self, query: &LogQuery) -> SessionResult<Vec<RedoLog>> {
         self.inner.logs(query)
     }
 
-    fn start_mining(&mut self, start: &MiningStart) -> Answer<()> {
+    fn start_mining(&mut self, start: &MiningStart) -> SessionResult<()> {
         self.inner.start_mining(start)
     }
 
@@ -156,7 +156,7 @@ impl Session for UnminedNames {
         &mut self,
         query: &RowQuery,
         take: &mut dyn FnMut(RedoRow) -> ControlFlow<()>,
-    ) -> Answer<()> {
+    ) -> SessionResult<()> {
         self.inner.rows(query, take)
     }
 
@@ -164,31 +164,31 @@ impl Session for UnminedNames {
         self.inner.end_mining();
     }
 
-    fn open_transactions(&mut self) -> Answer<Vec<OpenTransaction>> {
+    fn open_transactions(&mut self) -> SessionResult<Vec<OpenTransaction>> {
         self.inner.open_transactions()
     }
 
-    fn is_alive(&mut self, session: &ClientSession) -> Answer<bool> {
+    fn is_alive(&mut self, session: &ClientSession) -> SessionResult<bool> {
         self.inner.is_alive(session)
     }
 
-    fn data_objects(&mut self) -> Answer<Vec<(ObjectId, u64)>> {
+    fn data_objects(&mut self) -> SessionResult<Vec<(ObjectId, u64)>> {
         self.inner.data_objects()
     }
 
-    fn storage(&mut self, table: &TableName) -> Answer<Option<TableStorage>> {
+    fn storage(&mut self, table: &TableName) -> SessionResult<Option<TableStorage>> {
         self.inner.storage(table)
     }
 
-    fn virtual_columns(&mut self, table: &TableName) -> Answer<Vec<String>> {
+    fn virtual_columns(&mut self, table: &TableName) -> SessionResult<Vec<String>> {
         self.inner.virtual_columns(table)
     }
 
-    fn invisible_columns(&mut self, table: &TableName) -> Answer<Vec<String>> {
+    fn invisible_columns(&mut self, table: &TableName) -> SessionResult<Vec<String>> {
         self.inner.invisible_columns(table)
     }
 
-    fn scn_at(&mut self, time_us: i64) -> Answer<Option<Scn>> {
+    fn scn_at(&mut self, time_us: i64) -> SessionResult<Option<Scn>> {
         self.inner.scn_at(time_us)
     }
 
@@ -196,23 +196,23 @@ impl Session for UnminedNames {
         self.inner.end_snapshot();
     }
 
-    fn hazards(&mut self, tables: &BTreeSet<TableName>) -> Answer<Vec<Finding>> {
+    fn hazards(&mut self, tables: &BTreeSet<TableName>) -> SessionResult<Vec<Finding>> {
         self.inner.hazards(tables)
     }
 
-    fn execute(&mut self, sql: &str) -> Answer<()> {
+    fn execute(&mut self, sql: &str) -> SessionResult<()> {
         self.inner.execute(sql)
     }
 
-    fn build_dictionary(&mut self) -> Answer<()> {
+    fn build_dictionary(&mut self) -> SessionResult<()> {
         self.inner.build_dictionary()
     }
 
-    fn utc_offset_s(&mut self) -> Answer<i64> {
+    fn utc_offset_s(&mut self) -> SessionResult<i64> {
         self.inner.utc_offset_s()
     }
 
-    fn reconnect(&mut self) -> Answer<()> {
+    fn reconnect(&mut self) -> SessionResult<()> {
         self.inner.reconnect()
     }
 }

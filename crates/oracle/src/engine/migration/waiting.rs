@@ -10,7 +10,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Returns true if a table with this layout must wait, and reports that. Its definition then
     /// stays as it is, and its changes are not delivered.
     pub(in crate::engine) fn must_wait(&mut self, layout: &TableLayout) -> bool {
-        let Some(cause) = self.obstacle(layout) else { return false };
+        let Some(cause) = self.wait_cause(layout) else { return false };
         self.begin_wait(&layout.name, cause);
         true
     }
@@ -29,7 +29,8 @@ impl<O: RecordOutput> Engine<O> {
         self.mark_stale(table);
     }
 
-    fn obstacle(&self, layout: &TableLayout) -> Option<String> {
+    /// Returns the cause and the remedy if a table with this layout must wait.
+    fn wait_cause(&self, layout: &TableLayout) -> Option<String> {
         let migrations = &self.migrations;
         let table = &layout.name;
         let defect = self.defect(table, &layout.columns, layout.logging);
@@ -75,7 +76,8 @@ impl<O: RecordOutput> Engine<O> {
     /// Checks the waiting tables again. A new index or the database's supplemental logging can fix
     /// a table without a DDL statement that names it.
     pub(super) fn check_waiting(&mut self) -> Result<(), Stopped> {
-        // Without the mode, nothing would keep the older, keyless updates from being delivered.
+        // Unless tables are reread, wait until mining has caught up. Otherwise the older, keyless
+        // updates would be delivered.
         if self.migrations.waiting.is_empty()
             || !(self.migrations.rereads || self.miner.is_caught_up())
         {
@@ -85,8 +87,8 @@ impl<O: RecordOutput> Engine<O> {
         let existing = self.miner.objects().tables();
         for table in Vec::from_iter(self.migrations.waiting.keys().cloned()) {
             if existing.contains(&table) {
-                let position = self.safe();
-                self.meet(&table, &position)?;
+                let position = self.safe_position();
+                self.load_layout(&table, &position)?;
             } else {
                 self.end_wait(&table);
             }

@@ -59,8 +59,8 @@ impl Inventory {
     /// spans that SCN, the start of that log is returned instead. A query that ended inside the log
     /// could omit rows in its middle while returning later ones.
     pub fn settled(&self) -> Scn {
-        let beyond = |log: &&RedoLog| log.first < self.horizon && self.horizon < log.next;
-        let begins = self.logs().filter(beyond).map(|log| log.first);
+        let spans_horizon = |log: &&RedoLog| log.first < self.horizon && self.horizon < log.next;
+        let begins = self.logs().filter(spans_horizon).map(|log| log.first);
         begins.min().unwrap_or(self.horizon)
     }
 
@@ -78,17 +78,18 @@ impl Inventory {
 /// between others or before a thread's first.
 pub fn choose(
     listed: &[RedoLog],
-    need: &InventoryRequest<'_>,
+    request: &InventoryRequest<'_>,
     end_before: EndBefore<'_>,
 ) -> Result<Inventory, MiningError> {
     let mut threads = BTreeMap::new();
     let mut horizon = Scn::MAX;
-    for thread in taking_part(listed, need) {
-        let logs = needed(copies(listed, thread, need.capture), thread, need.cursor);
+    for thread in threads_to_mine(listed, request) {
+        let logs =
+            needed_logs(best_copies(listed, thread, request.capture), thread, request.cursor);
         rule!("logs.purged", check_copies(&logs) => Ok(()))?;
-        rule!("logs.begin", check_begin(&logs, need.cursor, end_before) => Ok(()))?;
+        rule!("logs.begin", check_begin(&logs, request.cursor, end_before) => Ok(()))?;
         rule!("logs.hole", check_sequences(&logs) => Ok(()))?;
-        let end = end_of(thread, &logs, listed, need);
+        let end = thread_horizon(thread, &logs, listed, request);
         horizon = rule!("logs.horizon", horizon.min(end) => Scn::MAX);
         threads.insert(thread, logs);
     }
@@ -104,14 +105,16 @@ pub fn oldest(
 ) -> BTreeMap<RedoThread, Scn> {
     let enabled = threads.iter().filter(|state| state.is_enabled).map(|state| state.thread);
     enabled
-        .filter_map(|thread| Some((thread, first_whole(&copies(listed, thread, capture))?)))
+        .filter_map(|thread| {
+            Some((thread, start_of_unbroken_run(&best_copies(listed, thread, capture))?))
+        })
         .collect()
 }
 
 /// Returns the first SCN of the unbroken sequence of available logs that ends with the newest log.
-fn first_whole(copies: &BTreeMap<u64, &RedoLog>) -> Option<Scn> {
+fn start_of_unbroken_run(best_copies: &BTreeMap<u64, &RedoLog>) -> Option<Scn> {
     let mut oldest: Option<&RedoLog> = None;
-    for log in copies.values().rev() {
+    for log in best_copies.values().rev() {
         let is_next = oldest.is_none_or(|later| log.sequence + 1 == later.sequence);
         if !is_next || matches!(log.place, LogPlace::Archived { is_purged: true }) {
             break;
@@ -121,9 +124,10 @@ fn first_whole(copies: &BTreeMap<u64, &RedoLog>) -> Option<Scn> {
     oldest.map(|log| log.first)
 }
 
-fn taking_part(listed: &[RedoLog], need: &InventoryRequest<'_>) -> BTreeSet<RedoThread> {
-    let enabled = need.threads.iter().filter(|state| state.is_enabled).map(|state| state.thread);
-    let with_redo = listed.iter().filter(|log| holds_redo(log, need.cursor));
+/// Returns the enabled threads, and the disabled ones that still have redo to mine.
+fn threads_to_mine(listed: &[RedoLog], request: &InventoryRequest<'_>) -> BTreeSet<RedoThread> {
+    let enabled = request.threads.iter().filter(|state| state.is_enabled).map(|state| state.thread);
+    let with_redo = listed.iter().filter(|log| holds_redo(log, request.cursor));
     enabled.chain(with_redo.map(|log| log.thread)).collect()
 }
 
@@ -139,13 +143,17 @@ fn holds_redo(log: &RedoLog, cursor: &Cursor) -> bool {
 
 /// Returns one copy of each of a redo thread's logs, keyed by sequence number. Archived copies are
 /// preferred to online ones, and deleted copies come last.
-fn copies(listed: &[RedoLog], thread: RedoThread, capture: CaptureMode) -> BTreeMap<u64, &RedoLog> {
+fn best_copies(
+    listed: &[RedoLog],
+    thread: RedoThread,
+    capture: CaptureMode,
+) -> BTreeMap<u64, &RedoLog> {
     let mut best: BTreeMap<u64, &RedoLog> = BTreeMap::new();
     let is_read = |log: &&RedoLog| capture == CaptureMode::Online || log.place != LogPlace::Online;
     for log in listed.iter().filter(|log| log.thread == thread).filter(is_read) {
-        let kept = best.entry(log.sequence).or_insert(log);
-        if preference(log) < preference(kept) {
-            *kept = log;
+        let best_copy = best.entry(log.sequence).or_insert(log);
+        if preference(log) < preference(best_copy) {
+            *best_copy = log;
         }
     }
     best
@@ -167,13 +175,17 @@ const fn is_purged(log: &RedoLog) -> bool {
 ///
 /// A log that ends exactly at that SCN is included if it contains the thread's last applied redo
 /// address. Such a log may have been read while Oracle was still writing to it.
-fn needed(copies: BTreeMap<u64, &RedoLog>, thread: RedoThread, cursor: &Cursor) -> ThreadLogs {
+fn needed_logs(
+    best_copies: BTreeMap<u64, &RedoLog>,
+    thread: RedoThread,
+    cursor: &Cursor,
+) -> ThreadLogs {
     let marked = cursor.mark(thread).map(|mark| mark.sequence);
     let is_needed = |log: &&RedoLog| {
         let ends_there = log.next == cursor.scn && marked.is_some_and(|it| log.sequence >= it);
         log.next > cursor.scn || (ends_there && !is_purged(log))
     };
-    copies.into_values().filter(is_needed).cloned().collect()
+    best_copies.into_values().filter(is_needed).cloned().collect()
 }
 
 fn check_copies(logs: &[RedoLog]) -> Result<(), OracleError> {
@@ -229,7 +241,7 @@ fn missing_before(cursor: &Cursor, first: &RedoLog) -> OracleError {
         Some(mark) => sequences(mark.sequence, last),
         None => format!("sequences up to {last}"),
     };
-    gap(first.thread, &missing, cursor.scn, first.first)
+    log_gap_error(first.thread, &missing, cursor.scn, first.first)
 }
 
 fn check_sequences(logs: &[RedoLog]) -> Result<(), OracleError> {
@@ -237,7 +249,7 @@ fn check_sequences(logs: &[RedoLog]) -> Result<(), OracleError> {
         logs.windows(2).find(|pair| pair[0].sequence.checked_add(1) != Some(pair[1].sequence));
     let Some([before, after]) = hole else { return Ok(()) };
     let missing = sequences(before.sequence.saturating_add(1), after.sequence.saturating_sub(1));
-    Err(gap(before.thread, &missing, before.next, after.first))
+    Err(log_gap_error(before.thread, &missing, before.next, after.first))
 }
 
 fn sequences(from: u64, to: u64) -> String {
@@ -248,7 +260,7 @@ fn sequences(from: u64, to: u64) -> String {
 }
 
 /// Returns CDC-2001 for missing logs.
-fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError {
+fn log_gap_error(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError {
     OracleError::new(
         Code::LogGap,
         format!(
@@ -265,25 +277,25 @@ fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError 
 
 /// Returns the SCN from which a thread may have redo that is not in `logs`. Returns the maximum SCN
 /// if no more redo is expected from the thread.
-fn end_of(
+fn thread_horizon(
     thread: RedoThread,
     logs: &[RedoLog],
     listed: &[RedoLog],
-    need: &InventoryRequest<'_>,
+    request: &InventoryRequest<'_>,
 ) -> Scn {
     let newest = logs.last();
-    let end = newest.map_or(need.cursor.scn, |log| log.next);
-    let state = need.threads.iter().find(|state| state.thread == thread);
+    let end = newest.map_or(request.cursor.scn, |log| log.next);
+    let state = request.threads.iter().find(|state| state.thread == thread);
     let is_enabled = state.is_some_and(|state| state.is_enabled);
-    let goes_on = is_enabled && state.is_some_and(|it| it.is_open || !need.knows_open);
+    let may_write_more = is_enabled && state.is_some_and(|it| it.is_open || !request.knows_open);
     // In archive-only mode, a thread's last logs may still be online.
-    let is_behind = |log: &RedoLog| {
+    let is_later_log = |log: &RedoLog| {
         log.thread == thread
-            && log.next > need.cursor.scn
+            && log.next > request.cursor.scn
             && newest.is_none_or(|newest| log.sequence > newest.sequence)
             && (is_enabled || log.next != Scn::MAX)
     };
-    match rule!("logs.open_thread", goes_on => false) || listed.iter().any(is_behind) {
+    match rule!("logs.open_thread", may_write_more => false) || listed.iter().any(is_later_log) {
         true => end,
         false => Scn::MAX,
     }

@@ -30,9 +30,10 @@ impl Plan {
     /// Plans the mining step from the cursor up to `until`. The redo of all threads must be
     /// complete up to `until`, as reported by the inventory's `settled` method.
     pub fn new(inventory: &Inventory, cursor: &Cursor, until: Scn) -> Self {
-        let goes_on = |log: &&RedoLog| log.first < until && until < log.next;
+        let spans = |log: &&RedoLog| log.first < until && until < log.next;
         let mined_until =
-            rule!("late.log_end", inventory.logs().filter(goes_on).map(|log| log.next).max() => None).unwrap_or(until);
+            rule!("late.log_end", inventory.logs().filter(spans).map(|log| log.next).max() => None)
+                .unwrap_or(until);
         let begins_before = |log: &&RedoLog| log.first < mined_until;
         let logs: Vec<_> = inventory.logs().filter(begins_before).cloned().collect();
         let start = start(&logs, cursor);

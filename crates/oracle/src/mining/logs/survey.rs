@@ -32,7 +32,7 @@ pub fn survey(
     let current = session.current_scn()?;
     let threads = session.threads()?;
     check_threads(&threads, settings)?;
-    let need = InventoryRequest {
+    let request = InventoryRequest {
         cursor,
         threads: &threads,
         capture: settings.capture,
@@ -40,20 +40,20 @@ pub fn survey(
     };
     // Archived and online logs are listed by separate queries. A log that is archived and
     // overwritten between them appears in neither, so a gap is checked a second time.
-    let inventory = match look(session, topology, &need) {
-        Err(MiningError::Stop(_)) => look(session, topology, &need)?,
-        looked => looked?,
+    let inventory = match read_inventory(session, topology, &request) {
+        Err(MiningError::Stop(_)) => read_inventory(session, topology, &request)?,
+        result => result?,
     };
     Ok(Survey { current, inventory })
 }
 
-fn look(
+fn read_inventory(
     session: &mut dyn Session,
     topology: &Topology,
-    need: &InventoryRequest<'_>,
+    request: &InventoryRequest<'_>,
 ) -> Result<Inventory, MiningError> {
-    let listed = list(session, topology, need.cursor.scn.previous(), Scn::MAX)?;
-    inventory::choose(&listed, need, &mut |log| end_before(session, topology, log))
+    let listed = list(session, topology, request.cursor.scn.previous(), Scn::MAX)?;
+    inventory::choose(&listed, request, &mut |log| end_before(session, topology, log))
 }
 
 /// Returns the end SCN of the log that precedes `log`, searching the whole catalog.

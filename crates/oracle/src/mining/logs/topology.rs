@@ -38,7 +38,7 @@ impl Topology {
     ) -> Result<Self, MiningError> {
         let database = session.database()?;
         check_identity(&database, stored)?;
-        check_shape(&database, settings)?;
+        check_role_and_logging(&database, settings)?;
         let threads = session.threads()?;
         let enabled = check_threads(&threads, settings)?;
         let destinations = session.archive_destinations()?;
@@ -59,7 +59,7 @@ impl Topology {
     /// Fails with CDC-5001.
     pub fn check_marks(&self, marks: &Marks) -> Result<(), OracleError> {
         match marks {
-            Marks::AnyThread(_) if self.enabled.len() > 1 => Err(refuse(
+            Marks::AnyThread(_) if self.enabled.len() > 1 => Err(topology_error(
                 format!(
                     "the stored position does not specify a redo thread, and the database has {} enabled \
                      threads",
@@ -75,7 +75,7 @@ impl Topology {
     }
 }
 
-fn refuse(what: impl Into<String>, remedy: impl Into<String>) -> OracleError {
+fn topology_error(what: impl Into<String>, remedy: impl Into<String>) -> OracleError {
     OracleError::new(Code::Topology, what, remedy)
 }
 
@@ -98,20 +98,23 @@ pub fn check_identity(database: &Database, stored: Option<Identity>) -> Result<(
             stored.dbid, database.name, found.dbid
         )
     };
-    Err(refuse(what, format!("connect to the original database; or {}", start_over())))
+    Err(topology_error(what, format!("connect to the original database; or {}", start_over())))
 }
 
-fn check_shape(database: &Database, settings: &MiningSettings) -> Result<(), OracleError> {
+fn check_role_and_logging(
+    database: &Database,
+    settings: &MiningSettings,
+) -> Result<(), OracleError> {
     check_role(database, settings.capture)?;
     if !database.is_archiving {
-        return Err(refuse(
+        return Err(topology_error(
             format!("database {} is not in ARCHIVELOG mode", database.name),
             "enable ARCHIVELOG mode; otherwise, redo that is overwritten before it is read is lost",
         ));
     }
 
     if !database.has_supplemental_logging {
-        return Err(refuse(
+        return Err(topology_error(
             format!(
                 "database {} does not have minimal supplemental logging enabled",
                 database.name
@@ -148,7 +151,7 @@ pub fn check_role(database: &Database, capture: CaptureMode) -> Result<(), Oracl
     let name = &database.name;
     let role = &database.role;
     let mode = &database.open_mode;
-    Err(refuse(format!("database {name} has role {role:?} and open mode {mode:?}"), remedy))
+    Err(topology_error(format!("database {name} has role {role:?} and open mode {mode:?}"), remedy))
 }
 
 /// Returns the enabled redo threads, and checks their number.
@@ -166,10 +169,13 @@ pub fn check_threads(
     let enabled: Vec<_> = threads.iter().filter(is_enabled).map(|state| state.thread).collect();
     let names: Vec<String> = enabled.iter().map(RedoThread::to_string).collect();
     match enabled.len() {
-        0 => Err(refuse("the database has no enabled redo thread", "open the database first")),
+        0 => Err(topology_error(
+            "the database has no enabled redo thread",
+            "open the database first",
+        )),
         1 => Ok(enabled),
         _ if settings.is_rac_enabled => Ok(enabled),
-        _ => Err(refuse(
+        _ => Err(topology_error(
             format!(
                 "redo threads {} are enabled, but the connector captures only one",
                 names.join(", ")
@@ -195,7 +201,7 @@ pub fn choose_destination(
     chosen.map(|chosen| chosen.id).ok_or_else(|| {
         let names: Vec<&str> = usable.map(|usable| usable.name.as_str()).collect();
         let wanted = settings.archive_destination.as_deref().unwrap_or("that is valid and local");
-        refuse(
+        topology_error(
             format!(
                 "there is no usable archive destination {wanted}; usable destinations: [{}]",
                 names.join(", ")
@@ -211,7 +217,7 @@ pub fn choose_destination(
 /// Fails with CDC-5001 if the settings ask for explicit log files inside a PDB.
 pub fn is_range_mode(database: &Database, settings: &MiningSettings) -> Result<bool, OracleError> {
     match (settings.mode, database.is_in_pdb) {
-        (MiningMode::Logs, true) => Err(refuse(
+        (MiningMode::Logs, true) => Err(topology_error(
             "log files cannot be added to LogMiner from inside a pluggable database (ORA-65040)",
             "set cdc.mining.mode=range, or connect to the root container as a common user",
         )),

@@ -7,7 +7,7 @@ use crate::session::RedoLog;
 use crate::{Code, OracleError, Scn};
 
 /// Number of consecutive timeouts on a single log after which the task stops.
-const TIME_OUTS: u32 = 3;
+const MAX_TIMEOUTS: u32 = 3;
 
 /// The number of logs that one LogMiner query (a mining step) reads. It grows after a fast step and
 /// shrinks after a timeout. The unit is logs, because an SCN range can hold any amount of redo.
@@ -67,12 +67,12 @@ impl Window {
             return Ok(());
         }
         self.time_outs += 1;
-        if self.time_outs < TIME_OUTS {
+        if self.time_outs < MAX_TIMEOUTS {
             return Ok(());
         }
         Err(OracleError::new(
             Code::MiningStalled,
-            format!("mining a single log failed {TIME_OUTS} times in a row: {reason}"),
+            format!("mining a single log failed {MAX_TIMEOUTS} times in a row: {reason}"),
             "check for other LogMiner sessions and check the amount of redo in the log; raise \
              cdc.mining.query.timeout.ms or the instance's PGA",
         ))

@@ -20,13 +20,13 @@ use crate::{ErrorClass, ObjectId, RedoRow, Scn, Session, SessionError, TableName
 use later_ddl::LaterDdl;
 use rewrite::ColumnPositions;
 
-/// The dictionary's answer about one table.
+/// One table's column positions and objects, as read from the data dictionary.
 #[derive(Debug)]
 struct PositionLookup {
     positions: ColumnPositions,
     objects: BTreeSet<ObjectId>,
-    /// An SCN after the answer.
-    asked: Scn,
+    /// An SCN after the lookup.
+    lookup_scn: Scn,
 }
 
 /// The column positions of the tables whose redo LogMiner could not decode.
@@ -70,7 +70,7 @@ impl PositionalDecoder {
 
     /// Returns the SCN from which the redo must still be searched for DDL.
     pub(super) fn unscanned(&self) -> Option<Scn> {
-        self.tables.values().any(|it| it.asked > self.scanned).then_some(self.scanned)
+        self.tables.values().any(|it| it.lookup_scn > self.scanned).then_some(self.scanned)
     }
 
     pub(super) fn scan(&mut self, ddl: &RedoRow) {
@@ -83,14 +83,14 @@ impl PositionalDecoder {
 
     /// Returns the SCN at which a step must end, because later rows need another lookup.
     pub(super) fn limit(&self, cursor: Scn) -> Scn {
-        let ends = self.tables.values().map(|it| it.asked);
+        let ends = self.tables.values().map(|it| it.lookup_scn);
         ends.filter(|end| *end > cursor).min().unwrap_or(Scn::MAX)
     }
 
-    /// Forgets what no row from `cursor` on needs.
+    /// Forgets the lookups and statements that no row from `cursor` on needs.
     pub(super) fn advance(&mut self, cursor: Scn) {
         self.tried.clear();
-        self.tables.retain(|_, it| it.asked > cursor);
+        self.tables.retain(|_, it| it.lookup_scn > cursor);
         if self.scanned < cursor {
             self.ddl = LaterDdl::default();
         }
@@ -99,8 +99,8 @@ impl PositionalDecoder {
     /// Returns a row's SQL with names and literals, if all of them are proven.
     pub(super) fn decode(&self, table: &TableName, row: &RedoRow) -> Option<String> {
         let found = self.tables.get(table)?;
-        let is_proven = row.at.scn < found.asked
-            && found.asked <= self.scanned
+        let is_proven = row.at.scn < found.lookup_scn
+            && found.lookup_scn <= self.scanned
             && found.objects.contains(&row.object)
             && self.ddl.only_adds_after(row.at.scn, table, &found.objects);
         if !is_proven {
@@ -123,6 +123,6 @@ fn lookup(
     Ok(Some(PositionLookup {
         positions: ColumnPositions::new(storage, present.columns, &version.columns),
         objects: objects.map(|it| it.id).collect(),
-        asked: session.current_scn()?,
+        lookup_scn: session.current_scn()?,
     }))
 }

@@ -34,11 +34,11 @@ pub(super) fn literal(
         T::Number | T::Float => number(bytes),
         T::BinaryFloat => Some(float(&format!("{:.8E}", f32::from_be_bytes(ieee(bytes)?)))),
         T::BinaryDouble => Some(float(&format!("{:E}", f64::from_be_bytes(ieee(bytes)?)))),
-        T::Date if bytes.len() == 7 => moment(bytes).map(date),
-        T::Timestamp { .. } => moment(bytes).map(timestamp),
+        T::Date if bytes.len() == 7 => date_time(bytes).map(date),
+        T::Timestamp { .. } => date_time(bytes).map(timestamp),
         T::TimestampWithTimeZone => zoned(bytes),
         T::TimestampWithLocalTimeZone => {
-            shifted(moment(bytes)?, -zone_minutes(&storage.time_zone)?).map(timestamp)
+            shifted(date_time(bytes)?, -zone_minutes(&storage.time_zone)?).map(timestamp)
         }
         T::IntervalYearToMonth => year_to_month(bytes),
         T::IntervalDayToSecond => day_to_second(bytes),
@@ -85,19 +85,23 @@ fn text(bytes: &[u8], charset: &str) -> Option<String> {
 fn number(bytes: &[u8]) -> Option<String> {
     let (&head, mut pairs) = bytes.split_first()?;
     let is_negative = head < 0x80;
+    // A negative number ends with the byte 102, unless it has all 20 digit pairs.
     if is_negative && (pairs.len() < 20 || pairs.ends_with(&[102])) {
         pairs = pairs.strip_suffix(&[102])?;
     }
     if pairs.is_empty() || pairs.len() > 20 {
+        // Zero is the single byte 0x80.
         return (bytes == [0x80]).then(|| "0".to_owned());
     }
 
+    // A pair is stored plus 1, or subtracted from 101 in a negative number.
     let digit_pair = |byte: &u8| {
         let pair = if is_negative { 101_u8.checked_sub(*byte)? } else { byte.checked_sub(1)? };
         (pair < 100).then(|| format!("{pair:02}"))
     };
     let digits: String = pairs.iter().map(digit_pair).collect::<Option<_>>()?;
 
+    // The exponent minus 192 is the number of pairs before the decimal point.
     let exponent = usize::from(if is_negative { !head } else { head });
     let width = 2 * exponent.saturating_sub(192);
     let zeros = "00".repeat(192_usize.saturating_sub(exponent));
@@ -133,9 +137,10 @@ fn float(text: &str) -> String {
 }
 
 /// Reads seven bytes from the century to the second, and any nanoseconds.
-fn moment(bytes: &[u8]) -> Option<DateTime> {
+fn date_time(bytes: &[u8]) -> Option<DateTime> {
     let (&[century, year, month, day, hour, minute, second], rest) = bytes.split_first_chunk()?;
     let nanoseconds = if rest.is_empty() { 0 } else { i32::from_be_bytes(rest.try_into().ok()?) };
+    // The century and the year are stored plus 100, and the parts of the time plus 1.
     let year = (i16::from(century) - 100) * 100 + i16::from(year) - 100;
     let [hour, minute, second] = [hour, minute, second].map(|it| it.wrapping_sub(1).cast_signed());
 
@@ -152,6 +157,7 @@ fn timestamp(at: DateTime) -> String {
     format!("{}.{:09}", date(at), at.subsec_nanosecond())
 }
 
+/// Adds a zone's offset. Returns `None` in Julian years, whose days `DateTime` counts differently.
 fn shifted(at: DateTime, minutes: i64) -> Option<DateTime> {
     if minutes != 0 && at.year() < FIRST_GREGORIAN_YEAR {
         return None;
@@ -164,8 +170,9 @@ fn zoned(bytes: &[u8]) -> Option<String> {
     let (utc, &[hours @ 5..=35, minutes @ 1..=119]) = bytes.split_at_checked(11)? else {
         return None;
     };
+    // The offset's hours are stored plus 20, and its minutes plus 60.
     let offset = (i64::from(hours) - 20) * 60 + i64::from(minutes) - 60;
-    let local = timestamp(shifted(moment(utc)?, offset)?);
+    let local = timestamp(shifted(date_time(utc)?, offset)?);
 
     Some(format!("{local} {}{:02}:{:02}", sign(&[offset]), offset.abs() / 60, offset.abs() % 60))
 }
@@ -201,10 +208,12 @@ fn day_to_second(bytes: &[u8]) -> Option<String> {
         .then(|| format!("{sign}{days:02} {hours:02}:{minutes:02}:{seconds:02}.{nanoseconds:09}"))
 }
 
+/// Reads a four-byte part of an interval, which is stored plus 2^31.
 fn wide_part(bytes: [u8; 4]) -> i64 {
     i64::from(u32::from_be_bytes(bytes)) - (1 << 31)
 }
 
+/// Reads a one-byte part of an interval, which is stored plus 60.
 fn narrow_part(byte: u8) -> i64 {
     i64::from(byte) - 60
 }

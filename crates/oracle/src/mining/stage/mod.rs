@@ -16,7 +16,7 @@ use crate::{Code, OracleError};
 use row::StagedRow;
 
 /// Size of a frame's header in bytes: its length and its checksum.
-const HEAD: usize = 8;
+const FRAME_HEADER_BYTES: usize = 8;
 
 /// Collects the rows of one LogMiner query (a mining step). A step is applied only after it has
 /// been read completely, so a failure midway has no effect. Rows beyond the memory limit go to an
@@ -50,6 +50,7 @@ impl Stage {
     /// Fails with CDC-4001 if the file cannot be written.
     pub fn push(&mut self, row: StagedRow) -> Result<(), OracleError> {
         let bytes = row.row().bytes();
+        // Once the file exists, all later rows go there too, so that the rows stay in order.
         if rule!("step.overflow", self.file.is_none() => true)
             && self.bytes + bytes <= self.max_bytes
         {
@@ -180,7 +181,7 @@ impl Iterator for StagedRows {
 
 impl Frames {
     fn read(&mut self) -> Result<StagedRow, String> {
-        let mut head = [0; HEAD];
+        let mut head = [0; FRAME_HEADER_BYTES];
         self.fill(&mut head)?;
         let [a, b, c, d, e, f, g, h] = head;
         let length = u32::from_le_bytes([a, b, c, d]);

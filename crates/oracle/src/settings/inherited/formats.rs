@@ -52,37 +52,40 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 /// Fails if a value is unknown, or the keys contradict each other.
 pub(crate) fn modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
     let text = |key| config.text(key).trim().to_ascii_lowercase();
-    let unknown = |key, known: &str| Problem::new(key, format!("must be {known}"));
-    let is_default = config.class() == CLASS;
+    let must_be = |key, known: &str| Problem::new(key, format!("must be {known}"));
+    let is_oso_class = config.class() == CLASS;
     let decimal = match &*text(DECIMAL) {
         "" => None,
         "precise" => Some(DecimalMode::Precise),
         "string" => Some(DecimalMode::Text),
         "double" => Some(DecimalMode::Double),
-        _ => return Err(unknown(DECIMAL, "precise, string or double")),
+        _ => return Err(must_be(DECIMAL, "precise, string or double")),
     };
-    let has_debeziums = config.flag(DEBEZIUM_DEFAULTS)
+    let has_debezium_formats = config.flag(DEBEZIUM_DEFAULTS)
         || DEBEZIUM_KEYS.iter().any(|key| config.given(key).is_some());
     let time = match &*text(TEMPORAL) {
-        "" if is_default && !has_debeziums => Some(TimeMode::Adaptive),
+        "" if is_oso_class && !has_debezium_formats => Some(TimeMode::Adaptive),
         "" | "text" => None,
         "adaptive" => Some(TimeMode::Adaptive),
         "iso_string" => Some(TimeMode::Iso),
-        _ => return Err(unknown(TEMPORAL, "adaptive, iso_string or text")),
+        _ => return Err(must_be(TEMPORAL, "adaptive, iso_string or text")),
     };
     let names = |key| match &*text(key) {
         "" | "none" => Ok(NameMode::None),
         "avro" => Ok(NameMode::Avro),
         "avro_unicode" => Ok(NameMode::AvroUnicode),
-        _ => Err(unknown(key, "none, avro or avro_unicode")),
+        _ => Err(must_be(key, "none, avro or avro_unicode")),
     };
     let field_names = names(FIELD_NAMES)?;
+
+    // Without a time mode, OSO's formats are off, and the other keys must not ask for them.
     let Some(time) = time else {
         let only = |key, value: &str| {
-            unknown(key, &format!("{value} unless {TEMPORAL} is adaptive or iso_string"))
+            must_be(key, &format!("{value} unless {TEMPORAL} is adaptive or iso_string"))
         };
         // Consumers of OSO's connector expect precise decimals unless the key says otherwise.
-        let decimal = decimal.or((is_default && !has_debeziums).then_some(DecimalMode::Precise));
+        let decimal =
+            decimal.or((is_oso_class && !has_debezium_formats).then_some(DecimalMode::Precise));
         return match decimal {
             Some(DecimalMode::Precise | DecimalMode::Double) => Err(only(DECIMAL, "string")),
             _ if field_names != NameMode::None => Err(only(FIELD_NAMES, "none")),
@@ -90,7 +93,7 @@ pub(crate) fn modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
         };
     };
 
-    if has_debeziums {
+    if has_debezium_formats {
         return Err(Problem::new(TEMPORAL, "cannot be combined with Debezium's value formats"));
     }
 
