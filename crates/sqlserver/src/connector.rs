@@ -29,7 +29,8 @@ type Properties = BTreeMap<String, String>;
 /// Captures the changes of SQL Server databases.
 pub type SqlServerConnector = DatabaseConnector<SqlServer>;
 
-fn narrowed(properties: &Properties, databases: &[&str]) -> Properties {
+/// Returns the properties for a task or reader that captures only `databases`.
+fn with_databases(properties: &Properties, databases: &[&str]) -> Properties {
     let mut properties = properties.clone();
     properties.insert(TASK_DATABASES.to_owned(), databases.join(","));
     properties
@@ -128,13 +129,15 @@ impl DatabasePlugin for SqlServer {
         }
         let tasks = all.len().min(max.max(1) as usize);
         let share = |task| all.iter().copied().skip(task).step_by(tasks).collect::<Vec<_>>();
-        (0..tasks).map(|task| narrowed(properties, &share(task))).collect()
+        (0..tasks).map(|task| with_databases(properties, &share(task))).collect()
     }
 
     fn readers(properties: &Properties, config: &Config) -> Vec<Properties> {
         match &settings::databases(config)[..] {
             [_] => Vec::new(),
-            several => several.iter().map(|database| narrowed(properties, &[database])).collect(),
+            several => {
+                several.iter().map(|database| with_databases(properties, &[database])).collect()
+            }
         }
     }
 

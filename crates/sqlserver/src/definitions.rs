@@ -65,7 +65,7 @@ pub(crate) async fn read(settings: &Settings, detail: Detail) -> Result<Definiti
     for (_, subject, query, add) in PARTS.into_iter().filter(|part| part.0 <= detail) {
         match connection.all(query).await {
             Ok(rows) => add(&mut collector, &rows),
-            // Any other failure may pass, and must not look as if the objects had been dropped.
+            // Other failures may be temporary, and must not look as if the objects had been dropped.
             Err(failure) if failure.is_denied() || failure.is_missing() => {
                 collector.result.unread.push(format!(
                     "the source's {subject} are not copied or listed, because their catalog view \
@@ -129,6 +129,7 @@ fn only_skips_nulls(filter: &str, columns: &[String]) -> bool {
     })
 }
 
+/// Returns the clause for a foreign key's referential action. Code 0 is NO ACTION.
 fn action(event: &str, code: Option<i64>) -> String {
     match code {
         Some(1) => format!(" ON {event} CASCADE"),
@@ -138,7 +139,7 @@ fn action(event: &str, code: Option<i64>) -> String {
     }
 }
 
-/// The definitions so far, and the names behind the catalog's ids.
+/// The definitions collected so far, and the names that the catalog's ids refer to.
 struct Collector {
     result: Definitions,
     /// The selected tables.
@@ -192,11 +193,11 @@ impl Collector {
                 declared.to_string()
             };
             column.is_nullable = row.flag(8);
-            let mut ruled = ColumnSchema::new(&column.name, LogicalType::Text, true);
-            rules.apply(&source.name.plain(), &mut ruled, declared.length());
+            let mut with_rules = ColumnSchema::new(&column.name, LogicalType::Text, true);
+            rules.apply(&source.name.plain(), &mut with_rules, declared.length());
             let is_missing = layout.is_some_and(|it| it.missing.iter().any(|own| own.id == number));
-            column.delivery = match ruled.mask {
-                _ if ruled.is_excluded => Delivery::Excluded,
+            column.delivery = match with_rules.mask {
+                _ if with_rules.is_excluded => Delivery::Excluded,
                 _ if is_missing || row.flag(9) || !source.is_tracked => Delivery::Uncaptured,
                 Some(_) => Delivery::Masked,
                 None => Delivery::Values,
@@ -276,8 +277,12 @@ impl Collector {
         }
     }
 
+    /// Adds one index from its rows of [`queries::INDEXES`]. An index or a feature of one that cannot
+    /// be copied is listed instead.
     fn index(&mut self, id: i32, rows: &[Fields]) {
         let Some(first) = rows.first() else { return };
+        // Result columns: 2 name, 3 type, 4 type name, 5 is unique, 6 is disabled, 7 has filter,
+        // 8 filter, 9 column id, 10 key ordinal (0 outside the key), 11 is descending.
         let is_plain = first.number(3).is_some_and(|kind| PLAIN_INDEXES.contains(&kind));
         let keys = rows.iter().filter(|row| !is_plain || row.number(10) != Some(0));
         let mut index = Index::default();
@@ -318,6 +323,8 @@ impl Collector {
     }
 
     fn foreign_keys(&mut self, rows: &[Fields]) {
+        // Result columns: 0 table, 1 key id, 2 name, 3 referenced table, 4 delete action, 5 update
+        // action, 6 is disabled, 7 column id, 8 referenced column id, 9 is not trusted.
         for (_, rows) in groups(rows, 1) {
             let Some((first, id)) = rows.first().and_then(|row| Some((row, row.int(0)?))) else {
                 continue;

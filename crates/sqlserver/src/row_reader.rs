@@ -41,7 +41,7 @@ struct Open {
     computed: Vec<Fields>,
 }
 
-fn stopped(error: ConnectorError) -> ReadError {
+fn from_connector_error(error: ConnectorError) -> ReadError {
     let cause = match error.code {
         code::CONNECTION => ReadCause::Connection,
         code::PERMISSION | code::LOGIN => ReadCause::Denied,
@@ -50,7 +50,7 @@ fn stopped(error: ConnectorError) -> ReadError {
     ReadError::new(cause, error.code, error.what)
 }
 
-fn failed(failure: Failure) -> ReadError {
+fn from_failure(failure: Failure) -> ReadError {
     match failure.number {
         None => ReadError::new(ReadCause::Connection, code::CONNECTION, failure.message),
         _ if failure.is_denied() => {
@@ -73,15 +73,16 @@ impl Open {
         let mut reader = Connection::try_open(&settings.login).await.map_err(|failure| {
             match failure.has_wrong_credentials {
                 true => ReadError::new(ReadCause::Login, failure.error.code, failure.error.what),
-                false => stopped(failure.error),
+                false => from_connector_error(failure.error),
             }
         })?;
-        let mut session = Session::open(settings).await.map_err(stopped)?;
-        reader.all(sql::LOCK_TIMEOUT).await.map_err(failed)?;
+        let mut session = Session::open(settings).await.map_err(from_connector_error)?;
+        reader.all(sql::LOCK_TIMEOUT).await.map_err(from_failure)?;
         if session.database.allows_snapshots {
-            reader.all(sql::SNAPSHOT_ISOLATION).await.map_err(failed)?;
+            reader.all(sql::SNAPSHOT_ISOLATION).await.map_err(from_failure)?;
         }
-        let mut computed = session.connection.all(sql::COLUMNS).await.map_err(failed)?;
+        let mut computed = session.connection.all(sql::COLUMNS).await.map_err(from_failure)?;
+        // Result column 9 is `is_computed`.
         computed.retain(|column| column.flag(9));
         Ok(Self { session, reader, computed })
     }
@@ -102,10 +103,10 @@ impl Open {
         query: Query,
         mut take: impl FnMut(&Values),
     ) -> Result<(usize, Option<Values>), ReadError> {
-        let mut rows = self.reader.query(query).await.map_err(failed)?;
+        let mut rows = self.reader.query(query).await.map_err(from_failure)?;
         let mut count = 0;
         let mut last = None;
-        while let Some(row) = rows.next().await.map_err(failed)? {
+        while let Some(row) = rows.next().await.map_err(from_failure)? {
             take(last.insert(row));
             count += 1;
         }
@@ -171,8 +172,8 @@ impl RowReader for SqlServerRows {
         let settings = &self.settings;
         let Session { connection, catalog, .. } =
             &mut Open::get(&mut self.open, settings).await?.session;
-        catalog.refresh(connection, settings).await.map_err(failed)?;
-        let all = user_tables(connection).await.map_err(failed)?;
+        catalog.refresh(connection, settings).await.map_err(from_failure)?;
+        let all = user_tables(connection).await.map_err(from_failure)?;
         let is_selected =
             |name: &&TableName| settings.selects(name, &all) && !settings.is_signal_table(name);
         let table = |name: &TableName| {
@@ -196,12 +197,15 @@ impl RowReader for SqlServerRows {
         let instances = catalog.tables().filter(|(own, _)| **own == name).flat_map(|(_, all)| all);
         let instance = instances.max_by_key(|instance| instance.created);
         let instance = instance.ok_or_else(|| incomplete("the table has no capture instance"))?;
-        let layout = catalog.layout(instance, database).map_err(stopped)?;
+        let layout = catalog.layout(instance, database).map_err(from_connector_error)?;
         // A filter would make the rows that it hides look like extra rows of the target.
         let filtered = row_security::filtered(settings, connection, &name, instance).await;
-        filtered.map_err(stopped)?.map_or(Ok(()), |error| Err(stopped(error)))?;
+        filtered
+            .map_err(from_connector_error)?
+            .map_or(Ok(()), |error| Err(from_connector_error(error)))?;
         let rules = &settings.source.options.columns;
-        let (delivered, _) = delivered_columns(settings, rules, &name, layout).map_err(stopped)?;
+        let (delivered, _) =
+            delivered_columns(settings, rules, &name, layout).map_err(from_connector_error)?;
         let present = layout.columns.iter().zip(delivered).filter(|(it, _)| it.source.is_some());
         let captured =
             present.map(|(column, schema)| match schema.is_excluded || schema.mask.is_some() {

@@ -55,8 +55,8 @@ impl Clock {
         let zones =
             if self.is_zone_configured { std::slice::from_ref(&self.zone) } else { &ALL_ZONES[..] };
         zones.iter().any(|zone| {
-            let meanings = zone.to_ambiguous_timestamp(tz::Offset::UTC.to_datetime(time));
-            matches!(meanings.offset(), AmbiguousOffset::Fold { after, .. } if after == self.offset)
+            let candidates = zone.to_ambiguous_timestamp(tz::Offset::UTC.to_datetime(time));
+            matches!(candidates.offset(), AmbiguousOffset::Fold { after, .. } if after == self.offset)
         })
     }
 
@@ -121,6 +121,8 @@ pub(crate) async fn compare(
     };
     let name = &database.name;
     let lsn = offset.anchor.map_or(offset.lsn, |anchor| anchor.lsn);
+    // If cleanup has removed the stored commit, nothing is left to compare. Otherwise the database
+    // must still have that commit.
     let difference = match bounds(connection).await? {
         Some((oldest, _)) if oldest > lsn => {
             return Ok(Some(oldest).filter(|oldest| *oldest > offset.first_unread()));

@@ -81,6 +81,8 @@ pub(crate) fn choose<'a>(
         Known::From(capture) if capture.source == chosen.source.id => capture,
         Known::From(_) | Known::Interrupted => return Some((chosen, Continuity::Replaced)),
     };
+    // If every instance starts after `first`, the instance in use decides. An unchanged start means
+    // that it has simply not begun yet, and a higher one that cleanup has removed changes.
     Some(match (begun, all().find(|instance| capture.is(instance))) {
         (Some(begun), _) => (begun, Continuity::Complete),
         (None, Some(own)) if own.start == capture.since => (own, Continuity::Complete),

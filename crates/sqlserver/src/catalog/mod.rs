@@ -111,6 +111,7 @@ pub(crate) struct Catalog {
     /// excluded from capture even after the original table is dropped.
     pub(crate) work_tables: BTreeSet<String>,
     layouts: HashMap<i32, Arc<Layout>>,
+    /// The ids of the capture instances that the user may not read.
     denied: HashSet<i32>,
     /// For each capture instance, the delivered columns whose values dynamic data masking hides
     /// from the user.
@@ -129,6 +130,7 @@ impl Catalog {
     ) -> Result<bool, Failure> {
         let rows = connection.all(sql::INSTANCES).await?;
         let instances: Vec<_> = rows.iter().filter_map(instance).collect();
+        // Copy the start LSNs first, so that the comparison ignores them.
         self.instances.iter_mut().zip(&instances).for_each(|(old, new)| old.start = new.start);
         if instances == self.instances {
             return Ok(false);
@@ -147,6 +149,7 @@ impl Catalog {
         let work_tables = tables.filter(is_work).map(TableName::to_string).collect();
         let denied = denied.filter_map(|row| row.int(0)).collect();
         *self = Self { denied, work_tables, ..Self::default() };
+
         for (index, instance) in instances.iter().enumerate() {
             let is_selected = |name: &&TableName| {
                 settings.selects(name, &all) && !self.work_tables.contains(&name.to_string())
@@ -154,6 +157,7 @@ impl Catalog {
             let Some(name) = instance.table.as_ref().filter(is_selected) else { continue };
             self.selected.entry(name.clone()).or_default().push(index);
             let own = columns.get(&instance.source.id).into_iter().flatten();
+            // Result column 9 of `COLUMNS` is `is_computed`, and 2 is the name.
             let computed = own.filter(|row| row.flag(9)).filter_map(|row| row.text(2));
             self.computed.insert(name.clone(), computed.collect());
             let parts = || {
@@ -216,12 +220,14 @@ impl Catalog {
     }
 }
 
+/// Groups the rows of a catalog query by the object id in their first column.
 fn by_object(rows: Vec<Fields>) -> HashMap<i32, Vec<Fields>> {
     let mut groups = HashMap::<_, Vec<_>>::new();
     rows.into_iter().for_each(|row| groups.entry(row.int(0).unwrap_or(0)).or_default().push(row));
     groups
 }
 
+/// Parses a row of [`sql::INSTANCES`].
 fn instance(row: &Fields) -> Option<Instance> {
     Some(Instance {
         id: row.int(0)?,
@@ -240,6 +246,7 @@ fn instance(row: &Fields) -> Option<Instance> {
     })
 }
 
+/// Parses the type of a column from a row of [`sql::COLUMNS`].
 pub(crate) fn sql_type(row: &Fields) -> SqlType {
     // These share a system type with others. Any other type without a system name is a CLR type.
     const OWN: [&str; 5] = ["hierarchyid", "geometry", "geography", "json", "vector"];
@@ -264,6 +271,10 @@ fn layout(
     keys: &[Fields],
     last_ddl: Option<Lsn>,
 ) -> Option<Layout> {
+    // The result columns used here, by index:
+    // - `captured`: 1 name, 2 column id, 3 ordinal.
+    // - `stored` and `source`: 1 column id, 2 name, 8 is nullable, 9 is computed, 11 is masked.
+    // - `keys`: 1 index id, 2 is primary key, 3 column id, 4 is descending.
     let stored: HashMap<_, _> = stored.iter().map(|row| (row.text(2), row)).collect();
     let mut columns = Vec::new();
     let mut ids = Vec::new();
@@ -285,6 +296,8 @@ fn layout(
         });
     }
 
+    // The key is the first unique index whose columns are all captured and NOT NULL. The primary
+    // key is tried first.
     let mut indexes: Vec<_> = keys.chunk_by(|left, right| left.int(1) == right.int(1)).collect();
     indexes.sort_by_key(|index| !index.iter().any(|part| part.flag(2)));
     let part = |row: &Fields| {
@@ -300,6 +313,7 @@ fn layout(
     });
     let key = parts.iter().map(|(index, _)| *index).collect();
     let reversed = reversed.map(|(index, _)| *index).collect();
+
     let missing = source.iter().filter(|column| !column.flag(9) && !ids.contains(&column.int(1)));
     let missing = missing
         .filter_map(|row| Some(UncapturedColumn { id: row.int(1)?, name: row.text(2)? }))

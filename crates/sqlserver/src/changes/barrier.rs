@@ -73,6 +73,7 @@ impl SqlServer {
         Ok(clock.now + history::TIME_ROUNDING)
     }
 
+    /// Returns true once every transaction that committed before `time` has been read.
     pub(crate) async fn has_read_until(&mut self, time: i64) -> Result<bool> {
         if self.barrier.target.is_none() && self.is_captured_until(time).await? {
             // A new capture instance may have a low bound above the newest commit.
@@ -96,6 +97,8 @@ impl SqlServer {
         Ok(true)
     }
 
+    /// Returns true if the capture job is known to have passed `time`. Returns false without a query
+    /// if the last one was too recent.
     async fn is_captured_until(&mut self, time: i64) -> Result<bool> {
         if self.barrier.next_query.is_some_and(|next| Instant::now() < next) {
             return Ok(false);

@@ -77,12 +77,14 @@ impl Merge {
         let head = if self.starved.is_empty() { self.heads.pop() } else { None };
         let Some(Reverse((first, table))) = head else { return Ok(None) };
         let queue = &mut self.queues[table];
-        let others = self.heads.peek().map(|Reverse((key, _))| *key);
+        let other_head = self.heads.peek().map(|Reverse((key, _))| *key);
         let row = queue.rows.pop_front();
         let second = queue.rows.front().map(|row| row.key).filter(|key| key.lsn == first.lsn);
         // A row of another table between the two would be lost by a restart after the second.
         let is_joined = |second: RowKey| {
-            self.joins && second.seqval == first.seqval && others.is_none_or(|other| other > second)
+            self.joins
+                && second.seqval == first.seqval
+                && other_head.is_none_or(|other| other > second)
         };
         let (before, after) = match (first.operation, second) {
             (BEFORE, Some(next)) if next.operation == AFTER => (row, queue.rows.pop_front()),

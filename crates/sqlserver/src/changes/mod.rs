@@ -114,14 +114,15 @@ impl SqlServer {
     async fn read_window(&mut self) -> Result<bool> {
         let anchor = self.context.offset.anchor;
         let first = self.context.offset.first_unread();
+        // The query starts at the stored commit (the anchor), to check that it still exists.
         let from = anchor.map_or(first, |anchor| anchor.lsn);
-        let most = self.settings.window_transactions + 1;
-        let mut commits = history::commits(&mut self.session.connection, from, most).await?;
+        let max_commits = self.settings.window_transactions + 1;
+        let mut commits = history::commits(&mut self.session.connection, from, max_commits).await?;
         if anchor.is_some() && commits.first() != anchor.as_ref() {
             self.check_history().await?;
         }
 
-        let is_full = commits.len() == most;
+        let is_full = commits.len() == max_commits;
         commits.retain(|commit| commit.lsn >= first);
         let Some(newest) = commits.last().map(|commit| commit.lsn) else { return Ok(false) };
         let upper =
@@ -146,7 +147,8 @@ impl SqlServer {
             Err(failure) => return self.recover(failure).await,
         };
         let mut cursors: Vec<_> = tables.iter().map(|table| self.resume_point(table)).collect();
-        // Debezium's consumers expect the two halves as they are stored.
+        // SQL Server stores some updates as a delete and an insert. These are not joined for
+        // Debezium's consumers, which expect them as they are stored.
         let Skipped { insert, update, delete, .. } = self.settings.source.skipped;
         let joins = !(self.settings.source.options.has_defaults || insert || update || delete);
         let mut merge = Merge::new(tables.len(), joins);
@@ -216,6 +218,7 @@ impl SqlServer {
         Ok(changed.into_iter().cloned().collect())
     }
 
+    /// Returns the position in a table's change table after which the unread rows begin.
     fn resume_point(&self, table: &Table) -> After {
         let Some(Partial::After(key, _)) = self.context.offset.partial else {
             return After::Transaction(self.context.offset.first_unread().previous());
@@ -229,6 +232,8 @@ impl SqlServer {
         After::Row(RowKey { operation, ..key })
     }
 
+    /// Reads the page after `cursor` and advances the cursor. Returns the rows whose operations are
+    /// not skipped, and whether this was the last page.
     async fn read_page(
         &mut self,
         table: &Table,
@@ -255,6 +260,8 @@ impl SqlServer {
         Ok((rows, page.is_last))
     }
 
+    /// Returns the delivery state for the transaction at `lsn`. If the offset lies inside that
+    /// transaction, its event count continues from there.
     fn transaction(&self, lsn: Lsn, commits: &[Anchor]) -> Transaction {
         let commit =
             commits.get(commits.partition_point(|commit| commit.lsn < lsn)).or(commits.last());
@@ -280,20 +287,26 @@ impl SqlServer {
         }
     }
 
+    /// Writes the records of one event, and advances the offset past it.
     fn deliver(&mut self, table: &Table, event: &Event, open: &mut Transaction) -> Result<()> {
         let before = event.before.as_ref();
         let after = event.after.as_ref();
         let key = event.key;
-        let earlier =
+        // Debezium's `event_serial_no` counts the change rows with the same seqval. An update has two.
+        let previous_serial =
             open.change.filter(|(seqval, _)| *seqval == key.seqval).map_or(0, |(_, serial)| serial);
-        let change =
-            (key.seqval, earlier + u64::from(before.is_some()) + u64::from(after.is_some()));
+        let change = (
+            key.seqval,
+            previous_serial + u64::from(before.is_some()) + u64::from(after.is_some()),
+        );
         (open.change, open.events) = (Some(change), open.events + 1);
+
         let is_taken_over = self.context.offset.partial == Some(Partial::Debezium)
             && self.context.offset.lsn == key.lsn;
         let mut next = self.context.offset.clone();
         (next.lsn, next.change, next.anchor) = (key.lsn, open.change, open.anchor);
         next.partial = (!event.is_last).then_some(Partial::After(key, open.events));
+        // Skip the events that Debezium delivered. The last of them replaces its offset with ours.
         if is_taken_over && Some(change) <= self.context.offset.change {
             if Some(change) == self.context.offset.change {
                 self.context.offset = next;
@@ -330,7 +343,9 @@ impl SqlServer {
             ..Origin::default()
         };
         let source = SourceBlock { commit: key.lsn, change: open.change };
-        let from = self.context.output.records.len();
+
+        let first_record = self.context.output.records.len();
+        // An event may yield several records. Only the last one advances the position.
         let position = |is_last| -> Arc<dyn Position> {
             Arc::new(if is_last { next.clone() } else { self.context.offset.clone() })
         };
@@ -341,7 +356,7 @@ impl SqlServer {
             }
         } else {
             table.write(&mut self.context.output, op, origin, source, position)?;
-            if let Some(record) = self.context.output.records[from..].last_mut() {
+            if let Some(record) = self.context.output.records[first_record..].last_mut() {
                 record.boundary = event.is_last;
             }
         }
@@ -362,6 +377,8 @@ impl SqlServer {
     }
 }
 
+/// Parses a row of [`sql::changes`]. Its first five values are the commit LSN, the command id, the
+/// seqval, the operation and the update mask.
 fn change_row(instance: i32, values: Values) -> Option<ChangeRow> {
     let fields = Fields(values);
     let lsn = fields.lsn(0)?;

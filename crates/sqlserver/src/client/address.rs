@@ -68,6 +68,7 @@ impl Address {
     }
 }
 
+/// Disables Nagle's algorithm and enables keepalive probes.
 fn configured(socket: TcpStream) -> io::Result<TcpStream> {
     socket.set_nodelay(true)?;
     let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));

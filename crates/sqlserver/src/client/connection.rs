@@ -43,6 +43,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// Returns true if the user lacks a permission.
     pub(crate) const fn is_denied(&self) -> bool {
         matches!(self.number, Some(229 | 230 | 262 | 297 | 300 | 371 | 916))
     }
@@ -61,7 +62,7 @@ impl Failure {
         matches!(self.number, Some(1205 | 1222))
     }
 
-    fn silence(limit: Duration) -> Self {
+    fn timed_out(limit: Duration) -> Self {
         Self { number: None, message: format!("no answer for {} ms", limit.as_millis()) }
     }
 }
@@ -72,7 +73,7 @@ impl From<Error> for Failure {
             return Self { number: None, message: error.to_string() };
         };
         let mut failure = Self { number: Some(error.code()), message: error.message().to_owned() };
-        // Other messages may quote a value.
+        // The messages of other errors may quote a row value.
         if !(failure.is_denied() || failure.is_missing() || failure.is_blocked()) {
             failure.message = row_data(&failure.message);
         }
@@ -139,7 +140,7 @@ impl Rows<'_> {
     /// after all rows received.
     pub(crate) async fn next(&mut self) -> Result<Option<Values>, Failure> {
         let row = timeout(self.timeout, self.stream.try_next()).await;
-        Ok(row.map_err(|_| Failure::silence(self.timeout))??.map(values))
+        Ok(row.map_err(|_| Failure::timed_out(self.timeout))??.map(values))
     }
 }
 
@@ -211,7 +212,7 @@ impl Connection {
         })?;
         let mut connection = opened.map_err(|error| LoginError {
             has_wrong_credentials: rejects_credentials(&error),
-            error: refusal(login, error),
+            error: login_error(login, error),
         })?;
         connection.all(sql::SESSION).await.map_err(ConnectorError::from)?;
         Ok(connection)
@@ -228,7 +229,7 @@ impl Connection {
             true => timeout(limit, self.client.simple_query(text)).await,
             false => timeout(limit, self.client.query(text, &parameters)).await,
         };
-        let stream = stream.map_err(|_| Failure::silence(limit))??.into_row_stream();
+        let stream = stream.map_err(|_| Failure::timed_out(limit))??.into_row_stream();
         Ok(Rows { stream, timeout: limit })
     }
 
@@ -322,13 +323,15 @@ async fn log_in_at(
     result
 }
 
+/// Returns true if the server rejected the login, or the account is disabled, locked or has a
+/// password that must be changed.
 fn rejects_credentials(error: &Error) -> bool {
     matches!(error.code(), Some(18_452 | 18_456 | 18_470 | 18_486..=18_488))
 }
 
 /// Converts a failed login to an error. A rejected password is not retried, so that the account is
 /// not locked (rule R8).
-fn refusal(login: &Login, error: Error) -> ConnectorError {
+fn login_error(login: &Login, error: Error) -> ConnectorError {
     let Login { host, port, database, user, .. } = login;
     let lacks_tls = matches!(&error, Error::Protocol(text) if text.contains("encryption level"));
     let text = match &error {

@@ -314,6 +314,8 @@ pub(crate) fn changes(instance: &str, list: &str, after: After, upper: Lsn, rows
             (format!("{table} WHERE {LATER_COMMITS}"), vec![binary(lsn), binary(upper)])
         }
         After::Row(RowKey { lsn, command, seqval, operation, .. }) => {
+            // The ranges hold the rows after the key, in ascending order: a later operation, a later
+            // seqval, a later command, and a later commit. A NULL command id sorts first.
             let (later, same) = command.map_or(("IS NOT NULL", "IS NULL"), |_| ("> @P3", "= @P3"));
             let commit = "[__$start_lsn] = @P1 AND [__$start_lsn] <= @P2 AND [__$command_id]";
             let ranges = [
@@ -351,6 +353,8 @@ pub(crate) fn chunk(
     condition: Option<&str>,
     rows: Option<usize>,
 ) -> Query {
+    // `frontier` is the last key read. For a key (a, b), the rows after it satisfy
+    // `(a > @P1) OR (a = @P1 AND b > @P2)`.
     let mut equal = String::new();
     let mut later = Vec::new();
     let mut parameters = Vec::new();

@@ -42,6 +42,7 @@ impl Lsn {
 
     /// Formats the LSN into `buffer` in Debezium's notation, without the cost of `std::fmt`.
     pub(crate) fn text(self, buffer: &mut [u8; 22]) -> &str {
+        // The 20 hexadecimal digits are written from right to left, in groups of 8, 8 and 4.
         let mut rest = self.0;
         for (at, byte) in buffer.iter_mut().enumerate().rev() {
             *byte =

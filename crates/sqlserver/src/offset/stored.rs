@@ -93,6 +93,7 @@ impl StoredOffset for Offset {
             return Ok(None);
         }
 
+        // Debezium's offsets have no version.
         let is_own = stored.0.contains_key("version");
         if is_own && stored.number("version") != Some(VERSION) {
             return Err(format!("its version is not {VERSION}"));
@@ -104,6 +105,7 @@ impl StoredOffset for Offset {
         let lsn = text("commit_lsn").ok_or("it has no commit_lsn")?.parse()?;
         let change = text("change_lsn").map(str::parse).transpose()?;
         let change = change.map(|seqval| (seqval, count("event_serial_no").unwrap_or(0)));
+
         let after = || {
             let instance = small("capture_instance")?;
             let operation = small("operation")?;
@@ -112,6 +114,8 @@ impl StoredOffset for Offset {
             let key = RowKey { lsn, command, seqval, instance, operation };
             Some(Partial::After(key, count("event_index")?))
         };
+        // Debezium's offset does not show whether its transaction is complete, so it counts as
+        // partial. `takeover` preserves that state in this connector's own offsets.
         let partial = match stored.0.contains_key("event_index") {
             true => {
                 Some(after().ok_or("it has an event_index, but not the rest of the row's key")?)

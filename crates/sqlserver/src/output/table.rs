@@ -130,6 +130,7 @@ impl Table {
         let mut types = DescribedTypes::new(highwater_connector::Dialect::SqlServer);
         types.add_schemas(&observed.columns, &columns, &key);
         let resolved = history.resolve_typed(&qualified, observed, Inputs::default(), types, at);
+
         let is_signal_table = settings.is_signal_table(name);
         let [change_list, source_list] = sql::select_lists(layout, |index| {
             is_listed(index) || layout.key.contains(&index) || is_signal_table
@@ -212,11 +213,11 @@ impl Table {
         columns.collect::<Vec<_>>().join(",")
     }
 
-    /// Returns the number of rows, up to `most`, that probably fit into `budget` bytes.
-    pub(crate) fn page_rows(&self, most: usize, budget: usize) -> usize {
+    /// Returns the number of rows, up to `max_rows`, that probably fit into `budget` bytes.
+    pub(crate) fn page_rows(&self, max_rows: usize, budget: usize) -> usize {
         let fitting = (budget / self.row_bytes.load(Ordering::Relaxed)).max(4);
-        // The server compiles and caches a plan for each number, so few numbers are used.
-        if fitting < most { 1 << fitting.ilog2() } else { most }
+        // Round down to a power of two, because the server compiles and caches a plan per row count.
+        if fitting < max_rows { 1 << fitting.ilog2() } else { max_rows }
     }
 
     /// Updates the estimated row size from a page. The estimate falls slowly, because large rows

@@ -16,8 +16,10 @@ use crate::offset::{FIELDS, Lsn, Offset};
 use crate::schema::clock_text;
 use crate::settings::Settings;
 
-const HOW: &str = "specify the commit LSN of the last transaction that is to count as delivered";
+const LSN_REMEDY: &str =
+    "specify the commit LSN of the last transaction that is to count as delivered";
 
+/// Accepts or refuses a new offset. A move forward is refused unless skipping is allowed.
 pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<OffsetDecision> {
     let Some(wanted) = &change.wanted else { return Ok(OffsetDecision::Accepted(None)) };
     let current = change.current.as_ref();
@@ -48,6 +50,8 @@ fn read(stored: Option<&SourceOffset>) -> Option<Offset> {
     Offset::parse(stored?).ok()?
 }
 
+/// Parses the offset `given`, and checks that the connector can resume there. The result keeps the
+/// table state and snapshot progress of `current`. Returns `None` if the connector starts over.
 async fn checked(
     settings: &Settings,
     session: &mut Session,
@@ -58,11 +62,12 @@ async fn checked(
         .map_err(|error| MoveTarget::refused(error.what, "change the configuration first"))?;
     let is_own = given.0.contains_key("version");
     if let Some(stray) = given.stray_field(&FIELDS, current).filter(|_| is_own) {
-        return Err(MoveTarget::refused(stray, HOW));
+        return Err(MoveTarget::refused(stray, LSN_REMEDY));
     }
 
-    let wanted = Offset::parse(given)
-        .map_err(|why| MoveTarget::refused(format!("the offset cannot be used: {why}"), HOW))?;
+    let wanted = Offset::parse(given).map_err(|why| {
+        MoveTarget::refused(format!("the offset cannot be used: {why}"), LSN_REMEDY)
+    })?;
     let Some(mut offset) = wanted else { return Ok(None) };
     let current = read(current).unwrap_or_default();
     if is_own && offset.lsn != current.lsn && offset.anchor == current.anchor {
@@ -91,12 +96,13 @@ async fn checked(
             let what = format!("the changes after LSN {} were removed by cleanup", offset.lsn);
             MoveTarget::refused(what, format!("specify {earliest} or a later LSN"))
         }
-        code::OTHER_DATABASE => MoveTarget::refused(error.what, HOW),
+        code::OTHER_DATABASE => MoveTarget::refused(error.what, LSN_REMEDY),
         _ => error,
     })?;
     Ok(Some(offset))
 }
 
+/// Resolves a move's target to an offset, and describes what the move skips and delivers again.
 pub(crate) async fn plan(
     settings: &Settings,
     current: Option<&SourceOffset>,
@@ -122,7 +128,7 @@ pub(crate) async fn plan(
             })?)
         }
         MoveTarget::Previous { offset, is_intact } => {
-            // Otherwise the state topic has moved on, and only the position is restored.
+            // If the previous state is no longer intact, only the position is restored.
             base = if *is_intact { Some(offset) } else { base };
             offset.clone()
         }

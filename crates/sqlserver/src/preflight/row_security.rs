@@ -54,7 +54,8 @@ async fn may_be_hidden(settings: &Settings, connection: &mut Connection) -> Resu
     Ok(!rights.flag(0) && !rights.flag(1))
 }
 
-fn reveal(database: &Database) -> Vec<String> {
+/// Returns the statement that lets the user see the policies.
+fn grant_visibility(database: &Database) -> Vec<String> {
     vec![remedy::grant("VIEW DEFINITION", &database.user)]
 }
 
@@ -69,7 +70,7 @@ pub(super) async fn warning(
     let reason =
         "if a policy filters a captured table, its snapshot may lack rows without an error";
     let applies = may_be_hidden(settings, connection).await?;
-    Ok(applies.then(|| advice(what.to_owned(), reason, database, reveal(database))))
+    Ok(applies.then(|| advice(what.to_owned(), reason, database, grant_visibility(database))))
 }
 
 /// Returns true if the user sees clearly fewer rows than are stored. The catalog's row count is
@@ -112,7 +113,7 @@ pub(crate) async fn incomplete(
         "can read only {visible} of about {stored} rows of {name}, and cannot see whether a \
          row-level security policy hides the others"
     );
-    let mut error = database.denied(&what, reveal(database));
+    let mut error = database.denied(&what, grant_visibility(database));
     if !may_be_hidden(settings, connection).await? {
         error.remedy = format!(
             "revoke the DENY VIEW DEFINITION that hides the policy or its schema from user {}, then \

@@ -46,10 +46,10 @@ impl Session {
     /// cleanup removed unread changes. Does not use the stored table state.
     pub(crate) async fn check(&mut self, offset: &Offset) -> Result<()> {
         let oldest = history::compare(&mut self.connection, &self.database, offset).await?;
-        let whole = || {
+        let database_error = || {
             Some(instances::cleaned(format!("database {}", self.database.name), offset, oldest?))
         };
-        instances::cleaned_table(&self.catalog, offset).or_else(whole).map_or(Ok(()), Err)
+        instances::cleaned_table(&self.catalog, offset).or_else(database_error).map_or(Ok(()), Err)
     }
 
     /// Looks up the offset's commit in `cdc.lsn_time_mapping` and saves it in the offset, so that a

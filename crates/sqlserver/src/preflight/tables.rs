@@ -24,6 +24,7 @@ pub(super) fn untracked<'a>(settings: &Settings, all: &'a [UserTable]) -> Vec<&'
     selected.filter(|table| !table.is_tracked).map(|table| &table.name).collect()
 }
 
+/// Joins the first ten names for a message, and counts the rest.
 fn listed(tables: &[&TableName]) -> String {
     let names: Vec<_> = tables.iter().take(10).map(ToString::to_string).collect();
     let rest = tables.len() - names.len();
@@ -48,7 +49,7 @@ pub(crate) fn missing(
         }
         names
     };
-    // With several databases, a pattern may be meant for another one.
+    // With several databases (`version_base` is not 0), a pattern may be meant for another one.
     let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);
     let unmatched =
         |names: &[String]| include.map(|patterns| patterns.unmatched(names)).unwrap_or_default();
@@ -249,6 +250,8 @@ pub(crate) fn warnings(
         let remedy = "grant SELECT on the table, or set table.include.list";
         not_captured(warning(what, "it is not captured", remedy))
     }));
+
+    // Collects the qualified names of all columns, to find the patterns that match none.
     let mut columns = Vec::new();
     for (table, instances) in catalog.tables() {
         let Some(newest) = instances.iter().max_by_key(|instance| (instance.created, instance.id))
@@ -265,24 +268,26 @@ pub(crate) fn warnings(
             columns.extend(plain.iter().map(|table| format!("{table}.{column}")));
         }
 
+        // The older of two capture instances can be dropped once the newer one is being read.
         let old = instances.iter().find(|instance| instance.id != newest.id);
         let is_switched = choose(&instances, Known::Never, first)
             .is_some_and(|(chosen, _)| chosen.id == newest.id);
-        let retire = old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));
+        let drop_old =
+            old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));
         let wanted = uncaptured().filter(|column| settings.delivers(&name.plain(), column));
         let missing = wanted.map(String::as_str).collect::<Vec<_>>().join(", ");
         if !missing.is_empty() {
             let instance = &newest.name;
             let what =
                 format!("capture instance {instance} lacks these columns of {table}: {missing}");
-            let sql = retire.into_iter().chain([remedy::add_instance(name, newest)]).collect();
+            let sql = drop_old.into_iter().chain([remedy::add_instance(name, newest)]).collect();
             let mut finding = advice(what, "their values are not delivered", database, sql);
             finding.remedy += &format!(
                 "; then, if the status reports the table as stale, read it again, {DISCARDS}: {snapshot}",
                 snapshot = Action::snapshot(table)
             );
             findings.push(not_captured(finding));
-        } else if let Some((old, sql)) = old.zip(retire) {
+        } else if let Some((old, sql)) = old.zip(drop_old) {
             let what =
                 format!("the connector no longer needs capture instance {} of {table}", old.name);
             let reason = "it takes space, and a table can have only two; other readers may need it";
@@ -307,6 +312,7 @@ pub(crate) fn warnings(
     }
 
     let unmatched = settings.source.options.columns.unmatched(&columns);
+    // With several databases (`version_base` is not 0), a pattern may be meant for another one.
     findings.extend(unmatched.into_iter().filter(|_| settings.version_base == 0).map(|pattern| {
         let what = format!("the column pattern {pattern} matches no captured column");
         warning(what, "the rule has no effect", "write it as schema.table.column").about(pattern)

@@ -89,9 +89,10 @@ impl<'a> Image<'a> {
             return Err(Cell::Absent);
         }
 
-        let is_kept = column.sql_type.is_large() && !is_changed(&row.mask, column);
+        // An update may omit a large value that it did not change. The other image may have it.
+        let is_unchanged_large = column.sql_type.is_large() && !is_changed(&row.mask, column);
         match row.key.operation {
-            BEFORE | AFTER if is_kept => {
+            BEFORE | AFTER if is_unchanged_large => {
                 let neither = if column.is_nullable { Cell::Null } else { Cell::Unchanged };
                 present(self.other).ok_or(neither)
             }

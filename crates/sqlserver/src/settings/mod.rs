@@ -234,6 +234,8 @@ pub(crate) fn topics(config: &Config) -> Topics {
     topics
 }
 
+/// Returns the start of a database's range of schema version numbers, which its name determines. It
+/// is never 0, the value used when the connector captures only one database.
 fn version_base(database: &str) -> u32 {
     (hash(database) % 200_000 + 1) * VERSIONS
 }
@@ -243,6 +245,7 @@ pub(crate) fn hash(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
+/// Validates and returns the source options, the table filter and the server's time zone.
 fn checked(config: &Config) -> Result<(Options, NameFilter, Option<TimeZone>), Problem> {
     if config.text("database.hostname").contains(['/', '\\', '@', '=', ';', ',']) {
         let what = "must be only a host name; for a named instance, set its database.port";
@@ -286,21 +289,23 @@ fn check_databases(config: &Config) -> Result<(), String> {
 /// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
 /// a query. Recognizes T-SQL's `[quoted]` names.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
+    // The shared check does not know square brackets, so their contents are replaced with `x`.
     let mut standard = String::new();
-    let mut end = None;
+    let mut closing_quote = None;
     let mut letters = condition.chars().peekable();
     while let Some(letter) = letters.next() {
-        let is_in_name = end == Some(']');
-        match (end, letter) {
+        let is_in_name = closing_quote == Some(']');
+        match (closing_quote, letter) {
             (Some(']'), ']') if letters.next_if_eq(&']').is_some() => {}
-            (Some(quote), _) if quote == letter => end = None,
-            (None, '[') => end = Some(']'),
-            (None, '\'' | '"') => end = Some(letter),
+            (Some(quote), _) if quote == letter => closing_quote = None,
+            (None, '[') => closing_quote = Some(']'),
+            (None, '\'' | '"') => closing_quote = Some(letter),
             _ => {}
         }
         standard.push(if is_in_name { 'x' } else { letter });
     }
-    standard.extend((end == Some(']')).then_some('('));
+    // An unclosed bracket becomes an unclosed parenthesis, which the shared check rejects.
+    standard.extend((closing_quote == Some(']')).then_some('('));
     highwater_cdc::snapshot::check_condition(&standard)
 }
 
@@ -320,7 +325,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
 /// Returns a hash of the settings that determine which change events are delivered, such as
 /// `table.include.list`. It is used to detect changes to these settings.
 pub(crate) fn fingerprint(config: &Config) -> String {
-    const COUNTED: [&str; 6] = [
+    const KEYS: [&str; 6] = [
         "table.include.list",
         "table.exclude.list",
         "skipped.operations",
@@ -328,7 +333,7 @@ pub(crate) fn fingerprint(config: &Config) -> String {
         "signal.data.collection",
         "signal.enabled.channels",
     ];
-    format!("{:08x}", hash(&COUNTED.map(|key| config.text(key)).join("\0")))
+    format!("{:08x}", hash(&KEYS.map(|key| config.text(key)).join("\0")))
 }
 
 fn login(config: &Config) -> Login {

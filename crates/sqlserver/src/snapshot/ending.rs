@@ -19,7 +19,7 @@ use crate::tracking::LOST_CHANGES;
 use crate::tracking::state::{Cursor, JobId, KeylessRead};
 
 /// The maximum number of snapshot attempts for a table without a key that changes while it is read.
-const ATTEMPTS: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 impl SqlServer {
     /// Ends a job whose rows are all delivered.
@@ -34,7 +34,8 @@ impl SqlServer {
         let cleanup = after_last_row(&self.settings.source, read);
         if cleanup == Cleanup::Tombstones {
             let (began, generation) = reading.began.clone();
-            // Delivered keys are recognised by their generation and position.
+            // Delivered keys are recognized by their generation and position. After a change of
+            // generation, the table is therefore read again.
             if generation != self.context.output.generation() {
                 self.context.offset.reading = None;
                 return Ok(());
@@ -164,7 +165,7 @@ impl SqlServer {
             self.end_job(&table.name, Ending::Failed, Some(error.what));
             return Ok(true);
         }
-        // A restart must not continue after these rows. It finds them by the job's id.
+        // A restart finds a job's rows by its id. A new, random id keeps it from continuing after them.
         self.context.jobs.change_job(&table.name, |job| job.cursor.id = JobId::default());
         self.context.checkpoint_and_wait().await?;
         Err(error)
@@ -192,15 +193,15 @@ impl SqlServer {
         };
         let retry = Job { rows: 0, cursor, ..read.job.clone() };
         // A filtered snapshot removes nothing, so another attempt would repeat every row.
-        let as_run = with_configured_condition(&self.settings, &table.name, retry.clone());
-        let voids_rows =
-            before_first_row(settings, self.table_read(table, &as_run)) != Cleanup::Nothing;
+        let filtered_retry = with_configured_condition(&self.settings, &table.name, retry.clone());
+        let discards_rows =
+            before_first_row(settings, self.table_read(table, &filtered_retry)) != Cleanup::Nothing;
         self.context.state.change_table(&table.name, |state| state.keyless_read = None);
         let jobs = &mut self.context.jobs;
         let reason = "it has no key and changed during its snapshot, so rows may be repeated";
         jobs.mark_stale(&table.name, reason.to_owned());
-        if voids_rows
-            && retry.cursor.attempts < ATTEMPTS
+        if discards_rows
+            && retry.cursor.attempts < MAX_ATTEMPTS
             && jobs.job(&table.name).is_none_or(Job::is_baseline)
         {
             jobs.queue(&table.name, retry);

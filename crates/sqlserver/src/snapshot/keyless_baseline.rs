@@ -14,21 +14,24 @@ pub(super) struct Unconfirmed {
     table: TableName,
     /// The latest commit time of a change that the read may include.
     until: i64,
-    /// The progress of the wait, apart from that of an operator's barrier.
+    /// The progress of the wait. It is kept separate from that of an operator's barrier.
     barrier: Barrier,
 }
 
 impl SqlServer {
     /// Starts to wait for the changes that were committed before the end of a table's read.
     pub(super) async fn await_changes(&mut self, table: &TableName) -> Result<()> {
-        let others = std::mem::take(&mut self.barrier);
+        // The barrier methods work on `self.barrier`, so the operator's barrier is set aside meanwhile.
+        let operator_barrier = std::mem::take(&mut self.barrier);
         let until = self.open_barrier().await?;
-        let barrier = std::mem::replace(&mut self.barrier, others);
+        let barrier = std::mem::replace(&mut self.barrier, operator_barrier);
         self.snapshots.unconfirmed = Some(Unconfirmed { table: table.clone(), until, barrier });
         Ok(())
     }
 
     /// Ends the baseline if the stream has passed the end of its read.
+    ///
+    /// Returns false while it still has to wait.
     pub(super) async fn confirm(
         &mut self,
         mut read: Unconfirmed,

@@ -164,6 +164,8 @@ impl SqlServer {
         Ok(true)
     }
 
+    /// Returns the position and time for a chunk's records. The position consists of the current
+    /// LSN, the current time and the job's tag.
     fn stamp(&self, job: &Job<Cursor>, order: &str) -> Stamp {
         let lsn = self.context.offset.lsn.sortable();
         let time_us = now_us();
@@ -244,7 +246,13 @@ impl SqlServer {
             let position =
                 Arc::new(RowPosition { before_chunk: Arc::clone(&before_chunk), frontier, rows });
             let is_chunk_end = index + 1 == page.rows.len();
-            self.row(chunk, values, rows, last_mark.filter(|_| is_chunk_end), position.clone())?;
+            self.write_row(
+                chunk,
+                values,
+                rows,
+                last_mark.filter(|_| is_chunk_end),
+                position.clone(),
+            )?;
             if is_chunk_end || self.context.is_full() {
                 self.context.offset = position.get();
                 self.flush_if_full().await?;
@@ -287,14 +295,14 @@ impl SqlServer {
             };
             let Some(values) = held.replace(values) else { continue };
             count += 1;
-            self.row(chunk, &values, count, None, Arc::clone(&position))?;
+            self.write_row(chunk, &values, count, None, Arc::clone(&position))?;
             tokio::time::timeout(PAUSE_LIMIT, self.flush_if_full()).await.map_err(too_slow)??;
         };
         drop(rows);
         if let Some(values) = held.filter(|_| end.is_ok()) {
             let last = self.last_mark(reader, chunk).await?;
             count += 1;
-            self.row(chunk, &values, count, Some(last), position)?;
+            self.write_row(chunk, &values, count, Some(last), position)?;
         }
 
         self.context.offset.reading.iter_mut().for_each(|read| Arc::make_mut(read).rows = count);
@@ -310,6 +318,7 @@ impl SqlServer {
     ///
     /// A table that cannot be queried at the moment is assumed to have rows.
     async fn last_mark(&mut self, reader: &mut Connection, chunk: &Chunk) -> Result<SnapshotMark> {
+        // Visit the other tables in the order of their names, until one has rows.
         let mut after = None;
         loop {
             let is_next = |(name, job): &(&TableName, &Job<Cursor>)| {
@@ -332,11 +341,12 @@ impl SqlServer {
         }
     }
 
+    /// Records that a table's snapshot has begun, and writes any record that precedes its first row.
     fn begin_table(&mut self, chunk: &mut Chunk, order: String) -> Result<()> {
         let context = &mut self.context;
         let table = chunk.table.name.clone();
         let cursor = &mut chunk.job.cursor;
-        // On a trail, the new mark voids the rows of an earlier attempt.
+        // On a trail, the new begin mark discards the rows of an earlier attempt.
         cursor.has_old_keys |= cursor.is_begun && self.settings.source.is_per_table;
         cursor.is_begun = true;
         context.jobs.change_job(&table, |job| job.cursor = cursor.clone());
@@ -382,7 +392,7 @@ impl SqlServer {
 
     /// Writes one snapshot row. `number` counts the table's rows from 1. For the table's final row,
     /// `last` gives the marker that flags the record as final.
-    fn row(
+    fn write_row(
         &mut self,
         chunk: &mut Chunk,
         values: &Values,

@@ -14,9 +14,9 @@ use crate::settings::Settings;
 pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<TableName>> {
     let Session { mut connection, database, catalog, .. } = Session::open(settings).await?;
     let mut found = Vec::new();
-    for asked in &arguments.tables {
+    for requested in &arguments.tables {
         let captured = catalog.tables().filter_map(|(name, all)| Some((name, *all.last()?)));
-        let (name, instance) = table_named(asked, captured, |(name, _)| {
+        let (name, instance) = table_named(requested, captured, |(name, _)| {
             [name.to_string(), name.plain(), name.table.clone()]
         })?;
         check_partial_read(arguments, name, !catalog.layout(instance, &database)?.key.is_empty())?;

@@ -37,6 +37,8 @@ impl SqlServer {
         if is_ended && !self.context.has_changes() {
             self.context.offset.reading = None;
         }
+
+        // `false` sorts first: a partly read table, then one without an obstacle, then a begun one.
         let rank = |name: &&TableName| {
             let reading = self.reading(name);
             let is_partly_read = reading.is_some_and(|reading| !reading.frontier.is_empty());

@@ -46,6 +46,7 @@ impl SqlServer {
             settings.recovers || settings.source.snapshot == SnapshotMode::WhenNeeded;
         let has_delivered = source.context.output.history.tables().next().is_some();
         source.notices.has_first_gaps = settings.follows_loss || is_unattended && has_delivered;
+
         let resumed = match stored_offset(&settings, stored) {
             Ok(Some(offset)) if settings.source.snapshot != SnapshotMode::Always => {
                 source.resume(offset).await.map(|()| true)
@@ -87,7 +88,8 @@ impl SqlServer {
             self.session.check(&self.context.offset).await?;
         }
         self.compare_history().await?;
-        // Without a table's rows, the other events of a transaction would get identities that are taken.
+        // Without the lost table's rows, a transaction's other events would be numbered differently,
+        // and reuse the identities of delivered records. A new generation prevents that.
         if self.has_lost_instance()? {
             self.context.offset.reopen();
             self.context.start_generation().await?;

@@ -15,11 +15,13 @@ use crate::output::Table;
 use crate::source::SqlServer;
 
 impl SqlServer {
+    /// Finds the newest record of each waiting snapshot job in the trail, and continues after it.
     pub(super) async fn recover_snapshots(&mut self) -> Result<()> {
         let tagged = self.context.jobs.waiting().filter_map(|(name, job)| {
             let table = Arc::clone(self.tables.get(name)?);
             Some((job.cursor.tag(&table.order_text()), table))
         });
+        // The table is taken out of its slot when the job's newest record is found.
         let mut waiting: HashMap<_, _> = tagged.map(|(tag, table)| (tag, Some(table))).collect();
         let is_readable = !self.settings.source.is_per_table
             && self.settings.source.options.path == RecordPath::Direct;
@@ -37,6 +39,7 @@ impl SqlServer {
                 .as_ref()
                 .filter(|hw| hw.generation == generation && hw.position >= stored);
             let Some(hw) = hw else { return ControlFlow::Break(()) };
+            // Only changes have a lane. Snapshot records have none.
             if hw.lane.is_some() {
                 return ControlFlow::Continue(());
             }
@@ -55,6 +58,7 @@ impl SqlServer {
         Ok(())
     }
 
+    /// Sets a table's snapshot progress to that of `record`. An end mark completes the snapshot.
     fn continue_after(&mut self, table: &Table, record: &LoggedRecord) {
         let Some(hw) = &record.hw else { return };
         let value = serde_json::from_slice::<Value>(record.value.as_deref().unwrap_or_default());

@@ -37,16 +37,16 @@ impl SqlServer {
             context.output.history.by_id(&self.settings.table_id(instance.source))?;
             Some((old.clone(), new.clone(), state.clone()))
         });
-        let mut moves = Vec::new();
+        let mut moved = Vec::new();
         // All old names are freed first, because two tables may have swapped theirs.
         for (old, new, state) in renamed.collect::<Vec<_>>() {
             self.tables.remove(&old);
             context.state.set_table(&old, None);
             context.warnings.clear_subject(&old);
-            moves.push((new, state, context.jobs.remove(&old)));
+            moved.push((new, state, context.jobs.remove(&old)));
         }
 
-        for (new, state, jobs) in moves {
+        for (new, state, jobs) in moved {
             context.state.set_table(&new, Some(state));
             context.jobs.set(&new, jobs);
         }
@@ -140,6 +140,7 @@ impl SqlServer {
             }
         }
 
+        // Without VIEW DEFINITION, a missing table may merely be invisible to the user.
         if forgotten.is_empty()
             || !self.session.connection.one(sql::SEES_DEFINITIONS).await?.flag(0)
         {

@@ -99,6 +99,7 @@ impl SqlServer {
         self.announce().await.map(|()| has_new_versions)
     }
 
+    /// Returns how a table has been captured so far, according to the stored state.
     fn known(&self, name: &TableName) -> Known {
         let last = self.context.jobs.tables().get(name).and_then(|jobs| jobs.last.as_ref());
         match self.context.state.tables().get(name) {
@@ -136,7 +137,8 @@ impl SqlServer {
         let is_gone = self.vanished().iter().any(|(_, capture)| !exists(capture));
         let is_replaced =
             self.choices()?.iter().any(|(.., continuity)| *continuity == Continuity::Replaced);
-        // A task that stops must leave its generation as it is.
+        // In mode `fail`, a replaced instance stops the task. The result is then false, so that the
+        // caller starts no new generation. An instance that is merely gone does not stop it.
         let stops = self.settings.source.handling(ChangeHandling::Fail) == ChangeHandling::Fail;
         Ok(if is_replaced { !stops } else { is_gone })
     }
@@ -144,12 +146,15 @@ impl SqlServer {
     /// Returns true if all changes that precede the table's last DDL statement have been delivered.
     fn is_past_ddl(&self, instance: &Instance) -> bool {
         let offset = &self.context.offset;
-        // The capture job may not have reached the statement that the catalog already shows.
-        let seen = instance.last_ddl_time.map(|time| time + DDL_TIME_TOLERANCE);
+        // The catalog may already show a later statement that the capture job has not reached. That
+        // is ruled out if the last captured statement, or the time up to which changes are read, is
+        // at least as recent as the table's modification. An unknown time (`None`) compares as the
+        // earliest.
+        let last_ddl_time = instance.last_ddl_time.map(|time| time + DDL_TIME_TOLERANCE);
         let read_until = offset.anchor.map(|anchor| anchor.time).max(self.barrier.passed);
         !offset.is_inside_transaction()
             && instance.last_ddl.is_some_and(|lsn| lsn <= offset.lsn)
-            && seen.max(read_until) >= instance.modified
+            && last_ddl_time.max(read_until) >= instance.modified
     }
 
     /// Returns the tables whose schema version must be rebuilt. If the catalog has changed
@@ -230,14 +235,21 @@ impl SqlServer {
     fn adopt(&mut self, choice: &Choice) -> Result<()> {
         let Choice { name, instance, continuity, .. } = choice;
         let stored = self.context.state.tables().get(name).cloned();
-        let same = stored.as_ref().map(|table| table.capture).filter(|own| own.is(instance));
-        let is_listing = self.context.offset.state.is_none();
+        let same_capture =
+            stored.as_ref().map(|table| table.capture).filter(|own| own.is(instance));
+        // No table state is stored yet at a first start, or after an offset was imported.
+        let has_no_state = self.context.offset.state.is_none();
         let has_old_keys = self.context.output.history.knows(&name.to_string());
         let position = match continuity {
-            Continuity::New if is_listing && !has_old_keys => self.context.offset.lsn.sortable(),
-            Continuity::Complete if same.is_none() => self.notice_position(Some(instance)),
+            Continuity::New if has_no_state && !has_old_keys => self.context.offset.lsn.sortable(),
+            Continuity::Complete if same_capture.is_none() => self.notice_position(Some(instance)),
             _ => self.notice_position(None),
         };
+
+        // A gap record tells consumers that changes were lost. `gap` is the message for this notice:
+        // a loss found now, or one that the previous run stored (`stored_gap`). `first_gap` is for a
+        // start that replaces a lost position, and gets a separate notice. The table's state keeps
+        // one of them as `unwritten_gap` until the record is written.
         let stored_gap = stored.as_ref().and_then(|table| table.unwritten_gap.clone());
         let gap = match continuity {
             Continuity::Replaced => self.respond_to_loss(name, instance)?,
@@ -246,6 +258,7 @@ impl SqlServer {
         };
         let first_gap = self.first_gap(name).filter(|_| *continuity == Continuity::New);
         let unwritten_gap = gap.clone().or(stored_gap).or_else(|| first_gap.clone());
+
         let Version { table, resolved, revealed, warnings } = self.describe(choice, &position)?;
         let used_names = if self.settings.source.follows_ids {
             Vec::new()
@@ -254,32 +267,39 @@ impl SqlServer {
         };
         let mut notice = Notice { gap, ..Notice::new(name, position, resolved) };
         // Only a table that appears after the first start is announced as created.
-        notice.change.take_if(|change| change.is_creation() && (is_listing || same.is_some()));
+        notice
+            .change
+            .take_if(|change| change.is_creation() && (has_no_state || same_capture.is_some()));
+
+        // A new table gets its first snapshot. Any other is checked for values that changed without
+        // row events, unless `respond_to_loss` has handled it above.
         let mut capture = Capture::of(instance);
-        capture.since = same.map_or(capture.since, |own| own.since);
+        capture.since = same_capture.map_or(capture.since, |own| own.since);
         if *continuity == Continuity::New {
             self.context.jobs.remove(name);
             self.context.warnings.clear_subject(name);
             // After an import of the offset, consumers have the rows already.
-            if (self.context.offset.is_first || !is_listing)
+            if (self.context.offset.is_first || !has_no_state)
                 && self.settings.source.snapshot.reads_data()
             {
                 let cursor = Cursor { has_old_keys, ..Cursor::default() };
                 self.context.jobs.queue(name, Job { is_first: true, cursor, ..Job::default() });
             }
         } else if *continuity != Continuity::Replaced {
-            let counted = same.and_then(|own| own.type_changes);
-            let type_changes = counted.map_or(0, |old| instance.type_changes.saturating_sub(old));
+            let stored_type_changes = same_capture.and_then(|own| own.type_changes);
+            let type_changes =
+                stored_type_changes.map_or(0, |old| instance.type_changes.saturating_sub(old));
             let is_per_table = self.settings.source.is_per_table;
             let change = notice.change.as_ref();
             let drift = drift::drift(change, type_changes, &revealed, &used_names, is_per_table);
             drift.reason.into_iter().for_each(|reason| self.respond_to_drift(name, reason));
             notice.added_columns = drift.added;
             // The columns are queried after the count, so they may show a change that it lacks.
-            capture.type_changes = capture.type_changes.max(counted.map(|old| old + drift.retyped));
+            capture.type_changes =
+                capture.type_changes.max(stored_type_changes.map(|old| old + drift.retyped));
         }
 
-        if same.is_none() && *continuity != Continuity::New {
+        if same_capture.is_none() && *continuity != Continuity::New {
             tracing::info!("{name} is now read from capture instance {}", instance.name);
         }
 

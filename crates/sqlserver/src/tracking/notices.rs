@@ -104,6 +104,7 @@ impl SqlServer {
     pub(super) fn notice_position(&mut self, switch: Option<&Instance>) -> String {
         let lsn = self.context.offset.lsn.sortable();
         let notices = &mut self.notices;
+        // `+` sorts before `~`, so at one LSN the fixed positions precede the time-based ones.
         let fixed = switch.map(|instance| format!("{lsn}+{:08x}", instance.id));
         notices.last_time = now_us().max(notices.last_time + 1);
         notices.last_position = fixed
@@ -151,7 +152,8 @@ impl SqlServer {
                 self.context.state.change_table(&notice.name, |table| table.unwritten_gap = None);
             }
 
-            // No row needs the description of a drop, and a start takes it as proof of the record.
+            // The description of a drop is delayed with its record. No row needs it, and a restart
+            // takes it as proof that the record was written.
             let is_due = |description: &mut Arc<TableDescription>| {
                 !(is_delayed && description.identity.is_dropped)
             };

@@ -34,6 +34,7 @@ impl SqlServer {
                 return Ok(former);
             }
 
+            // Clearing the instances forces `refresh` to select the tables again, under the new names.
             self.settings.listed.set(renames);
             self.session.catalog.instances.clear();
             self.refresh().await?;

@@ -41,7 +41,8 @@ impl Partitions {
     }
 }
 
-/// Returns a stamp of each selected table, by which a sink notices a switch before the next check.
+/// Returns the checksum of each selected table's partition ids (its stamp), by table name. A switch
+/// changes the checksum, so a sink that compares stamps notices it before the source's next check.
 pub(crate) async fn stamps(settings: &Settings) -> Result<BTreeMap<String, String>> {
     let mut connection = Connection::open(&settings.login).await?;
     let all = user_tables(&mut connection).await?;
@@ -76,7 +77,10 @@ impl SqlServer {
         let tables = self.context.state.tables().iter().filter_map(|(name, table)| {
             Some((name.clone(), table.partitions, *found.get(&table.capture.source)?))
         });
+
         for (name, earlier, mut current) in tables.collect::<Vec<_>>() {
+            // The stored time may be later than any in `cdc.ddl_history`, because it is set to the time
+            // of detection below. Keep it, so that the same switch is not handled twice.
             current.switched = current.switched.max(earlier.map_or(0, |old| old.switched));
             if earlier.is_some_and(|earlier| current.shows_switch(earlier)) {
                 // The capture job may add the same statement to `cdc.ddl_history` later.
