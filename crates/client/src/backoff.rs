@@ -18,7 +18,7 @@ const RETRIES_AHEAD: u32 = 3;
 #[derive(Default)]
 pub(crate) struct Backoff {
     failures: u32,
-    ahead: u32,
+    ahead_of_log_errors: u32,
 }
 
 impl Backoff {
@@ -26,8 +26,10 @@ impl Backoff {
     pub(crate) fn after(&mut self, error: &Error, cap: Duration) -> Option<Duration> {
         let longest = (FIRST_WAIT * 2u32.saturating_pow(self.failures)).min(cap);
         self.failures = self.failures.saturating_add(1);
-        self.ahead = if error.code() == "ahead_of_log" { self.ahead + 1 } else { 0 };
-        let is_retried = error.is_retryable() || (1..=RETRIES_AHEAD).contains(&self.ahead);
+        self.ahead_of_log_errors =
+            if error.code() == "ahead_of_log" { self.ahead_of_log_errors + 1 } else { 0 };
+        let is_retried =
+            error.is_retryable() || (1..=RETRIES_AHEAD).contains(&self.ahead_of_log_errors);
         // Jitter keeps the clients of a restarted server from reconnecting all at once.
         is_retried.then(|| longest.mul_f64(rand::random_range(0.5..=1.0)))
     }

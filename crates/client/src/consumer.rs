@@ -4,7 +4,7 @@
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::assembler::{Assembler, Run};
+use crate::assembler::{Assembler, ChangeSequence};
 use crate::backoff::{Backoff, STABLE};
 use crate::options::Shard;
 use crate::socket::Socket;
@@ -80,7 +80,7 @@ impl<S: Store> Consumer<S> {
         loop {
             match self.read().await {
                 Ok(run) => return Ok(self.hand_out(run)),
-                Err(error) => self.failed(error)?,
+                Err(error) => self.schedule_retry(error)?,
             }
         }
     }
@@ -103,8 +103,8 @@ impl<S: Store> Consumer<S> {
         self.status.subscribe()
     }
 
-    async fn read(&mut self) -> Result<Run, Error> {
-        self.settle().await?;
+    async fn read(&mut self) -> Result<ChangeSequence, Error> {
+        self.confirm_checkpoint().await?;
         loop {
             let Some(Connection { socket, assembler, .. }) = &mut self.connection else {
                 self.connect().await?;
@@ -120,7 +120,7 @@ impl<S: Store> Consumer<S> {
 
     /// Reloads the checkpoint from the store to learn whether the application committed the last
     /// batch. Fails if the batch was not committed, or if another consumer moved the checkpoint.
-    async fn settle(&mut self) -> Result<(), Error> {
+    async fn confirm_checkpoint(&mut self) -> Result<(), Error> {
         let Checkpoint { scope, previous, pos } = &mut self.checkpoint;
         let stored = self.store.load(scope).await?;
         if stored == *pos {
@@ -156,7 +156,10 @@ impl<S: Store> Consumer<S> {
         Ok(())
     }
 
-    fn hand_out(&mut self, Run { changes, gaps, caught_up, pos }: Run) -> Batch {
+    fn hand_out(
+        &mut self,
+        ChangeSequence { changes, gaps, caught_up, pos }: ChangeSequence,
+    ) -> Batch {
         gaps.iter().for_each(|gap| tracing::warn!("{}: {}", self.options.scope, gap.what));
         self.status.send_modify(|status| {
             status.changes += changes.len() as u64;
@@ -167,7 +170,8 @@ impl<S: Store> Consumer<S> {
         Batch { changes, gaps, caught_up, checkpoint: self.checkpoint.clone() }
     }
 
-    fn failed(&mut self, error: Error) -> Result<(), Error> {
+    /// Drops the connection and schedules the next attempt. Returns the error if it is final.
+    fn schedule_retry(&mut self, error: Error) -> Result<(), Error> {
         if self.connection.take().is_some_and(|it| it.since.elapsed() >= STABLE) {
             self.backoff = Backoff::default();
         }
@@ -184,6 +188,7 @@ impl<S: Store> Consumer<S> {
     }
 }
 
+/// Returns the stream position in a stored checkpoint, or `None` if it is empty or the `NOW` placeholder.
 fn position(stored: &str) -> Option<&str> {
     Some(stored).filter(|it| !matches!(*it, "" | NOW))
 }

@@ -75,13 +75,13 @@ impl Error {
 
     /// Builds the error for a WebSocket handshake that was rejected with this HTTP status and body.
     /// The body need not be JSON, because the response may come from a proxy.
-    pub(crate) fn of_answer(status: u16, body: &[u8]) -> Self {
+    pub(crate) fn from_http_response(status: u16, body: &[u8]) -> Self {
         let body = serde_json::from_slice(body).unwrap_or_default();
         Self::refused(&body, &format!("HTTP_{status}"), matches!(status, 408 | 429 | 500..))
     }
 
     /// Builds an error from the `ERROR` record that the server sends before it closes a connection.
-    pub(crate) fn of_ending(record: &Value) -> Self {
+    pub(crate) fn from_error_record(record: &Value) -> Self {
         Self::refused(record, "unreadable", record["retry"] == "now" || record["retry"] == "later")
     }
 

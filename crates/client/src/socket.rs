@@ -35,13 +35,16 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) async fn open(options: &Options, url: &str) -> Result<Self, Error> {
         let request = request(options, url)?;
-        let most = Some(options.max_bytes);
-        let config = WebSocketConfig::default().max_message_size(most).max_frame_size(most);
+        let max_size = Some(options.max_bytes);
+        let config = WebSocketConfig::default().max_message_size(max_size).max_frame_size(max_size);
         let upgrade = async {
             let transport = dial(request.uri(), &options.tls).await?;
-            client_async_with_config(request, transport, Some(config)).await.map_err(failure)
+            client_async_with_config(request, transport, Some(config))
+                .await
+                .map_err(websocket_error)
         };
-        let (stream, _) = timeout(options.silence, upgrade).await.map_err(|_| silent())??;
+        let (stream, _) =
+            timeout(options.silence, upgrade).await.map_err(|_| timeout_error())??;
         let half_timeout = options.silence / 2;
         Ok(Self {
             stream,
@@ -63,10 +66,12 @@ impl Socket {
                     return Err(Error::Unreadable("a message is not text".into()));
                 }
                 Ok(Some(Ok(_))) => {}
-                Ok(Some(Err(error))) => return Err(failure(error)),
-                Err(_) if had_pinged => return Err(silent()),
+                Ok(Some(Err(error))) => return Err(websocket_error(error)),
+                Err(_) if had_pinged => return Err(timeout_error()),
                 // The heartbeat interval may be longer than the timeout.
-                Err(_) => self.stream.send(Message::Ping(Bytes::new())).await.map_err(failure)?,
+                Err(_) => {
+                    self.stream.send(Message::Ping(Bytes::new())).await.map_err(websocket_error)?
+                }
             }
         }
     }
@@ -87,31 +92,32 @@ async fn dial(uri: &Uri, tls: &Tls) -> Result<Box<dyn Transport>, Error> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let connect = |port| TcpStream::connect((host, uri.port_u16().unwrap_or(port)));
     if uri.scheme_str() == Some("ws") {
-        return Ok(Box::new(connect(80).await.map_err(broken)?));
+        return Ok(Box::new(connect(80).await.map_err(io_error)?));
     }
     let name = ServerName::try_from(host.to_owned()).map_err(|it| Error::Tls(it.to_string()))?;
-    let secured = tls.connector()?.connect(name, connect(443).await.map_err(broken)?);
-    Ok(Box::new(secured.await.map_err(broken)?))
+    let secured = tls.connector()?.connect(name, connect(443).await.map_err(io_error)?);
+    Ok(Box::new(secured.await.map_err(io_error)?))
 }
 
-fn failure(error: tungstenite::Error) -> Error {
+fn websocket_error(error: tungstenite::Error) -> Error {
     match error {
-        tungstenite::Error::Http(answer) => {
-            Error::of_answer(answer.status().as_u16(), answer.body().as_deref().unwrap_or_default())
-        }
+        tungstenite::Error::Http(answer) => Error::from_http_response(
+            answer.status().as_u16(),
+            answer.body().as_deref().unwrap_or_default(),
+        ),
         tungstenite::Error::Capacity(_) => Error::TooLarge,
-        tungstenite::Error::Io(error) => broken(error),
+        tungstenite::Error::Io(error) => io_error(error),
         other => Error::Lost(other.to_string()),
     }
 }
 
-fn broken(error: io::Error) -> Error {
+fn io_error(error: io::Error) -> Error {
     match error.downcast::<rustls::Error>() {
         Ok(error) => Error::Tls(error.to_string()),
         Err(error) => Error::Lost(error.to_string()),
     }
 }
 
-fn silent() -> Error {
+fn timeout_error() -> Error {
     Error::Lost("the server did not respond".into())
 }

@@ -31,7 +31,7 @@ impl Tls {
             None => config.with_no_client_auth(),
             Some((certificate, key)) => config
                 .with_client_auth_cert(certificates(certificate)?, private_key(key)?)
-                .map_err(|error| unfit(key, error))?,
+                .map_err(|error| file_error(key, error))?,
         };
         Ok(Arc::new(config).into())
     }
@@ -47,14 +47,16 @@ impl Tls {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|it| unfit(path, it))
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .map_err(|it| file_error(path, it))
 }
 
 /// Reads a private key. The parser's error message is dropped because it may quote the key.
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_file(path).map_err(|_| unfit(path, "cannot read a private key"))
+    PrivateKeyDer::from_pem_file(path).map_err(|_| file_error(path, "cannot read a private key"))
 }
 
-fn unfit(path: &Path, why: impl Display) -> Error {
+fn file_error(path: &Path, why: impl Display) -> Error {
     Error::Tls(format!("{}: {why}", path.display()))
 }

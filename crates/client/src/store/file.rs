@@ -51,7 +51,8 @@ impl Store for FileStore {
     }
 
     async fn save(&mut self, checkpoint: &Checkpoint) -> Result<(), Error> {
-        checkpoint.taken_unless(self.load(&checkpoint.scope).await? == checkpoint.previous)?;
+        checkpoint
+            .ensure_sole_writer(self.load(&checkpoint.scope).await? == checkpoint.previous)?;
         let path = self.path(&checkpoint.scope);
         let pos = checkpoint.pos.clone();
         let saved = tokio::task::spawn_blocking(move || replace(&path, &pos));

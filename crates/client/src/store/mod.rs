@@ -59,8 +59,9 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    fn taken_unless(&self, is_ours: bool) -> Result<(), Error> {
-        if is_ours { Ok(()) } else { Err(Error::CheckpointTaken(self.scope.clone())) }
+    /// Fails unless the store still held `previous`, which shows that no other consumer has written to it.
+    fn ensure_sole_writer(&self, is_unchanged: bool) -> Result<(), Error> {
+        if is_unchanged { Ok(()) } else { Err(Error::CheckpointTaken(self.scope.clone())) }
     }
 }
 

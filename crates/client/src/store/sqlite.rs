@@ -39,7 +39,7 @@ impl Checkpoint {
         }
         let Self { scope, previous, pos } = self;
         let rows = transaction.execute(SAVE, [pos, &scope.stream, &scope.consumer, previous]);
-        self.taken_unless(rows.map_err(failed)? == 1)?;
+        self.ensure_sole_writer(rows.map_err(failed)? == 1)?;
         transaction.commit().map_err(failed)
     }
 }
