@@ -139,6 +139,8 @@ fn round_json_numbers(document: &str) -> String {
     let mut rest = document;
     while let Some(start) = rest.find(|it: char| matches!(it, '"' | '-' | '0'..='9')) {
         let (before, tail) = rest.split_at(start);
+        // The token is a string or a number, and `end` is the index of its last byte. The opening quote
+        // counts as escaped, so that it does not end the string.
         let mut is_escaped = true;
         let end = match tail.starts_with('"') {
             true => tail.bytes().position(|byte| {
@@ -148,6 +150,7 @@ fn round_json_numbers(document: &str) -> String {
             }),
             false => tail[1..].find(|it| !matches!(it, '0'..='9' | '.' | 'e' | 'E' | '+' | '-')),
         };
+
         let (token, tail) = tail.split_at(end.map_or(tail.len(), |end| end + 1));
         let is_integer = token.parse::<i64>().is_ok() || token.parse::<u64>().is_ok();
         let double = token.parse::<f64>().ok().filter(|double| double.is_finite() && !is_integer);

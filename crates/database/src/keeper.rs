@@ -40,11 +40,13 @@ const POSTGRES_ROOM: &str = "
       AND (datconnlimit < 0 OR of_database + 4 <= datconnlimit)
       AND EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'application_name' AND source = 'client')";
 
+/// Returns a row if a fifth of the server's connections are free, and four of the user's.
 const MYSQL_ROOM: &str = "SHOW GLOBAL STATUS WHERE Variable_name = 'Threads_connected'
     AND Value * 5 <= @@max_connections * 4
     AND (@@max_user_connections = 0 OR Value + 4 <= @@max_user_connections)";
 
-/// A session would prevent `DROP DATABASE`, but so does an active slot.
+/// Returns a row if the database has an active slot. Only then is an idle session kept: it prevents
+/// `DROP DATABASE`, which the slot does already.
 const POSTGRES_ACTIVE_SLOT: &str =
     "SELECT 1 FROM pg_catalog.pg_replication_slots WHERE active AND database = current_database()";
 
@@ -68,12 +70,12 @@ impl Keepable for mysql::Connection {
     }
 }
 
-async fn ask(session: &mut impl Keepable, sql: &str) -> Option<Vec<String>> {
+async fn query_with_timeout(session: &mut impl Keepable, sql: &str) -> Option<Vec<String>> {
     timeout(ANSWER_TIMEOUT, session.first_fields(sql)).await.ok()?
 }
 
 async fn has_row(session: &mut impl Keepable, sql: &str) -> bool {
-    ask(session, sql).await.is_some_and(|rows| !rows.is_empty())
+    query_with_timeout(session, sql).await.is_some_and(|rows| !rows.is_empty())
 }
 
 /// Returns true if the session still answers. Otherwise it must be dropped.
@@ -134,6 +136,7 @@ fn idle_sessions() -> MutexGuard<'static, Vec<IdleSession>> {
 /// Holds the sessions that it has used last, until it is dropped.
 pub struct SessionKeeper {
     id: u64,
+    /// If set, sessions that were opened earlier are not borrowed.
     opened_after: Option<Instant>,
 }
 
@@ -216,11 +219,11 @@ impl SessionKeeper {
         let keeper = self.id;
         let address = origin.address.clone();
         let opened = origin.opened;
-        let kept = Instant::now();
+        let idle_since = Instant::now();
         // The lock keeps the task from ending before its session is listed.
         let mut all = idle_sessions();
         let expiry = tokio::spawn(async move {
-            while kept.elapsed() < MAX_IDLE && !delays_shutdown(&address, opened).await {
+            while idle_since.elapsed() < MAX_IDLE && !delays_shutdown(&address, opened).await {
                 sleep(TICK).await;
             }
             idle_sessions().retain(|idle| idle.keeper != keeper || idle.origin.opened != opened);

@@ -73,8 +73,11 @@ impl Error {
         };
 
         let (cause, code) = match server.code().code() {
+            // invalid_authorization_specification and invalid_password
             "28000" | "28P01" => (Cause::Login, postgres::code::LOGIN),
+            // invalid_catalog_name: the database does not exist
             "3D000" => (Cause::NotFound, postgres::code::LOGIN),
+            // insufficient_privilege
             "42501" => (Cause::Denied, "PG_PRIVILEGE"),
             _ if server.severity() == "FATAL" => (Cause::Connection, postgres::code::CONNECTION),
             _ => (Cause::Statement, "PG_STATEMENT_FAILED"),
@@ -99,7 +102,7 @@ impl Error {
     }
 }
 
-enum Link {
+enum EngineSession {
     /// A session, and the statement that sets its search path before each query.
     Postgres(postgres::Session, String),
     MySql(Box<mysql::Connection>),
@@ -107,7 +110,7 @@ enum Link {
 
 /// An open session that cannot change anything.
 pub struct ReadOnlySession {
-    link: Link,
+    link: EngineSession,
     role: &'static str,
     timeout: Duration,
     mode: &'static str,
@@ -158,8 +161,8 @@ impl ReadOnlySession {
         mode: &'static str,
     ) -> Result<Self, Error> {
         let link = match address {
-            Address::Postgres(login) => postgres(login).await,
-            Address::MySql(login, name) => mysql(login, name, timeout, mode).await,
+            Address::Postgres(login) => connect_postgres(login).await,
+            Address::MySql(login, name) => connect_mysql(login, name, timeout, mode).await,
         };
         Ok(Self { link: link.map_err(|error| error.in_role(role))?, role, timeout, mode })
     }
@@ -167,8 +170,8 @@ impl ReadOnlySession {
     /// Returns the kind of database.
     pub const fn engine(&self) -> Engine {
         match self.link {
-            Link::Postgres(..) => Engine::Postgres,
-            Link::MySql(_) => Engine::MySql,
+            EngineSession::Postgres(..) => Engine::Postgres,
+            EngineSession::MySql(_) => Engine::MySql,
         }
     }
 
@@ -178,11 +181,11 @@ impl ReadOnlySession {
     /// If the statement fails or the connection breaks.
     pub async fn each(&mut self, sql: &str, take: &mut impl FnMut(Fields)) -> Result<(), Error> {
         let done = match &mut self.link {
-            Link::Postgres(session, set_path) => {
+            EngineSession::Postgres(session, set_path) => {
                 postgres_rows(session, self.mode, &format!("{set_path}{sql}"), self.timeout, take)
                     .await
             }
-            Link::MySql(link) => link.each(sql, take).await.map_err(Error::of_mysql),
+            EngineSession::MySql(link) => link.each(sql, take).await.map_err(Error::of_mysql),
         };
         done.map_err(|error| error.in_role(self.role))
     }
@@ -216,12 +219,12 @@ impl ReadOnlySession {
     }
 }
 
-fn silent(timeout: Duration) -> Error {
+fn timeout_error(timeout: Duration) -> Error {
     let what = format!("the server did not answer within {} s", timeout.as_secs());
     Error::of_connector(postgres::connection(what))
 }
 
-async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
+async fn connect_postgres(login: &postgres::Login) -> Result<EngineSession, Error> {
     let open = async {
         let session = postgres::Session::open(login).await?;
         let mut set_path = postgres::set_search_path(&login.search_path);
@@ -230,11 +233,11 @@ async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
         {
             set_path = pooler.set_search_path;
         }
-        Ok(Link::Postgres(session, set_path))
+        Ok(EngineSession::Postgres(session, set_path))
     };
 
     let connected = tokio::time::timeout(login.connect_timeout, open).await;
-    match connected.map_err(|_| silent(login.connect_timeout))? {
+    match connected.map_err(|_| timeout_error(login.connect_timeout))? {
         Ok(link) => Ok(link),
         Err(LoginError::Transport(error)) => Err(Error::of_connector(error)),
         Err(LoginError::Server(error)) => Err(Error::of_postgres(&error)),
@@ -255,15 +258,15 @@ async fn postgres_rows(
         timeout.as_millis()
     );
     let read = tokio::time::timeout(timeout + GRACE, session.each(&sql, take)).await;
-    read.map_err(|_| silent(timeout + GRACE))?.map_err(|error| Error::of_postgres(&error))
+    read.map_err(|_| timeout_error(timeout + GRACE))?.map_err(|error| Error::of_postgres(&error))
 }
 
-async fn mysql(
+async fn connect_mysql(
     login: &mysql::Login,
     name: &str,
     timeout: Duration,
     mode: &str,
-) -> Result<Link, Error> {
+) -> Result<EngineSession, Error> {
     let mut link = login.connect().await.map_err(Error::of_connector)?;
     link.timeout = timeout + GRACE;
     let limit = match link.flavor {
@@ -279,5 +282,5 @@ async fn mysql(
     ] {
         link.query(sql).await.map_err(Error::of_mysql)?;
     }
-    Ok(Link::MySql(Box::new(link)))
+    Ok(EngineSession::MySql(Box::new(link)))
 }

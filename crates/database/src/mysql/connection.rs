@@ -25,6 +25,7 @@ const READ_BYTES: usize = 256 << 10;
 /// that the first piece contains all headers.
 const MIN_PIECE: usize = 64 << 10;
 const COM_QUERY: u8 = 3;
+/// The status flag `SERVER_MORE_RESULTS_EXISTS`.
 const MORE_RESULTS: u64 = 8;
 
 /// The MySQL error numbers of temporary conditions: connection limits, shutdown, lock waits and
@@ -71,6 +72,7 @@ pub enum ClientError {
 impl ClientError {
     /// Reads an error packet.
     pub fn of(packet: &[u8]) -> Self {
+        // The layout is 0xFF, the number, optionally `#` and a five-character SQLSTATE, and the message.
         let number = little_endian(packet.get(1..3).unwrap_or_default()) as u16;
         let message = packet.get(if packet.get(3) == Some(&b'#') { 9 } else { 3 }..);
         Self::Server(number, lossy(message.unwrap_or_default()))
@@ -106,7 +108,7 @@ impl From<Malformed> for ClientError {
 
 /// The numbers of the server errors whose message can expose row data, by quoting a value or a part
 /// of a snapshot query that contains a key.
-const QUOTES_VALUE: [u16; 8] = [1062, 1064, 1292, 1300, 1366, 1411, 1525, 3854];
+const ERRORS_WITH_ROW_DATA: [u16; 8] = [1062, 1064, 1292, 1300, 1366, 1411, 1525, 3854];
 
 impl From<ClientError> for ConnectorError {
     fn from(error: ClientError) -> Self {
@@ -115,10 +117,13 @@ impl From<ClientError> for ConnectorError {
             ClientError::Server(number, message) => (number, message),
             ClientError::Broken(error) => return error,
         };
+
+        // Errors 1040 and 1203 report `max_connections` and `max_user_connections`.
         // Error 1226 covers all limits of an account, and only its message names the limit.
         let is_full =
             matches!(number, 1040 | 1203) || number == 1226 && message.contains("connections");
-        let message = if QUOTES_VALUE.contains(&number) { row_data(message) } else { message };
+        let message =
+            if ERRORS_WITH_ROW_DATA.contains(&number) { row_data(message) } else { message };
         let what = format!("the server reported error {number}: {message}");
         if is_full {
             let what = format!("a connection limit is reached: {what}");
@@ -160,7 +165,8 @@ pub struct Connection {
 
 impl Connection {
     /// Returns the next packet if it has arrived whole.
-    fn buffered(&mut self) -> Option<Bytes> {
+    fn buffered_packet(&mut self) -> Option<Bytes> {
+        // The header has three bytes of payload length and a sequence number.
         let header = self.buffer.first_chunk::<4>()?;
         let length = little_endian(&header[..3]) as usize;
         let sequence = header[3];
@@ -216,7 +222,7 @@ impl Connection {
 
     async fn packet(&mut self) -> Answer<Bytes> {
         loop {
-            if let Some(packet) = self.buffered() {
+            if let Some(packet) = self.buffered_packet() {
                 return Ok(packet);
             }
             tokio::time::timeout(self.timeout, self.fill()).await.map_err(|_| self.silence())??;
@@ -247,8 +253,9 @@ impl Connection {
 
     pub(super) async fn send(&mut self, message: &[u8]) -> Answer<()> {
         let mut framed = Vec::with_capacity(message.len() + 4);
-        let end = message.len().is_multiple_of(MAX_PACKET).then_some(&[][..]);
-        for packet in message.chunks(MAX_PACKET).chain(end) {
+        // Only a packet below the maximum length ends a message, so an empty one may have to follow.
+        let terminator = message.len().is_multiple_of(MAX_PACKET).then_some(&[][..]);
+        for packet in message.chunks(MAX_PACKET).chain(terminator) {
             framed.extend(&packet.len().to_le_bytes()[..3]);
             framed.push(self.sequence);
             framed.extend(packet);
@@ -275,6 +282,7 @@ impl Connection {
         self.result_header().await
     }
 
+    /// Reads a result up to its first row. Returns false if it has no columns, and therefore no rows.
     async fn result_header(&mut self) -> Answer<bool> {
         let columns = Reader(&self.message().await?).packed()?;
         // The column definitions end with an EOF packet.
@@ -289,6 +297,7 @@ impl Connection {
     pub async fn next_row(&mut self) -> Answer<Option<Bytes>> {
         loop {
             let row = self.message().await?;
+            // An EOF packet begins with 0xFE. So can a row, but such a row is longer.
             if row.first() != Some(&0xFE) || row.len() > 8 {
                 return Ok(Some(row));
             }
@@ -315,6 +324,7 @@ impl Connection {
     pub async fn execute(&mut self, sql: &str) -> Answer<u64> {
         self.command(COM_QUERY, sql.as_bytes()).await?;
         match &self.message().await?[..] {
+            // An OK packet begins with the number of affected rows.
             [0, counts @ ..] => Ok(Reader(counts).packed()?),
             _ => Err(Malformed("a statement returned rows").into()),
         }
@@ -349,7 +359,9 @@ pub fn fields(row: &[u8]) -> impl Iterator<Item = Parsed<Option<&[u8]>>> {
     let mut reader = Reader(row);
     std::iter::from_fn(move || {
         Some(match reader.0.first()? {
+            // 0xFB stands for NULL.
             0xFB => reader.byte().map(|_| None),
+            // Emptying the reader ends the iteration after an error.
             _ => reader.packed_bytes().map(Some).inspect_err(|_| reader.0 = &[]),
         })
     })

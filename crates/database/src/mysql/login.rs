@@ -31,6 +31,7 @@ const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
     .union(CapabilityFlags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA);
 
 const MAX_ALLOWED_PACKET: u32 = 1 << 30;
+/// The id of the collation `utf8mb4_general_ci`.
 const UTF8MB4: u8 = 45;
 
 /// The SQL that sets up each session. It makes values arrive in their column's character set, as in
@@ -109,14 +110,14 @@ pub struct Login {
 
 /// The inputs of an authentication method.
 #[derive(Clone, Copy)]
-struct Exchange<'a> {
+struct AuthExchange<'a> {
     password: &'a str,
     nonce: &'a [u8],
     is_encrypted: bool,
     is_socket: bool,
 }
 
-impl Context for Exchange<'_> {
+impl Context for AuthExchange<'_> {
     fn pass(&self) -> &[u8] {
         self.password.as_bytes()
     }
@@ -207,24 +208,24 @@ impl Login {
         const WRITABLE: &str = "SELECT CONCAT(@@GLOBAL.read_only) IN ('0', 'OFF') \
             AND CONCAT(@@GLOBAL.innodb_read_only) IN ('0', 'OFF')";
         let mut opened = self.connect_one().await?;
-        let flaw = match wanted {
+        let mismatch = match wanted {
             Some(server) => (opened.server != server).then_some("another server"),
             None => (opened.row(WRITABLE).await?.text(0) != "1").then_some("read-only"),
         };
-        match flaw {
-            Some(flaw) => Err(connection(format!("{} is {flaw}", self.address()))),
+        match mismatch {
+            Some(mismatch) => Err(connection(format!("{} is {mismatch}", self.address()))),
             None => Ok(opened),
         }
     }
 
     async fn connect_one(&self) -> Result<Connection> {
-        let late = |_| {
+        let timed_out = |_| {
             let address = self.address();
             let millis = self.connect_timeout.as_millis();
             connection(format!("the login to {address} did not finish within {millis} ms"))
         };
         let mut opened =
-            tokio::time::timeout(self.connect_timeout, self.open()).await.map_err(late)??;
+            tokio::time::timeout(self.connect_timeout, self.open()).await.map_err(timed_out)??;
         // An expired password is reported only now.
         opened.query(SESSION).await.map_err(|error| self.rejected(error))?;
         let identity = match opened.flavor {
@@ -257,7 +258,7 @@ impl Login {
             return Ok(Box::new(UnixStream::connect(&self.host).await?));
         }
         let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
-        // Both only speed things up.
+        // The connection also works without these two options, so errors are ignored.
         let _ = socket.set_nodelay(true);
         let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
         let _ = SockRef::from(&socket)
@@ -278,6 +279,7 @@ impl Login {
             flavor: Flavor::MySql,
             server: String::new(),
         };
+
         let greeting = opened.message().await.map_err(|error| self.rejected(error))?;
         let greeting = ParseBuf(&greeting).parse::<HandshakePacket<'_>>(()).ok();
         let greeting = greeting.filter(|it| it.protocol_version() == 10);
@@ -291,9 +293,9 @@ impl Login {
             CAPABILITIES & (greeting.capabilities() | CapabilityFlags::CLIENT_LONG_PASSWORD);
         let has_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
         // As in the mysql client, a Unix socket is encrypted only if the mode requires it.
-        let is_wanted =
+        let wants_tls =
             self.ssl_mode > if self.is_socket() { SslMode::Preferred } else { SslMode::Disabled };
-        if has_tls && is_wanted {
+        if has_tls && wants_tls {
             capabilities |= CapabilityFlags::CLIENT_SSL;
             self.encrypt(&mut opened, capabilities).await?;
         } else if self.ssl_mode > SslMode::Preferred {
@@ -305,14 +307,14 @@ impl Login {
     }
 
     async fn encrypt(&self, opened: &mut Connection, capabilities: CapabilityFlags) -> Result<()> {
-        let files = "set database.ssl.truststore to a PEM file with the server's CA, and \
+        let files_remedy = "set database.ssl.truststore to a PEM file with the server's CA, and \
                      database.ssl.keystore to one with the client's certificate and key";
         let config = match self.ssl_mode {
             SslMode::Verified => self.tls.config(),
             _ => self.tls.unverified_config(),
         };
         let connector =
-            TlsConnector::from(Arc::new(config.map_err(|what| tls_error(what, files))?));
+            TlsConnector::from(Arc::new(config.map_err(|what| tls_error(what, files_remedy))?));
         let host = if self.is_socket() { "localhost" } else { &self.host };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             tls_error(format!("{} is not a valid name for TLS", self.host), "fix database.hostname")
@@ -326,7 +328,7 @@ impl Login {
         let encrypted = connector.connect(name, plain).await.map_err(|error| {
             let what = format!("the TLS handshake with {} failed: {error}", self.address());
             let remedy = format!(
-                "{files}. The certificate that a server generates for itself names no host, so it \
+                "{files_remedy}. The certificate that a server generates for itself names no host, so it \
                  needs database.ssl.mode=verify_ca"
             );
             match tls::cause(&error) {
@@ -356,7 +358,7 @@ impl Login {
         let mut method = plugin.init().ok();
         for round in 0..8 {
             let exchange =
-                Exchange { password, nonce: &nonce, is_encrypted, is_socket: self.is_socket() };
+                AuthExchange { password, nonce: &nonce, is_encrypted, is_socket: self.is_socket() };
             let response = method.as_mut().and_then(|it| it.run(exchange, &challenge).ok());
             let response = response.ok_or_else(|| self.unsupported(&plugin))?;
             if round == 0 {
@@ -378,19 +380,23 @@ impl Login {
             }
 
             match &opened.message().await?[..] {
+                // An OK packet: the login is accepted.
                 [0, ..] => return Ok(()),
+                // An AuthSwitchRequest: the server asks for another method.
                 [0xFE, switch @ ..] => {
                     let mut reader = Reader(switch);
                     plugin = AuthPlugin::from_bytes(reader.terminated()?).into_owned();
-                    // The other methods have a nonce of 20 bytes, which a zero byte follows.
+                    // Except with Ed25519, the nonce has 20 bytes, which a zero byte follows.
                     let size = if plugin == AuthPlugin::Ed25519 { 32 } else { 20 };
                     nonce = reader.0.iter().copied().take(size).collect();
                     let is_safe = match plugin {
                         AuthPlugin::MysqlClearPassword => is_encrypted || self.is_socket(),
                         _ => plugin != AuthPlugin::MysqlOldPassword && !nonce.is_empty(),
                     };
+                    // An unsafe method becomes `None`, which the next round reports as unsupported.
                     (challenge, method) = (nonce.clone(), plugin.init().ok().filter(|_| is_safe));
                 }
+                // The next challenge of the same method, with or without the AuthMoreData prefix.
                 [1, more @ ..] | more => challenge = more.to_vec(),
             }
         }

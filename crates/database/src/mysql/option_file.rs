@@ -89,6 +89,7 @@ pub(super) fn read(
     file: PathBuf,
     warnings: &mut Vec<String>,
 ) -> Vec<(String, Option<String>)> {
+    // This is a stack, so lines are pushed in reverse order.
     let mut pending = vec![Line::File(file)];
     let mut options = Vec::new();
     let mut files = 0;
@@ -97,7 +98,7 @@ pub(super) fn read(
         match line {
             Line::Option { name, value } => options.push((name, value)),
             _ if files > MAX_FILES => {}
-            Line::File(file) => match text(client, &file) {
+            Line::File(file) => match read_text(client, &file) {
                 Ok(text) => pending.extend(parse(&text).into_iter().rev()),
                 Err(warning) => warnings.push(warning),
             },
@@ -113,7 +114,8 @@ pub(super) fn read(
     options
 }
 
-fn text(client: Client<'_>, file: &Path) -> Result<String, String> {
+/// Reads an option file. A world-writable file is an error, and a missing one is empty.
+fn read_text(client: Client<'_>, file: &Path) -> Result<String, String> {
     if file.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o002 != 0)
     {
         let file = file.display();

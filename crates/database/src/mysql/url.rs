@@ -12,15 +12,15 @@ use crate::url::parameters::{cannot_obey, flag, ignore, normalized};
 use crate::url::port_number;
 use crate::{ConnectionSettings, DatabaseUrl, Engine};
 
-/// Connection settings under the names that [`meaning`] returns.
+/// Connection settings under the names that [`canonical_name`] returns.
 type Parameters = BTreeMap<&'static str, String>;
 
-const UNVERIFIED: &str = "tls=true encrypts this connection, but does not verify the server; add \
+const UNVERIFIED_TLS_WARNING: &str = "tls=true encrypts this connection, but does not verify the server; add \
     ssl-mode=verify_identity to the URL, or ssl-mode=required to accept any certificate";
 
 /// Maps a driver's URL parameter to the canonical name of its setting. `name` must be in lower case
 /// and without separators.
-fn meaning(name: &str) -> Option<&'static str> {
+fn canonical_name(name: &str) -> Option<&'static str> {
     Some(match name {
         "host" | "server" | "datasource" => "host",
         "port" => "port",
@@ -64,7 +64,7 @@ pub(crate) fn resolve(
     url: &DatabaseUrl,
     client: Option<Client<'_>>,
 ) -> Result<ConnectionSettings, String> {
-    let mut all = of_url(url, client.is_some())?;
+    let mut all = url_parameters(url, client.is_some())?;
     let mut warnings = Vec::new();
     if let Some(client) = client {
         add_client_defaults(&mut all, client, &mut warnings)?;
@@ -94,17 +94,18 @@ pub(crate) fn resolve(
     }
 
     let mode = ssl_mode(&all)?;
-    let asks_as_go =
+    let has_go_tls_switch =
         url.parameters.iter().any(|(name, value)| name == "tls" && flag(value) == Some(true));
-    if asks_as_go
+    if has_go_tls_switch
         && mode == "required"
         && !text("ssl-mode").to_ascii_lowercase().contains("require")
     {
-        warnings.push(UNVERIFIED.to_owned());
+        warnings.push(UNVERIFIED_TLS_WARNING.to_owned());
     }
 
     // The key encrypts the password only on a connection without TLS.
-    if all.contains_key("server-public-key-path") && strength(&mode) < strength("required") {
+    if all.contains_key("server-public-key-path") && tls_strength(&mode) < tls_strength("required")
+    {
         return Err(
             "Highwater cannot obey its server-public-key-path setting; set ssl-mode=required \
              or a verifying mode instead"
@@ -147,22 +148,23 @@ fn hosts(names: &str, ports: &str) -> Result<(String, u16), String> {
     }
 
     let mut entries = Vec::new();
-    let mut last = 0;
+    let mut last_port = 0;
     for (entry, port) in names.split(',').zip(ports.iter().cycle()) {
         let (name, own_port) = name_and_port(entry.trim());
         if name.is_empty() {
             return Err("its list of hosts has an empty entry".to_owned());
         }
-        last = own_port.map_or_else(|| number(port), Ok)?;
-        entries
-            .push(Host { name: name.to_owned(), address: String::new(), port: last }.with_port());
+        last_port = own_port.map_or_else(|| number(port), Ok)?;
+        entries.push(
+            Host { name: name.to_owned(), address: String::new(), port: last_port }.with_port(),
+        );
     }
-    Ok((entries.join(","), last))
+    Ok((entries.join(","), last_port))
 }
 
 /// Collects the host, user and other parts of a URL, and its query parameters, into one map. If a
 /// parameter is repeated, its last value is used. `is_pasted` is false for the stored URL of a sink.
-fn of_url(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, String> {
+fn url_parameters(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, String> {
     let DatabaseUrl { host, port, user, password, database, .. } = url;
     let parts = [
         ("host", host),
@@ -174,7 +176,7 @@ fn of_url(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, String> {
     let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
     let mut all: Parameters = given.map(|(name, value)| (name, value.clone())).collect();
     for (name, value) in &url.parameters {
-        match meaning(&normalized(name)) {
+        match canonical_name(&normalized(name)) {
             Some(_) if value.is_empty() => {}
             // Prisma's manual puts a socket's path in parentheses.
             Some("socket") => drop(all.insert("socket", value.trim_matches(['(', ')']).to_owned())),
@@ -212,14 +214,14 @@ fn add_client_defaults(
         return Err(format!("the option file {} does not exist", missing.display()));
     }
 
-    let is_wanted = all.get("no-defaults").is_none_or(|value| flag(value) == Some(false));
-    let file = named.or_else(|| client.home_file(".my.cnf").filter(|_| is_wanted));
+    let reads_default_file = all.get("no-defaults").is_none_or(|value| flag(value) == Some(false));
+    let file = named.or_else(|| client.home_file(".my.cnf").filter(|_| reads_default_file));
     let options = file.map(|file| option_file::read(client, file, warnings)).unwrap_or_default();
-    let own_mode = ssl_mode(all)?;
+    let url_mode = ssl_mode(all)?;
     let in_file = |reason: String| {
         format!("{reason} (in the option file; no-defaults=true in the URL ignores ~/.my.cnf)")
     };
-    let mut defaults = of_options(options, strength(&own_mode) > 0).map_err(in_file)?;
+    let mut defaults = option_parameters(options, tls_strength(&url_mode) > 0).map_err(in_file)?;
     // The file's password is for the file's user. For a user in the URL, MYSQL_PWD comes first.
     let is_other_user =
         all.get("user").zip(defaults.get("user")).is_some_and(|(own, other)| own != other);
@@ -252,7 +254,7 @@ fn add_client_defaults(
     check(&defaults).map_err(in_file)?;
     // A switch in the URL, such as useSSL=true, does not weaken the file's mode.
     let file_mode = ssl_mode(&defaults).map_err(in_file)?;
-    if all.contains_key("ssl-mode") || strength(&own_mode) > strength(&file_mode) {
+    if all.contains_key("ssl-mode") || tls_strength(&url_mode) > tls_strength(&file_mode) {
         defaults.retain(|name, _| !["ssl-mode", "ssl"].contains(name));
     }
 
@@ -267,7 +269,7 @@ fn add_client_defaults(
 ///
 /// # Errors
 /// If an unknown option concerns TLS or the login.
-fn of_options(
+fn option_parameters(
     options: Vec<(String, Option<String>)>,
     may_use_tls: bool,
 ) -> Result<Parameters, String> {
@@ -289,7 +291,7 @@ fn of_options(
                 all.remove("verify-identity");
                 continue;
             }
-            _ => meaning(&key),
+            _ => canonical_name(&key),
         };
         match (setting, value) {
             (None, _) if starts_with(&REJECTED) && !starts_with(&HARMLESS) => {
@@ -310,7 +312,7 @@ fn of_options(
 }
 
 /// Ranks a value of `database.ssl.mode`, from 0 for no TLS. The empty default counts as `preferred`.
-fn strength(mode: &str) -> u8 {
+fn tls_strength(mode: &str) -> u8 {
     match mode {
         "disabled" | "disable" => 0,
         "" | "preferred" => 1,

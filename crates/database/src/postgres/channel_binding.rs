@@ -36,8 +36,8 @@ fn signature_oid(certificate: &[u8]) -> Option<&[u8]> {
     const SEQUENCE: u8 = 0x30;
     const OID: u8 = 0x06;
     let (body, _) = element(certificate, SEQUENCE)?;
-    let (_, behind) = element(body, SEQUENCE)?;
-    let (algorithm, _) = element(behind, SEQUENCE)?;
+    let (_, after_tbs) = element(body, SEQUENCE)?;
+    let (algorithm, _) = element(after_tbs, SEQUENCE)?;
     Some(element(algorithm, OID)?.0)
 }
 
@@ -48,6 +48,7 @@ fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     if found != tag {
         return None;
     }
+    // Below 0x80, the byte is the length. Otherwise it is 0x80 plus the number of length bytes that follow.
     let (len, rest) = match usize::from(first) {
         short @ ..0x80 => (short, rest),
         long => {

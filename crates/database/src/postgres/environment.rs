@@ -48,6 +48,7 @@ impl Login {
 
 /// Returns the file of the system's CAs. libpq knows the value `system` only from version 16.
 fn ca_bundle() -> String {
-    let known = || CA_BUNDLES.into_iter().find(|file| Path::new(file).is_file());
-    std::env::var("SSL_CERT_FILE").unwrap_or_else(|_| known().unwrap_or(SYSTEM_ROOTS).to_owned())
+    let installed_bundle = || CA_BUNDLES.into_iter().find(|file| Path::new(file).is_file());
+    std::env::var("SSL_CERT_FILE")
+        .unwrap_or_else(|_| installed_bundle().unwrap_or(SYSTEM_ROOTS).to_owned())
 }

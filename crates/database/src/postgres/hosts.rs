@@ -13,7 +13,7 @@ use crate::url::{host_and_port, port_number};
 pub const SESSION_ATTRIBUTES: [&str; 6] =
     ["any", "read-write", "read-only", "primary", "standby", "prefer-standby"];
 
-const STATE: &str = "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 'standby'
+const STATE_QUERY: &str = "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 'standby'
     WHEN pg_catalog.current_setting('transaction_read_only') = 'on' THEN 'read-only'
     ELSE 'read-write' END";
 
@@ -106,28 +106,30 @@ impl HostList {
     }
 
     /// Rates a server by its `state`, and by whether it meets the preference.
-    fn rate(&self, state: &str, is_preferred: bool) -> Rating {
+    fn rate(&self, state: &str, is_preferred: bool) -> HostRating {
         let is_wanted = match self.wanted.as_str() {
             "read-write" => state == "read-write",
             "read-only" => state != "read-write",
             "primary" => state != "standby",
             "standby" => state == "standby",
             "prefer-standby" if state == "standby" => true,
-            "prefer-standby" => return Rating::Reachable,
+            "prefer-standby" => return HostRating::Reachable,
+            // With `any`, the best server is writable and meets the preference, if there is one.
             _ => match (state == "read-write", is_preferred) {
-                (true, false) if !self.preference.is_empty() => return Rating::Writable,
+                (true, false) if !self.preference.is_empty() => return HostRating::Writable,
                 (true, _) => true,
-                (false, true) => return Rating::Preferred,
-                (false, false) => return Rating::Reachable,
+                (false, true) => return HostRating::Preferred,
+                (false, false) => return HostRating::Reachable,
             },
         };
-        if is_wanted { Rating::Best } else { Rating::Unsuitable }
+        if is_wanted { HostRating::Best } else { HostRating::Unsuitable }
     }
 }
 
-/// The suitability of a server, in ascending order.
+/// The suitability of a server, in ascending order. `Preferred` meets the preference but is not
+/// writable, and `Writable` is the reverse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Rating {
+enum HostRating {
     Unsuitable,
     Reachable,
     Writable,
@@ -200,7 +202,7 @@ impl Login {
         // One share remains for the connection that follows.
         let share = self.connect_timeout / u32::try_from(hosts.len() + 1).unwrap_or(u32::MAX);
         let mut reasons = Vec::new();
-        let mut best = Rating::Unsuitable;
+        let mut best = HostRating::Unsuitable;
         let mut fallback = None;
         let mut connection_limit = None;
         for host in hosts {
@@ -208,7 +210,7 @@ impl Login {
             let reason = match tokio::time::timeout(share, login.state()).await {
                 Ok(Ok((state, is_preferred))) => {
                     match self.hosts.rate(&state, is_preferred) {
-                        Rating::Best => return Ok(login),
+                        HostRating::Best => return Ok(login),
                         rating if rating > best => (best, fallback) = (rating, Some(login)),
                         _ => {}
                     }
@@ -233,8 +235,9 @@ impl Login {
             reasons.push(reason);
         }
 
-        // The full server may be the right one, so a lesser one does not hide the limit.
-        if let Some(error) = connection_limit.filter(|_| best < Rating::Preferred) {
+        // The server without free connections may be the right one, so report its error instead of
+        // falling back to a server with a low rating.
+        if let Some(error) = connection_limit.filter(|_| best < HostRating::Preferred) {
             return Err(LoginError::Server(error));
         }
 
@@ -252,8 +255,8 @@ impl Login {
     async fn state(&self) -> Result<(String, bool), LoginError> {
         let (client, socket) = self.connect(&[]).await?;
         let sql = match self.hosts.preference.as_str() {
-            "" => STATE.to_owned(),
-            condition => format!("{STATE}, {condition}"),
+            "" => STATE_QUERY.to_owned(),
+            condition => format!("{STATE_QUERY}, {condition}"),
         };
         let query = async move { client.simple_query(&sql).await };
         // The socket closes when the query has dropped the client.

@@ -12,7 +12,7 @@ pub(super) type Parameters = BTreeMap<&'static str, String>;
 
 /// A PostgreSQL connection parameter that Highwater recognizes, with its environment variable and
 /// its names in other drivers.
-pub(super) struct Known {
+pub(super) struct KnownParameter {
     /// libpq's name, if libpq has the parameter.
     pub(super) name: &'static str,
     /// The environment variable that supplies a default, or an empty string.
@@ -21,11 +21,15 @@ pub(super) struct Known {
     aliases: &'static str,
 }
 
-const fn known(name: &'static str, variable: &'static str, aliases: &'static str) -> Known {
-    Known { name, variable, aliases }
+const fn known(
+    name: &'static str,
+    variable: &'static str,
+    aliases: &'static str,
+) -> KnownParameter {
+    KnownParameter { name, variable, aliases }
 }
 
-pub(super) const KNOWN: [Known; 34] = [
+pub(super) const KNOWN: [KnownParameter; 34] = [
     known("host", "PGHOST", "server hostname socket"),
     known("hostaddr", "PGHOSTADDR", ""),
     known("port", "PGPORT", ""),
@@ -80,10 +84,11 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
     let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
     let mut all: Parameters = given.map(|(name, value)| (name, value.clone())).collect();
     let mut hosts_with_ports = Vec::new();
+    // The `sslmode` that the parameter `ssl` stands for.
     let mut switch = None;
     for (name, value) in &url.parameters {
         let key = normalized(name);
-        let is_named = |known: &&Known| {
+        let is_named = |known: &&KnownParameter| {
             normalized(known.name) == key || known.aliases.split_whitespace().any(|it| it == key)
         };
         match (KNOWN.iter().find(is_named), key.as_str()) {
@@ -93,7 +98,7 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
                 all.insert("host", hosts_with_ports.join(","));
             }
             (Some(known), _) => drop(all.insert(known.name, value.clone())),
-            (_, "ssl") => switch = Some(switched_mode(value)),
+            (_, "ssl") => switch = Some(mode_of_ssl_switch(value)),
             (_, "unixsock") => {
                 let (folder, port) =
                     value.rsplit_once("/.s.PGSQL.").ok_or_else(|| cannot_obey(name))?;
@@ -123,7 +128,7 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
 }
 
 /// Returns the `sslmode` that a value of the parameter `ssl` stands for.
-fn switched_mode(value: &str) -> &str {
+fn mode_of_ssl_switch(value: &str) -> &str {
     match (flag(value), normalized(value).as_str()) {
         (Some(true), _) | (_, r#"{"rejectunauthorized":false}"#) => "require",
         (Some(false), _) => "disable",

@@ -98,9 +98,10 @@ impl AuthGuard {
             }
 
             self.head.push(*byte);
-            let number =
+            let u32_at =
                 |at: usize| self.head.get(at..)?.first_chunk().copied().map(u32::from_be_bytes);
-            match (self.head[0], number(1), number(5)) {
+            // `R` is the tag of an authentication request. A length counts its own four bytes.
+            match (self.head[0], u32_at(1), u32_at(5)) {
                 (b'R', Some(length), Some(code)) => {
                     self.check(code)?;
                     if code == 0 {
@@ -108,6 +109,7 @@ impl AuthGuard {
                     }
                     self.remaining = length.saturating_sub(8);
                 }
+                // The head is still incomplete.
                 (b'R', ..) | (_, None, _) => continue,
                 (_, Some(length), _) => self.remaining = length.saturating_sub(4),
             }
@@ -117,9 +119,10 @@ impl AuthGuard {
     }
 
     fn check(&mut self, code: u32) -> Result<(), MethodNotAllowed> {
-        let is_answered = std::mem::replace(&mut self.has_request, true) && code == 0;
+        // Code 0 means the method `none` only if it is the first request. Later it just accepts the login.
+        let is_final_ok = std::mem::replace(&mut self.has_request, true) && code == 0;
         match METHODS.into_iter().find(|(_, own)| *own == code) {
-            Some((method, _)) if !is_answered && !self.allowed.contains(&method) => {
+            Some((method, _)) if !is_final_ok && !self.allowed.contains(&method) => {
                 Err(MethodNotAllowed(method))
             }
             // Any other code continues SCRAM, or asks for a method that the client rejects.

@@ -47,6 +47,7 @@ impl SchemaChoice {
             return schemas.iter().map(|schema| qualified(schema, "*")).collect();
         }
         let name = |table: &String| {
+            // Every second piece is outside quotes, and only there does a dot separate names.
             let has_schema = table.split('"').step_by(2).any(|unquoted| unquoted.contains('.'));
             let schema = schemas.first().filter(|_| !has_schema && !table.trim().is_empty());
             schema.map_or_else(|| table.clone(), |schema| qualified(schema, table))

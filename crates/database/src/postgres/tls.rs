@@ -141,27 +141,30 @@ impl Tls {
     /// If a file is unreadable or has the wrong content.
     pub async fn config(&self) -> Result<ClientConfig, ConnectorError> {
         let verification = self.verification().await?;
-        let roots = match &verification {
-            Verification::Chain(roots) | Verification::Full(roots) if !self.revoked.is_empty() => {
-                Some(roots.clone())
+        let revocation_roots = match &verification {
+            Verification::Chain(revocation_roots) | Verification::Full(revocation_roots)
+                if !self.revoked.is_empty() =>
+            {
+                Some(revocation_roots.clone())
             }
             _ => None,
         };
         let identity =
             if self.certificate.is_empty() { None } else { Some(self.identity().await?) };
         let mut config = tls::client_config(verification, identity).map_err(|error| {
-            unusable(format!(
+            files_error(format!(
                 "database.sslcert {} and database.sslkey {} do not match: {error}",
                 self.certificate, self.key
             ))
         })?;
-        if let Some(roots) = roots {
+        if let Some(revocation_roots) = revocation_roots {
             let lists = read("database.sslcrl", &self.revoked).await?;
             let provider = Arc::clone(config.crypto_provider());
             let verifies_host = self.mode == SslMode::VerifyFull;
-            let verifier = RevocationVerifier::new(roots, &lists, provider, verifies_host);
+            let verifier =
+                RevocationVerifier::new(revocation_roots, &lists, provider, verifies_host);
             let verifier = verifier.ok_or_else(|| {
-                unusable(format!(
+                files_error(format!(
                     "database.sslcrl {} must contain revocation lists of version 2 in PEM format",
                     self.revoked
                 ))
@@ -184,14 +187,16 @@ impl Tls {
         if self.root.is_empty() || self.root == SYSTEM_ROOTS {
             let roots = tokio::task::spawn_blocking(tls::system_roots).await.ok();
             return roots.filter(|roots| !roots.is_empty()).map(verify).ok_or_else(|| {
-                unusable("the system has no CA certificates; set database.sslrootcert".to_owned())
+                files_error(
+                    "the system has no CA certificates; set database.sslrootcert".to_owned(),
+                )
             });
         }
 
         let mut roots = RootCertStore::empty();
         for certificate in certificates("database.sslrootcert", &self.root).await? {
             roots.add(certificate).map_err(|error| {
-                unusable(format!("database.sslrootcert {} cannot be used: {error}", self.root))
+                files_error(format!("database.sslrootcert {} cannot be used: {error}", self.root))
             })?;
         }
         Ok(verify(roots))
@@ -204,7 +209,7 @@ impl Tls {
         let key = pem::private_key(&bytes)
             .or_else(|| PrivateKeyDer::try_from(bytes).ok())
             .ok_or_else(|| {
-                unusable(format!(
+                files_error(format!(
                     "database.sslkey {} contains no unencrypted private key in PEM or PKCS#8 DER format",
                     self.key
                 ))
@@ -217,7 +222,7 @@ async fn read(setting: &str, path: &str) -> Result<Vec<u8>, ConnectorError> {
     let file = Path::new(path).to_owned();
     let read = tokio::task::spawn_blocking(move || pem::read_file(&file)).await;
     read.unwrap_or_else(|error| Err(std::io::Error::from(error).into()))
-        .map_err(|error| unusable(format!("{setting} {path} cannot be read: {error}")))
+        .map_err(|error| files_error(format!("{setting} {path} cannot be read: {error}")))
 }
 
 async fn certificates(
@@ -225,10 +230,10 @@ async fn certificates(
     path: &str,
 ) -> Result<Vec<CertificateDer<'static>>, ConnectorError> {
     pem::certificates(&read(setting, path).await?)
-        .map_err(|_| unusable(format!("{setting} {path} contains no PEM certificates")))
+        .map_err(|_| files_error(format!("{setting} {path} contains no PEM certificates")))
 }
 
-fn unusable(what: String) -> ConnectorError {
+fn files_error(what: String) -> ConnectorError {
     ConnectorError::stop(
         code::TLS_FILES,
         ErrorKind::Configuration,
@@ -242,14 +247,14 @@ fn unusable(what: String) -> ConnectorError {
 /// Converts a handshake failure, or a TLS alert after the handshake, to a `ConnectorError`.
 pub fn tls_error(host: &str, error: &Error) -> ConnectorError {
     match error {
-        Error::InvalidCertificate(why) => certificate(host, why),
-        Error::AlertReceived(alert) if tls::rejects_client(*alert) => refused(
+        Error::InvalidCertificate(why) => certificate_error(host, why),
+        Error::AlertReceived(alert) if tls::rejects_client(*alert) => connection_error(
             code::TLS_CLIENT,
             format!("server {host} rejected the client certificate: alert {alert:?}"),
             "set database.sslcert to a certificate signed by a CA in the server's ssl_ca_file, and \
              database.sslkey to its key",
         ),
-        other => refused(
+        other => connection_error(
             code::TLS_HANDSHAKE,
             format!("the TLS handshake with {host} failed: {other}"),
             "check the PostgreSQL log and the settings ssl_min_protocol_version and ssl_ciphers; Highwater \
@@ -260,7 +265,7 @@ pub fn tls_error(host: &str, error: &Error) -> ConnectorError {
 
 /// Returns the error for a login that requires channel binding from a server that does not offer it.
 pub fn binding_unavailable(host: &str) -> ConnectorError {
-    refused(
+    connection_error(
         code::TLS_HANDSHAKE,
         format!("channel binding is required, but server {host} does not offer it"),
         "connect with TLS as a user with a SCRAM-SHA-256 password, or set database.channel.binding=prefer \
@@ -268,7 +273,7 @@ pub fn binding_unavailable(host: &str) -> ConnectorError {
     )
 }
 
-fn certificate(host: &str, why: &CertificateError) -> ConnectorError {
+fn certificate_error(host: &str, why: &CertificateError) -> ConnectorError {
     let (what, remedy) = match why {
         CertificateError::UnknownIssuer => (
             "is not signed by a CA in database.sslrootcert or, without that file, by a CA of the system"
@@ -304,10 +309,14 @@ fn certificate(host: &str, why: &CertificateError) -> ConnectorError {
              is not itself a CA certificate",
         ),
     };
-    refused(code::TLS_CERTIFICATE, format!("the certificate of server {host} {what}"), remedy)
+    connection_error(
+        code::TLS_CERTIFICATE,
+        format!("the certificate of server {host} {what}"),
+        remedy,
+    )
 }
 
-fn refused(code: &'static str, what: String, remedy: &str) -> ConnectorError {
+fn connection_error(code: &'static str, what: String, remedy: &str) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Source, what, remedy)
         .keeping("the stored position and everything already in the log; no password was sent")
 }

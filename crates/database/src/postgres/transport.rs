@@ -1,6 +1,6 @@
 //! The byte stream of replication and query connections: TCP with optional TLS, or a Unix socket.
 //!
-//! This module sends PostgreSQL's `SSLRequest` instead of `tokio-postgres`, so that both kinds of
+//! This module, not `tokio-postgres`, sends PostgreSQL's `SSLRequest`, so that both kinds of
 //! connection have the same TLS guarantees.
 
 use std::future::{Ready, ready};
@@ -59,7 +59,7 @@ pub struct Transport {
     binding: Option<Vec<u8>>,
     /// The cleartext password message that this transport refuses to send. Set only if a TLS
     /// handshake failed and the connection fell back to plaintext.
-    withheld: Option<BytesMut>,
+    blocked_password_message: Option<BytesMut>,
     /// The check of the server's authentication method. It is removed after the login.
     guard: Option<AuthGuard>,
 }
@@ -104,7 +104,7 @@ impl Transport {
                 let mut message = BytesMut::new();
                 let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
                 let plain = Self::plain(self::tcp(login).await.map_err(unreachable)?);
-                Ok(Self { withheld: encoded.ok().map(|()| message), ..plain })
+                Ok(Self { blocked_password_message: encoded.ok().map(|()| message), ..plain })
             }
             other => other,
         }
@@ -115,16 +115,16 @@ impl Transport {
             stream: Box::new(stream),
             encrypted: false,
             binding: None,
-            withheld: None,
+            blocked_password_message: None,
             guard: None,
         }
     }
 
     async fn encrypt(login: &Login, mut tcp: TcpStream) -> Result<Self, ConnectorError> {
         let broke = |error| connection(format!("{login:?}: requesting TLS: {error}"));
-        if !offered(&mut tcp).await.map_err(broke)? {
+        if !request_tls(&mut tcp).await.map_err(broke)? {
             return if login.tls.mode.insists() {
-                Err(unavailable(login))
+                Err(tls_unavailable(login))
             } else {
                 Ok(Self::plain(tcp))
             };
@@ -136,10 +136,16 @@ impl Transport {
         let stream = TlsConnector::from(Arc::new(config))
             .connect(name, tcp)
             .await
-            .map_err(|error| handshake(login, &error))?;
+            .map_err(|error| handshake_error(login, &error))?;
         let certificates = stream.get_ref().1.peer_certificates();
         let binding = certificates.and_then(<[_]>::first).and_then(|first| server_end_point(first));
-        Ok(Self { stream: Box::new(stream), encrypted: true, binding, withheld: None, guard: None })
+        Ok(Self {
+            stream: Box::new(stream),
+            encrypted: true,
+            binding,
+            blocked_password_message: None,
+            guard: None,
+        })
     }
 
     /// Returns true if the connection uses TLS.
@@ -173,7 +179,7 @@ async fn tcp(login: &Login) -> io::Result<TcpStream> {
 
 /// Sends `SSLRequest`, and returns true if the server supports TLS. Exactly one byte is read, so
 /// that unencrypted bytes after it cannot be mistaken for TLS data (CVE-2021-23222).
-async fn offered(tcp: &mut TcpStream) -> io::Result<bool> {
+async fn request_tls(tcp: &mut TcpStream) -> io::Result<bool> {
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);
     tcp.write_all(&request).await?;
@@ -187,14 +193,14 @@ async fn offered(tcp: &mut TcpStream) -> io::Result<bool> {
     }
 }
 
-fn handshake(login: &Login, error: &io::Error) -> ConnectorError {
+fn handshake_error(login: &Login, error: &io::Error) -> ConnectorError {
     tls_cause(error).map_or_else(
         || connection(format!("{login:?}: the TLS handshake was interrupted: {error}")),
         |cause| tls_error(&login.host, cause),
     )
 }
 
-fn unavailable(login: &Login) -> ConnectorError {
+fn tls_unavailable(login: &Login) -> ConnectorError {
     ConnectorError::stop(
         code::TLS_UNAVAILABLE,
         ErrorKind::Source,
@@ -221,6 +227,7 @@ impl AsyncRead for Transport {
                 buf.set_filled(start);
                 return Poll::Ready(Err(io::Error::other(what)));
             }
+            // The server has accepted the login.
             Some(Ok(true)) => self.guard = None,
             Some(Ok(false)) | None => {}
         }
@@ -234,8 +241,9 @@ impl AsyncWrite for Transport {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        // Both clients write a message at once. MD5 and SCRAM do not reveal the password.
-        if self.withheld.as_ref().is_some_and(|message| buf.starts_with(message)) {
+        // Both kinds of connection write a whole message in one call, so a prefix check finds it. Only
+        // the cleartext message is blocked, because MD5 and SCRAM do not reveal the password.
+        if self.blocked_password_message.as_ref().is_some_and(|message| buf.starts_with(message)) {
             return Poll::Ready(Err(io::Error::other(PASSWORD_WITHHELD)));
         }
         Pin::new(&mut self.stream).poll_write(cx, buf)

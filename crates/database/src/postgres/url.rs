@@ -45,7 +45,7 @@ pub(crate) fn resolve(
     let mut password = text("password");
     if let Some(client) = client.filter(|_| password.is_empty()) {
         let file = all.get("passfile").map(PathBuf::from).or_else(|| client.home_file(".pgpass"));
-        let lines = file.map_or(Ok(String::new()), |file| private_text(client, &file));
+        let lines = file.map_or(Ok(String::new()), |file| read_password_file(client, &file));
         let lines = lines.map_err(|warning| warnings.push(warning)).unwrap_or_default();
         password = stored_password(&lines, &hosts, &database, &user)?;
     }
@@ -62,6 +62,8 @@ pub(crate) fn resolve(
     warnings.extend(options.dropped.iter().map(|name| {
         format!("{name} in options is ignored, because Highwater sets it for its own sessions")
     }));
+
+    // For libpq, zero or less means no timeout. The maximum comes closest to that.
     let seconds = text("connect_timeout").trim().parse::<i64>().ok();
     let seconds =
         seconds.map(|it| if it > 0 { it.min(MAX_TIMEOUT_SECONDS) } else { MAX_TIMEOUT_SECONDS });
@@ -152,6 +154,7 @@ fn hosts(all: &Parameters) -> Result<Vec<Host>, String> {
         let address = item(&addresses);
         let (name, own_port) = name_and_port(&entry);
         let port = ports.get(index).or(ports.first()).filter(|port| !port.is_empty());
+        // A port in the host's entry comes first, then the list of ports, then the default.
         let port = own_port.map_or_else(|| port.map_or(Ok(5432), |port| port_number(port)), Ok)?;
         let name = [name, &address].into_iter().find(|it| !it.is_empty()).unwrap_or("localhost");
         let is_same = name == address;
@@ -182,7 +185,7 @@ fn host_parts(hosts: &[Host]) -> [(&'static str, String); 3] {
 ///
 /// # Errors
 /// Returns a warning if the file is ignored. As in libpq, only its owner may have access to it.
-fn private_text(client: Client<'_>, file: &Path) -> Result<String, String> {
+fn read_password_file(client: Client<'_>, file: &Path) -> Result<String, String> {
     let is_shared =
         |found: std::fs::Metadata| found.is_file() && found.permissions().mode() & 0o077 != 0;
     if file.metadata().is_ok_and(is_shared) {
@@ -203,10 +206,10 @@ fn stored_password(
 ) -> Result<String, String> {
     let find = |host: &Host| {
         let port = host.port.to_string();
-        let under = |name: &str| password_file::find(lines, [name, &port, database, user]);
+        let password_for = |name: &str| password_file::find(lines, [name, &port, database, user]);
         // The file calls the default socket localhost.
         let is_default_socket = SOCKET_FOLDERS.contains(&host.name.as_str());
-        under(&host.name).or_else(|| under("localhost").filter(|_| is_default_socket))
+        password_for(&host.name).or_else(|| password_for("localhost").filter(|_| is_default_socket))
     };
     let mut passwords = hosts.iter().filter_map(find);
     let first = passwords.next().unwrap_or_default();
@@ -235,19 +238,21 @@ fn tls_parts(
         root = certificate.take();
     }
 
-    let default = |name: &str| {
+    let default_file = |name: &str| {
         let file = client?.home_file(".postgresql")?.join(name);
         file.is_file().then(|| file.display().to_string())
     };
     if mode.starts_with("verify") {
-        root = root.or_else(|| default("root.crt"));
+        root = root.or_else(|| default_file("root.crt"));
     }
-    if !has_password && mode != "disable" && (key.is_some() || default("postgresql.key").is_some())
+    if !has_password
+        && mode != "disable"
+        && (key.is_some() || default_file("postgresql.key").is_some())
     {
-        certificate = certificate.or_else(|| default("postgresql.crt"));
+        certificate = certificate.or_else(|| default_file("postgresql.crt"));
     }
 
-    key = key.or_else(|| default("postgresql.key").filter(|_| certificate.is_some()));
+    key = key.or_else(|| default_file("postgresql.key").filter(|_| certificate.is_some()));
     if all.get("sslcertmode").is_some_and(|mode| mode == "disable") {
         (certificate, key) = (None, None);
     }
@@ -261,7 +266,8 @@ fn tls_parts(
         );
     }
 
-    let revoked = all.get("sslcrl").cloned().or_else(|| root.as_ref().and(default("root.crl")));
+    let revoked =
+        all.get("sslcrl").cloned().or_else(|| root.as_ref().and(default_file("root.crl")));
     let binding = all.get("channel_binding").map(|mode| mode.to_ascii_lowercase());
     Ok([
         ("sslmode", mode.to_owned()),

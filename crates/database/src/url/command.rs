@@ -61,6 +61,7 @@ pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
         }
     }
 
+    // The first operand is the database. In psql, the second is the user.
     let mut operands = operands.into_iter();
     let database = operands.next().unwrap_or_default();
     options.extend(operands.next().filter(|_| is_psql).map(|user| pair("user", &user)));
@@ -119,10 +120,12 @@ fn words(text: &str) -> Result<Vec<String>, String> {
     let mut letters = text.chars().peekable();
     while let Some(letter) = letters.next() {
         let literal = match (letter, quote) {
+            // A quote mark closes or opens a quotation, and adds no character to the word.
             _ if quote == Some(letter) => quote.take().and(None),
             ('\'' | '"', None) => quote.replace(letter).and(None),
             ('\\', None) if letters.next_if_eq(&'\n').is_some() => continue,
             ('\\', None) => letters.next(),
+            // Inside double quotes, a backslash escapes only these characters.
             ('\\', Some('"')) => letters.next_if(|next| "\"\\$`".contains(*next)).or(Some(letter)),
             (_, None) if letter.is_whitespace() => {
                 words.extend(word.take());
@@ -130,6 +133,7 @@ fn words(text: &str) -> Result<Vec<String>, String> {
             }
             _ => Some(letter),
         };
+        // The word is created even without a character, because `''` is an empty word.
         word.get_or_insert_default().extend(literal);
     }
     words.extend(word);

@@ -64,11 +64,11 @@ impl<'a> Syntax<'a> {
             prefix.chars().all(|letter| letter.is_ascii_alphanumeric() || "+:._-".contains(letter))
         };
         if let Some((prefix, rest)) = text.split_once("://").filter(is_scheme) {
-            Self::Url { scheme: canonical(prefix), rest }
+            Self::Url { scheme: product_name(prefix), rest }
         } else if let Some((prefix, rest)) =
             text.strip_prefix("jdbc:").and_then(|rest| rest.split_once(':'))
         {
-            Self::Jdbc { scheme: canonical(prefix), rest }
+            Self::Jdbc { scheme: product_name(prefix), rest }
         } else if let Some(scheme) = command::scheme(text) {
             Self::Command { scheme }
         } else if properties::is_list(text) {
@@ -87,7 +87,7 @@ impl<'a> Syntax<'a> {
 
 /// Returns the name of the database product in a scheme such as `jdbc:postgresql` or
 /// `mysql+pymysql`.
-fn canonical(scheme: &str) -> String {
+fn product_name(scheme: &str) -> String {
     const WRAPPERS: [&str; 6] = ["jdbc", "r2dbc", "pool", "aws", "aws-wrapper", "jtds"];
     let scheme = scheme.to_ascii_lowercase();
     let name = scheme.split(':').find(|part| !WRAPPERS.contains(part)).unwrap_or_default();
@@ -136,7 +136,7 @@ impl DatabaseUrl {
                 Self::split(scheme, &format!("/{}", rest.trim_start_matches('/')))
             }
             Syntax::Command { scheme } => command::parse(scheme, text),
-            Syntax::Go { login, rest } => Self::of_go(login, rest),
+            Syntax::Go { login, rest } => Self::parse_go_dsn(login, rest),
             Syntax::Properties => properties::parse(text),
             Syntax::Keywords => Ok(Self::of_parameters("postgres", keywords::parse(text)?)),
             Syntax::Jdbc { .. } | Syntax::Unknown => {
@@ -187,7 +187,7 @@ impl DatabaseUrl {
 
     /// Splits a string of Go's MySQL driver, whose login is not percent-encoded. `rest` begins with
     /// the address.
-    fn of_go(login: &str, rest: &str) -> Result<Self, String> {
+    fn parse_go_dsn(login: &str, rest: &str) -> Result<Self, String> {
         let (address, rest) = rest.split_once(')').ok_or("a ( has no matching )")?;
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (database, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -225,6 +225,7 @@ impl DatabaseUrl {
 fn query_start(rest: &str) -> Option<usize> {
     const COMMON: [&str; 7] =
         ["?user=", "?password=", "?host=", "?dbname=", "?sslmode=", "?options=", "?application_"];
+    // A `?` after the path begins the query if a `=` follows it before any `@`.
     let after_path = rest.find('/').and_then(|slash| Some(slash + rest[slash..].find('?')?));
     let after_path =
         after_path.filter(|at| rest[*at..].split('@').next().is_some_and(|it| it.contains('=')));

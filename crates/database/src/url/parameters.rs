@@ -88,7 +88,7 @@ pub(crate) fn flag(value: &str) -> Option<bool> {
 pub(crate) fn ignore(url: &DatabaseUrl, name: &str) -> Result<(), String> {
     let key = normalized(name);
     let has_part = |parts: &str| parts.split_whitespace().any(|part| key.contains(part));
-    // "use" and a word that begins with r, as in useReadAheadInput, is not about the user.
+    // In lower case, a name such as useReadAheadInput contains the sensitive substring "user" by accident.
     let is_switch = name.starts_with("useR");
     let is_in = |names: &str| names.split_whitespace().any(|known| known == key);
     let mut values = url.parameters.iter().filter(|(other, _)| other == name);

@@ -11,9 +11,9 @@ const MAX_LAYERS: usize = 4;
 pub fn unwrapped_url(text: &str) -> &str {
     let mut text = text.trim_start_matches('\u{feff}').trim();
     for _ in 0..MAX_LAYERS {
-        text = member(text)
+        text = json_member_value(text)
             .or_else(|| unquoted(text))
-            .or_else(|| assigned(text))
+            .or_else(|| assigned_value(text))
             .map_or(text, str::trim);
     }
     text
@@ -29,7 +29,7 @@ fn unquoted(text: &str) -> Option<&str> {
 }
 
 /// Returns the value of `NAME=VALUE` or `NAME: VALUE`, unless `NAME` may be a connection parameter.
-fn assigned(text: &str) -> Option<&str> {
+fn assigned_value(text: &str) -> Option<&str> {
     let prefixes = ["export ", "set ", "$env:"];
     let text = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(text).trim();
     let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
@@ -39,7 +39,7 @@ fn assigned(text: &str) -> Option<&str> {
     let is_url_name = ["url", "uri", "dsn", "string"].iter().any(|end| name.ends_with(end));
     let start = value.trim_start_matches(['"', '\'']).split_once("://").map(|(start, _)| start);
     let is_url = start.is_some_and(|start| {
-        matches!(super::canonical(start).as_str(), "postgres" | "mysql" | "mariadb")
+        matches!(super::product_name(start).as_str(), "postgres" | "mysql" | "mariadb")
     });
     // A # that an @ or a quote follows may be part of a password.
     let is_comment = |(_, comment): &(&str, &str)| is_url && !comment.contains(['@', '"', '\'']);
@@ -48,7 +48,7 @@ fn assigned(text: &str) -> Option<&str> {
 }
 
 /// Returns the value of a JSON member, `"NAME": "VALUE"`, with its quotes.
-fn member(text: &str) -> Option<&str> {
+fn json_member_value(text: &str) -> Option<&str> {
     let (name, value) = text.strip_prefix('"')?.split_once("\":")?;
     let is_name = name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
     (is_name && value.trim_start().starts_with('"')).then_some(value)

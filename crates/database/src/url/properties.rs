@@ -63,27 +63,29 @@ fn value(text: &str) -> Option<(String, &str)> {
 /// Infers the database product, which a .NET string does not name. The port is the best evidence,
 /// then a hosting provider's domain, then the spelling that each driver's manual uses.
 fn scheme(pairs: &[(String, String)]) -> Option<&'static str> {
-    let given = |wanted: &str| {
+    let property = |wanted: &str| {
         let pair = pairs.iter().find(|(name, _)| normalized(name) == wanted);
         pair.map(|(_, value)| value.as_str())
     };
-    let host = given("host").or_else(|| given("server")).unwrap_or_default();
-    let names = |parts: &[&str]| parts.iter().any(|part| host.contains(part));
-    let mode = given("sslmode").unwrap_or_default().to_ascii_lowercase();
-    match given("port") {
+    let host = property("host").or_else(|| property("server")).unwrap_or_default();
+    let host_contains = |parts: &[&str]| parts.iter().any(|part| host.contains(part));
+    let mode = property("sslmode").unwrap_or_default().to_ascii_lowercase();
+    match property("port") {
         Some("5432" | "6432" | "6543") => Some("postgres"),
         Some("3306") => Some("mysql"),
-        _ if names(&["postgres", ".supabase.", ".neon.tech"]) => Some("postgres"),
-        _ if names(&["mysql", "mariadb"]) => Some("mysql"),
+        _ if host_contains(&["postgres", ".supabase.", ".neon.tech"]) => Some("postgres"),
+        _ if host_contains(&["mysql", "mariadb"]) => Some("mysql"),
         // Npgsql and MySQL's drivers spell their TLS modes differently.
         _ if ["required", "preferred", "none"].iter().any(|end| mode.ends_with(end)) => {
             Some("mysql")
         }
         _ if ["require", "prefer", "disable"].contains(&mode.as_str()) => Some("postgres"),
-        _ if given("userid").is_some_and(|user| user.starts_with("postgres")) => Some("postgres"),
-        _ if given("host").is_some() => Some("postgres"),
+        _ if property("userid").is_some_and(|user| user.starts_with("postgres")) => {
+            Some("postgres")
+        }
+        _ if property("host").is_some() => Some("postgres"),
         // SQL Server's driver has no Port property.
-        Some(_) if given("uid").is_some() => Some("mysql"),
+        Some(_) if property("uid").is_some() => Some("mysql"),
         _ => None,
     }
 }
