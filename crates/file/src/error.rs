@@ -9,14 +9,15 @@ use highwater_connector::{ConnectorError, ErrorKind};
 
 /// Converts an I/O error on a file. Permission errors and unsuitable paths stop the task, and other
 /// errors are retried.
-pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
+/// `verb` is a past participle, such as "read".
+pub(crate) fn failed(path: &Path, verb: &str, error: &Error) -> ConnectorError {
     let path = path.display();
-    let lasting = |code, remedy: &str| {
-        let what = format!("{path} cannot be {what}: {error}");
+    let permanent = |code, remedy: &str| {
+        let what = format!("{path} cannot be {verb}: {error}");
         ConnectorError::stop(code, ErrorKind::Source, what, remedy)
     };
     match error.kind() {
-        Io::PermissionDenied => lasting(
+        Io::PermissionDenied => permanent(
             "FILE_NOT_ALLOWED",
             &format!(
                 "add a parent directory of the file to worker.allowed_paths, or give the server's user permission \
@@ -24,12 +25,12 @@ pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
             ),
         ),
         Io::InvalidInput | Io::IsADirectory => {
-            lasting("FILE_UNFIT", "specify a regular file in the connector's configuration")
+            permanent("FILE_UNFIT", "specify a regular file in the connector's configuration")
         }
         _ => ConnectorError::again(
             "FILE_FAILED",
             ErrorKind::Source,
-            format!("{path} cannot be {what}: {error}"),
+            format!("{path} cannot be {verb}: {error}"),
         ),
     }
 }

@@ -36,6 +36,7 @@ impl Lines {
         self.searched = self.start;
     }
 
+    /// Returns the buffer range of the next complete line, and the index after its terminator.
     fn find(&mut self) -> Option<(Range<usize>, usize)> {
         let rest = self.buffer.get(self.searched..)?;
         let Some(found) = memchr::memchr2(b'\n', b'\r', rest) else {

@@ -24,9 +24,9 @@ pub(crate) struct FileReadSettings {
     /// Maximum number of lines in one batch.
     pub(crate) batch: usize,
     /// Maximum line length in bytes.
-    pub(crate) longest: usize,
-    /// The configuration key that sets `longest`, for error messages.
-    pub(crate) longest_key: &'static str,
+    pub(crate) max_line_bytes: usize,
+    /// The configuration key that sets `max_line_bytes`, for error messages.
+    pub(crate) max_line_key: &'static str,
 }
 
 /// A line, and the byte position just after it.
@@ -53,7 +53,7 @@ pub(crate) fn begins_line(path: &Path, allowed: &AllowedPaths, position: u64) ->
 /// An open source file that yields batches of lines and detects truncation and replacement.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    bounds: FileReadSettings,
+    settings: FileReadSettings,
     file: File,
     /// Byte position at which the next line begins.
     position: u64,
@@ -68,12 +68,12 @@ impl Reader {
     /// Fails if the path is not allowed, the file cannot be opened, or the file is shorter than
     /// `position`.
     pub(crate) fn open(
-        bounds: FileReadSettings,
+        settings: FileReadSettings,
         position: u64,
     ) -> Result<Option<Self>, ConnectorError> {
-        let path = &bounds.path;
+        let path = &settings.path;
         let failed = |error: &std::io::Error| error::failed(path, "read", error);
-        let mut file = match bounds.allowed.open(path, OpenOptions::new().read(true)) {
+        let mut file = match settings.allowed.open(path, OpenOptions::new().read(true)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(|error| failed(&error))?,
         };
@@ -83,7 +83,7 @@ impl Reader {
         }
         file.seek(SeekFrom::Start(position)).map_err(|error| failed(&error))?;
         let chunk = vec![0; CHUNK].into_boxed_slice();
-        Ok(Some(Self { bounds, file, position, lines: Lines::default(), chunk }))
+        Ok(Some(Self { settings, file, position, lines: Lines::default(), chunk }))
     }
 
     /// Returns the next batch of lines, which is empty at the end of the file.
@@ -94,7 +94,7 @@ impl Reader {
     pub(crate) fn read(&mut self) -> Result<Vec<Line>, ConnectorError> {
         let mut lines = Vec::new();
         let mut bytes = 0;
-        while lines.len() < self.bounds.batch && bytes < BATCH_BYTES {
+        while lines.len() < self.settings.batch && bytes < BATCH_BYTES {
             match self.next_line() {
                 Ok(Some(line)) => {
                     bytes += line.0.len();
@@ -109,24 +109,24 @@ impl Reader {
         }
 
         if lines.is_empty() {
-            self.check_end()?;
+            self.check_not_truncated_or_replaced()?;
         }
         Ok(lines)
     }
 
     fn next_line(&mut self) -> Result<Option<Line>, ConnectorError> {
-        let FileReadSettings { path, longest, longest_key, .. } = &self.bounds;
+        let FileReadSettings { path, max_line_bytes, max_line_key, .. } = &self.settings;
         let begin = self.position;
         let unfinished = self.lines.unfinished();
         let Some((line, taken)) = self.lines.peek() else {
-            return match unfinished > *longest {
-                true => Err(error::too_long(path, begin, longest_key, *longest)),
+            return match unfinished > *max_line_bytes {
+                true => Err(error::too_long(path, begin, max_line_key, *max_line_bytes)),
                 false => Ok(None),
             };
         };
 
-        if line.len() > *longest {
-            return Err(error::too_long(path, begin, longest_key, *longest));
+        if line.len() > *max_line_bytes {
+            return Err(error::too_long(path, begin, max_line_key, *max_line_bytes));
         }
         if let Some(encoding) = files::wide_encoding(line).filter(|_| begin == 0) {
             return Err(error::other_encoding(path, encoding));
@@ -144,14 +144,14 @@ impl Reader {
     /// Reads the next chunk into the buffer. Returns false at the end of the file.
     fn fill(&mut self) -> Result<bool, ConnectorError> {
         let read = self.file.read(&mut self.chunk);
-        let read = read.map_err(|error| error::failed(&self.bounds.path, "read", &error))?;
+        let read = read.map_err(|error| error::failed(&self.settings.path, "read", &error))?;
         self.lines.push(self.chunk.get(..read).unwrap_or_default());
         Ok(read > 0)
     }
 
     /// Checks, at the end of the file, that the file has been neither truncated nor replaced.
-    fn check_end(&self) -> Result<(), ConnectorError> {
-        let path = &self.bounds.path;
+    fn check_not_truncated_or_replaced(&self) -> Result<(), ConnectorError> {
+        let path = &self.settings.path;
         let open = self.file.metadata().map_err(|error| error::failed(path, "read", &error))?;
         let read_to = self.position + self.lines.unfinished() as u64;
         if open.len() < read_to {
@@ -190,10 +190,16 @@ mod tests {
         fn open(&self, position: u64) -> Result<Option<Reader>, ConnectorError> {
             let allowed = AllowedPaths::new("the.setting", [self.dir.path().to_owned()]);
             let batch = 3;
-            let longest = 10;
-            let longest_key = "line.max.bytes";
+            let max_line_bytes = 10;
+            let max_line_key = "line.max.bytes";
             Reader::open(
-                FileReadSettings { path: self.path(), allowed, batch, longest, longest_key },
+                FileReadSettings {
+                    path: self.path(),
+                    allowed,
+                    batch,
+                    max_line_bytes,
+                    max_line_key,
+                },
                 position,
             )
         }

@@ -18,7 +18,7 @@ pub(crate) const FILE: &str = "file";
 const TOPIC: &str = "topic";
 const NO_INPUT: &str = "the server cannot read standard input";
 const BATCH: &str = "batch.size";
-const LONGEST: &str = "line.max.bytes";
+const MAX_LINE_BYTES: &str = "line.max.bytes";
 
 /// Name of the source partition's field that holds the file name. This name and the offset's
 /// `position` match Kafka Connect's file source.
@@ -65,7 +65,7 @@ fn keys() -> Vec<ConfigKey> {
             "Maximum number of lines read in one batch.",
         ),
         ConfigKey::new(
-            LONGEST,
+            MAX_LINE_BYTES,
             KeyType::Int { min: 1, max: 1 << 30 },
             Some("10485760"),
             Low,
@@ -90,12 +90,16 @@ pub(crate) fn offset_of(position: u64) -> SourceOffset {
     offset
 }
 
-/// Returns the problem with a `file` setting that is empty or not allowed. `none` explains why the
+/// Returns the problem with a `file` setting that is empty or not allowed. `why_required` explains why the
 /// setting must not be empty.
-pub(crate) fn file_problem(allowed: &AllowedPaths, file: &str, none: &str) -> Option<Problem> {
+pub(crate) fn file_problem(
+    allowed: &AllowedPaths,
+    file: &str,
+    why_required: &str,
+) -> Option<Problem> {
     let problem = |message: String| Some(Problem::new(FILE, message));
     if file.trim().is_empty() {
-        return problem(format!("is empty; {none}"));
+        return problem(format!("is empty; {why_required}"));
     }
     match allowed.resolve(Path::new(file)) {
         Ok(_) => None,
@@ -181,14 +185,14 @@ impl SourceConnector for FileSourceConnector {
         let refused = |what: String, remedy: &str| {
             Ok(OffsetDecision::Refused { what, remedy: remedy.to_owned() })
         };
-        let right = "specify {\"position\": BYTES}";
+        let format_remedy = "specify {\"position\": BYTES}";
         if let Some(stray) = wanted.stray_field(&[POSITION], change.current.as_ref()) {
-            return refused(stray, right);
+            return refused(stray, format_remedy);
         }
 
         let position = match position_of(wanted) {
             Ok(position) => position,
-            Err(error) => return refused(error.what, right),
+            Err(error) => return refused(error.what, format_remedy),
         };
         let path = PathBuf::from(config.text(FILE));
         let length = tokio::fs::metadata(&path).await.map_or(u64::MAX, |found| found.len());
@@ -255,6 +259,8 @@ impl SourceConnector for FileSourceConnector {
         };
         let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
         let mut plan = MovePlan::new(self.check_offset_change(config, &change).await?.accepted()?);
+
+        // A move backward repeats lines, and a move forward skips lines. The other range is empty.
         if let [Ok(from), Ok(to)] =
             [current, plan.offset.as_ref()].map(|it| it.map_or(Ok(0), position_of))
         {
@@ -273,14 +279,14 @@ impl SourceConnector for FileSourceConnector {
         let path = PathBuf::from(file);
         self.allowed.resolve(&path).map_err(|error| error::failed(&path, "read", &error))?;
         let size = |key| usize::try_from(config.int(key)).unwrap_or(1);
-        let bounds = FileReadSettings {
+        let settings = FileReadSettings {
             path,
             allowed: self.allowed.clone(),
             batch: size(BATCH),
-            longest: size(LONGEST),
-            longest_key: LONGEST,
+            max_line_bytes: size(MAX_LINE_BYTES),
+            max_line_key: MAX_LINE_BYTES,
         };
-        Ok(Box::new(FileSourceTask::new(bounds, topic)))
+        Ok(Box::new(FileSourceTask::new(settings, topic)))
     }
 }
 

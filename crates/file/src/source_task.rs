@@ -27,7 +27,7 @@ impl Position for BytePosition {
 
 /// A source task that follows one file and emits each line as a record.
 pub(crate) struct FileSourceTask {
-    bounds: FileReadSettings,
+    settings: FileReadSettings,
     topic: Arc<str>,
     /// The schema of a line. All records share one instance, so that anything derived from it can
     /// be cached.
@@ -40,21 +40,21 @@ pub(crate) struct FileSourceTask {
 }
 
 impl FileSourceTask {
-    pub(crate) fn new(bounds: FileReadSettings, topic: &str) -> Self {
+    pub(crate) fn new(settings: FileReadSettings, topic: &str) -> Self {
         let schema = Schema::new(Type::String);
-        Self { bounds, topic: topic.into(), schema, position: 0, reader: None, at_end: false }
+        Self { settings, topic: topic.into(), schema, position: 0, reader: None, at_end: false }
     }
 
     /// Reads the next lines on a blocking thread, because the disk may hang. Returns `None` if the
     /// file does not exist.
     async fn read(&mut self) -> Result<Option<Vec<Line>>, ConnectorError> {
         let reader = self.reader.take();
-        let bounds = self.bounds.clone();
+        let settings = self.settings.clone();
         let position = self.position;
         let read = move || {
             let reader = match reader {
                 Some(reader) => Some(reader),
-                None => Reader::open(bounds, position)?,
+                None => Reader::open(settings, position)?,
             };
             let Some(mut reader) = reader else { return Ok(None) };
             let lines = reader.read()?;
@@ -115,7 +115,7 @@ impl SourceTask for FileSourceTask {
     }
 
     fn activity(&self) -> String {
-        let path = self.bounds.path.display();
+        let path = self.settings.path.display();
         let position = self.position;
         match &self.reader {
             None => format!("Waiting for {path} to be created"),

@@ -43,10 +43,11 @@ impl Writer {
     /// Fails if not all lines could be written. Some may already be in the file, and a retry writes
     /// them again.
     pub(crate) fn append(&mut self, lines: &[u8]) -> Result<(), ConnectorError> {
-        self.follow()?;
+        self.reopen_if_moved()?;
         if self.torn {
             self.write(b"\n")?;
         }
+        // The flag stays set if the write fails halfway.
         self.torn = true;
         self.write(lines)?;
         self.torn = false;
@@ -59,7 +60,7 @@ impl Writer {
     }
 
     /// Switches to a new file if the open one was moved away, after syncing the old one.
-    fn follow(&mut self) -> Result<(), ConnectorError> {
+    fn reopen_if_moved(&mut self) -> Result<(), ConnectorError> {
         let failed = |error: &io::Error| error::failed(&self.path, "written", error);
         let open = self.file.metadata().map_err(|error| failed(&error))?;
         match self.path.metadata() {
