@@ -41,6 +41,7 @@ fn binlog(mut bytes: &[u8]) {
     };
     let mut reader = EventReader::new(1 << 16);
     let mut assembler = Assembler::new(Arc::new(|_| true));
+    // Collation 54 is UTF-16 and 63 is binary. All others count as UTF-8.
     let names = (0..4_096).map(|id| {
         (
             id,
@@ -51,6 +52,7 @@ fn binlog(mut bytes: &[u8]) {
     });
     let charsets = Charsets { names: names.collect(), tables: HashMap::new() };
     let mut layout = None;
+    // Bytes 9 to 12 of the header are the event's size. The minimum is a header and a checksum.
     while let Some(size) = bytes.get(9..13).map(|size| little_endian(size).max(23) as usize)
         && let Some(event) = bytes.split_off(..size)
     {

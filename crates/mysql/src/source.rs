@@ -63,7 +63,7 @@ impl MySqlSource {
             self.cx.offset.include(purged);
             return Ok(());
         }
-        // Only a starting task can start over.
+        // Only a starting task can start over, so the error restarts the task.
         let may_start_over = self.cx.shared().snapshot.may_start_over();
         let retry = if may_start_over { Retry::Backoff } else { Retry::Never };
         Err(ConnectorError { retry, ..unlogged(&self.cx.offset, purged) })
@@ -115,7 +115,7 @@ impl DatabaseSource for MySqlSource {
     async fn read_changes(&mut self, wait: Duration) -> Result<()> {
         let Self { cx, log, tracker, .. } = self;
         if !std::mem::replace(&mut self.is_described, true) {
-            // This waits for the loop, because the ids must be stored before descriptions name them.
+            // This is done here and not at startup, because the ids must be stored before descriptions name them.
             tracker.describe_all(cx, &log.progress.at)?;
             cx.checkpoint().await?;
         }

@@ -12,6 +12,7 @@ const INVALID: Malformed = Malformed("it is not valid in the column's character 
 pub(crate) enum Charset {
     #[default]
     Utf8,
+    /// The function reads a code unit in the character set's byte order.
     Utf16(fn([u8; 2]) -> u16),
     Utf32,
     Gb18030,
@@ -22,7 +23,9 @@ pub(crate) enum Charset {
 /// Other libraries' tables differ from the server's in some characters.
 #[derive(Debug)]
 pub(crate) struct CodeTable {
+    /// The characters of one byte.
     single: [Option<char>; 256],
+    /// The characters of two or three bytes.
     longer: HashMap<u32, char>,
     extends_ascii: bool,
 }
@@ -40,6 +43,7 @@ impl CodeTable {
         while let Some(&first) = bytes.split_off_first() {
             let mut code = u32::from(first);
             let mut found = self.single[usize::from(first)];
+            // Add bytes, up to three in all, until they form a character.
             while found.is_none() && code < 0x1_0000 {
                 code = code << 8 | u32::from(*bytes.split_off_first()?);
                 found = self.longer.get(&code).copied();
@@ -90,7 +94,8 @@ impl Charset {
                 let mut codes = units.iter().map(|unit| u32::from_be_bytes(*unit));
                 let mut is_valid = rest.is_empty();
                 while is_valid && let Some(code) = codes.next() {
-                    let letter = char::from_u32(code).or_else(|| paired(code, codes.next()?));
+                    let letter =
+                        char::from_u32(code).or_else(|| surrogate_pair(code, codes.next()?));
                     is_valid = letter.map(|letter| scratch.push(letter)).is_some();
                 }
                 is_valid.then_some(())
@@ -111,7 +116,7 @@ impl Charset {
 }
 
 /// Returns the character that two UTF-16 surrogates encode.
-fn paired(high: u32, low: u32) -> Option<char> {
+fn surrogate_pair(high: u32, low: u32) -> Option<char> {
     let units = [u16::try_from(high).ok()?, u16::try_from(low).ok()?];
     char::decode_utf16(units).next()?.ok().filter(|letter| letter.len_utf16() == 2)
 }
@@ -130,7 +135,7 @@ fn decode_with_surrogates(mut bytes: &[u8], out: &mut String) -> Option<()> {
         out.push_str(chunk.valid());
         bytes = &bytes[chunk.valid().len()..];
         if !bytes.is_empty() {
-            out.push(paired(surrogate(&mut bytes)?, surrogate(&mut bytes)?)?);
+            out.push(surrogate_pair(surrogate(&mut bytes)?, surrogate(&mut bytes)?)?);
         }
     }
     Some(())

@@ -34,9 +34,11 @@ pub(crate) mod kind {
     pub(crate) const HARMLESS: [u8; 13] = [3, 5, 9, 11, 13, 14, 17, 28, 36, 37, 41, 161, 164];
 }
 
-const HEADER: usize = 19;
-const CHECKSUM: usize = 4;
+const HEADER_BYTES: usize = 19;
+const CHECKSUM_BYTES: usize = 4;
+/// The header flag of a format event whose file is still open.
 const IN_USE: u8 = 1;
+/// The header flag of an event that a replica may skip.
 const IGNORABLE: u16 = 0x80;
 const DAMAGED: Malformed = Malformed("its compressed data is damaged");
 
@@ -84,7 +86,9 @@ struct Payload {
     input: Bytes,
     /// The number of compressed bytes that have not arrived yet.
     missing: usize,
+    /// The number of uncompressed bytes that the decoder has yet to produce.
     expected: u64,
+    /// The uncompressed bytes that have not been returned as events.
     plain: BytesMut,
     /// Whether the decompressor may still have buffered output. This is tracked because the
     /// decompressor fails if it is called repeatedly with nothing to do.
@@ -94,15 +98,16 @@ struct Payload {
 impl Payload {
     fn new(outer: Event, mut body: Bytes) -> Parsed<Self> {
         let mut reader = Reader(&body);
-        let mut packed = 0;
+        let mut compressed_size = 0;
         let mut expected = 0;
         loop {
             let field = reader.packed()?;
             if field == 0 {
                 break;
             }
+            // The fields are 1: compressed size, 2: algorithm (0 is zstd), and 3: uncompressed size.
             match (field, Reader(reader.packed_bytes()?).packed()) {
-                (1, value) => packed = value? as usize,
+                (1, value) => compressed_size = value? as usize,
                 (2, value) if value != Ok(0) => {
                     return Err(Malformed("its compression is not zstd"));
                 }
@@ -115,8 +120,15 @@ impl Payload {
         let decoder = Decoder::new().map_err(|_| DAMAGED)?;
         let input = Bytes::new();
         let plain = BytesMut::new();
-        let mut payload =
-            Self { outer, decoder, input, missing: packed, expected, plain, has_output: false };
+        let mut payload = Self {
+            outer,
+            decoder,
+            input,
+            missing: compressed_size,
+            expected,
+            plain,
+            has_output: false,
+        };
         payload.feed(body);
         Ok(payload)
     }
@@ -132,11 +144,11 @@ impl Payload {
         loop {
             if let Ok(event) = Event::header(&self.plain) {
                 let size = event.size as usize;
-                if !(HEADER..=limit).contains(&size) {
+                if !(HEADER_BYTES..=limit).contains(&size) {
                     return Err(DAMAGED);
                 }
                 if self.plain.len() >= size {
-                    let body = self.plain.split_to(size).freeze().slice(HEADER..);
+                    let body = self.plain.split_to(size).freeze().slice(HEADER_BYTES..);
                     return Ok(Some(Event {
                         body,
                         size: self.outer.size,
@@ -169,14 +181,14 @@ impl Payload {
 }
 
 /// The state for reassembling a binlog event that may span several network packets.
-struct Arriving {
+struct PartialEvent {
     event: Event,
     /// The number of body bytes that have not arrived yet.
     missing: usize,
     hasher: crc32fast::Hasher,
     /// The bytes of the event received so far: its body and then its checksum. A body that is being
     /// decompressed is not stored here.
-    kept: BytesMut,
+    received: BytesMut,
 }
 
 /// Decodes the packets of a replication connection into binlog events. After each
@@ -185,55 +197,64 @@ pub(crate) struct EventReader {
     /// Maximum size of an event inside a compressed transaction, in bytes.
     limit: usize,
     has_checksums: bool,
-    arriving: Option<Arriving>,
+    partial: Option<PartialEvent>,
     payload: Option<Payload>,
     ready: Option<Event>,
 }
 
 impl EventReader {
     pub(crate) const fn new(limit: usize) -> Self {
-        Self { limit, has_checksums: true, arriving: None, payload: None, ready: None }
+        Self { limit, has_checksums: true, partial: None, payload: None, ready: None }
     }
 
     /// Returns true if the next packet continues an event.
     pub(crate) const fn is_inside_event(&self) -> bool {
-        self.arriving.is_some()
+        self.partial.is_some()
     }
 
     /// Adds a network packet to the reader. The caller must strip the status byte that precedes an
     /// event. `is_last` is true for the final packet of an event.
     pub(crate) fn push(&mut self, mut packet: Bytes, is_last: bool) -> Parsed<()> {
-        let is_first = self.arriving.is_none();
-        let mut arriving = match self.arriving.take() {
-            Some(arriving) => arriving,
+        let is_first = self.partial.is_none();
+        let mut partial = match self.partial.take() {
+            Some(partial) => partial,
             None => self.begin(&mut packet)?,
         };
-        let body = packet.split_to(arriving.missing.min(packet.len()));
-        arriving.missing -= body.len();
-        arriving.hasher.update(&body);
+        let body = packet.split_to(partial.missing.min(packet.len()));
+        partial.missing -= body.len();
+        partial.hasher.update(&body);
         match &mut self.payload {
             Some(payload) => payload.feed(body),
-            None if arriving.event.kind == kind::PAYLOAD => {
-                self.payload = Some(Payload::new(arriving.event.clone(), body)?);
+            None if partial.event.kind == kind::PAYLOAD => {
+                self.payload = Some(Payload::new(partial.event.clone(), body)?);
             }
-            None if is_first && is_last => arriving.event.body = body,
-            None => arriving.kept.extend_from_slice(&body),
+            // An event in a single packet needs no copy.
+            None if is_first && is_last => partial.event.body = body,
+            None => partial.received.extend_from_slice(&body),
         }
 
-        let checksum =
-            if self.has_checksums || arriving.event.kind == kind::FORMAT { CHECKSUM } else { 0 };
+        let checksum = if self.has_checksums || partial.event.kind == kind::FORMAT {
+            CHECKSUM_BYTES
+        } else {
+            0
+        };
+        // After this step, `packet` holds only the checksum.
         if !is_first || !is_last {
-            arriving.kept.extend_from_slice(&packet);
+            partial.received.extend_from_slice(&packet);
             if !is_last {
-                self.arriving = Some(arriving);
+                self.partial = Some(partial);
                 return Ok(());
             }
-            packet = arriving.kept.split_off(arriving.kept.len().saturating_sub(checksum)).freeze();
-            arriving.event.body = arriving.kept.split().freeze();
+            packet = partial
+                .received
+                .split_off(partial.received.len().saturating_sub(checksum))
+                .freeze();
+            partial.event.body = partial.received.split().freeze();
         }
 
-        let Arriving { event, missing, hasher, .. } = arriving;
+        let PartialEvent { event, missing, hasher, .. } = partial;
         if event.kind == kind::FORMAT {
+            // The last byte of a format event is the file's checksum algorithm: 1 for CRC32.
             self.has_checksums = event.body.last() == Some(&1);
         }
         if missing > 0 || packet.len() != checksum {
@@ -246,29 +267,30 @@ impl EventReader {
         Ok(())
     }
 
-    fn begin(&self, packet: &mut Bytes) -> Parsed<Arriving> {
-        let mut header: [u8; HEADER] = Reader(packet).array()?;
+    fn begin(&self, packet: &mut Bytes) -> Parsed<PartialEvent> {
+        let mut header: [u8; HEADER_BYTES] = Reader(packet).array()?;
         let event = Event::header(&header)?;
         let mut hasher = crc32fast::Hasher::new();
-        packet.advance(HEADER);
+        packet.advance(HEADER_BYTES);
         if event.kind == kind::FORMAT {
             // The checksum is computed as if the file were closed.
             header[17] &= !IN_USE;
         }
 
         hasher.update(&header);
-        let checksum = if self.has_checksums || event.kind == kind::FORMAT { CHECKSUM } else { 0 };
-        let missing = (event.size as usize).checked_sub(HEADER + checksum);
-        Ok(Arriving {
+        let checksum =
+            if self.has_checksums || event.kind == kind::FORMAT { CHECKSUM_BYTES } else { 0 };
+        let missing = (event.size as usize).checked_sub(HEADER_BYTES + checksum);
+        Ok(PartialEvent {
             event,
             missing: missing.ok_or(Malformed("it is too short"))?,
             hasher,
-            kept: BytesMut::new(),
+            received: BytesMut::new(),
         })
     }
 
     pub(crate) fn next(&mut self) -> Parsed<Option<Event>> {
-        let is_verified = self.arriving.is_none();
+        let is_verified = self.partial.is_none();
         let Some(payload) = &mut self.payload else { return Ok(self.ready.take()) };
         // The commit must not come out before the checksum is verified.
         if payload.missing == 0 && !is_verified {
@@ -292,7 +314,7 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn encoded(kind: u8, body: &[u8], has_checksum: bool) -> Vec<u8> {
-        let size = (HEADER + body.len() + usize::from(has_checksum) * CHECKSUM) as u32;
+        let size = (HEADER_BYTES + body.len() + usize::from(has_checksum) * CHECKSUM_BYTES) as u32;
         let mut bytes =
             [&[0, 0, 0, 0, kind, 1, 0, 0, 0][..], &size.to_le_bytes(), &[9, 0, 0, 0, 0, 0], body]
                 .concat();

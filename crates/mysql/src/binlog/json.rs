@@ -1,5 +1,8 @@
 //! Converts MySQL's binary JSON format to the text that `SELECT` returns, and applies partial JSON
 //! updates.
+//!
+//! Each value has a type code: 0 and 1 are objects, 2 and 3 arrays, 4 is null, true or false, 5 to 10
+//! are integers, 11 is a double, 12 a string, and 15 an opaque SQL value.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -11,7 +14,7 @@ use highwater_database::mysql::reader::{Malformed, Parsed, Reader};
 use super::value;
 
 const INVALID: Malformed = Malformed("it is not valid binary JSON");
-const NO_PLACE: Malformed = Malformed("a partial JSON update does not fit the old document");
+const PATH_MISMATCH: Malformed = Malformed("a partial JSON update does not fit the old document");
 
 /// Maximum nesting depth of a JSON document. The server's own limit is 100.
 const MAX_DEPTH: usize = 110;
@@ -48,21 +51,30 @@ impl<'a> Node<'a> {
 
 /// Lists the members of an object (type 0 or 1) or an array (2 or 3). The odd types have wide offsets.
 fn members(kind: u8, data: &[u8]) -> Parsed<impl Iterator<Item = Parsed<(&[u8], Node<'_>)>>> {
+    // Counts, sizes and offsets have 2 or 4 bytes.
     let width = 2 << (kind & 1);
     let mut values = Reader(data);
     let count = values.le(width)? as usize;
     let _size = values.le(width)?;
+    // Only an object has key entries. Each is an offset and a length of 2 bytes.
     let mut keys = Reader(values.take(if kind < 2 { count * (width + 2) } else { 0 })?);
-    let from = move |offset: u64| data.get(offset as usize..).ok_or(INVALID);
+    let data_at = move |offset: u64| data.get(offset as usize..).ok_or(INVALID);
     Ok((0..count).map(move |_| {
-        let key =
-            if kind < 2 { Reader(from(keys.le(width)?)?).take(keys.le(2)? as usize)? } else { &[] };
-        let kind = values.byte()?;
+        let key = if kind < 2 {
+            Reader(data_at(keys.le(width)?)?).take(keys.le(2)? as usize)?
+        } else {
+            &[]
+        };
+        let member_kind = values.byte()?;
         let entry = values.take(width)?;
-        let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
+        // A literal or an integer that fits is stored in the entry itself, in place of an offset.
+        let is_inline = matches!(member_kind, 4..=6) || width == 4 && matches!(member_kind, 7 | 8);
         Ok((
             key,
-            Node::Stored(kind, if is_inline { entry } else { from(Reader(entry).le(width)?)? }),
+            Node::Stored(
+                member_kind,
+                if is_inline { entry } else { data_at(Reader(entry).le(width)?)? },
+            ),
         ))
     }))
 }
@@ -111,12 +123,13 @@ impl Writer<'_> {
             4 => self
                 .out
                 .push_str(["null", "true", "false"].get(usize::from(data.byte()?)).ok_or(INVALID)?),
+            // Integers of 2, 4 and 8 bytes. In each pair of codes, the even one is unsigned.
             5..=10 => {
                 value::integer(data.take(2 << ((kind - 5) / 2))?, kind.is_multiple_of(2), self.out)
             }
             11 => double(f64::from_le_bytes(data.array()?), self.out),
-            12 => self.string(sized(&mut data)?)?,
-            15 => self.opaque(data.byte()?, Reader(sized(&mut data)?))?,
+            12 => self.string(length_prefixed(&mut data)?)?,
+            15 => self.opaque(data.byte()?, Reader(length_prefixed(&mut data)?))?,
             _ => return Err(INVALID),
         }
         Ok(())
@@ -126,15 +139,18 @@ impl Writer<'_> {
     /// document.
     fn opaque(&mut self, column_type: u8, mut data: Reader<'_>) -> Parsed<()> {
         match column_type {
+            // DECIMAL
             246 => {
                 let [precision, scale] = data.array()?;
                 return value::decimal(data.0, precision, scale, self.out);
             }
+            // VAR_STRING
             253 => return self.string(data.0),
             _ => self.out.push('"'),
         }
 
         match column_type {
+            // 10 is DATE, 11 TIME, 7 TIMESTAMP and 12 DATETIME.
             10 => value::date(self.out, value::packed_date(data.le(8)?)),
             11 => value::packed_time(data.le(8)?.cast_signed(), 6, self.out),
             7 | 12 => value::packed_date_time(data.le(8)?, 6, self.out),
@@ -160,7 +176,7 @@ impl Writer<'_> {
 
 /// Reads a length-prefixed byte string. The length is a variable-length integer with seven bits in
 /// each byte.
-fn sized<'a>(data: &mut Reader<'a>) -> Parsed<&'a [u8]> {
+fn length_prefixed<'a>(data: &mut Reader<'a>) -> Parsed<&'a [u8]> {
     let mut length = 0;
     for shift in [0, 7, 14, 21, 28] {
         let byte = data.byte()?;
@@ -184,6 +200,7 @@ fn double(number: f64, out: &mut String) {
 }
 
 fn write_node(node: &Node<'_>, stored: usize, out: &mut String) -> Parsed<()> {
+    // `stored` is the size of the binary input.
     let limit = out.len() + 16 * stored + 64;
     Writer { out, limit }.node(node, 0)
 }
@@ -205,7 +222,8 @@ pub(crate) fn edited(document: &[u8], edits: &[u8]) -> Parsed<String> {
         let path =
             str::from_utf8(reader.packed_bytes()?).ok().and_then(|path| path.strip_prefix('$'));
         let new = if operation == REMOVE { None } else { Some(Node::of(reader.packed_bytes()?)) };
-        edit(&mut root, path.ok_or(NO_PLACE)?, (operation == 1, new), 0)?;
+        // Operation 0 replaces a value, and 1 inserts one.
+        edit(&mut root, path.ok_or(PATH_MISMATCH)?, (operation == 1, new), 0)?;
     }
     write_node(&root, document.len() + edits.len(), &mut text).map(|()| text)
 }
@@ -219,34 +237,38 @@ fn edit<'a>(
     depth: usize,
 ) -> Parsed<()> {
     if path.is_empty() || depth > MAX_DEPTH {
-        return new.filter(|_| path.is_empty()).map(|new| *node = new).ok_or(NO_PLACE);
+        return new.filter(|_| path.is_empty()).map(|new| *node = new).ok_or(PATH_MISMATCH);
     }
 
     node.open()?;
+    // As with `binary_search`, `place` is `Ok` with the index of an existing member, or `Err` with the
+    // index at which to insert a new one.
     let (key, place, rest) =
         match (&*node, path.strip_prefix('[').and_then(|rest| rest.split_once(']'))) {
             (Node::Opened(false, items), Some((index, rest))) => {
-                let index = array_index(index, items.len()).ok_or(NO_PLACE)?;
+                let index = array_index(index, items.len()).ok_or(PATH_MISMATCH)?;
                 let is_new = index >= items.len() || inserts && rest.is_empty();
                 (Vec::new(), if is_new { Err(index.min(items.len())) } else { Ok(index) }, rest)
             }
             // A path treats any other value as an array of one.
             (_, Some((_, rest))) => return edit(node, rest, (inserts, new), depth + 1),
             (Node::Opened(true, members), None) => {
-                let (key, rest) = member_name(path).ok_or(NO_PLACE)?;
+                let (key, rest) = member_name(path).ok_or(PATH_MISMATCH)?;
+                // The server sorts keys by length first.
                 let place = members.binary_search_by(|(it, _)| {
                     (it.len(), &**it).cmp(&(key.len(), key.as_bytes()))
                 });
                 (key.into_bytes(), place, rest)
             }
-            _ => return Err(NO_PLACE),
+            _ => return Err(PATH_MISMATCH),
         };
-    let Node::Opened(_, members) = node else { return Err(NO_PLACE) };
+
+    let Node::Opened(_, members) = node else { return Err(PATH_MISMATCH) };
     match (place, new) {
         (Ok(at), None) if rest.is_empty() => drop(members.remove(at)),
         (Ok(at), new) => edit(&mut members[at].1, rest, (inserts, new), depth + 1)?,
         (Err(at), Some(new)) if rest.is_empty() => members.insert(at, (key.into(), new)),
-        _ => return Err(NO_PLACE),
+        _ => return Err(PATH_MISMATCH),
     }
     Ok(())
 }

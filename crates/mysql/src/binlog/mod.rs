@@ -22,6 +22,7 @@ fn inflate(bytes: &[u8]) -> Parsed<Vec<u8>> {
     const NO_WRAPPER: u8 = 8;
     let mut reader = Reader(bytes);
     let header = reader.byte()?;
+    // The header's low three bits give the size of the length. Its high four bits are 8 for zlib.
     let length = reader.be(usize::from(header & 7))?;
     let decoder: Box<dyn Read> = match header & NO_WRAPPER {
         0 => Box::new(flate2::bufread::ZlibDecoder::new(reader.0)),

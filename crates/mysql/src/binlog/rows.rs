@@ -25,6 +25,7 @@ impl Action {
     /// Returns the row operation of a binlog event type, or `None` if the type has no rows.
     pub(crate) const fn of(kind: u8) -> Option<Self> {
         match kind {
+            // The codes are those of version 1, version 2, and MariaDB's compressed forms of both.
             23 | 30 | 166 | 169 => Some(Self::Insert),
             24 | 31 | 167 | 170 | PARTIAL_UPDATE => Some(Self::Update),
             25 | 32 | 168 | 171 => Some(Self::Delete),
@@ -63,6 +64,7 @@ pub(crate) struct Rows<'a> {
     /// Whether the session had `foreign_key_checks=1`, so that foreign key actions ran.
     pub(crate) checks_foreign_keys: bool,
     is_partial: bool,
+    /// The number of columns.
     width: usize,
     /// Two bitmaps, one for each image of a row, that show which columns the image includes.
     present: [&'a [u8]; 2],
@@ -78,8 +80,10 @@ pub(crate) fn table_id(event: &Event) -> Parsed<u64> {
 impl<'a> Rows<'a> {
     pub(crate) fn read(event: &'a Event, action: Action) -> Parsed<Self> {
         let mut reader = Reader(&event.body);
+        // Skip the table id.
         reader.take(6)?;
         let checks_foreign_keys = reader.le(2)? & NO_FOREIGN_KEY_CHECKS == 0;
+        // Version 2 has extra data, whose length counts its own two bytes.
         if matches!(event.kind, 30..=32 | PARTIAL_UPDATE | 169..=171) {
             let extra = reader.le(2)?.saturating_sub(2);
             reader.take(extra as usize)?;
@@ -88,6 +92,7 @@ impl<'a> Rows<'a> {
         let width = reader.packed()? as usize;
         let first = reader.take(width.div_ceil(8))?;
         let second = if action == Action::Update { reader.take(first.len())? } else { first };
+        // The types from 166 are MariaDB's compressed events.
         let images = if event.kind >= 166 { inflate(reader.0)?.into() } else { reader.0.into() };
         Ok(Self {
             action,
@@ -112,22 +117,24 @@ impl<'a> Rows<'a> {
         reader: &mut Reader<'r>,
         [before, after]: &mut [Vec<Field<'r>>; 2],
     ) -> Parsed<()> {
-        let length = reader.0.len();
+        let unread_before = reader.0.len();
         if storage.len() != self.width {
             return Err(Malformed("its number of columns differs from that of its table map"));
         }
         if self.action != Action::Insert {
-            image(storage, self.present[0], reader, before)?;
+            read_image(storage, self.present[0], reader, before)?;
         }
 
         if self.action != Action::Delete {
             let is_json = |column: &Storage| matches!(column, Storage::Json { .. });
+            // A partial update has a bit for each JSON column, which is set if the field holds edits
+            // instead of a document.
             let partial = match self.is_partial && reader.packed()? & 1 == 1 {
                 true => reader
                     .take(storage.iter().filter(|column| is_json(column)).count().div_ceil(8))?,
                 false => &[],
             };
-            image(storage, self.present[1], reader, after)?;
+            read_image(storage, self.present[1], reader, after)?;
             let documents =
                 (0..storage.len()).filter(|at| !partial.is_empty() && is_json(&storage[*at]));
             for (_, at) in documents.enumerate().filter(|(nth, _)| bit(partial, *nth)) {
@@ -142,7 +149,7 @@ impl<'a> Rows<'a> {
             }
         }
 
-        if reader.0.len() == length {
+        if reader.0.len() == unread_before {
             Err(Malformed("it has a row without columns"))
         } else {
             Ok(())
@@ -164,13 +171,14 @@ fn edited<'r>(before: &Field<'r>, after: &Field<'r>) -> Field<'r> {
 }
 
 #[inline]
-fn image<'r>(
+fn read_image<'r>(
     storage: &[Storage],
     present: &[u8],
     reader: &mut Reader<'r>,
     fields: &mut Vec<Field<'r>>,
 ) -> Parsed<()> {
     let count = (0..storage.len()).filter(|index| bit(present, *index)).count();
+    // The bitmap of NULLs covers only the columns that are present.
     let nulls = reader.take(count.div_ceil(8))?;
     let mut nth = 0;
     fields.clear();
@@ -182,7 +190,7 @@ fn image<'r>(
         fields.push(if bit(nulls, nth) {
             Field::Null
         } else {
-            Field::Stored(field(*storage, reader)?)
+            Field::Stored(read_field(*storage, reader)?)
         });
         nth += 1;
     }
@@ -190,7 +198,7 @@ fn image<'r>(
 }
 
 #[inline]
-fn field<'r>(storage: Storage, reader: &mut Reader<'r>) -> Parsed<&'r [u8]> {
+fn read_field<'r>(storage: Storage, reader: &mut Reader<'r>) -> Parsed<&'r [u8]> {
     use Storage as S;
     let size = match storage {
         S::Int(size) | S::Enum(size) | S::Set(size) => size,

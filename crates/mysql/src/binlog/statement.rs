@@ -48,12 +48,13 @@ impl<'a> Query<'a> {
         let mut reader = Reader(&event.body);
         let thread = reader.le(4)?;
         let _seconds = reader.le(4)?;
-        let database = reader.byte()?;
+        let database_length = reader.byte()?;
         let _error = reader.le(2)?;
-        let status = reader.le(2)? as usize;
+        let status_length = reader.le(2)? as usize;
+        // Skip the file id, two text positions and the duplicate mode of `LOAD DATA`.
         reader.take(if event.kind == kind::LOAD_QUERY { 13 } else { 0 })?;
-        let mut status = Reader(reader.take(status)?);
-        let database = lossy(reader.take(database.into())?);
+        let mut status = Reader(reader.take(status_length)?);
+        let database = lossy(reader.take(database_length.into())?);
         let _terminator = reader.byte()?;
         let text = if event.kind == kind::COMPRESSED_QUERY {
             inflate(reader.0)?.into()
@@ -61,7 +62,9 @@ impl<'a> Query<'a> {
             reader.0.into()
         };
         let mut query = Self { thread, database, text, ..Self::default() };
-        // Status variables have no lengths, but the three that matter come early.
+
+        // Status variables have no lengths, so an unknown one ends the loop. The three that matter come
+        // early. Codes 3 and 6 are the auto-increment settings and the catalog, which are skipped.
         loop {
             match status.byte() {
                 Ok(0) => query.options = status.le(4)?,
@@ -76,7 +79,7 @@ impl<'a> Query<'a> {
 
     /// Returns true if the session has the settings with which the output of `mysqldump` and
     /// `mariadb-dump` begins. Migration tools set some of them, but not all.
-    pub(crate) const fn is_of_dump(&self) -> bool {
+    pub(crate) const fn is_from_dump(&self) -> bool {
         self.options & UNCHECKED_KEYS == UNCHECKED_KEYS && self.sql_mode == NO_AUTO_VALUE_ON_ZERO
     }
 

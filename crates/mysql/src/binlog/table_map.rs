@@ -65,45 +65,51 @@ pub(crate) enum Storage {
 }
 
 impl Storage {
+    /// Decodes a column's type from its `MYSQL_TYPE_*` code, and consumes its bytes of the metadata block.
     fn read(code: u8, meta: &mut Reader<'_>) -> Parsed<Self> {
-        let mut up_to = |most: u8| {
+        let mut byte_up_to = |most: u8| {
             Some(meta.byte()?)
                 .filter(|size| *size <= most)
                 .ok_or(Malformed("a column has an invalid size"))
         };
         Ok(match code {
+            // For TINYINT and SMALLINT, the code happens to be the size.
             1 | 2 => Self::Int(code),
             9 => Self::Int(3),
             3 => Self::Int(4),
             8 => Self::Int(8),
             13 => Self::Year,
-            4 => up_to(4).map(|_| Self::Float)?,
-            5 => up_to(8).map(|_| Self::Double)?,
+            4 => byte_up_to(4).map(|_| Self::Float)?,
+            5 => byte_up_to(8).map(|_| Self::Double)?,
             246 => {
-                let precision = up_to(81)?;
-                Self::Decimal { precision, scale: up_to(precision)? }
+                let precision = byte_up_to(81)?;
+                Self::Decimal { precision, scale: byte_up_to(precision)? }
             }
-            16 => Self::Bit { bits: up_to(7)? + 8 * up_to(8)? },
+            // The metadata has the leftover bits, and then the whole bytes.
+            16 => Self::Bit { bits: byte_up_to(7)? + 8 * byte_up_to(8)? },
             10 | 14 => Self::Date,
-            19 => Self::Time { digits: up_to(6)? },
-            18 => Self::DateTime { digits: up_to(6)? },
-            17 => Self::Timestamp { digits: up_to(6)? },
+            19 => Self::Time { digits: byte_up_to(6)? },
+            18 => Self::DateTime { digits: byte_up_to(6)? },
+            17 => Self::Timestamp { digits: byte_up_to(6)? },
             11 => Self::OldTime { digits: 0 },
             12 => Self::OldDateTime { digits: 0 },
             7 => Self::OldTimestamp { digits: 0 },
-            252 | 140 => Self::Varying { prefix: up_to(4)?, is_compressed: code == 140 },
-            245 => Self::Json { prefix: up_to(4)? },
-            255 => Self::Geometry { prefix: up_to(4)? },
-            242 => Self::Vector { prefix: up_to(4)? },
+            // BLOB and TEXT
+            252 | 140 => Self::Varying { prefix: byte_up_to(4)?, is_compressed: code == 140 },
+            245 => Self::Json { prefix: byte_up_to(4)? },
+            255 => Self::Geometry { prefix: byte_up_to(4)? },
+            242 => Self::Vector { prefix: byte_up_to(4)? },
+            // VARCHAR and VARBINARY. The metadata is the maximum length in bytes.
             15 | 141 => Self::Varying {
                 prefix: 1 + u8::from(meta.le(2)? > 255),
                 is_compressed: code == 141,
             },
-            254 => match up_to(255)? {
-                247 => Self::Enum(up_to(2)?),
-                248 => Self::Set(up_to(8)?),
+            // CHAR, BINARY, ENUM and SET share this code. The first byte of metadata is the real type.
+            254 => match byte_up_to(255)? {
+                247 => Self::Enum(byte_up_to(2)?),
+                248 => Self::Set(byte_up_to(8)?),
                 // Two bits of the size are stored inverted in the type.
-                real => Self::Fixed(u16::from(!real & 0x30) << 4 | u16::from(up_to(255)?)),
+                real => Self::Fixed(u16::from(!real & 0x30) << 4 | u16::from(byte_up_to(255)?)),
             },
             _ => return Err(Malformed("a column has a type that this release does not know")),
         })
@@ -215,7 +221,7 @@ impl<'a> MapHead<'a> {
         let columns = codes.iter().enumerate().map(column).collect::<Parsed<_>>()?;
         let mut map = TableMap { columns, key: Vec::new() };
         while !reader.is_empty() {
-            map.add(reader.byte()?, Reader(reader.packed_bytes()?), flavor)?;
+            map.apply_metadata(reader.byte()?, Reader(reader.packed_bytes()?), flavor)?;
         }
         Ok(map)
     }
@@ -234,7 +240,9 @@ impl TableMap {
 
     /// Applies one field of the table map's optional metadata. A field has entries only for the
     /// columns that it applies to, such as signedness for numeric columns.
-    fn add(&mut self, field: u8, mut data: Reader<'_>, flavor: Flavor) -> Parsed<()> {
+    fn apply_metadata(&mut self, field: u8, mut data: Reader<'_>, flavor: Flavor) -> Parsed<()> {
+        // The fields are 1: signedness, 2 and 3: collations, 4: names, 5: SET labels, 6: ENUM labels,
+        // 7: geometry types, 8 and 9: the primary key, 10 and 11: the collations of ENUM and SET.
         let applies = |storage: Storage| match field {
             1 => storage.is_numeric(),
             2 | 3 => storage.has_collation(flavor),
@@ -249,6 +257,7 @@ impl TableMap {
         let missing = Malformed("its metadata names a column that does not exist");
         match field {
             2 | 10 => {
+                // A default collation, followed by the columns that have another one.
                 let default = data.packed()?;
                 columns.iter_mut().for_each(|column| column.collation = Some(default));
                 while !data.is_empty() {
@@ -263,6 +272,7 @@ impl TableMap {
                             .filter(|index| *index < columns.len())
                             .ok_or(missing)?,
                     );
+                    // Field 9 also has the length of each key prefix.
                     if field == 9 {
                         data.packed()?;
                     }
@@ -271,6 +281,7 @@ impl TableMap {
             _ => {
                 for (index, column) in columns.into_iter().enumerate() {
                     match field {
+                        // In this bitmap the highest bit of each byte comes first.
                         1 => column.is_unsigned = Some(bit(data.0, index ^ 7)),
                         3 | 11 => column.collation = Some(data.packed()?),
                         4 => column.name = Some(lossy(data.packed_bytes()?)),

@@ -19,8 +19,9 @@ use crate::name::TableName;
 use crate::offset::{Gtid, Gtids, Location};
 
 /// The most bytes of one transaction that are kept in memory.
-const MAX_KEPT: usize = 4 << 20;
+const MAX_BUFFERED_BYTES: usize = 4 << 20;
 
+// The flags of a MariaDB GTID event.
 const STANDALONE: u8 = 1;
 const HAS_COMMIT_ID: u8 = 2;
 const IS_XA: u8 = 0xC0;
@@ -46,9 +47,9 @@ pub(crate) struct Body {
 impl Body {
     /// Returns true if `event` is numbered as part of its transaction. Events that cannot affect a
     /// table are not numbered, nor are transaction and file boundaries.
-    pub(crate) fn counts(event: &Event) -> bool {
+    pub(crate) fn is_numbered(event: &Event) -> bool {
         use kind::*;
-        let frames = [
+        let boundaries = [
             ROTATE,
             FORMAT,
             XID,
@@ -61,7 +62,7 @@ impl Body {
             MARIADB_GTID,
             GTID_LIST,
         ];
-        !frames.contains(&event.kind) && !event.is_harmless()
+        !boundaries.contains(&event.kind) && !event.is_harmless()
     }
 
     pub(crate) fn is_undone(&self, number: u64) -> bool {
@@ -70,16 +71,18 @@ impl Body {
             .is_some_and(|range| range.contains(&number))
     }
 
+    /// Marks the events from number `from` to the latest as rolled back.
     fn undo(&mut self, from: u64) {
         self.undone.truncate(self.undone.partition_point(|range| range.start < from));
         self.undone.push(from..self.count);
     }
 
+    /// Buffers the latest event. Drops the whole buffer once the transaction exceeds the limit.
     fn keep(&mut self, event: Event) {
         self.bytes += event.body.len() + size_of::<Event>();
         match &mut self.events {
             // A copy, because the event shares its memory with those of other tables.
-            Some(events) if self.bytes <= MAX_KEPT => {
+            Some(events) if self.bytes <= MAX_BUFFERED_BYTES => {
                 events.push((
                     self.count - 1,
                     Event { body: Bytes::copy_from_slice(&event.body), ..event },
@@ -114,7 +117,7 @@ pub(crate) struct Transaction {
 }
 
 #[derive(Default)]
-struct Open {
+struct UnfinishedTransaction {
     transaction: Transaction,
     /// Whether the transaction continues until a commit event. If false, it ends after a single
     /// statement.
@@ -147,10 +150,10 @@ pub(crate) struct Assembler {
     pub(crate) at: Location,
     /// The time at which the current file was created.
     pub(crate) file_created: Option<u32>,
-    open: Option<Open>,
+    open: Option<UnfinishedTransaction>,
     wanted: Wanted,
     /// The cached results of `wanted`, by encoded database and table name.
-    answers: HashMap<Box<[u8]>, bool>,
+    wanted_cache: HashMap<Box<[u8]>, bool>,
 }
 
 impl Assembler {
@@ -160,7 +163,7 @@ impl Assembler {
             file_created: None,
             open: None,
             wanted,
-            answers: HashMap::new(),
+            wanted_cache: HashMap::new(),
         }
     }
 
@@ -173,6 +176,7 @@ impl Assembler {
             && (event.kind != kind::HEARTBEAT || *event.body == *self.at.file.as_bytes())
         {
             // Offsets wrap at 4 GiB, which a file passes if its last transaction is large.
+            // A difference of over 2 GiB is taken for an earlier offset, and ignored.
             let ahead = event.end.wrapping_sub(self.at.offset as u32);
             let is_stale = ahead > u32::MAX / 2;
             self.at.offset = self.at.offset.saturating_add(if is_stale { 0 } else { ahead.into() });
@@ -192,20 +196,23 @@ impl Assembler {
             }
             kind::XID => return Ok(self.end(&event, Ending::Commit)),
             kind::XA_PREPARE => return Ok(self.end(&event, prepared(reader)?)),
-            _ if Body::counts(&event) => return self.add(event),
+            _ if Body::is_numbered(&event) => return self.add(event),
             _ => {}
         }
         Ok(if self.open.is_some() { Step::Inside } else { Step::Between(None) })
     }
 
-    fn begin(&self, event: &Event) -> Open {
+    fn begin(&self, event: &Event) -> UnfinishedTransaction {
         let start = self.at.at(self.at.offset.saturating_sub(event.size.into()));
         let body = Body { start, events: Some(Vec::new()), ..Body::default() };
-        Open { transaction: Transaction { body, ..Transaction::default() }, ..Open::default() }
+        UnfinishedTransaction {
+            transaction: Transaction { body, ..Transaction::default() },
+            ..UnfinishedTransaction::default()
+        }
     }
 
     fn end(&mut self, event: &Event, ending: Ending) -> Step {
-        let Some(Open { mut transaction, .. }) = self.open.take() else {
+        let Some(UnfinishedTransaction { mut transaction, .. }) = self.open.take() else {
             return Step::Between(None);
         };
         if transaction.time_us == 0 {
@@ -215,7 +222,7 @@ impl Assembler {
     }
 
     fn add(&mut self, event: Event) -> Parsed<Step> {
-        // Debezium's positions are after the GTID event.
+        // No transaction is open if reading began at a Debezium position, which is after the GTID event.
         let mut open = self.open.take().unwrap_or_else(|| self.begin(&event));
         let body = &mut open.transaction.body;
         body.count += 1;
@@ -246,7 +253,7 @@ impl Assembler {
                     return Err(Malformed("it belongs to a transaction whose start was not read"));
                 }
                 if is_statement {
-                    self.forget_answers();
+                    self.clear_wanted_cache();
                 }
                 if !open.is_void && self.is_wanted(&event, &mut open.tables)? {
                     body.keep(event.clone());
@@ -258,9 +265,9 @@ impl Assembler {
         Ok(ending.map_or(Step::Inside, |ending| self.end(&event, ending)))
     }
 
-    /// Asks again which tables are wanted, because a rename may have changed that.
-    pub(crate) fn forget_answers(&mut self) {
-        self.answers.clear();
+    /// Clears the cached results of `wanted`, because a rename may have changed them.
+    pub(crate) fn clear_wanted_cache(&mut self) {
+        self.wanted_cache.clear();
     }
 
     fn is_wanted(&mut self, event: &Event, tables: &mut Vec<u64>) -> Parsed<bool> {
@@ -272,11 +279,11 @@ impl Assembler {
         }
 
         let head = MapHead::read(&event.body)?;
-        let is_wanted = self.answers.get(head.names).copied().unwrap_or_else(|| {
-            if self.answers.len() > 100_000 {
-                self.answers.clear();
+        let is_wanted = self.wanted_cache.get(head.names).copied().unwrap_or_else(|| {
+            if self.wanted_cache.len() > 100_000 {
+                self.wanted_cache.clear();
             }
-            *self.answers.entry(head.names.into()).or_insert((self.wanted)(&head.name()))
+            *self.wanted_cache.entry(head.names.into()).or_insert((self.wanted)(&head.name()))
         });
         tables.retain(|id| *id != head.id);
         tables.extend(is_wanted.then_some(head.id));
@@ -284,7 +291,7 @@ impl Assembler {
     }
 }
 
-fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
+fn read_gtid(event: &Event, open: &mut UnfinishedTransaction) -> Parsed<()> {
     let mut reader = Reader(&event.body);
     let transaction = &mut open.transaction;
     match event.kind {
@@ -305,9 +312,11 @@ fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
             let number = reader.le(8)?;
             transaction.gtid =
                 (event.kind == kind::GTID).then(|| Gtid::MySql(uuid, String::new(), number));
-            // The highest bit says that the time on the original server follows.
-            let own = reader.take(17).and_then(|_| reader.le(7)).unwrap_or(0);
-            transaction.time_us = if own >> 55 == 1 { reader.le(7)? } else { own }.cast_signed();
+            // The commit time follows 17 bytes of logical clock. Its highest bit says that the time on the
+            // original server follows.
+            let local_time = reader.take(17).and_then(|_| reader.le(7)).unwrap_or(0);
+            transaction.time_us =
+                if local_time >> 55 == 1 { reader.le(7)? } else { local_time }.cast_signed();
         }
     }
     Ok(())
@@ -328,6 +337,8 @@ fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<
     let mut tag = String::new();
     let mut sequence = 0;
     while !reader.is_empty() {
+        // The fields are 1: UUID, 2: sequence number (its lowest bit is the sign), 3: tag, and 6 and 7: the
+        // commit times on this server and on the original server.
         match number(&mut reader)? {
             1 => uuid
                 .iter_mut()
@@ -349,6 +360,7 @@ fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<
 /// Parses a MariaDB GTID list event. The last entry of a domain is its latest transaction.
 fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
     let mut gtids = Gtids::default();
+    // The top four bits of the count are flags.
     for _ in 0..reader.le(4)? & 0xFFF_FFFF {
         let domain = reader.le(4)? as u32;
         let server = reader.le(4)? as u32;

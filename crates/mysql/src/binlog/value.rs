@@ -24,6 +24,7 @@ fn digits(out: &mut String, number: u64, width: usize) {
 #[inline]
 pub(crate) fn integer(bytes: &[u8], is_unsigned: bool, out: &mut String) {
     let number = little_endian(bytes);
+    // Shifting the unused high bits out and back extends the sign.
     let unused = (64 - 8 * bytes.len() as u32) % 64;
     match is_unsigned {
         true => digits(out, number, 0),
@@ -44,13 +45,15 @@ pub(super) const fn decimal_size(digits: u8) -> u8 {
     digits / 9 * 4 + [0, 1, 1, 2, 2, 3, 3, 4, 4][(digits % 9) as usize]
 }
 
+/// Appends a `DECIMAL`. Its digits are stored in big-endian groups of nine. The leftover digits form a
+/// shorter group at the start of the whole part, and one at the end of the fraction.
 pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8, out: &mut String) -> Parsed<()> {
     let whole = precision.checked_sub(scale).ok_or(INVALID)?;
     let is_negative = bytes.first().is_some_and(|first| first & 0x80 == 0);
     // The first bit is inverted, and so is every bit of a negative number.
     let mut reader = Reader(bytes);
     let mut sign_bit = 0x80;
-    let mut group = |count: u8| {
+    let mut read_group = |count: u8| {
         let size = u32::from(decimal_size(count));
         let flip = if is_negative { (1 << (8 * size)) - 1 } else { 0 };
         Ok(reader.be(size as usize)? ^ flip ^ std::mem::take(&mut sign_bit) << (8 * (size - 1)))
@@ -59,7 +62,8 @@ pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8, out: &mut String) 
     let start = out.len();
     let nines = |count: u8| std::iter::repeat_n(9, usize::from(count / 9));
     for count in [whole % 9].into_iter().chain(nines(whole)).filter(|count| *count > 0) {
-        match (group(count)?, out.len() == start) {
+        match (read_group(count)?, out.len() == start) {
+            // Leading zeros are left out.
             (0, true) => {}
             (number, is_first) => digits(out, number, if is_first { 0 } else { 9 }),
         }
@@ -68,7 +72,7 @@ pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8, out: &mut String) 
     out.extend((out.len() == start).then_some('0'));
     out.extend((scale > 0).then_some('.'));
     for count in nines(scale).chain([scale % 9]).filter(|count| *count > 0) {
-        digits(out, group(count)?, count.into());
+        digits(out, read_group(count)?, count.into());
     }
     Ok(())
 }
@@ -132,12 +136,19 @@ fn timestamp(seconds: u64, micros: u64, precision: u8, out: &mut String) -> Pars
 /// except that the zero timestamp has no suffix.
 pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Parsed<()> {
     let mut reader = Reader(bytes);
-    let low_first = || little_endian(bytes);
+    let as_little_endian = || little_endian(bytes);
+    // Each byte of a fraction holds two decimal digits.
     let micros = |fraction: u64, size: usize| fraction * 100_u64.pow(3 - size.min(3) as u32);
     let decimal_parts = |number: u64| [number / 10_000, number / 100 % 100, number % 100];
     match storage {
-        Storage::Year => digits(out, if low_first() == 0 { 0 } else { 1900 + low_first() }, 0),
-        Storage::Date => date(out, [low_first() >> 9, low_first() >> 5 & 15, low_first() & 31]),
+        Storage::Year => {
+            digits(out, if as_little_endian() == 0 { 0 } else { 1900 + as_little_endian() }, 0)
+        }
+        // The day has the low 5 bits, the month 4, and the year the rest.
+        Storage::Date => date(
+            out,
+            [as_little_endian() >> 9, as_little_endian() >> 5 & 15, as_little_endian() & 31],
+        ),
         Storage::Time { digits } => {
             // The whole value is offset, so a negative time borrows across the fraction.
             let size = bytes.len();
@@ -161,16 +172,17 @@ pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Pars
             let size = reader.0.len();
             timestamp(seconds, micros(reader.be(size)?, size), digits, out)?;
         }
-        Storage::OldTimestamp { digits: 0 } => timestamp(low_first(), 0, 0, out)?,
+        Storage::OldTimestamp { digits: 0 } => timestamp(as_little_endian(), 0, 0, out)?,
         Storage::OldTime { digits: 0 } => {
-            let signed = (low_first() << 40).cast_signed() >> 40;
+            // A signed number of three bytes, in the decimal form HHMMSS.
+            let signed = (as_little_endian() << 40).cast_signed() >> 40;
             out.extend((signed < 0).then_some('-'));
             clock(out, decimal_parts(signed.unsigned_abs()), 0, 0);
         }
         Storage::OldDateTime { digits: 0 } => {
-            date(out, decimal_parts(low_first() / 1_000_000));
+            date(out, decimal_parts(as_little_endian() / 1_000_000));
             out.push(' ');
-            clock(out, decimal_parts(low_first() % 1_000_000), 0, 0);
+            clock(out, decimal_parts(as_little_endian() % 1_000_000), 0, 0);
         }
         _ => old_fractional(storage, reader, out)?,
     }

@@ -18,12 +18,13 @@ const TABLE: &str = "SELECT TABLE_TYPE, ENGINE, TABLE_COLLATION";
 const COLUMNS: &str = "SELECT COLUMN_NAME, COLUMN_TYPE, CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, \
                        IS_NULLABLE, COLUMN_DEFAULT, EXTRA, COLUMN_KEY, GENERATION_EXPRESSION";
 const COLUMN_ORDER: &str = "ORDER BY ORDINAL_POSITION";
+/// Selects the parts of indexes: one row for each column of an index.
 const PARTS: &str = "SELECT INDEX_NAME, COLUMN_NAME, SUB_PART, INDEX_TYPE, COLLATION";
 const UNIQUE_PARTS: &str = "AND NON_UNIQUE = 0 ORDER BY SEQ_IN_INDEX";
 const FOREIGN_PARTS: &str = "AND REFERENCED_TABLE_NAME IS NOT NULL";
 
 /// The number of tables whose definitions one query reads.
-const GROUP: usize = 100;
+const TABLES_PER_QUERY: usize = 100;
 
 /// The result of looking up a table's definition in `information_schema`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,21 +85,25 @@ pub(crate) async fn listed_definition(
     name: &TableName,
 ) -> Result<DictionaryLookup> {
     show_generated_keys(session).await?;
-    let of = |view: &str| {
+    let view_of_table = |view: &str| {
         let database = Engine::MySql.literal(&name.database);
         let table = Engine::MySql.literal(&name.table);
         format!(
             "information_schema.{view} WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table}"
         )
     };
-    let table = session.row(&format!("{TABLE} FROM {}", of("TABLES"))).await?;
-    let columns =
-        session.query(&format!("{COLUMNS} FROM {} {COLUMN_ORDER}", of("COLUMNS"))).await?;
-    let parts = session.query(&format!("{PARTS} FROM {} {UNIQUE_PARTS}", of("STATISTICS"))).await?;
+    let table = session.row(&format!("{TABLE} FROM {}", view_of_table("TABLES"))).await?;
+    let columns = session
+        .query(&format!("{COLUMNS} FROM {} {COLUMN_ORDER}", view_of_table("COLUMNS")))
+        .await?;
+    let parts = session
+        .query(&format!("{PARTS} FROM {} {UNIQUE_PARTS}", view_of_table("STATISTICS")))
+        .await?;
     Ok(match table.text(0) {
         _ if columns.is_empty() => DictionaryLookup::Missing,
         "BASE TABLE" | "SYSTEM VERSIONED" => {
-            let definition = described(&table, &columns, &parts, session.flavor == Flavor::MariaDb);
+            let definition =
+                build_definition(&table, &columns, &parts, session.flavor == Flavor::MariaDb);
             with_keys(definition, foreign_keys(session, name).await?)
         }
         "SEQUENCE" => DictionaryLookup::Sequence,
@@ -107,19 +112,21 @@ pub(crate) async fn listed_definition(
 }
 
 /// Reads the definitions of many tables, with a few queries for each hundred. The result equals that
-/// of [`definition`] if `opens` is true, and otherwise that of [`listed_definition`].
+/// of [`definition`] if `probes_tables` is true, and otherwise that of [`listed_definition`].
 ///
 /// The caller must look up each table that the result omits. That includes all tables of a group
 /// in which one is locked, missing or unreadable.
 pub(crate) async fn definitions(
     session: &mut Connection,
     names: &[&TableName],
-    opens: bool,
+    probes_tables: bool,
 ) -> Result<HashMap<TableName, DictionaryLookup>> {
     let mut found = HashMap::new();
     let databases = names.chunk_by(|a, b| a.database == b.database);
-    for group in databases.flat_map(|all| all.chunks(GROUP)).filter(|group| group.len() > 2) {
-        if opens && !probe_all(session, group).await? {
+    for group in
+        databases.flat_map(|all| all.chunks(TABLES_PER_QUERY)).filter(|group| group.len() > 2)
+    {
+        if probes_tables && !probe_all(session, group).await? {
             continue;
         }
 
@@ -138,7 +145,8 @@ pub(crate) async fn definitions(
             let table = table.filter(|it| matches!(it.text(0), "BASE TABLE" | "SYSTEM VERSIONED"));
             let Some((table, columns)) = table.zip(columns.get(&name.table)) else { continue };
             let parts = parts.get(&name.table).map_or(&[][..], Vec::as_slice);
-            let definition = described(table, columns, parts, session.flavor == Flavor::MariaDb);
+            let definition =
+                build_definition(table, columns, parts, session.flavor == Flavor::MariaDb);
             let keys = match children.contains_key(&name.table) {
                 true => foreign_keys(session, name).await?,
                 false => Some(Vec::new()),
@@ -172,6 +180,7 @@ async fn rows_by_table(
     Ok(Some(by_table))
 }
 
+/// Makes MySQL list generated invisible primary keys.
 async fn show_generated_keys(session: &mut Connection) -> Result<()> {
     if session.flavor != Flavor::MariaDb {
         session.optional("SET show_gipk_in_create_table_and_information_schema = ON").await?;
@@ -187,7 +196,9 @@ fn with_keys(definition: Definition, keys: Option<Vec<ForeignKey>>) -> Dictionar
     })
 }
 
-fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Definition {
+/// Builds a definition from the results of `TABLE`, `COLUMNS` and `PARTS`. The field indexes below follow
+/// the select lists of those constants.
+fn build_definition(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Definition {
     let column = |row: &Row| {
         let mut column = Column {
             sql_type: row.text(1).to_owned(),
@@ -221,11 +232,13 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
         indexes.entry(part.text(0)).or_default().push(part);
     }
 
+    // MariaDB backs each long unique index with a hidden hash column, which row events include.
     let hashed = indexes
         .values()
         .filter(|parts| is_mariadb && parts[0].text(3) == "HASH" && table.text(1) != "MEMORY");
     let hash = |nth| hidden(&format!("{ROW_HASH}{nth}"), Kind::Int { bytes: 8, is_unsigned: true });
     definition.columns.extend((1..=hashed.count()).map(hash));
+
     // Without a primary key, the server marks the columns of the unique key that it uses in its place.
     let is_key =
         |row: &&Row| row.text(7) == "PRI" && Some(row.text(0)) != definition.row_end.as_deref();
@@ -238,6 +251,7 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
         .filter(|(_, parts)| is_marked(parts))
         .min_by_key(|(name, _)| (**name != "PRIMARY", **name));
     let key = key.map(|(_, parts)| &parts[..]).unwrap_or_default();
+    // The flag is set if a part indexes only a prefix (`SUB_PART`), or the parts sort in different directions.
     definition.has_prefix_key =
         key.iter().any(|part| !part.text(2).is_empty() || part.text(4) != key[0].text(4));
     definition.key = key.iter().map(|part| part.text(1).to_owned()).collect();
@@ -286,7 +300,8 @@ pub(crate) async fn load_charsets(
     charsets: &mut Charsets,
     names: Vec<String>,
 ) -> Result<()> {
-    // MariaDB 10.10 lists the ids of its newer collations only in the second view.
+    // MariaDB 10.10 lists the ids of its newer collations only in the second view. `take` skips both
+    // views once the collations are loaded.
     for view in ["COLLATIONS", "COLLATION_CHARACTER_SET_APPLICABILITY"]
         .iter()
         .take(2 * usize::from(charsets.names.is_empty()))
@@ -315,7 +330,7 @@ async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
         "SELECT MAXLEN FROM information_schema.CHARACTER_SETS WHERE CHARACTER_SET_NAME = {}",
         Engine::MySql.literal(name)
     );
-    let size: usize = session.row(&sql).await?.number(0);
+    let max_bytes: usize = session.row(&sql).await?.number(0);
     let bytes =
         (0..256).map(|byte| format!("SELECT {byte} n")).collect::<Vec<_>>().join(" UNION ALL ");
     let pairs = |base: u32| {
@@ -325,7 +340,7 @@ async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
     };
     let mut table = HashMap::new();
     // Characters of three bytes exist only in EUC-JP, after the byte 8F.
-    for codes in [bytes.clone(), pairs(0), pairs(0x8F_0000)].iter().take(size) {
+    for codes in [bytes.clone(), pairs(0), pairs(0x8F_0000)].iter().take(max_bytes) {
         let sql = format!(
             "SELECT n, CONVERT(CHAR(n USING {}) USING utf8mb4) FROM ({codes}) codes",
             Engine::MySql.quoted(name)
@@ -336,8 +351,8 @@ async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
             // A question mark may stand for the first byte of a longer character.
             let is_lead = |letter| {
                 letter == '?'
-                    && (code > 0x7F && code < 0x100 || code >> 8 == 0x8F && size == 3)
-                    && size > 1
+                    && (code > 0x7F && code < 0x100 || code >> 8 == 0x8F && max_bytes == 3)
+                    && max_bytes > 1
             };
             if let (Some(letter), None) =
                 (letters.next().filter(|letter| !is_lead(*letter)), letters.next())

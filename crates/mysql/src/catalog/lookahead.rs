@@ -46,7 +46,7 @@ pub(crate) struct Outlook {
 
 /// The effect on a table of a DDL statement that is in the binary log, but that the connector has
 /// not processed yet.
-struct Pending {
+struct PendingEffect {
     /// The end of the statement's transaction.
     end: Location,
     /// The sequence number of this effect among the scanned effects on all tables.
@@ -61,7 +61,9 @@ pub(crate) struct Lookahead {
     pub(crate) charsets: Charsets,
     /// The location up to which statements have been scanned. `None` before the first scan.
     scanned: Option<Location>,
-    effects: HashMap<TableName, Vec<Pending>>,
+    /// The scanned effects by table, in log order. A name with an empty table stands for its database.
+    effects: HashMap<TableName, Vec<PendingEffect>>,
+    /// The number of the last scanned effect.
     count: usize,
 }
 
@@ -257,17 +259,21 @@ impl Lookahead {
                 let statement = self.statement(endpoint, event, &transaction.end).await?;
                 let (_, effects) = statement.unwrap_or_default();
                 for (name, effect) in effects.into_iter().filter(|(_, of)| concerns_columns(of)) {
-                    // Another table takes the new name.
-                    let taken = if let Effect::RenameTo(to) = &effect {
+                    // For a table that had the new name before, the rename counts as a drop.
+                    let displaced = if let Effect::RenameTo(to) = &effect {
                         Some((to.clone(), Effect::Drop))
                     } else {
                         None
                     };
-                    for (name, effect) in taken.into_iter().chain([(name, effect)]) {
+                    for (name, effect) in displaced.into_iter().chain([(name, effect)]) {
                         self.count += 1;
                         let end = transaction.end.clone();
                         let number = self.count;
-                        self.effects.entry(name).or_default().push(Pending { end, number, effect });
+                        self.effects.entry(name).or_default().push(PendingEffect {
+                            end,
+                            number,
+                            effect,
+                        });
                     }
                 }
             }
@@ -279,18 +285,21 @@ impl Lookahead {
         Ok(())
     }
 
+    /// Follows a table through the scanned statements after `from`. Returns `None` if it is dropped or
+    /// replaced.
     fn successor(&self, name: &TableName, from: &Location) -> Option<Successor> {
         let mut table = Successor { name: name.clone(), alterations: Vec::new() };
-        let mut last = 0;
+        let mut last_number = 0;
         loop {
-            let is_past = |pending: &Pending| pending.end <= *from || pending.number <= last;
+            let is_past =
+                |pending: &PendingEffect| pending.end <= *from || pending.number <= last_number;
             let next = [&table.name, &TableName::new(&table.name.database, "")]
                 .into_iter()
                 .filter_map(|name| self.effects.get(name))
                 .filter_map(|effects| effects.get(effects.partition_point(is_past)))
                 .min_by_key(|pending| pending.number);
             let Some(next) = next else { return Some(table) };
-            last = next.number;
+            last_number = next.number;
             match &next.effect {
                 Effect::Alter(alteration) => table.alterations.push(alteration.clone()),
                 Effect::RenameTo(to) => table.name = to.clone(),

@@ -6,9 +6,9 @@ use highwater_database::mysql::{Connection, Flavor, Row};
 use crate::error::{Result, code};
 
 /// The index of `Replica_IO_Running` in MySQL's replica status. `Replica_SQL_Running` follows it.
-const RECEIVER: usize = 10;
+const RECEIVER_COLUMN: usize = 10;
 /// The distance from that column to `Last_Errno`.
-const TO_ERROR: usize = 8;
+const ERROR_COLUMN_OFFSET: usize = 8;
 
 /// The reason why a replica does not replay.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -27,13 +27,14 @@ pub(crate) enum Stall {
 }
 
 impl Stall {
-    /// Judges one channel. `receiver` is the index of the column that has the receiver's state.
+    /// Classifies one channel. `receiver` is the index of the column that has the receiver's state.
     fn of(channel: &Row, receiver: usize, is_read_only: bool) -> Option<Self> {
         match (
             channel.text(receiver),
             channel.text(receiver + 1),
-            channel.number(receiver + TO_ERROR),
+            channel.number(receiver + ERROR_COLUMN_OFFSET),
         ) {
+            // The fields say whether the receiver runs, whether the applier runs, and the last error number.
             ("Yes", "Yes", _) => None,
             (_, "Yes", _) if !is_read_only => Some(Self::DisconnectedOrActive),
             (_, "Yes", _) => Some(Self::Disconnected),
@@ -43,7 +44,7 @@ impl Stall {
         }
     }
 
-    /// Judges a writable MariaDB server that does not replay, by the GTIDs that it last `logged` and
+    /// Classifies a writable MariaDB server that does not replay, by the GTIDs that it last `logged` and
     /// `replayed`. Its counters do not show `RESET REPLICA ALL`.
     fn of_positions(logged: &str, replayed: &str) -> Option<Self> {
         if logged == replayed {
@@ -90,8 +91,9 @@ impl Stall {
 /// Returns the worst stall among the server's replication channels.
 pub(crate) async fn stall(session: &mut Connection) -> Result<Option<Stall>> {
     let (sql, receiver) = match session.flavor {
-        Flavor::MySql => ("SHOW REPLICA STATUS", RECEIVER),
-        Flavor::MariaDb => ("SHOW ALL SLAVES STATUS", RECEIVER + 2),
+        Flavor::MySql => ("SHOW REPLICA STATUS", RECEIVER_COLUMN),
+        // This statement has two more columns at the start.
+        Flavor::MariaDb => ("SHOW ALL SLAVES STATUS", RECEIVER_COLUMN + 2),
     };
     let channels = match (session.optional(sql).await?, session.flavor) {
         (Some(channels), _) => channels,
@@ -106,7 +108,7 @@ pub(crate) async fn stall(session: &mut Connection) -> Result<Option<Stall>> {
     Ok(channels.iter().filter_map(|channel| Stall::of(channel, receiver, is_read_only)).max())
 }
 
-/// Judges a MariaDB server by its counters, for a user without the privilege `SLAVE MONITOR`.
+/// Classifies a MariaDB server by its counters, for a user without the privilege `SLAVE MONITOR`.
 async fn stall_without_status(session: &mut Connection) -> Result<Option<Stall>> {
     let sql =
         "SHOW GLOBAL STATUS WHERE Variable_name IN ('Slave_running', 'Slave_heartbeat_period')";

@@ -6,7 +6,7 @@ use highwater_database::Engine;
 use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
 
 use crate::error::{Result, connection};
-use crate::offset::resume::{ModeHistory, Run, ServerLog};
+use crate::offset::resume::{ModeHistory, ServerLog, ServerRun};
 use crate::offset::{Gtids, Location};
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'binlog%' OR Variable_name IN ('aurora_version', \
@@ -59,6 +59,7 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
         Flavor::MySql => "SELECT @@gtid_mode, @@GLOBAL.gtid_executed, @@GLOBAL.gtid_executed",
         Flavor::MariaDb => "SELECT 'ON', @@gtid_binlog_pos, @@gtid_binlog_state",
     };
+    // The fields say whether GTIDs are on, the current position, and the server's whole history.
     let state = session.row(sql).await?;
     let files = session.query("SHOW BINARY LOGS").await?;
     let mut files: Vec<_> =
@@ -67,12 +68,14 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
     let end = log_end(session).await?;
     files.retain(|file| file.at(0) < end.at(0));
     files.push(end);
-    // These follow the list of files, so that they cover every purge that it shows.
+
+    // These are read after the list of files, so that they cover every purge that it shows.
     let (purged, mode) = match session.flavor {
         Flavor::MySql => (purged_gtids(session).await?, Some(mode_history(session).await?)),
         Flavor::MariaDb => (Gtids::default(), None),
     };
     let mut before_oldest = None;
+    // Offset 4 is that of a file's first event.
     if let (Flavor::MariaDb, Some(oldest)) = (session.flavor, files.first()) {
         let file = Engine::MySql.literal(&oldest.file);
         let rows = session.optional(&format!("SELECT BINLOG_GTID_POS({file}, 4)")).await?;
@@ -90,14 +93,15 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
     })
 }
 
-/// Returns `None` if the server does not report its uptime and its statements.
-pub(crate) async fn current_run(session: &mut Connection) -> Result<Option<Run>> {
+/// Returns the server's start time and the number of `RESET` statements since then, or `None` if the
+/// server does not report them.
+pub(crate) async fn current_run(session: &mut Connection) -> Result<Option<ServerRun>> {
     // The clock is read first, so that the start is never estimated too late.
     let now = session.optional("SELECT UNIX_TIMESTAMP()").await?.and_then(|mut rows| rows.pop());
     let sql = "SHOW GLOBAL STATUS WHERE Variable_name IN ('Uptime', 'Com_reset')";
     let status = session.optional(sql).await?.unwrap_or_default();
     let named = |name: &str| status.iter().find(|row| row.text(0).eq_ignore_ascii_case(name));
-    Ok(now.zip(named("Uptime").zip(named("Com_reset"))).map(|(now, (uptime, resets))| Run {
+    Ok(now.zip(named("Uptime").zip(named("Com_reset"))).map(|(now, (uptime, resets))| ServerRun {
         started: now.number::<i64>(0) - uptime.number::<i64>(1),
         resets: resets.number(1),
     }))
@@ -161,6 +165,7 @@ pub(crate) async fn is_visible(
     // commits they are the last ones in the log.
     let ongoing =
         session.row("SHOW GLOBAL STATUS LIKE 'Ongoing\\_anonymous\\_transaction\\_count'").await?;
+    // `binlog_order_commits` is 0 or 1, so without ordered commits none may be ongoing.
     Ok(seen.is_within(&gtids(state.text(0))?)
         && ongoing.number::<u64>(1) <= later * state.number::<u64>(1))
 }

@@ -35,7 +35,7 @@ impl Keepable for CatalogConnection {
     }
 }
 
-struct Session {
+struct CatalogSession {
     lease: SessionLease<CatalogConnection>,
     last_use: Instant,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Catalog {
     pub(crate) endpoint: Endpoint,
     /// Whether the server logs row events for cascading foreign key actions.
     pub(crate) logs_cascades: bool,
-    session: Option<Session>,
+    session: Option<CatalogSession>,
     keeper: SessionKeeper,
     lookahead: Lookahead,
 }
@@ -67,7 +67,7 @@ impl Catalog {
 
     /// Returns the connection, and opens it if necessary.
     pub(crate) async fn session(&mut self) -> Result<&mut Connection> {
-        open(&mut self.session, &self.keeper, &self.endpoint).await
+        reuse_or_connect(&mut self.session, &self.keeper, &self.endpoint).await
     }
 
     /// Keeps the connection for the next barrier, which an idle pipeline passes twice a minute.
@@ -107,7 +107,7 @@ impl Catalog {
         name: &TableName,
         start: &Start,
     ) -> Result<Option<Outlook>> {
-        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
+        let session = reuse_or_connect(&mut self.session, &self.keeper, &self.endpoint).await?;
         self.lookahead.outlook(&self.endpoint, session, name, start).await
     }
 
@@ -125,7 +125,7 @@ impl Catalog {
         names: &[&TableName],
         start: &Start,
     ) -> Result<HashMap<TableName, Outlook>> {
-        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
+        let session = reuse_or_connect(&mut self.session, &self.keeper, &self.endpoint).await?;
         self.lookahead.outlooks(&self.endpoint, session, names, start).await
     }
 
@@ -136,7 +136,7 @@ impl Catalog {
         database: &str,
         from: &Location,
     ) -> Result<String> {
-        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
+        let session = reuse_or_connect(&mut self.session, &self.keeper, &self.endpoint).await?;
         self.lookahead.database_charset(&self.endpoint, session, database, from).await
     }
 
@@ -182,13 +182,13 @@ impl Catalog {
         if names.iter().all(|name| self.charsets().get(name).is_some()) {
             return Ok(());
         }
-        let session = open(&mut self.session, &self.keeper, &self.endpoint).await?;
+        let session = reuse_or_connect(&mut self.session, &self.keeper, &self.endpoint).await?;
         load_charsets(session, &mut self.lookahead.charsets, names).await
     }
 }
 
-async fn open<'s>(
-    slot: &'s mut Option<Session>,
+async fn reuse_or_connect<'s>(
+    slot: &'s mut Option<CatalogSession>,
     keeper: &SessionKeeper,
     endpoint: &Endpoint,
 ) -> Result<&'s mut Connection> {
@@ -200,5 +200,5 @@ async fn open<'s>(
             Box::pin(keeper.lease(&address, connect)).await?
         }
     };
-    Ok(&mut slot.insert(Session { lease, last_use: Instant::now() }).lease.session.0)
+    Ok(&mut slot.insert(CatalogSession { lease, last_use: Instant::now() }).lease.session.0)
 }

@@ -13,7 +13,7 @@ use crate::tracking::{Job, Reach};
 
 /// Returns true if `change`, a change to a parent row, may trigger the `ON DELETE` or `ON UPDATE`
 /// action of the foreign key `key`.
-fn acts(key: &Cascade, layout: &Layout, change: Images<'_>) -> bool {
+fn may_trigger(key: &Cascade, layout: &Layout, change: Images<'_>) -> bool {
     match change {
         [Some(_), None] => key.on_delete != KeyAction::None,
         [Some(old), Some(new)] => {
@@ -40,7 +40,7 @@ fn moves_unread_rows(cx: &Context, child: &TableName, key: &Cascade) -> bool {
 
 /// Queues a new snapshot of the table `name`, unless an equivalent one is queued and has not
 /// started. A running snapshot is completed first.
-fn read_again(cx: &mut Context, name: &TableName) {
+fn queue_snapshot(cx: &mut Context, name: &TableName) {
     let reason = "a foreign key changed its rows during a snapshot";
     cx.jobs.fail_baseline(name, reason);
     let condition = cx.settings.snapshot_condition(name);
@@ -61,7 +61,9 @@ impl Delivery<'_> {
         change: Images<'_>,
     ) {
         for (first, key) in cascades.iter().enumerate() {
-            if Some(&key.parent_id) != layout.definition.id.as_ref() || !acts(key, layout, change) {
+            if Some(&key.parent_id) != layout.definition.id.as_ref()
+                || !may_trigger(key, layout, change)
+            {
                 continue;
             }
             for index in reached_keys(&Vec::from_iter(cascades), first) {
@@ -87,8 +89,10 @@ impl Delivery<'_> {
         change: Images<'_>,
         is_delivered: bool,
     ) {
-        let is_own = |key: &&Cascade| Some(&key.parent_id) == layout.definition.id.as_ref();
-        let direct = cascades.iter().filter(is_own).filter(|key| acts(key, layout, change));
+        let has_this_parent =
+            |key: &&Cascade| Some(&key.parent_id) == layout.definition.id.as_ref();
+        let direct =
+            cascades.iter().filter(has_this_parent).filter(|key| may_trigger(key, layout, change));
         // Each key comes with whether consumers have all parent rows that the change reached.
         let mut pending: Vec<_> = direct.map(|key| (key, is_delivered)).collect();
         let mut followed = Vec::new();
@@ -116,8 +120,9 @@ impl Delivery<'_> {
                 watch.note_cascade(name, &child, has_rows);
             }
             if has_rows && (!has_parents || is_update && moves_unread_rows(self.cx, &child, key)) {
-                read_again(self.cx, &child);
+                queue_snapshot(self.cx, &child);
             }
+            // Follow the action to the child's own children, at most once for each table and flag.
             if !followed.contains(&(&key.table_id, is_complete)) {
                 followed.push((&key.table_id, is_complete));
                 let next = cascades.iter().filter(|next| next.parent_id == key.table_id);

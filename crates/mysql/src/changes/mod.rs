@@ -18,7 +18,7 @@ use crate::catalog::skips_numbers;
 use crate::client::Dump;
 use crate::error::Result;
 use crate::offset::Gtid;
-use crate::output::Open;
+use crate::output::OpenTransaction;
 use crate::source::Context;
 use crate::tracking::Tracker;
 pub(crate) use progress::Progress;
@@ -32,7 +32,7 @@ const GAPS_EXPLAINED: Duration = Duration::from_mins(1);
 /// Reads committed transactions from one server's binary log and delivers their changes.
 pub(crate) struct LogReader {
     dump: Dump,
-    prepared: xa::Prepared,
+    prepared: xa::PreparedTransactions,
     pub(crate) progress: Progress,
     /// The row changes collected for a table while one of its snapshot chunks is being read.
     pub(crate) window: Option<Window>,
@@ -46,7 +46,7 @@ impl LogReader {
     pub(crate) fn new(dump: Dump, progress: Progress) -> Self {
         Self {
             dump,
-            prepared: xa::Prepared::default(),
+            prepared: xa::PreparedTransactions::default(),
             progress,
             window: None,
             is_busy: false,
@@ -113,10 +113,11 @@ impl LogReader {
         }
 
         let body = self.prepared.committed_body(&mut tracker.catalog, &mut transaction).await?;
+        // A body without buffered events is read again. One with an empty buffer has nothing to deliver.
         let body = body.filter(|body| body.events.as_ref().is_none_or(|events| !events.is_empty()));
         let mut open = None;
         if let Some(body) = body {
-            let open = open.insert(Open::new(cx, &transaction, &body));
+            let open = open.insert(OpenTransaction::new(cx, &transaction, &body));
             let window = self.window.as_mut();
             Delivery { cx, tracker, window, open, maps: Vec::new() }.deliver(body).await?;
         }

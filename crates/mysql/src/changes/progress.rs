@@ -48,7 +48,7 @@ impl Progress {
         }
         match (&transaction.gtid, &mut offset.gtids) {
             (Some(gtid), Some(gtids)) => gtids.add(gtid),
-            // A start by GTID would not find this point again.
+            // The transaction or the offset has no GTID, so a start by GTID would not find this point again.
             (_, gtids) => (*gtids, offset.has_all_gtids) = (None, false),
         }
         transaction.gtid.iter().for_each(|gtid| self.seen.add(gtid));

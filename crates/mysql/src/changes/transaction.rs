@@ -18,7 +18,7 @@ use crate::error::{Result, code, connection, unreadable};
 use crate::name::TableName;
 use crate::offset::Start;
 use crate::offset::resume::skip_to;
-use crate::output::Open;
+use crate::output::OpenTransaction;
 use crate::schema::Layout;
 use crate::source::Context;
 use crate::tracking::{
@@ -33,7 +33,7 @@ pub(super) struct Delivery<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) tracker: &'a mut Tracker,
     pub(super) window: Option<&'a mut Window>,
-    pub(super) open: &'a mut Open,
+    pub(super) open: &'a mut OpenTransaction,
     /// The captured tables in this transaction, each paired with the table id that its row events
     /// use.
     pub(super) maps: Vec<(u64, Arc<Mapped>)>,
@@ -43,35 +43,35 @@ impl Delivery<'_> {
     pub(super) async fn deliver(mut self, mut body: Body) -> Result<()> {
         if let Some(events) = body.events.take() {
             for (number, event) in events {
-                self.event(&event, body.is_undone(number)).await?;
+                self.deliver_event(&event, body.is_undone(number)).await?;
             }
             return Ok(());
         }
 
         // The transaction was too large to keep, so it is read again.
         let start = Start::File(body.start.clone(), None);
-        let mut again = Box::pin(self.tracker.catalog.endpoint.scan(&start)).await?;
+        let mut reread = Box::pin(self.tracker.catalog.endpoint.scan(&start)).await?;
         let mut number = 0;
         while number < body.count {
-            let event = again.next_event().await?;
+            let event = reread.next_event().await?;
             let event =
                 event.ok_or_else(|| connection("the binary log ended inside a transaction"))?;
-            if Body::counts(&event) {
-                self.event(&event, body.is_undone(number)).await?;
+            if Body::is_numbered(&event) {
+                self.deliver_event(&event, body.is_undone(number)).await?;
                 number += 1;
             }
         }
         Ok(())
     }
 
-    async fn event(&mut self, event: &Event, is_undone: bool) -> Result<()> {
+    async fn deliver_event(&mut self, event: &Event, is_undone: bool) -> Result<()> {
         match (event.kind, Action::of(event.kind)) {
             // A rollback does not undo a statement on a table without transactions.
             (kind::QUERY | kind::COMPRESSED_QUERY | kind::LOAD_QUERY, _) => {
                 Box::pin(self.tracker.statement(self.cx, self.open, event)).await?;
             }
             _ if is_undone => {}
-            (_, Some(action)) => self.rows(event, action)?,
+            (_, Some(action)) => self.deliver_rows(event, action)?,
             (kind::TABLE_MAP, _) => {
                 let head =
                     MapHead::read(&event.body).map_err(|why| unreadable(&self.open.start, why))?;
@@ -80,6 +80,7 @@ impl Delivery<'_> {
                 self.maps.extend(mapped.map(|mapped| (head.id, mapped)));
             }
             (kind::ROWS_QUERY | kind::ANNOTATE_ROWS, _) => {
+                // In MySQL's event, a length byte precedes the text.
                 let text = event.body.get(usize::from(event.kind == kind::ROWS_QUERY)..);
                 self.open.query = text.filter(|_| self.cx.settings.has_queries).map(lossy);
             }
@@ -92,9 +93,9 @@ impl Delivery<'_> {
         Ok(())
     }
 
-    fn rows(&mut self, event: &Event, action: Action) -> Result<()> {
-        let place = self.open.start.clone();
-        let malformed = |why| unreadable(&place, why);
+    fn deliver_rows(&mut self, event: &Event, action: Action) -> Result<()> {
+        let location = self.open.start.clone();
+        let malformed = |why| unreadable(&location, why);
         let id = table_id(event).map_err(malformed)?;
         let Some((_, mapped)) = self.maps.iter().find(|(number, _)| *number == id) else {
             return Ok(());
@@ -105,7 +106,7 @@ impl Delivery<'_> {
             MappedRows::Decoded(layout) => layout,
             MappedRows::Ignored => return Ok(()),
             MappedRows::Unnamed(obstacle) => {
-                return self.tracker.unnamed_rows(
+                return self.tracker.handle_undecodable_rows(
                     self.cx,
                     self.open,
                     event,
@@ -125,15 +126,16 @@ impl Delivery<'_> {
             rows.next(&layout.storage, &mut reader, &mut images).map_err(malformed)?;
             let is_row = |image: &&[Field<'_>]| !image.is_empty() && !layout.is_history(image);
             let mut change = images.each_ref().map(|image| Some(&image[..]).filter(is_row));
+            // `logged` keeps both images. `change` loses those that a first snapshot has yet to read.
             let logged = change;
             if let Some(reach) = &reach {
-                self.during_snapshot(&mapped.name, layout, change);
+                self.note_snapshot_change(&mapped.name, layout, change);
                 change = change.map(|image| image.filter(|image| is_reached(reach, layout, image)));
-                self.during_direct_copy(&mapped.name, layout, change);
+                self.note_direct_copy_change(&mapped.name, layout, change);
             }
 
-            let first = self.cx.output.records.len();
-            self.row(&mapped, layout, change, event, row)?;
+            let first_record = self.cx.output.records.len();
+            self.deliver_row(&mapped, layout, change, event, row)?;
             let is_delivered =
                 logged.map(|image| image.is_some()) == change.map(|image| image.is_some());
             if !is_delivered {
@@ -141,9 +143,10 @@ impl Delivery<'_> {
             }
 
             if !mapped.cascades.is_empty() {
+                // The header tells consumers not to repeat the foreign key actions for this change.
                 if !rows.checks_foreign_keys || !is_delivered {
                     let header = (NO_CASCADE_HEADER, "1".into());
-                    let records = self.cx.output.records[first..].iter_mut();
+                    let records = self.cx.output.records[first_record..].iter_mut();
                     records
                         .filter(|record| record.hw.is_some())
                         .for_each(|record| record.headers.push(header.clone()));
@@ -183,7 +186,9 @@ impl Delivery<'_> {
         self.cx.jobs.apply(command);
     }
 
-    fn during_snapshot(&mut self, name: &TableName, layout: &Layout, change: Images<'_>) {
+    /// Adds a change to the window of the chunk that is being read. Arranges for another snapshot if the
+    /// change hides a row from the running one.
+    fn note_snapshot_change(&mut self, name: &TableName, layout: &Layout, change: Images<'_>) {
         if let Some(window) = self.window.as_mut().filter(|window| window.table == *name) {
             window.add(layout, change);
         }
@@ -208,7 +213,7 @@ impl Delivery<'_> {
     }
 
     /// Notes a delivered change, which the sinks of a direct copy apply after all of its rows.
-    fn during_direct_copy(&mut self, name: &TableName, layout: &Layout, change: Images<'_>) {
+    fn note_direct_copy_change(&mut self, name: &TableName, layout: &Layout, change: Images<'_>) {
         if matches!(change, [None, None]) {
             return;
         }
@@ -225,7 +230,7 @@ impl Delivery<'_> {
     }
 
     #[inline]
-    fn row(
+    fn deliver_row(
         &mut self,
         mapped: &Mapped,
         layout: &Layout,
@@ -285,7 +290,7 @@ fn is_reached(reach: &Reach, layout: &Layout, row: &[Field<'_>]) -> bool {
     }
 }
 
-fn unknown_event(open: &Open, kind: u8) -> ConnectorError {
+fn unknown_event(open: &OpenTransaction, kind: u8) -> ConnectorError {
     let what = match kind {
         kind::INCIDENT => "an incident: the server failed to log some changes".to_owned(),
         _ => format!("an event of the unknown type {kind}, which may hold rows"),

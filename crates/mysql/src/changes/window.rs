@@ -56,6 +56,7 @@ pub(crate) struct Window {
     pub(crate) is_void: bool,
     /// Whether a foreign key action may have changed rows of the table without row events.
     pub(crate) has_cascades: bool,
+    /// The table's column names when the window opened. A change with other columns voids the window.
     names: Vec<String>,
     changes: Vec<[Option<OwnedRow>; 2]>,
     bytes: usize,
@@ -118,19 +119,20 @@ impl Window {
         let mut places: HashMap<Vec<String>, usize> = rows.iter().map(key).zip(0..).collect();
         let mut rows: Vec<Option<OwnedRow>> = rows.into_iter().map(Some).collect();
         for [before, after] in self.changes {
+            // Remove the row under the old key, then put the new image in the place of the new key.
             let old = before.as_ref().and_then(|row| rows[*places.get(&key(row))?].take());
             let Some(mut new) = after else { continue };
             let new_key = key(&new);
-            let mut seen = None;
+            let mut replaced = None;
             if let Some(place) = places.get(&new_key) {
-                seen = rows[*place].take();
+                replaced = rows[*place].take();
             } else if in_range.is_some_and(|test| test(&new_key)) {
                 places.insert(new_key.clone(), rows.len());
                 rows.push(None);
             }
 
             // A minimal image lacks columns, which the query's row may have.
-            for (field, earlier) in new.iter_mut().zip(old.or(seen).into_iter().flatten()) {
+            for (field, earlier) in new.iter_mut().zip(old.or(replaced).into_iter().flatten()) {
                 if *field == Field::Absent {
                     *field = earlier;
                 }

@@ -21,12 +21,12 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// The prepared transactions by XID.
 #[derive(Default)]
-pub(super) struct Prepared {
+pub(super) struct PreparedTransactions {
     bodies: HashMap<String, Body>,
     bytes: usize,
 }
 
-impl Prepared {
+impl PreparedTransactions {
     fn insert(&mut self, xid: String, mut body: Body) {
         self.remove(&xid);
         if self.bytes + body.bytes > MAX_BYTES {
@@ -58,7 +58,10 @@ impl Prepared {
                 if !self.bodies.contains_key(&xid) {
                     self.search(catalog, &xid, &transaction.end).await?;
                 }
-                return self.remove(&xid).map(Some).ok_or_else(|| unknown(&xid, &transaction.end));
+                return self
+                    .remove(&xid)
+                    .map(Some)
+                    .ok_or_else(|| purged_transaction_error(&xid, &transaction.end));
             }
         }
         Ok(None)
@@ -106,7 +109,7 @@ impl Prepared {
     }
 }
 
-fn unknown(xid: &str, end: &Location) -> ConnectorError {
+fn purged_transaction_error(xid: &str, end: &Location) -> ConnectorError {
     ConnectorError::stop(
         code::XA,
         ErrorKind::Data,

@@ -26,7 +26,7 @@ const MAX_EVENT: usize = (1 << 31) + (1 << 20);
 
 /// The SQL that sets up a replication connection. It announces support for checksums and
 /// MariaDB-specific events, and requests two heartbeats a second.
-const REPLICA: &str = "SET @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32', \
+const REPLICA_SETUP: &str = "SET @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32', \
     @master_heartbeat_period = 500000000, @source_heartbeat_period = 500000000, @mariadb_slave_capability = 4";
 
 /// An open stream of binary log events from the server.
@@ -48,8 +48,9 @@ impl Dump {
         wanted: Wanted,
     ) -> Result<Self> {
         let mut connection = endpoint.connect().await?;
-        connection.query(REPLICA).await?;
+        connection.query(REPLICA_SETUP).await?;
         let has_annotations = endpoint.settings.has_queries && endpoint.flavor == Flavor::MariaDb;
+        // Server id 0 marks a scan, which stops at the end of the log.
         let flags = if server_id == 0 { NON_BLOCKING } else { 0 }
             | if has_annotations { WITH_ANNOTATIONS } else { 0 };
         let id = server_id.to_le_bytes();
@@ -77,10 +78,12 @@ impl Dump {
                 let flags = (flags | THROUGH_GTID).to_le_bytes();
                 let first = Location::FIRST.to_le_bytes();
                 let size = (set.len() as u32).to_le_bytes();
+                // The four zero bytes are the length of an empty file name.
                 (COM_BINLOG_DUMP_GTID, [&flags[..], &id, &[0; 4], &first, &size, &set].concat())
             }
         };
         connection.command(command, &request).await?;
+
         let events = EventReader::new(MAX_EVENT);
         let assembler = Assembler::new(wanted);
         let last_heard = Instant::now();
@@ -96,7 +99,7 @@ impl Dump {
                 .ok_or_else(|| self::connection("the server sent no binary log"))?;
             dump.assemble(event)?;
         }
-        dump.assembler.forget_answers();
+        dump.assembler.clear_wanted_cache();
 
         match start {
             Start::File(location, Some(created))
@@ -119,6 +122,7 @@ impl Dump {
             };
 
             if !self.events.is_inside_event() {
+                // A status byte precedes each event: 0 for OK, or 0xFF for an error. Any other ends the stream.
                 match packet.first() {
                     Some(0) => packet.advance(1),
                     Some(0xFF) => return Err(self.refusal(ClientError::of(&packet))),

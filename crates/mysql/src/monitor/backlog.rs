@@ -20,7 +20,8 @@ const BEHIND_BYTES: &str = "behind_bytes";
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// MySQL's `gtid_purged`, and a location before which all those transactions were logged, if ever.
+/// MySQL's `gtid_purged`, and the end of the log just after it was read. Any of those transactions that
+/// was logged at all is before that location.
 #[derive(Clone, Debug)]
 pub(crate) struct Purge {
     pub(crate) gtids: Gtids,
@@ -34,7 +35,8 @@ pub(crate) struct Measurement {
     files: Vec<Location>,
     purge: Option<Purge>,
     stall: Option<Stall>,
-    /// The server's own transactions when a stall that a primary can also show was first seen.
+    /// The transactions that the server itself had written when the stall was first seen. Set only if the
+    /// stalled server may be a primary.
     own_at_stall: Option<Gtids>,
     /// Whether the server has written transactions of its own since then.
     has_written: bool,
@@ -81,7 +83,7 @@ impl Backlog {
     pub(super) fn start(cx: &Context, logins: Arc<Logins>, mut last: Measurement) -> Self {
         let (report, measured) = watch::channel(last.clone());
         let (position, reported) = watch::channel(Location::default());
-        let show = cx.fact_updater(BEHIND_BYTES);
+        let update_fact = cx.fact_updater(BEHIND_BYTES);
         let work = Background::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
@@ -91,7 +93,7 @@ impl Backlog {
                 // A task that waits for the server or the log publishes no status itself.
                 let behind = bytes_after(&last.files, &reported.borrow());
                 if let Some(bytes) = behind {
-                    show(bytes.to_string());
+                    update_fact(bytes.to_string());
                 }
             }
         });

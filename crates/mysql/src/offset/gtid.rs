@@ -48,14 +48,14 @@ struct Interval {
 /// The latest GTID in one MariaDB replication domain, or the latest that one server wrote in that
 /// domain.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Reached {
+struct DomainPosition {
     domain: u32,
     server: u32,
     sequence: u64,
 }
 
-impl Reached {
-    const fn has_writer_of(&self, other: &Self) -> bool {
+impl DomainPosition {
+    const fn has_same_writer(&self, other: &Self) -> bool {
         self.domain == other.domain && self.server == other.server
     }
 }
@@ -67,7 +67,7 @@ impl Reached {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Gtids {
     series: Vec<Arc<Series>>,
-    domains: Vec<Reached>,
+    domains: Vec<DomainPosition>,
 }
 
 impl Gtids {
@@ -83,7 +83,7 @@ impl Gtids {
             Gtid::MariaDb { domain, server, sequence } => {
                 self.domains.retain(|own| own.domain != domain);
                 let at = self.domains.partition_point(|own| own.domain < domain);
-                self.domains.insert(at, Reached { domain, server, sequence });
+                self.domains.insert(at, DomainPosition { domain, server, sequence });
             }
         }
     }
@@ -99,6 +99,7 @@ impl Gtids {
             at
         });
         let intervals = &mut Arc::make_mut(&mut self.series[at]).intervals;
+        // The intervals in `from..to` overlap or touch the new one, and are merged with it.
         let from = intervals.partition_point(|old| old.last.saturating_add(1) < new.first);
         let to = intervals.partition_point(|old| old.first <= new.last.saturating_add(1)).max(from);
         let joined = intervals.drain(from..to).fold(new, |all, old| Interval {
@@ -116,7 +117,7 @@ impl Gtids {
                 self.add_interval(series.uuid, &series.tag, *interval);
             }
         }
-        for &Reached { domain, server, sequence } in &earlier.domains {
+        for &DomainPosition { domain, server, sequence } in &earlier.domains {
             if self.domains.iter().all(|own| own.domain != domain) {
                 self.add(&Gtid::MariaDb { domain, server, sequence });
             }
@@ -125,30 +126,30 @@ impl Gtids {
 
     /// Returns true if this GTID set is a subset of `other`.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        let has = |series: &Arc<Series>| {
+        let has_series = |series: &Arc<Series>| {
             let found = other.find(series.uuid, &series.tag);
             let others = found.map_or(&[][..], |at| &other.series[at].intervals);
             series.intervals.iter().all(|own| {
                 others.iter().any(|outer| outer.first <= own.first && own.last <= outer.last)
             })
         };
-        let has_reached = |own: &Reached| {
+        let has_reached = |own: &DomainPosition| {
             other
                 .domains
                 .iter()
                 .any(|last| last.domain == own.domain && last.sequence >= own.sequence)
         };
-        self.series.iter().all(has) && self.domains.iter().all(has_reached)
+        self.series.iter().all(has_series) && self.domains.iter().all(has_reached)
     }
 
     /// Returns true if `executed`, a server's GTID history, includes every transaction in this set.
     /// For MariaDB, `executed` must list the last GTID of each server in each domain.
     pub(crate) fn is_executed(&self, executed: &Self) -> bool {
-        let has = |own: &Reached| {
+        let has = |own: &DomainPosition| {
             executed
                 .domains
                 .iter()
-                .any(|last| last.has_writer_of(own) && last.sequence >= own.sequence)
+                .any(|last| last.has_same_writer(own) && last.sequence >= own.sequence)
         };
         self.is_within(executed) && self.domains.iter().all(has)
     }
@@ -159,17 +160,17 @@ impl Gtids {
             || self
                 .domains
                 .iter()
-                .any(|own| other.domains.iter().any(|last| last.has_writer_of(own)))
+                .any(|own| other.domains.iter().any(|last| last.has_same_writer(own)))
     }
 
     /// Returns true if MariaDB's sequence numbers have a gap between this set and `next`. After a
     /// change of the writing server, the numbers prove nothing.
     pub(crate) fn has_gap_before(&self, next: &Gtid) -> bool {
         let &Gtid::MariaDb { domain, server, sequence } = next else { return false };
-        let next = Reached { domain, server, sequence };
+        let next = DomainPosition { domain, server, sequence };
         self.domains
             .iter()
-            .any(|last| last.has_writer_of(&next) && sequence.saturating_sub(last.sequence) > 1)
+            .any(|last| last.has_same_writer(&next) && sequence.saturating_sub(last.sequence) > 1)
     }
 
     /// Returns the transactions that originated on the server with this identity.
@@ -192,10 +193,12 @@ impl Gtids {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let count = self.series.len() as u64;
         let has_tags = self.series.iter().any(|series| !series.tag.is_empty());
+        // The tagged format has the version, 1, in the first and last of eight bytes, and the count between.
         let head = if has_tags { 1 << 56 | count << 8 | 1 } else { count };
         let mut bytes = head.to_le_bytes().to_vec();
         for Series { uuid, tag, intervals } in self.series.iter().map(Arc::as_ref) {
             bytes.extend(uuid.as_bytes());
+            // A tag's length is a variable-length integer, whose one-byte form is twice the value.
             bytes.extend(has_tags.then_some((tag.len() * 2) as u8).into_iter().chain(tag.bytes()));
             bytes.extend((intervals.len() as u64).to_le_bytes());
             let bounds = intervals
@@ -211,6 +214,7 @@ impl Gtids {
         let mut reader = Reader(bytes);
         let mut set = Self::default();
         let head = reader.le(8)?;
+        // See `encode` for the layout.
         let has_tags = head >> 56 == 1;
         for _ in 0..if has_tags { head << 8 >> 16 } else { head } {
             let uuid = Uuid::from_bytes(reader.array()?);
@@ -227,12 +231,17 @@ impl Gtids {
         Ok(set)
     }
 
+    /// Adds `DOMAIN-SERVER-SEQUENCE`, or `UUID[:TAG]:FIRST[-LAST]…`. Returns `None` if the text is invalid.
     fn read_item(&mut self, item: &str) -> Option<()> {
         let Some((uuid, rest)) = item.split_once(':') else {
             let mut parts = item.splitn(3, '-');
             let domain = parts.next()?.parse().ok()?;
             let server = parts.next()?.parse().ok()?;
-            self.domains.push(Reached { domain, server, sequence: parts.next()?.parse().ok()? });
+            self.domains.push(DomainPosition {
+                domain,
+                server,
+                sequence: parts.next()?.parse().ok()?,
+            });
             return Some(());
         };
 
@@ -275,6 +284,7 @@ impl fmt::Display for Gtids {
         let mut comma = "";
         let mut previous = None;
         for Series { uuid, tag, intervals } in self.series.iter().map(Arc::as_ref) {
+            // The tags of one server follow a single copy of its UUID.
             if previous.replace(uuid) != Some(uuid) {
                 write!(f, "{}{uuid}", std::mem::replace(&mut comma, ","))?;
             }
@@ -286,7 +296,7 @@ impl fmt::Display for Gtids {
             }
         }
 
-        self.domains.iter().try_for_each(|Reached { domain, server, sequence }| {
+        self.domains.iter().try_for_each(|DomainPosition { domain, server, sequence }| {
             write!(f, "{}{domain}-{server}-{sequence}", std::mem::replace(&mut comma, ","))
         })
     }

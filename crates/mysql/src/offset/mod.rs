@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(crate) use gtid::{Gtid, Gtids};
-pub(crate) use stored::{FIELDS, InsideTransaction, Offset, TransactionStart, is_debeziums};
+pub(crate) use stored::{FIELDS, InsideTransaction, Offset, TransactionStart, is_debezium_offset};
 
 /// A byte position in one server's binary log. Locations sort by file number, then by offset within
 /// the file.

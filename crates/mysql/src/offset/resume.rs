@@ -42,15 +42,15 @@ pub(crate) enum ModeHistory {
 
 /// The likelihood that the server logged transactions without a GTID after a given offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Anonymous {
+enum AnonymousTransactions {
     Impossible,
     Unknown,
     Likely,
 }
 
-/// The evidence that a server has only appended to its binary log.
+/// The server's current run, from which the connector infers that the log was only appended to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Run {
+pub(crate) struct ServerRun {
     /// The time at which the server's process started, in seconds since 1970. It may be too early by
     /// a second.
     pub(crate) started: i64,
@@ -63,7 +63,7 @@ pub(crate) struct Run {
 /// A restored server gives the lost file names and GTIDs to new transactions, and a purge removes
 /// every difference. But a restore needs a restart or a reset, so the history is intact if the
 /// server has had neither since it created the offset's file.
-pub(crate) fn possible_restore(offset: &Offset, run: Option<Run>) -> Option<&'static str> {
+pub(crate) fn possible_restore(offset: &Offset, run: Option<ServerRun>) -> Option<&'static str> {
     match run.zip(offset.file_created) {
         None => Some("the server does not show that it has run since that position"),
         Some((run, created)) if run.started > i64::from(created) => {
@@ -79,7 +79,7 @@ impl ServerLog {
         &self,
         error: ConnectorError,
         offset: &Offset,
-        run: Option<Run>,
+        run: Option<ServerRun>,
     ) -> ConnectorError {
         let is_same = offset.server.as_deref() == Some(&*self.server);
         let other = (!is_same).then_some("the position is from another server");
@@ -121,18 +121,19 @@ impl ServerLog {
     /// skip transactions that have no GTID.
     pub(crate) fn start(&self, offset: &Offset) -> Result<Start> {
         let gtids = self.usable_gtids(offset);
-        let is_same = self.is_origin(offset);
-        let location = offset.location.as_ref().filter(|_| is_same);
+        let is_same_server = self.is_origin(offset);
+        let location = offset.location.as_ref().filter(|_| is_same_server);
         if let Some(location) = location {
             match self.files.iter().find(|end| end.file == location.file) {
-                // Every file that can have been purged was read, so these GTIDs were in none.
+                // The offset's file exists, so every purged file was read. Purged GTIDs that the offset lacks
+                // were therefore never logged.
                 Some(end) if location <= end && offset.lacks(&self.purged) => {
                     return Err(unlogged(offset, &self.purged));
                 }
                 Some(end) if location <= end => {
                     return Ok(Start::File(location.clone(), offset.file_created));
                 }
-                // A broken history must not pass for a mere purge, so it is reported below.
+                // The server lacks GTIDs of the offset. That is worse than a purge, and is reported below.
                 None if self.is_purged(location)
                     && gtids.is_some_and(|gtids| !gtids.is_executed(&self.history)) => {}
                 None if self.is_purged(location) => self.check_purge(offset, location)?,
@@ -145,20 +146,22 @@ impl ServerLog {
             }
         }
 
-        let place = offset.position_text();
+        // The file position cannot be used, so the connector must resume by GTID.
+        let position = offset.position_text();
         let history = &self.history;
         let Some(gtids) = gtids else {
-            return Err(
-                self.other_server(offset, "either the offset has no GTIDs or gtid_mode is not ON")
-            );
+            return Err(self.other_server_error(
+                offset,
+                "either the offset has no GTIDs or gtid_mode is not ON",
+            ));
         };
 
-        if !gtids.is_executed(history) || gtids.is_empty() && !is_same {
-            return Err(match (is_same, gtids.shares_history(history)) {
+        if !gtids.is_executed(history) || gtids.is_empty() && !is_same_server {
+            return Err(match (is_same_server, gtids.shares_history(history)) {
                 (true, _) => reset(&format!("it lacks transactions of {gtids}, and has {history}")),
-                (false, true) => self.ahead(gtids),
+                (false, true) => self.ahead_error(gtids),
                 (false, false) => {
-                    self.other_server(offset, "the two have no transaction in common")
+                    self.other_server_error(offset, "the two have no transaction in common")
                 }
             });
         }
@@ -168,13 +171,17 @@ impl ServerLog {
             if self.mode.is_some() { Some(&self.purged) } else { self.before_oldest.as_ref() };
         let oldest = self.oldest();
         if location.is_some() && before_oldest.is_some_and(|before| !gtids.is_within(before)) {
-            return Err(reset(&format!("{} has transactions from before {place}", oldest.file)));
+            return Err(reset(&format!("{} has transactions from before {position}", oldest.file)));
         }
         if !self.purged.is_within(gtids) {
-            return Err(purged(&format!("the position is {place}, and {} is purged", self.purged)));
+            return Err(purged(&format!(
+                "the position is {position}, and {} is purged",
+                self.purged
+            )));
         }
 
         match location {
+            // Only MariaDB has no `gtid_mode`.
             _ if self.mode.is_none() => Ok(Start::After(gtids.clone())),
             None if !gtids.is_empty() => Ok(Start::After(gtids.clone())),
             None if oldest.number > 1 => Err(purged(&format!(
@@ -193,7 +200,7 @@ impl ServerLog {
             Start::File(location, created) => (Some(location.clone()), *created),
             Start::After(_) => (None, None),
         };
-        // The set says nothing about the transactions that this server now writes.
+        // If this server writes no GTIDs, the set is dropped, because it would miss the new transactions.
         let gtids = self.usable_gtids(stored).cloned();
         let server = Some(self.server.as_str().into());
         let mut offset = Offset {
@@ -218,8 +225,12 @@ impl ServerLog {
         let cause = match (location, self.anonymous_after(offset)) {
             (Some(location), _) if !self.is_purged(location) => return None,
             (Some(_), _) if gtids.is_empty() => "the binary log was reset",
-            (Some(_), Anonymous::Unknown) | (None, Anonymous::Likely) => "gtid_mode was not ON",
-            (None, Anonymous::Unknown) if offset.server.is_none() && offset.time.is_some() => {
+            (Some(_), AnonymousTransactions::Unknown) | (None, AnonymousTransactions::Likely) => {
+                "gtid_mode was not ON"
+            }
+            (None, AnonymousTransactions::Unknown)
+                if offset.server.is_none() && offset.time.is_some() =>
+            {
                 "gtid_mode was not ON"
             }
             _ => return None,
@@ -233,22 +244,24 @@ impl ServerLog {
     }
 
     /// Returns true if the server probably wrote transactions without GTIDs after the offset.
-    pub(crate) fn was_switched_after(&self, offset: &Offset) -> bool {
-        self.anonymous_after(offset) == Anonymous::Likely
+    pub(crate) fn has_gtid_mode_change_after(&self, offset: &Offset) -> bool {
+        self.anonymous_after(offset) == AnonymousTransactions::Likely
     }
 
-    fn anonymous_after(&self, offset: &Offset) -> Anonymous {
+    fn anonymous_after(&self, offset: &Offset) -> AnonymousTransactions {
         // Setting gtid_mode starts a new file, so the mode was the same throughout the offset's file.
         let reached = offset.time.max(offset.file_created.map(i64::from));
         match (self.mode, reached) {
-            (None, _) => Anonymous::Impossible,
-            (Some(ModeHistory::SetAt(set)), Some(reached)) if set > reached => Anonymous::Likely,
+            (None, _) => AnonymousTransactions::Impossible,
+            (Some(ModeHistory::SetAt(set)), Some(reached)) if set > reached => {
+                AnonymousTransactions::Likely
+            }
             (Some(ModeHistory::SetAt(since) | ModeHistory::SinceStart(since)), Some(reached))
                 if since < reached =>
             {
-                Anonymous::Impossible
+                AnonymousTransactions::Impossible
             }
-            _ => Anonymous::Unknown,
+            _ => AnonymousTransactions::Unknown,
         }
     }
 
@@ -257,8 +270,8 @@ impl ServerLog {
     fn check_purge(&self, offset: &Offset, location: &Location) -> Result<()> {
         let why = match (self.usable_gtids(offset), self.anonymous_after(offset)) {
             (None, _) => "",
-            (_, Anonymous::Likely) => "; gtid_mode was changed after that position",
-            (Some(gtids), Anonymous::Unknown) if gtids.is_empty() => {
+            (_, AnonymousTransactions::Likely) => "; gtid_mode was changed after that position",
+            (Some(gtids), AnonymousTransactions::Unknown) if gtids.is_empty() => {
                 "; no transaction before that position has a GTID"
             }
             _ => return Ok(()),
@@ -281,7 +294,7 @@ impl ServerLog {
         match (&offset.server, self.usable_gtids(offset)) {
             (Some(server), _) => **server == self.server,
             (None, Some(gtids)) if !gtids.is_empty() => {
-                self.was_switched_after(offset) && gtids.has_server(&self.server)
+                self.has_gtid_mode_change_after(offset) && gtids.has_server(&self.server)
             }
             (None, _) => true,
         }
@@ -296,7 +309,7 @@ impl ServerLog {
         *location < self.oldest().at(0)
     }
 
-    fn other_server(&self, offset: &Offset, why: &str) -> ConnectorError {
+    fn other_server_error(&self, offset: &Offset, why: &str) -> ConnectorError {
         let origin = offset
             .server
             .as_deref()
@@ -317,7 +330,8 @@ impl ServerLog {
         )
     }
 
-    fn ahead(&self, gtids: &Gtids) -> ConnectorError {
+    /// Returns the error for an offset that has transactions which this server lacks.
+    fn ahead_error(&self, gtids: &Gtids) -> ConnectorError {
         let what = format!(
             "server {} lacks transactions that were already delivered: the position is {gtids}, and the server has {}",
             self.server, self.history
@@ -455,7 +469,7 @@ mod tests {
             ("two", Some(100), Some((50, 0)), code::UNPROVEN),
         ] {
             let offset = Offset { server: Some(server.into()), file_created, ..Offset::default() };
-            let run = run.map(|(started, resets)| Run { started, resets });
+            let run = run.map(|(started, resets)| ServerRun { started, resets });
             assert_eq!(log.unproven(purged(""), &offset, run).code, expected, "{offset:?} {run:?}");
         }
     }
@@ -478,7 +492,7 @@ mod tests {
                 file_created: Some(100),
                 ..Offset::default()
             };
-            let run = run.map(|(started, resets)| Run { started, resets });
+            let run = run.map(|(started, resets)| ServerRun { started, resets });
             let is_suspect = log.has_purged(&offset) && possible_restore(&offset, run).is_some();
             assert_eq!(is_suspect, expected, "{offset:?} {run:?}");
         }

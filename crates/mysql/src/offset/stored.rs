@@ -47,7 +47,7 @@ pub struct Offset {
     pub(crate) has_all_gtids: bool,
     /// The commit time of the last transaction, in seconds since 1970.
     pub(crate) time: Option<i64>,
-    pub(crate) partial: Option<Partial>,
+    pub(crate) partial: Option<PartialTransaction>,
     /// A reference to the records in the state topic that hold the connector's state at this
     /// offset.
     pub(crate) state: Option<Mark>,
@@ -61,13 +61,13 @@ pub struct Offset {
 /// The progress within a partly delivered transaction, which is the first transaction after the
 /// stored offset.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Partial {
+pub(crate) struct PartialTransaction {
     pub(crate) position: String,
     pub(crate) events: u64,
 }
 
 /// Returns true for an offset that Debezium wrote.
-pub(crate) fn is_debeziums(offset: &SourceOffset) -> bool {
+pub(crate) fn is_debezium_offset(offset: &SourceOffset) -> bool {
     let has = |field: &str| offset.0.contains_key(field);
     !has("v") && ["ts_sec", "server_id", "event", "row", "snapshot"].into_iter().any(has)
 }
@@ -108,6 +108,7 @@ impl Offset {
             return Err("it has neither file and pos nor gtids".to_owned());
         }
 
+        // Debezium sets this field while its initial snapshot runs.
         let is_copying =
             present("snapshot").is_some_and(|value| *value != false && *value != "INCREMENTAL");
         Ok(Self {
@@ -118,7 +119,7 @@ impl Offset {
             gtids,
             time: number("ts_sec")?,
             partial: text("transaction")?.zip(number("event_index")?).map(|(position, events)| {
-                Partial { position: position.to_owned(), events: events.unsigned_abs() }
+                PartialTransaction { position: position.to_owned(), events: events.unsigned_abs() }
             }),
             state: text("state")?
                 .map(|state| Mark::parse(state).ok_or("state is not valid"))
@@ -201,7 +202,7 @@ impl StoredOffset for Offset {
         [
             Some(format!("A restart continues after {}{server}. Every earlier change is in the log.", self.position_text())),
             time.map(|time| format!("The last transaction before that point committed at {time}.")),
-            self.partial.as_ref().map(|Partial { events, .. }| {
+            self.partial.as_ref().map(|PartialTransaction { events, .. }| {
                 format!("The first {events} events of the next transaction are in the log too, and are not repeated.")
             }),
             Some(match &self.gtids {
@@ -221,6 +222,7 @@ impl Position for Offset {
     fn offset(&self) -> SourceOffset {
         let location = self.location.as_ref();
         let partial = self.partial.as_ref();
+        // The values are in the order of `FIELDS`.
         let values: [Option<serde_json::Value>; FIELDS.len()] = [
             Some(VERSION.into()),
             self.server.as_deref().map(Into::into),
@@ -259,7 +261,8 @@ pub(crate) struct InsideTransaction {
 
 impl Position for InsideTransaction {
     fn offset(&self) -> SourceOffset {
-        let partial = Partial { position: self.start.position.clone(), events: self.events };
+        let partial =
+            PartialTransaction { position: self.start.position.clone(), events: self.events };
         Offset { partial: Some(partial), ..self.start.offset.clone() }.offset()
     }
 }

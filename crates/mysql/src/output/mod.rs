@@ -6,5 +6,5 @@ mod table;
 mod transaction;
 
 pub(crate) use source_block::{SOURCE_FIELDS, SourceBlock};
-pub(crate) use table::{Described, Shape, Table, topic};
-pub(crate) use transaction::{Ddl, Open};
+pub(crate) use table::{Described, Table, TableShape, topic};
+pub(crate) use transaction::{Ddl, OpenTransaction};

@@ -27,6 +27,7 @@ use crate::source::Context;
 pub(crate) struct Table {
     pub(crate) name: TableName,
     pub(crate) schema: TableSchema,
+    /// Whether Debezium's value modes, such as `decimal.handling.mode`, apply.
     has_modes: bool,
 }
 
@@ -40,6 +41,7 @@ impl Table {
         let current = cx.state.tables().get(name);
         let id = current.and_then(|known| known.definition()).map(|table| &table.id);
         let newest = output.history.newest(&name.to_string());
+        // The newest version counts only if it describes this table, or a dropped one if none has the name.
         let version = newest.filter(|newest| match id {
             Some(id) => newest.identity.id.is_none() || newest.identity.id == *id,
             None => newest.identity.is_dropped,
@@ -73,7 +75,7 @@ pub(crate) fn topic(output: &mut Output, name: &TableName) -> Result<Arc<str>> {
 
 /// The columns and record key of a table as consumers see them, after the settings that exclude
 /// columns, mask columns or choose the key are applied.
-pub(crate) struct Shape<'a> {
+pub(crate) struct TableShape<'a> {
     name: &'a TableName,
     definition: &'a Definition,
     pub(crate) columns: Vec<ColumnSchema>,
@@ -89,7 +91,7 @@ pub(crate) struct Described {
     pub(crate) is_fresh: bool,
 }
 
-impl<'a> Shape<'a> {
+impl<'a> TableShape<'a> {
     /// Applies the configured column rules to `definition`. A column that was excluded or masked
     /// under an earlier name stays hidden after a rename (rule R10).
     pub(crate) fn new(
@@ -124,6 +126,7 @@ impl<'a> Shape<'a> {
             columns: &named.collect::<Vec<_>>(),
         };
         let followed = rules.follow(history, &table, at);
+
         let columns = definition.columns.iter().map(|column| {
             let mut schema = column.schema(settings.is_bigint_precise);
             let length = if let Kind::Text(length) = column.kind { length } else { None };

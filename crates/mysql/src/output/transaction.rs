@@ -44,12 +44,14 @@ impl Ddl<'_> {
 }
 
 /// The state of the source transaction whose records are currently being written.
-pub(crate) struct Open {
+pub(crate) struct OpenTransaction {
     before: Arc<TransactionStart>,
     pub(crate) start: Location,
     pub(crate) end: Location,
+    /// The server's identity. Positions are comparable only within one lane.
     lane: Arc<str>,
     gtid: Option<String>,
+    /// The transaction id in records: the GTID, or else the file position.
     id: String,
     time_us: i64,
     thread: Option<u64>,
@@ -58,7 +60,7 @@ pub(crate) struct Open {
     /// The number of events that an earlier run of the task has delivered.
     delivered: u64,
     /// The index of the transaction's first record in the output.
-    first: usize,
+    first_record: usize,
     metadata: Option<side::Transaction>,
     /// The SQL statement that produced the following row events. Set only if `include.query` is
     /// enabled.
@@ -68,7 +70,7 @@ pub(crate) struct Open {
     pub(crate) gaps: Vec<TableName>,
 }
 
-impl Open {
+impl OpenTransaction {
     pub(crate) fn new(cx: &Context, transaction: &Transaction, body: &Body) -> Self {
         let position = transaction.end.sortable();
         let gtid = transaction.gtid.as_ref().map(ToString::to_string);
@@ -88,7 +90,7 @@ impl Open {
             time_us: transaction.time_us,
             thread: transaction.thread,
             index: 0,
-            first: cx.output.records.len(),
+            first_record: cx.output.records.len(),
             query: None,
             gaps: Vec::new(),
         }
@@ -112,6 +114,7 @@ impl Open {
         Arc::new(InsideTransaction { start: Arc::clone(&self.before), events })
     }
 
+    /// Returns true if an earlier run of the task has delivered the next change event.
     pub(crate) const fn is_repeat(&self) -> bool {
         self.index < self.delivered
     }
@@ -151,11 +154,13 @@ impl Open {
         event: &Event,
         row: u64,
     ) -> Result<()> {
+        // With transaction metadata, the event's number in the transaction and among those of its table.
         let mut numbers = None;
         if let (Some(metadata), Some(topic)) =
             (&mut self.metadata, &cx.settings.shared.options.transaction_topic)
         {
             let begin = (self.index + self.delivered == 0).then(|| metadata.begin());
+            // A key change counts as a delete and a create.
             let events = 1 + u64::from(matches!(op, Op::Update { key_changed: true, .. }));
             numbers = Some(metadata.add(&table.name.plain(), events));
             if let Some(begin) = begin {
@@ -167,6 +172,7 @@ impl Open {
             let mut origin = self.origin();
             (origin.block, origin.table_order) =
                 numbers.map(|(all, own)| ((self.id.as_str(), all), own)).unzip();
+            // A change can have several records, and only the last moves the position past it.
             let position = |is_last| self.after(self.index + u64::from(is_last));
             cx.output.change(&table.schema, op, origin, self.source(event, row), position)?;
         }
@@ -204,6 +210,7 @@ impl Open {
             return;
         }
         let change = Change {
+            // A placeholder: the record has a statement instead of an operation.
             op: Op::<NoRow>::Truncate,
             table: &table.schema,
             row_id: None,
@@ -220,14 +227,14 @@ impl Open {
     /// back because the final change of a transaction must carry the transaction's event count.
     pub(crate) async fn send(&mut self, cx: &mut Context) -> Result<()> {
         let last = cx.output.records.iter().rposition(|record| record.hw.is_some()).unwrap_or(0);
-        self.first = self.first.saturating_sub(last);
+        self.first_record = self.first_record.saturating_sub(last);
         cx.send_first(last).await
     }
 
     /// Finishes writing the transaction's records. The offset in `cx` must already point after the
     /// transaction.
     pub(crate) async fn finish(self, cx: &mut Context) -> Result<()> {
-        let mut records = cx.output.records[self.first..].iter_mut().rev();
+        let mut records = cx.output.records[self.first_record..].iter_mut().rev();
         if let Some(hw) = records.find_map(|record| record.hw.as_mut()) {
             hw.count = Some(self.index);
         }
@@ -241,7 +248,7 @@ impl Open {
             // A restart must number later events as this run does, so it needs the same state.
             cx.save_state_at(&self.after(self.index));
             cx.checkpoint().await?;
-        } else if cx.output.records.len() > self.first {
+        } else if cx.output.records.len() > self.first_record {
             cx.end_batch();
         }
         Ok(())

@@ -21,7 +21,7 @@ use crate::catalog::{Stall, Variables, log_status, server_log, stall};
 use crate::client::Endpoint;
 use crate::error::{DIALECT, Result, code, start_over};
 use crate::name::TableName;
-use crate::offset::{Location, Offset, Start, is_debeziums};
+use crate::offset::{Location, Offset, Start, is_debezium_offset};
 use crate::settings::Settings;
 pub(crate) use offset_edit::check_offset_change;
 pub(crate) use unlogged::cascade_notice;
@@ -110,7 +110,8 @@ pub(crate) async fn inspect(
     };
     let mut missing = Vec::from_iter(status.is_none().then_some("REPLICATION CLIENT"));
     let endpoint = Endpoint::new(settings, session, report.variables.folds_case());
-    // A dump is the only test that covers roles and both kinds of server.
+    // Requesting the log is the only test of REPLICATION SLAVE that covers roles and both kinds of
+    // server. The file does not exist, so the request fails either way, and its error code tells why.
     let nowhere = Start::File(Location::new("none.0", 4), None);
     if occasion != Occasion::Running
         && endpoint.scan(&nowhere).await.is_err_and(|error| error.code == code::PRIVILEGE)
@@ -124,7 +125,8 @@ pub(crate) async fn inspect(
     }
 
     let facts =
-        server_settings::Facts::read(session, &report.variables, &settings.login.host).await?;
+        server_settings::HostingFacts::read(session, &report.variables, &settings.login.host)
+            .await?;
     server_settings::check(&facts, settings.server_id, &mut report);
     tables::check(&endpoint, session, occasion, &status.unwrap_or_default(), &mut report).await?;
     Ok(report)
@@ -172,8 +174,9 @@ pub(crate) fn stored_offset(
         return Ok(None);
     };
 
-    // Other keys would put a row's later changes into another partition (rule R6).
-    if is_debeziums(offset) && settings.shared.modes.is_none() {
+    // Without Debezium's formats, record keys would differ from Debezium's, and a row's later changes
+    // would go to another partition (rule R6).
+    if is_debezium_offset(offset) && settings.shared.modes.is_none() {
         let what = "the offset was written by Debezium, but the configuration does not specify the formats that Debezium used";
         return Err(ConnectorError {
             remedy: "set debezium.defaults=true".to_owned(),
@@ -208,7 +211,7 @@ pub(crate) async fn examine(
         report.errors.extend(opened.await.err().map(|error| settings.shared.advised(error)));
     }
 
-    // One look cannot tell a promoted server from a replica, so that is only a note.
+    // A single check cannot tell a promoted server from a replica, so that is only a note.
     let finding = |stall: Stall| match stall.may_be_primary() {
         true => Finding { severity: Severity::Note, ..stall.finding() },
         false => stall.finding(),

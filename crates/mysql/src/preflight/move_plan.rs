@@ -21,7 +21,7 @@ pub(crate) async fn plan(
     target: &MoveTarget,
 ) -> Result<MovePlan> {
     let stored = current.and_then(|offset| Offset::read(offset).ok());
-    let at = |location, gtids| {
+    let offset_at = |location, gtids| {
         let base = stored.clone().unwrap_or_default();
         Offset { location, gtids, ..base }.offset()
     };
@@ -30,18 +30,18 @@ pub(crate) async fn plan(
             return Ok(MovePlan::starting_over(settings.shared.snapshot.reads_data()));
         }
         MoveTarget::Position(text) => {
-            let (location, gtids) = position(text)?;
-            (current, at(location, gtids))
+            let (location, gtids) = parse_position(text)?;
+            (current, offset_at(location, gtids))
         }
         MoveTarget::Time(time_us) => {
-            (current, at(Some(location_at(settings, *time_us).await?), None))
+            (current, offset_at(Some(location_at(settings, *time_us).await?), None))
         }
         MoveTarget::Offset(offset) => (current, offset.clone()),
         MoveTarget::Previous { offset, is_intact } => match Offset::read(offset) {
-            // The state topic has moved on, so only the position is restored.
+            // The state topic no longer matches that offset, so only the position is restored.
             Ok(earlier) if !is_intact => {
                 let is_same = stored.as_ref().is_none_or(|stored| stored.server == earlier.server);
-                (current, at(earlier.location.filter(|_| is_same), earlier.gtids))
+                (current, offset_at(earlier.location.filter(|_| is_same), earlier.gtids))
             }
             _ => (Some(offset), offset.clone()),
         },
@@ -66,7 +66,7 @@ pub(crate) async fn plan(
 }
 
 /// Reads `FILE:POS` or a GTID set.
-fn position(text: &str) -> Result<(Option<Location>, Option<Gtids>)> {
+fn parse_position(text: &str) -> Result<(Option<Location>, Option<Gtids>)> {
     let gtids = text.strip_prefix("GTID set ").unwrap_or(text);
     if let Ok(gtids) = gtids.parse() {
         return Ok((None, Some(gtids)));
@@ -114,6 +114,7 @@ async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location>
     ))
 }
 
+/// Returns a filter that tells whether a record in the log is delivered again after a move to `to`.
 fn redelivery(to: Offset) -> RedeliveryFilter {
     let first = to.location.as_ref().map(Location::sortable);
     Box::new(move |record| {

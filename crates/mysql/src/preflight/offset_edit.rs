@@ -13,27 +13,29 @@ use super::stored_offset;
 use crate::catalog::{Variables, server_log};
 use crate::client::Endpoint;
 use crate::error::{Result, code};
-use crate::offset::{FIELDS, Offset, Start, is_debeziums};
+use crate::offset::{FIELDS, Offset, Start, is_debezium_offset};
 use crate::settings::Settings;
 
-const HOW: &str = "specify file=NAME pos=OFFSET at the end of a transaction, or gtids=SET";
+const OFFSET_FORMAT_REMEDY: &str =
+    "specify file=NAME pos=OFFSET at the end of a transaction, or gtids=SET";
 
 pub(crate) async fn check_offset_change(
     settings: &Arc<Settings>,
     change: &OffsetChange,
 ) -> Result<OffsetDecision> {
     let Some(wanted) = &change.wanted else { return Ok(OffsetDecision::Accepted(None)) };
-    match checked(settings, change, wanted).await {
+    match validate_offset(settings, change, wanted).await {
         Ok(offset) => Ok(OffsetDecision::Accepted(Some(offset.offset()))),
+        // A temporary failure is an error. Every other failure rejects the offset.
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
         Err(ConnectorError { what, code: code::RESET, .. }) => Ok(OffsetDecision::Refused {
             what: format!("the offset is wrong, or {what}"),
-            remedy: HOW.to_owned(),
+            remedy: OFFSET_FORMAT_REMEDY.to_owned(),
         }),
         Err(ConnectorError { what, kind: ErrorKind::Position | ErrorKind::Data, code, .. })
             if code != code::CONFIG =>
         {
-            Ok(OffsetDecision::Refused { what, remedy: HOW.to_owned() })
+            Ok(OffsetDecision::Refused { what, remedy: OFFSET_FORMAT_REMEDY.to_owned() })
         }
         Err(ConnectorError { what, remedy, .. }) => Ok(OffsetDecision::Refused { what, remedy }),
     }
@@ -43,32 +45,35 @@ fn refusal(what: impl Into<String>, remedy: &str) -> ConnectorError {
     ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
 }
 
-async fn checked(
+async fn validate_offset(
     settings: &Arc<Settings>,
     change: &OffsetChange,
     given: &SourceOffset,
 ) -> Result<Offset> {
     if let Some(stray) =
-        given.stray_field(&FIELDS, change.current.as_ref()).filter(|_| !is_debeziums(given))
+        given.stray_field(&FIELDS, change.current.as_ref()).filter(|_| !is_debezium_offset(given))
     {
-        return Err(refusal(stray, HOW));
+        return Err(refusal(stray, OFFSET_FORMAT_REMEDY));
     }
 
-    let wanted =
-        stored_offset(settings, Some(given))?.ok_or_else(|| refusal("the offset is empty", HOW))?;
-    // An offset that cannot be read is no reason against a better one.
+    let wanted = stored_offset(settings, Some(given))?
+        .ok_or_else(|| refusal("the offset is empty", OFFSET_FORMAT_REMEDY))?;
+    // An unreadable current offset must not prevent its replacement.
     let current = change.current.as_ref().and_then(|offset| Offset::read(offset).ok());
     let mut session = settings.login.connect().await?;
     let variables = Variables::read(&mut session).await?;
     let log = server_log(&mut session).await?;
-    let mut offset = settled(wanted, current.as_ref(), &log.server)?;
+    let mut offset = offset_after_edit(wanted, current.as_ref(), &log.server)?;
     let start = log.start(&offset)?;
-    // This fails inside an event or a transaction.
+
+    // Reading one transaction fails if the position is inside an event or a transaction.
     Endpoint::new(settings, &session, variables.folds_case())
         .scan(&start)
         .await?
         .next_transaction()
         .await?;
+
+    // MariaDB can supply the GTIDs for a file position.
     if let (Start::File(location, _), Flavor::MariaDb, None) =
         (&start, session.flavor, &offset.gtids)
     {
@@ -83,7 +88,7 @@ async fn checked(
 
     let may_skip = |current: &Offset| {
         !offset.is_at_or_before(current)
-            || matches!(start, Start::After(_)) && log.was_switched_after(current)
+            || matches!(start, Start::After(_)) && log.has_gtid_mode_change_after(current)
     };
     if let Some(current) =
         current.filter(|current| !change.allow_skip && offset.is_moved && may_skip(current))
@@ -100,16 +105,20 @@ async fn checked(
 
 /// Builds the offset to store after an operator's edit. If only the file position was edited, the
 /// GTID set is dropped because it no longer matches, and vice versa.
-fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Offset> {
+fn offset_after_edit(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Offset> {
     let Some(current) = current else { return Ok(Offset { state: None, partial: None, ..wanted }) };
     if wanted.state.is_some_and(|state| Some(state) != current.state)
         || wanted.partial.is_some() && wanted.partial != current.partial
     {
-        return Err(refusal("state, transaction and event_index can be removed but not set", HOW));
+        return Err(refusal(
+            "state, transaction and event_index can be removed but not set",
+            OFFSET_FORMAT_REMEDY,
+        ));
     }
 
     let is_new_location = wanted.location.as_ref().map(ToString::to_string)
         != current.location.as_ref().map(ToString::to_string);
+    // The flags say whether the operator changed the file position, and whether the GTID set.
     let (location, gtids) = match (
         is_new_location && wanted.location.is_some(),
         wanted.gtids != current.gtids && wanted.gtids.is_some(),

@@ -13,6 +13,7 @@ use crate::error::{Result, code};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Hosting {
+    /// A self-managed server.
     Own(Flavor),
     Rds,
     Aurora,
@@ -46,7 +47,7 @@ impl Hosting {
 /// Server properties that the preflight checks need in addition to the server variables, such as
 /// the hosting provider.
 #[derive(Clone, Debug)]
-pub(super) struct Facts {
+pub(super) struct HostingFacts {
     hosting: Hosting,
     is_replica: bool,
     /// The `binlog retention hours` setting of Amazon RDS, or `None` if it cannot be read. A NULL
@@ -54,7 +55,7 @@ pub(super) struct Facts {
     retention_hours: Option<u64>,
 }
 
-impl Facts {
+impl HostingFacts {
     pub(super) async fn read(
         session: &mut Connection,
         variables: &Variables,
@@ -81,7 +82,7 @@ impl Facts {
     /// Returns instructions for setting a server variable, and the SQL statement if it can be set
     /// with one.
     fn fix(&self, name: &str, value: &str, is_dynamic: bool) -> (String, Option<String>) {
-        let (scope, lasting) = match self.hosting {
+        let (scope, option_file_step) = match self.hosting {
             Hosting::Rds => {
                 return (format!("set {name} to {value} in the instance's parameter group"), None);
             }
@@ -114,16 +115,18 @@ impl Facts {
             }
         };
         let statement = format!("SET {scope} {name} = {value}");
-        (format!("{AS_ADMINISTRATOR} {statement}{lasting}"), Some(statement))
+        (format!("{AS_ADMINISTRATOR} {statement}{option_file_step}"), Some(statement))
     }
 }
 
-pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) {
+pub(super) fn check(facts: &HostingFacts, server_id: Option<u32>, report: &mut Report) {
     let Report { variables, errors, .. } = report;
     let mut error = |what: String, (remedy, sql): (String, Option<String>)| {
         let error = ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy);
         errors.push(if sql.is_some() { error.fixed_by(sql) } else { error });
     };
+
+    // Versions 8 and 9 are MySQL's, and 10 and later MariaDB's.
     let mut release = variables.get("version").split('.').map(|part| part.parse().unwrap_or(0));
     if !matches!(
         (release.next(), release.next()),
@@ -186,7 +189,11 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
     advise(facts, report);
 }
 
-fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, .. }: &mut Report) {
+/// Adds warnings and notes about the settings that do not prevent a start, and records the log retention.
+fn advise(
+    facts: &HostingFacts,
+    Report { variables, findings, log_retention_seconds, .. }: &mut Report,
+) {
     let mut advice = |severity, name: &str, wanted: &str, reason: &str| {
         let found = variables.get(name);
         let (remedy, sql) = facts.fix(name, wanted, true);
@@ -221,6 +228,7 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
         "1",
         "if the server's machine fails, committed changes can be missing from the binary log",
     );
+
     let seconds = |name: &str, unit: f64| {
         variables
             .get(name)
@@ -229,16 +237,19 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
             .filter(|count| *count > 0.0)
             .map(|count| count * unit)
     };
-    let kept = seconds("binlog_expire_logs_seconds", 1.0).or(seconds("expire_logs_days", 86_400.0));
+    let retention =
+        seconds("binlog_expire_logs_seconds", 1.0).or(seconds("expire_logs_days", 86_400.0));
     *log_retention_seconds = match facts.hosting.is_amazon() {
         true => facts.retention_hours.filter(|hours| *hours > 0).map(|it| it.saturating_mul(3600)),
-        false => kept.and_then(|it| Duration::try_from_secs_f64(it).ok()).map(|it| it.as_secs()),
+        false => {
+            retention.and_then(|it| Duration::try_from_secs_f64(it).ok()).map(|it| it.as_secs())
+        }
     };
-    let purges = "if the connector stops for longer than the server keeps its binary logs, it needs a new snapshot";
+    let purge_risk = "if the connector stops for longer than the server keeps its binary logs, it needs a new snapshot";
     if !facts.hosting.is_amazon() {
         // Elsewhere 0 means no limit. Azure then purges a file as soon as nobody reads it.
-        if kept.map_or(facts.hosting == Hosting::Azure, |seconds| seconds < 86_400.0) {
-            advice(warn, "binlog_expire_logs_seconds", "604800", purges);
+        if retention.map_or(facts.hosting == Hosting::Azure, |seconds| seconds < 86_400.0) {
+            advice(warn, "binlog_expire_logs_seconds", "604800", purge_risk);
         }
     } else if facts.retention_hours.is_none_or(|hours| hours < 24) {
         let what = match facts.retention_hours {
@@ -254,7 +265,7 @@ fn advise(facts: &Facts, Report { variables, findings, log_retention_seconds, ..
         if facts.retention_hours.is_none() {
             remedy += "; then grant this user EXECUTE ON PROCEDURE mysql.rds_show_configuration";
         }
-        let finding = warning(code::SETTING, what, purges, remedy);
+        let finding = warning(code::SETTING, what, purge_risk, remedy);
         findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
     }
 
@@ -293,7 +304,7 @@ mod tests {
             errors: Vec::new(),
             findings: Vec::new(),
         };
-        check(&Facts { hosting, is_replica: false, retention_hours }, None, &mut report);
+        check(&HostingFacts { hosting, is_replica: false, retention_hours }, None, &mut report);
         report
             .errors
             .iter()

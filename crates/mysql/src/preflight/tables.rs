@@ -14,20 +14,20 @@ use crate::catalog::{self, DictionaryLookup};
 use crate::client::Endpoint;
 use crate::error::{Result, code};
 use crate::name::TableName;
-use crate::output::Shape;
+use crate::output::TableShape;
 use crate::schema::Kind;
 
 /// The maximum number of names listed in one warning or error message.
-const LISTED: usize = 10;
+const MAX_LISTED_NAMES: usize = 10;
 
 fn list(names: impl IntoIterator<Item = String>) -> String {
     let names: Vec<String> = names.into_iter().collect();
     let more = names
         .len()
-        .checked_sub(LISTED)
+        .checked_sub(MAX_LISTED_NAMES)
         .filter(|rest| *rest > 0)
         .map(|rest| format!(" and {rest} more"));
-    names[..names.len().min(LISTED)].join(", ") + &more.unwrap_or_default()
+    names[..names.len().min(MAX_LISTED_NAMES)].join(", ") + &more.unwrap_or_default()
 }
 
 /// Runs the preflight checks of the captured tables. `status` is the row of
@@ -46,7 +46,9 @@ pub(super) async fn check(
         visible.filter(|(name, is_table)| *is_table && filter.has_database(&name.database));
     let visible: Vec<TableName> = visible.map(|(name, _)| name).collect();
     let captured: Vec<&TableName> = visible.iter().filter(|name| filter.matches(name)).collect();
-    patterns(endpoint, session, &visible, is_first && captured.is_empty(), report).await?;
+    check_patterns(endpoint, session, &visible, is_first && captured.is_empty(), report).await?;
+
+    // These fields are `Binlog_Do_DB` and `Binlog_Ignore_DB`. The second applies only without the first.
     let [only, ignored] = [2, 3]
         .map(|at| status.text(at).split(',').filter(|name| !name.is_empty()).collect::<Vec<_>>());
     let is_unlogged = |database: &&str| {
@@ -64,22 +66,22 @@ pub(super) async fn check(
         report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
     }
 
-    let work = visible.iter().filter(|name| filter.is_left_out(name));
-    report.findings.extend(work_table_notice(work).map(|what| {
+    let work_tables = visible.iter().filter(|name| filter.is_left_out(name));
+    report.findings.extend(work_table_notice(work_tables).map(|what| {
         let reason = "such a table holds another table's rows, and that table's rules miss it";
         let remedy = "to capture it, add its full name to table.include.list";
         Finding::new(Severity::Note, code::TABLE, what, reason, remedy)
     }));
     unlogged::check(endpoint, session, is_first, report).await?;
     if is_first || endpoint.settings.shared.options.columns.has_patterns() {
-        columns(endpoint, session, &captured, is_first, report).await?;
+        check_columns(endpoint, session, &captured, is_first, report).await?;
     }
     Ok(())
 }
 
 /// Reports the include and exclude patterns that match no database or table. If `is_error` is true,
 /// an unmatched include pattern is an error instead of a warning.
-async fn patterns(
+async fn check_patterns(
     endpoint: &Endpoint,
     session: &mut Connection,
     visible: &[TableName],
@@ -90,6 +92,7 @@ async fn patterns(
     let databases: Vec<String> =
         session.query("SHOW DATABASES").await?.iter().map(|row| row.text(0).to_owned()).collect();
     let mut names: Vec<String> = visible.iter().map(TableName::plain).collect();
+    // A pattern also counts as matched if its table has been renamed.
     for (listed, name) in filter.listed.renames().pairs() {
         if names.iter().any(|visible| visible == name) {
             names.push(listed.to_owned());
@@ -108,8 +111,8 @@ async fn patterns(
             "{key} has {}, which matches nothing that the user can see",
             list(patterns.iter().map(|pattern| (*pattern).to_owned()))
         );
-        // A pattern that is a plain name tells what to grant.
-        let plain = |pattern: &&str| {
+        // If a pattern begins with a plain database name that the user cannot see, a grant may be missing.
+        let database_of = |pattern: &&str| {
             pattern
                 .replace('\\', "")
                 .split('.')
@@ -119,7 +122,7 @@ async fn patterns(
         };
         let hidden: BTreeSet<String> = patterns
             .iter()
-            .filter_map(plain)
+            .filter_map(database_of)
             .filter(|database| databases.iter().all(|seen| Engine::MySql.quoted(seen) != *database))
             .collect();
         let mut error = ConnectorError::stop(
@@ -143,7 +146,7 @@ async fn patterns(
         }
 
         match is_error && key.contains("include") {
-            // A database that is missing explains its missing tables.
+            // The database list has already caused an error with the same grant.
             true if error.sql.is_some()
                 && report.errors.iter().any(|other| other.sql == error.sql) => {}
             true => report.errors.push(error),
@@ -160,7 +163,7 @@ async fn patterns(
 
 /// Checks that the column exclusions, masks and key settings are valid for each captured table. If
 /// `is_first` is true, every table must also be readable.
-async fn columns(
+async fn check_columns(
     endpoint: &Endpoint,
     session: &mut Connection,
     captured: &[&TableName],
@@ -179,7 +182,7 @@ async fn columns(
         };
         match found {
             DictionaryLookup::Table(definition) => {
-                let shape = Shape::new(
+                let shape = TableShape::new(
                     &endpoint.settings,
                     &SchemaHistory::default(),
                     name,

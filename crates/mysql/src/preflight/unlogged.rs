@@ -21,8 +21,8 @@ pub(super) async fn check(
     is_first: bool,
     report: &mut Report,
 ) -> Result<()> {
-    cascades(endpoint, session, report).await?;
-    merge_tables(endpoint, session, report).await?;
+    check_cascades(endpoint, session, report).await?;
+    check_merge_tables(endpoint, session, report).await?;
     if !is_first {
         report.tolerate(code::MERGE);
     }
@@ -39,7 +39,7 @@ pub(super) async fn check(
                     joined(&tables)
                 ),
                 "a write to such a table stops the task, unless table.change.handling.mode is set",
-                exclusion(&endpoint.settings.filter, &tables),
+                exclusion_remedy(&endpoint.settings.filter, &tables),
             )
         }));
     }
@@ -58,7 +58,7 @@ fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
 }
 
 /// Returns the advice, for an error message, on how to exclude `tables` from capture.
-fn exclusion(filter: &Filter, tables: &[TableName]) -> String {
+fn exclusion_remedy(filter: &Filter, tables: &[TableName]) -> String {
     if !filter.tables.include.is_empty() {
         return format!("change table.include.list so that it does not match {}", joined(tables));
     }
@@ -77,7 +77,7 @@ fn exclusion(filter: &Filter, tables: &[TableName]) -> String {
 
 /// Reports captured tables with cascading foreign keys, because InnoDB changes child rows without
 /// logging them. MySQL 9.6 logs them by default.
-async fn cascades(
+async fn check_cascades(
     endpoint: &Endpoint,
     session: &mut Connection,
     report: &mut Report,
@@ -106,7 +106,7 @@ async fn cascades(
 
 /// Reports `MERGE` tables that are captured or that have a captured member table. Changes can be
 /// missed, because the server logs a write only under the table name that the statement used.
-async fn merge_tables(
+async fn check_merge_tables(
     endpoint: &Endpoint,
     session: &mut Connection,
     report: &mut Report,
@@ -138,7 +138,7 @@ async fn merge_tables(
             code::MERGE,
             ErrorKind::Configuration,
             what,
-            exclusion(filter, &captured),
+            exclusion_remedy(filter, &captured),
         )
     }));
     Ok(())

@@ -19,6 +19,7 @@ impl Column {
     ///
     /// The column's type is marked as uncertain if the declaration does not fully determine it.
     fn declared(name: &str, spec: &ColumnSpec, table_charset: &str) -> Self {
+        // Spell the type as the dictionary would.
         let (type_name, default_arguments) = match spec.type_name.as_str() {
             "bool" | "boolean" => ("tinyint", "1"),
             "integer" => ("int", ""),
@@ -60,6 +61,7 @@ impl Column {
             "nchar" | "nvarchar" | "national" => "utf8mb3",
             _ => spec.charset.as_deref().unwrap_or(table_charset),
         };
+        // For an uncertain type, decide whether the declaration still suffices to decode values.
         let is_declared = match &kind {
             _ if is_certain || charset == "binary" => false,
             // `LONG` can begin a binary type.
@@ -96,7 +98,7 @@ impl Definition {
         new.foreign_keys = self.keys_after(alteration);
         // As in the server, every clause refers to the names from before the statement.
         for column in self.visible() {
-            match alteration.edits.iter().find(|edit| edits(edit, column)) {
+            match alteration.edits.iter().find(|edit| applies_to(edit, column)) {
                 // An operator confirms that the column has no hidden values, so it counts as a new one.
                 Some(ColumnEdit::Change { from, to, spec: None, .. })
                     if from == to && self.is_suspect(column) =>
@@ -119,9 +121,11 @@ impl Definition {
 
         let names: HashSet<String> =
             new.visible().map(|column| column.name.to_lowercase()).collect();
+        // A duplicate name shows that the statement does not fit this definition.
         (names.len() == new.columns.len()).then_some(())?;
         new.vacant_names.extend(self.visible().map(|column| column.name.to_lowercase()));
         new.vacant_names.retain(|name| !names.contains(name));
+
         new.key = match &alteration.primary_key {
             Some(key) => {
                 let spelled = |name: &String| Some(new.columns[new.position(name)?].name.clone());
@@ -139,7 +143,7 @@ impl Definition {
                 column.doubt();
             }
         }
-        Some(new.linked())
+        Some(new.link_inputs())
     }
 
     /// Adds or removes system versioning, and the hidden columns that it may need.
@@ -211,12 +215,14 @@ impl Definition {
     /// `later` lists the alterations logged between the two. Returns `None` if applying them does
     /// not give the column names of `current`.
     pub(crate) fn refined(&self, later: &[Alteration], current: &Self) -> Option<Self> {
-        let mut last = self.clone();
+        // Replay the alterations, to match ids with `current` and to find the columns whose type may have changed.
+        let mut replayed = self.clone();
         let mut retyped = HashSet::new();
         for (number, alteration) in later.iter().enumerate() {
             let is_retyped = |column: &&Column| {
                 let respecifies = |edit: &ColumnEdit| {
-                    edits(edit, column) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
+                    applies_to(edit, column)
+                        && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
                 };
                 // The columns of a primary key become NOT NULL.
                 let joins_key = |name: &String| is_same_name(name, &column.name);
@@ -224,11 +230,13 @@ impl Definition {
                     || is_unsettled_by(alteration, column)
                     || column.is_nullable && alteration.primary_key.iter().flatten().any(joins_key)
             };
-            retyped.extend(last.visible().filter(is_retyped).map(|column| column.id.clone()));
-            last = last.altered(alteration, &number.to_string())?;
+            retyped.extend(replayed.visible().filter(is_retyped).map(|column| column.id.clone()));
+            replayed = replayed.altered(alteration, &number.to_string())?;
         }
 
-        let current = last.has_names_of(current).then(|| current.clone().adopt(&last, ""))?;
+        // Every other column takes its details from the dictionary, under its earlier name.
+        let current =
+            replayed.has_names_of(current).then(|| current.clone().adopt(&replayed, ""))?;
         let refine = |own: &Column| match current.by_id(own).filter(|_| !retyped.contains(&own.id))
         {
             Some(now) if is_same_name(&now.name, &own.name) => now.clone(),
@@ -236,18 +244,23 @@ impl Definition {
             None => own.clone(),
         };
         let mut refined = Self { columns: self.visible().map(refine).collect(), ..self.clone() };
+
+        // The key and the hidden columns come from the dictionary too, unless they may have changed.
         let keeps_indexes = later
             .iter()
             .all(|next| next.primary_key.is_none() && !next.changes_unique_keys && !next.is_opaque)
             && later.iter().all(|next| next.versioning.is_none())
             && self.key.iter().all(|name| self.name_in(&current, name).is_some());
-        let indexed = if keeps_indexes { &current } else { self };
-        let earlier_name = |name: &String| indexed.name_in(&refined, name);
-        let row_end = indexed.row_end.as_ref().map(|end| earlier_name(end).unwrap_or(end.clone()));
+        let index_source = if keeps_indexes { &current } else { self };
+        let earlier_name = |name: &String| index_source.name_in(&refined, name);
+        let row_end =
+            index_source.row_end.as_ref().map(|end| earlier_name(end).unwrap_or(end.clone()));
         refined.key =
-            indexed.key.iter().map(earlier_name).collect::<Option<_>>().unwrap_or_default();
-        (refined.row_end, refined.has_prefix_key) = (row_end, indexed.has_prefix_key);
-        refined.columns.extend(indexed.columns.iter().filter(|column| column.is_hidden).cloned());
+            index_source.key.iter().map(earlier_name).collect::<Option<_>>().unwrap_or_default();
+        (refined.row_end, refined.has_prefix_key) = (row_end, index_source.has_prefix_key);
+        refined
+            .columns
+            .extend(index_source.columns.iter().filter(|column| column.is_hidden).cloned());
         if later.iter().all(|next| next.charset.is_none()) {
             refined.charset.clone_from(&current.charset);
         }
@@ -285,6 +298,7 @@ impl Definition {
                 }
             }
 
+            // A key with an added column did not exist before.
             let key = after.key_indexes();
             let is_new_key = key.iter().any(|index| added.contains(index));
             let key = key.into_iter().filter(|_| !is_new_key);
@@ -321,9 +335,10 @@ impl Definition {
             prior.visible().filter(|column| self.position(&column.name).is_some()).collect();
         let mut common = common.into_iter();
         for column in self.columns.iter_mut().filter(|column| !column.is_hidden) {
-            let kept = prior.position(&column.name).and_then(|_| common.next());
-            let kept = kept.filter(|old| is_same_name(&old.name, &column.name));
-            let id = kept.and_then(|old| old.id.clone());
+            // The nth common column here is paired with the nth in `prior`, and must have its name.
+            let counterpart = prior.position(&column.name).and_then(|_| common.next());
+            let counterpart = counterpart.filter(|old| is_same_name(&old.name, &column.name));
+            let id = counterpart.and_then(|old| old.id.clone());
             column.id = id.or_else(|| Some(new_id(&[origin, &column.name])));
         }
 
@@ -337,12 +352,12 @@ impl Definition {
         if !self.charset.is_empty() {
             adopted.charset = self.charset;
         }
-        adopted.doubting_names(prior, origin).linked()
+        adopted.with_suspects_by_name(prior, origin).link_inputs()
     }
 
     /// Resolves the `inputs` of each generated column from column names to column ids. Words that
     /// name no column are removed.
-    fn linked(mut self) -> Self {
+    fn link_inputs(mut self) -> Self {
         for index in 0..self.columns.len() {
             let inputs = std::mem::take(&mut self.columns[index].inputs);
             let is_input = |column: &&Column| {
@@ -350,8 +365,9 @@ impl Definition {
                     Some(input) == column.id.as_ref() || is_same_name(input, &column.name)
                 })
             };
-            let linked = self.visible().take_while(|_| !inputs.is_empty()).filter(is_input);
-            self.columns[index].inputs = linked.filter_map(|column| column.id.clone()).collect();
+            let link_inputs = self.visible().take_while(|_| !inputs.is_empty()).filter(is_input);
+            self.columns[index].inputs =
+                link_inputs.filter_map(|column| column.id.clone()).collect();
         }
         self
     }
@@ -368,7 +384,7 @@ impl Definition {
         let key = self.key_indexes().into_iter().map(|index| &self.columns[index]);
         key.filter(|column| column.has_text()).any(|column| {
             let respecifies = |edit: &ColumnEdit| {
-                edits(edit, column) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
+                applies_to(edit, column) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
             };
             alteration.converts_text || alteration.edits.iter().any(respecifies)
         })
@@ -403,7 +419,7 @@ impl Column {
 }
 
 /// Returns true if a clause drops or changes this column.
-pub(super) fn edits(edit: &ColumnEdit, column: &Column) -> bool {
+pub(super) fn applies_to(edit: &ColumnEdit, column: &Column) -> bool {
     match edit {
         ColumnEdit::Drop { name, .. } | ColumnEdit::Change { from: name, .. } => {
             is_same_name(name, &column.name)

@@ -1,6 +1,6 @@
 //! Decides whether a schema change alters the values of a table's existing rows (rule R7).
 
-use super::alter::edits;
+use super::alter::applies_to;
 use super::{Column, Definition, Kind};
 use crate::binlog::statement::{Alteration, ColumnEdit};
 
@@ -23,10 +23,10 @@ impl Definition {
             };
 
             let respecifies = |edit: &ColumnEdit| {
-                edits(edit, old) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
+                applies_to(edit, old) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
             };
             if !old.is_uncertain && !column.is_uncertain {
-                if !old.is_kept_by(column, alteration.is_strict) {
+                if !old.is_preserved_by(column, alteration.is_strict) {
                     return Some(format!("column {name} was converted to another type"));
                 }
             } else if alteration.edits.iter().any(respecifies)
@@ -66,15 +66,18 @@ impl Definition {
 impl Column {
     /// Returns true if altering this column to `new` preserves every stored value. `is_strict` is
     /// true in strict SQL mode. In other modes, the server replaces values that do not fit.
-    fn is_kept_by(&self, new: &Self, is_strict: bool) -> bool {
+    fn is_preserved_by(&self, new: &Self, is_strict: bool) -> bool {
         let is_unsigned = |column: &Self| column.sql_type.contains("unsigned");
-        let is_blob = new.sql_type.ends_with("text");
+        let is_text_type = new.sql_type.ends_with("text");
+        // `fits` is true if the new column can hold every old value. Strict mode guarantees that, because
+        // the statement would have failed otherwise.
         let fits = (new.is_nullable || !self.is_nullable)
             // The limit of a TEXT type counts bytes, and a character can take four.
-            && (self.charset == new.charset || new.charset == "utf8mb4" && !is_blob)
-            && (!is_blob || self.sql_type.ends_with("text") || self.size() <= new.size() / 4)
+            && (self.charset == new.charset || new.charset == "utf8mb4" && !is_text_type)
+            && (!is_text_type || self.sql_type.ends_with("text") || self.size() <= new.size() / 4)
             && (matches!(new.kind, Kind::Int { .. }) || is_unsigned(self) || !is_unsigned(new))
             && (new.kind != Kind::Binary(0) || self.size() <= new.size());
+
         // These replace values in every mode: CHAR drops trailing spaces, AUTO_INCREMENT numbers zero
         // and NULL, a TIMESTAMP gets the current time for NULL, and FLOAT(M,D) rounds.
         let is_char = |column: &Self| column.sql_type.starts_with("char");
@@ -84,7 +87,7 @@ impl Column {
             || matches!(new.kind, Kind::Float | Kind::Double)
                 && new.sql_type.contains('(')
                 && new.sql_type != self.sql_type;
-        self.kind.is_kept_by(&new.kind) && (is_strict || fits) && !rewrites
+        self.kind.is_preserved_by(&new.kind) && (is_strict || fits) && !rewrites
     }
 
     /// Returns the greatest length of a text or binary column.
@@ -102,7 +105,7 @@ impl Column {
 
 impl Kind {
     /// Returns true if every value of this type reads the same after a change to `new`.
-    fn is_kept_by(&self, new: &Self) -> bool {
+    fn is_preserved_by(&self, new: &Self) -> bool {
         match (self, new) {
             (Self::Int { bytes, is_unsigned }, Self::Int { bytes: wider, is_unsigned: stays }) => {
                 (is_unsigned == stays && bytes <= wider) || (*is_unsigned && bytes < wider)

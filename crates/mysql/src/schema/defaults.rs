@@ -27,7 +27,7 @@ impl Definition {
                 _ => None,
             })?;
             if spec.default.is_some() || !column.is_nullable {
-                filled.push((column.name.clone(), column.stored(spec.default.as_ref())?));
+                filled.push((column.name.clone(), column.stored_default(spec.default.as_ref())?));
             }
         }
         Some(filled)
@@ -36,7 +36,7 @@ impl Definition {
 
 impl Column {
     /// Returns the text of a default in this column. Without a clause, it is the type's implicit default.
-    fn stored(&self, clause: Option<&DefaultClause>) -> Option<String> {
+    fn stored_default(&self, clause: Option<&DefaultClause>) -> Option<String> {
         use DefaultClause::{Bits, Number, Text};
         // A column without a known character set may be binary.
         if self.is_uncertain && !self.is_declared || self.has_text() && self.charset.is_empty() {
@@ -63,12 +63,16 @@ impl Column {
                 Some(format!("{bits:0width$b}", width = usize::from(*count)))
             }
             (Kind::Text(_) | Kind::Set(_), None) => Some(String::new()),
-            (Kind::Text(_), Some(Text(text))) => self.keeps(text).then(|| text.clone()),
-            (Kind::Enum(labels), None) => labels.first().filter(|it| self.keeps_label(it)).cloned(),
+            (Kind::Text(_), Some(Text(text))) => {
+                self.is_stored_verbatim(text).then(|| text.clone())
+            }
+            (Kind::Enum(labels), None) => {
+                labels.first().filter(|it| self.is_exact_label(it)).cloned()
+            }
             (Kind::Enum(labels) | Kind::Set(labels), Some(Text(text))) => {
                 // Outside strict mode, labels can be equal under the collation.
                 let label = labels.iter().find(|label| label.eq_ignore_ascii_case(text));
-                label.filter(|label| *label == text && self.keeps_label(text)).cloned()
+                label.filter(|label| *label == text && self.is_exact_label(text)).cloned()
             }
             (Kind::Date, Some(Text(text))) => has_form(text, DATE).then(|| text.clone()),
             (Kind::DateTime(digits), Some(Text(text))) if has_form(text, DATE_TIME) => {
@@ -81,14 +85,15 @@ impl Column {
 
     /// Returns true if a string is stored as it is written. Character sets may replace any character
     /// outside ASCII, so such a string must equal the dictionary's default.
-    fn keeps(&self, text: &str) -> bool {
+    fn is_stored_verbatim(&self, text: &str) -> bool {
         !text.ends_with(|letter: char| letter.is_ascii_whitespace())
             && (text.is_ascii() || self.default.as_deref() == Some(text))
     }
 
-    /// The dictionary shows a question mark for a character that it cannot store.
-    fn keeps_label(&self, label: &str) -> bool {
-        !label.contains('?') && self.keeps(label)
+    /// Returns true if a label is stored as it is written. The dictionary shows a question mark for a
+    /// character that it cannot store.
+    fn is_exact_label(&self, label: &str) -> bool {
+        !label.contains('?') && self.is_stored_verbatim(label)
     }
 }
 

@@ -145,6 +145,7 @@ pub(crate) fn literals(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     while letters.any(|letter| letter == '\'') {
         let letter = || match letters.next()? {
+            // A doubled quote stands for one. A single quote ends the string.
             '\'' => letters.next_if_eq(&'\''),
             '\\' => letters.next().map(|escaped| match escaped {
                 '0' => '\0',
@@ -255,8 +256,8 @@ impl Column {
     }
 
     /// Checks this column against its entry in a table map event, and adds the entry's details.
-    /// Returns `None` if they conflict. `seen` is a column built from the entry alone.
-    fn confirmed(&self, seen: &Self, mapped: &MappedColumn) -> Option<Self> {
+    /// Returns `None` if they conflict. `from_map` is a column built from the entry alone.
+    fn confirmed_by_map(&self, from_map: &Self, mapped: &MappedColumn) -> Option<Self> {
         use Kind as K;
         let has_labels = mapped.labels.is_some();
         // MariaDB's JSON is an alias of LONGTEXT.
@@ -267,10 +268,10 @@ impl Column {
             let sql_type = "longtext".to_owned();
             let charset = "utf8mb4".to_owned();
             return Self { kind: K::Text(None), sql_type, charset, ..self.clone() }
-                .confirmed(seen, mapped);
+                .confirmed_by_map(from_map, mapped);
         }
 
-        let fits = match (&self.kind, &seen.kind) {
+        let fits = match (&self.kind, &from_map.kind) {
             (K::Time(_), K::Time(_))
             | (K::DateTime(_), K::DateTime(_))
             | (K::Timestamp(_), K::Timestamp(_))
@@ -281,9 +282,10 @@ impl Column {
             (K::Int { bytes, is_unsigned }, K::Int { bytes: size, .. }) => {
                 bytes == size && mapped.is_unsigned.is_none_or(|logged| logged == *is_unsigned)
             }
+            // Without collations in the map, text cannot be told from binary data.
             (K::Text(_), K::Text(_) | K::Binary(_)) => {
-                let is_estimate = self.is_uncertain && seen.has_text();
-                mapped.collation.is_none() || self.charset == seen.charset || is_estimate
+                let is_estimate = self.is_uncertain && from_map.has_text();
+                mapped.collation.is_none() || self.charset == from_map.charset || is_estimate
             }
             (K::Uuid | K::Inet6, K::Binary(16))
             | (K::Inet4, K::Binary(4))
@@ -293,16 +295,20 @@ impl Column {
                 !has_labels || own.len() == labels.len()
             }
             (K::Geometry { .. }, K::Geometry { .. }) => {
-                mapped.name.is_none() || self.kind == seen.kind
+                mapped.name.is_none() || self.kind == from_map.kind
             }
             (own, other) => own == other,
         };
-        let kind = if has_labels { &seen.kind } else { &self.kind };
-        let is_logged = mapped.collation.is_some();
-        let charset = if self.is_uncertain && is_logged { &seen.charset } else { &self.charset };
+        let kind = if has_labels { &from_map.kind } else { &self.kind };
+        let has_logged_collation = mapped.collation.is_some();
+        let charset = if self.is_uncertain && has_logged_collation {
+            &from_map.charset
+        } else {
+            &self.charset
+        };
         let kind = kind.clone();
         let charset = charset.clone();
-        fits.then(|| Self { kind, charset, is_nullable: seen.is_nullable, ..self.clone() })
+        fits.then(|| Self { kind, charset, is_nullable: from_map.is_nullable, ..self.clone() })
     }
 }
 
@@ -434,25 +440,25 @@ impl Definition {
         known: Option<&Self>,
         charsets: &Charsets,
     ) -> Option<Self> {
-        let seen = map.columns.iter().map(|mapped| Column::of(mapped, charsets));
-        let seen = seen.collect::<Option<Vec<_>>>()?.into_iter().zip(&map.columns);
+        let from_map = map.columns.iter().map(|mapped| Column::of(mapped, charsets));
+        let from_map = from_map.collect::<Option<Vec<_>>>()?.into_iter().zip(&map.columns);
         if !map.has_names() {
             let known = known.filter(|known| known.columns.len() == map.columns.len())?;
             let columns = known
                 .columns
                 .iter()
-                .zip(seen)
-                .map(|(own, (seen, mapped))| own.confirmed(&seen, mapped));
+                .zip(from_map)
+                .map(|(own, (from_map, mapped))| own.confirmed_by_map(&from_map, mapped));
             return Some(Self { columns: columns.collect::<Option<_>>()?, ..known.clone() });
         }
 
-        let column = |(seen, mapped): (Column, &MappedColumn)| {
+        let column = |(from_map, mapped): (Column, &MappedColumn)| {
             let mut columns = known.iter().flat_map(|known| &known.columns);
-            let own = columns.find(|own| is_same_name(&own.name, &seen.name));
-            let own = own.and_then(|own| own.confirmed(&seen, mapped));
-            own.map_or(seen.clone(), |own| Column { name: seen.name, ..own })
+            let own = columns.find(|own| is_same_name(&own.name, &from_map.name));
+            let own = own.and_then(|own| own.confirmed_by_map(&from_map, mapped));
+            own.map_or(from_map.clone(), |own| Column { name: from_map.name, ..own })
         };
-        let mut definition = Self { columns: seen.map(column).collect(), ..Self::default() };
+        let mut definition = Self { columns: from_map.map(column).collect(), ..Self::default() };
         definition.row_end = known
             .and_then(|known| known.row_end.clone())
             .filter(|end| definition.index_of(end).is_some());

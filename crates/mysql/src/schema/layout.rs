@@ -31,6 +31,7 @@ impl Layout {
             .iter()
             .map(|column| charsets.get(&column.charset).unwrap_or_default())
             .collect();
+        // The table map lacks the fractional digits of old temporal formats.
         let completed = |(storage, column): (Storage, &Column)| match column.kind {
             Kind::Time(digits) | Kind::DateTime(digits) | Kind::Timestamp(digits) => {
                 storage.with_digits(digits)
@@ -44,7 +45,7 @@ impl Layout {
 
     /// Returns the text of a field of a row event.
     #[inline]
-    fn stored<'s>(
+    fn stored_text<'s>(
         &'s self,
         index: usize,
         bytes: &'s [u8],
@@ -60,7 +61,7 @@ impl Layout {
             _ => bytes,
         };
         out.clear();
-        let unlisted = Malformed("it is not among the column's labels");
+        let unknown_label = Malformed("it is not among the column's labels");
         match &self.definition.columns[index].kind {
             Kind::Text(_) => return self.charsets[index].decode(bytes, out),
             Kind::Int { is_unsigned, .. } => value::integer(bytes, *is_unsigned, out),
@@ -72,14 +73,14 @@ impl Layout {
             }
             // Index 0 is the empty string that replaces an invalid value.
             Kind::Enum(labels) => match (little_endian(bytes) as usize).checked_sub(1) {
-                Some(index) => return labels.get(index).map(String::as_str).ok_or(unlisted),
+                Some(index) => return labels.get(index).map(String::as_str).ok_or(unknown_label),
                 None => return Ok(""),
             },
             Kind::Set(labels) => {
                 let members = little_endian(bytes);
                 for bit in (0..64).filter(|bit| members >> bit & 1 == 1) {
                     out.extend((!out.is_empty()).then_some(','));
-                    out.push_str(labels.get(bit).ok_or(unlisted)?);
+                    out.push_str(labels.get(bit).ok_or(unknown_label)?);
                 }
             }
             Kind::Json => json::write(bytes, out)?,
@@ -148,7 +149,8 @@ impl Layout {
             Field::Text(text) => Field::Text(text.clone()),
             Field::Invalid(why) => Field::Invalid(*why),
             Field::Stored(bytes) => {
-                let text = self.stored(index, bytes, &mut Scratch::default()).map(str::to_owned);
+                let text =
+                    self.stored_text(index, bytes, &mut Scratch::default()).map(str::to_owned);
                 text.map_or_else(Field::Invalid, Field::Text)
             }
         }
@@ -215,7 +217,7 @@ impl Image<'_> {
     #[inline]
     fn text<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, RowError> {
         let text = match self.fields.get(index) {
-            Some(Field::Stored(bytes)) => self.layout.stored(index, bytes, scratch),
+            Some(Field::Stored(bytes)) => self.layout.stored_text(index, bytes, scratch),
             Some(Field::Text(text)) => Ok(text.as_str()),
             Some(Field::Invalid(why)) => Err(*why),
             Some(Field::Null) => return Ok(Cell::Null),

@@ -2,7 +2,7 @@
 //!
 //! Such DDL can give the hidden column any name and any place, including those of a dropped column,
 //! and an added column can take the hidden column's name. Each suspect is withheld until an operator
-//! confirms that it has other values.
+//! confirms that it has other values. A column is called restricted if the settings exclude or mask it.
 
 use std::mem::discriminant;
 
@@ -34,31 +34,35 @@ impl Definition {
 
     /// Marks the columns that may be a restricted column of `prior`, judged by their names and order.
     /// Each column that kept its name and its place must already have its id from `prior`.
-    pub(super) fn doubting_names(self, prior: &Self, origin: &str) -> Self {
+    pub(super) fn with_suspects_by_name(self, prior: &Self, origin: &str) -> Self {
         if self.has_names_of(prior) {
             return self;
         }
 
-        let drops = prior.visible().count().saturating_sub(self.visible().count());
-        self.doubting(prior, origin, |table, column, hidden| {
+        let dropped_count = prior.visible().count().saturating_sub(self.visible().count());
+        self.with_suspects(prior, origin, |table, column, hidden| {
+            // A column with a new name may always be the hidden one.
             let Some(earlier) = prior.namesake(column) else { return true };
+            // The column has the hidden column's kind of type, or has lost its own.
             let is_alike = column.may_share_type(hidden) || !column.may_share_type(earlier);
             let has_moved = prior.by_id(column).is_none();
-            let [before, now] = [prior, table].map(|side| side.name_before(hidden));
+            let [earlier_neighbor, neighbor] = [prior, table].map(|side| side.name_before(hidden));
+            // If the hidden column seems to be in place, only a change of order is suspicious.
             if table.by_id(hidden).is_some() {
-                return is_alike && (has_moved || before != now);
+                return is_alike && (has_moved || earlier_neighbor != neighbor);
             }
             // Dropping earlier columns shifts the hidden column to the left, whatever its new type.
             let places = table.position(&column.name).zip(prior.position(&hidden.name));
-            let is_in_reach = places.is_some_and(|(at, was)| (at..=at + drops).contains(&was));
+            let is_in_reach =
+                places.is_some_and(|(at, was)| (at..=at + dropped_count).contains(&was));
             is_alike || has_moved || is_in_reach
         })
     }
 
     /// Marks each column that has taken the type of a restricted column of `prior`. Such a change can
     /// be a drop, a rename and an addition that leave all names in their places.
-    pub(crate) fn doubting_types(self, prior: &Self, origin: &str) -> Self {
-        self.doubting(prior, origin, |_, column, hidden| {
+    pub(crate) fn with_suspects_by_type(self, prior: &Self, origin: &str) -> Self {
+        self.with_suspects(prior, origin, |_, column, hidden| {
             prior.namesake(column).is_some_and(|earlier| {
                 let is_like_hidden =
                     |other: &Column| discriminant(&other.kind) == discriminant(&hidden.kind);
@@ -78,7 +82,7 @@ impl Definition {
     /// Marks each column for which `may_be(self, column, hidden)` is true, where `hidden` is a
     /// restricted column of `prior`. The suspect and the column with the name of `hidden` get new ids,
     /// because either may be `hidden`.
-    fn doubting(
+    fn with_suspects(
         mut self,
         prior: &Self,
         origin: &str,
@@ -128,7 +132,7 @@ mod tests {
             restricted: vec!["s".to_owned()],
             ..table("k INT KEY, a TEXT, n INT, m INT, s TEXT, z INT")
         };
-        table(&format!("k INT KEY, {columns}")).adopt(&prior, "").doubting_types(&prior, "")
+        table(&format!("k INT KEY, {columns}")).adopt(&prior, "").with_suspects_by_type(&prior, "")
     }
 
     fn suspects(table: &Definition) -> String {

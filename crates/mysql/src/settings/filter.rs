@@ -10,6 +10,7 @@ use highwater_connector::{Config, Problem};
 use crate::name::TableName;
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+/// The tables in which the SQL sink keeps its own state.
 const BOOKKEEPING: [&str; 3] = ["highwater_offsets", "highwater_tables", "highwater_snapshot_keys"];
 
 /// Selects the tables to capture, using the configured include and exclude lists for databases and

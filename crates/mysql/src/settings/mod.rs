@@ -44,8 +44,11 @@ pub struct Settings {
     pub(crate) needs_events: bool,
     pub(crate) expects_gtid_gaps: bool,
     pub(crate) is_bigint_precise: bool,
+    /// The value of `include.schema.changes`.
     pub(crate) has_schema_changes: bool,
+    /// The value of `include.query`.
     pub(crate) has_queries: bool,
+    /// The value of `consumers.apply.defaults`.
     pub(crate) applies_defaults: bool,
     pub(crate) heartbeat_query: Option<String>,
     /// The value of the `source.connector` field in change events.

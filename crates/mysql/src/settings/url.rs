@@ -37,7 +37,8 @@ impl SourceKind for Url {
         }
     }
 
-    /// Without a proof, the error is `MYSQL_HISTORY_UNPROVEN`.
+    /// Always true, because a purge without proof of an intact history has its own code,
+    /// `MYSQL_HISTORY_UNPROVEN`.
     fn proves_history(&self, _offset: &SourceOffset) -> bool {
         true
     }
@@ -98,6 +99,7 @@ impl UrlForm for Url {
 fn lists(database: &str, tables: &[String]) -> [String; 2] {
     let split = |table: &String| {
         let table = table.trim();
+        // The first dot outside backticks separates the database from the table.
         let dot = table
             .match_indices('.')
             .map(|(at, _)| at)

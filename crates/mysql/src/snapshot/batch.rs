@@ -59,6 +59,7 @@ impl Batch {
         });
         let job = cx.jobs.job(&table.name).cloned().unwrap_or_default();
         let read = table_read(&job, cx.shared(), table.schema.key_columns().next().is_some());
+        // A snapshot that replaces all rows also repairs the effects of earlier foreign key actions.
         let replaces =
             !job.is_baseline() && before_first_row(cx.shared(), read) == Cleanup::BeginMark;
         if replaces && job.cursor.began.is_none() {
@@ -95,6 +96,7 @@ impl Batch {
     ) -> Result<()> {
         self.job.rows += 1;
         let image = self.table.image(layout, row, Cell::Unavailable);
+        // A row that was delivered before a restart is not repeated, but keeps its index.
         if cx.output.take_delivered(&self.table.schema, image) {
             self.stamp.index += 1;
         } else {
@@ -150,6 +152,7 @@ impl Batch {
         Ok(())
     }
 
+    /// Writes a removal for each key that the repair request lists.
     fn remove_extra_rows(&mut self, cx: &mut Context) -> Result<()> {
         let Some(repair) = &self.repair else { return Ok(()) };
         let from = cx.output.records.len();
@@ -158,11 +161,12 @@ impl Batch {
             let source = SourceBlock::at(&self.location);
             cx.output.removal(&self.table.schema, (repair, key), origin, source, &self.position)?;
         }
-        self.complete(&mut cx.output.records[from..], false);
+        self.finish_records(&mut cx.output.records[from..], false);
         Ok(())
     }
 
-    fn complete(&self, records: &mut [SourceRecord], is_boundary: bool) {
+    /// Sets the records' commit boundary flag, and addresses them to the repair's sink, if there is one.
+    fn finish_records(&self, records: &mut [SourceRecord], is_boundary: bool) {
         for record in records {
             record.boundary = is_boundary;
             if let Some(repair) = &self.repair {
@@ -181,15 +185,16 @@ impl Batch {
         let origin = self.stamp.origin(mark);
         let source = SourceBlock::at(&self.location);
         let from = cx.output.records.len();
-        // Without an end mark, the rows carry the header.
-        let is_marked = self.job.cursor.has_merged
+        // The header reports that the snapshot's rows replace skipped changes. It goes on the end mark, or
+        // on every record if there is none.
+        let has_merged_header = self.job.cursor.has_merged
             && (matches!(op, Op::SnapshotEnd(_))
                 || after_last_row(cx.shared(), self.read) != Cleanup::EndMark);
         cx.output.change(&self.table.schema, op, origin, source, |_| Arc::clone(&self.position))?;
-        if let Some(record) = cx.output.records[from..].last_mut().filter(|_| is_marked) {
+        if let Some(record) = cx.output.records[from..].last_mut().filter(|_| has_merged_header) {
             record.headers.push((MERGED_HEADER, "1".into()));
         }
-        self.complete(&mut cx.output.records[from..], is_boundary);
+        self.finish_records(&mut cx.output.records[from..], is_boundary);
         Ok(())
     }
 }

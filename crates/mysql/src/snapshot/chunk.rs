@@ -48,7 +48,7 @@ pub(super) struct Fetched<R> {
 /// read.
 pub(super) struct Chunk {
     pub(super) rows: Vec<OwnedRow>,
-    /// The key after which the next chunk begins.
+    /// The frontier: the key after which the next chunk begins.
     pub(super) frontier: Option<Vec<String>>,
     /// The stored bytes of the text columns of `frontier`.
     pub(super) frontier_bytes: Vec<String>,
@@ -97,7 +97,8 @@ impl Fetched<OwnedRow> {
         let definition = &layout.definition;
         let is_last = self.is_last;
         let frontier = last_key(layout, &self.rows);
-        // A key with text is never compared here, so such a frontier stays the last fetched key.
+        // The bytes exist only for a key with text. Such a key is not compared here, so its frontier remains
+        // the last fetched key, to which the bytes belong.
         let frontier_bytes = self.last.map(|last| last.bytes).unwrap_or_default();
         let [after, last] = [&job.cursor.frontier, &frontier]
             .map(|key| key.as_deref().map(|key| sort_key(definition, key)));
@@ -105,12 +106,14 @@ impl Fetched<OwnedRow> {
             let key = Some(sort_key(definition, key));
             key > after && (is_last || key <= last)
         };
+
         let is_exact = is_exact(job, definition);
         let rows = window.apply(layout, self.rows, is_exact.then_some(&in_range));
         let frontier = match is_exact {
             true => last_key(layout, &rows).or_else(|| job.cursor.frontier.clone()),
             false => frontier.clone(),
         };
+        // The reach never shrinks.
         let reach = match (&job.cursor.reach, &frontier) {
             _ if is_last || !is_exact => Reach::All,
             (Reach::UpTo(old), Some(new))

@@ -2,7 +2,9 @@
 //!
 //! The chunks are read as for the trail, and the changes within the job's reach are written after
 //! the gap record. The sinks wait at that record until they have committed all chunks, so each row
-//! precedes its own changes. [`DirectWatch`] finds the events that this order would spoil.
+//! precedes its own changes. [`DirectWatch`] finds the events for which this order would be wrong.
+//!
+//! A table "takes the trail" if its rows are written to the trail like any other snapshot.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +44,7 @@ const ROW_OVERHEAD: usize = 32;
 const SAMPLE_ROWS: [usize; 3] = [16, 256, MIN_BYTES / ROW_OVERHEAD];
 
 /// The number of times that a table is offered to a sink which is interrupted.
-const OFFERS: u32 = 3;
+const MAX_OFFERS: u32 = 3;
 
 /// The time for which the sinks may wait for a table that is locked or changes too much. They apply
 /// no changes of other tables meanwhile.
@@ -156,7 +158,7 @@ async fn is_large(session: &mut Connection, sql: &str) -> Result<bool, ClientErr
 }
 
 impl MySqlSource {
-    /// Gives up the running direct copy if an event in the log has spoiled it.
+    /// Abandons the running direct copy if an event in the log conflicts with it, or its job has restarted.
     pub(crate) fn check_transfer(&mut self) {
         let Some(copy) = &mut self.direct.running else { return };
 
@@ -205,6 +207,7 @@ impl Step<'_> {
         let table = tracker.table_at(cx, location, name, definition)?.table;
         let point = next_point(cx, location);
         let began = Began { point: point.clone(), generation: cx.output.generation() };
+        // Changes can be skipped until the copy reaches their rows, unless only the server can compare keys.
         let is_exact = ordering != KeyOrdering::Server;
         cx.jobs.change_job(name, |job| {
             job.cursor.direct = Some(DirectStage::Offered);
@@ -363,7 +366,7 @@ impl Step<'_> {
             }
             // The job has started over already.
             DirectOutcome::Finished { .. } => {}
-            DirectOutcome::Interrupted if interruptions < OFFERS => {
+            DirectOutcome::Interrupted if interruptions < MAX_OFFERS => {
                 tracing::info!("{name} is read again, because the sink was interrupted");
                 direct.interruptions = interruptions;
                 may_repeat = true;

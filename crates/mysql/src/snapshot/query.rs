@@ -8,7 +8,7 @@ use super::boundary::Boundary;
 use crate::binlog::rows::Field;
 use crate::changes::OwnedRow;
 use crate::name::TableName;
-use crate::output::Shape;
+use crate::output::TableShape;
 use crate::schema::{Column, Definition, Kind, Layout};
 
 /// Indicates whether a table can be read in chunks by key, and whether the connector can compare
@@ -39,7 +39,7 @@ impl KeyOrdering {
             | Kind::Uuid
             | Kind::Inet4
             | Kind::Inet6 => Self::Server,
-            // Such a label does not tell its index.
+            // An empty label, or one with a question mark, cannot be mapped back to its index.
             Kind::Enum(labels)
                 if labels.iter().all(|label| !label.is_empty() && !label.contains('?')) =>
             {
@@ -54,17 +54,17 @@ impl KeyOrdering {
 /// Formats a key value as an SQL literal that compares in the same order as the column's index. For
 /// a text column, `hex` holds the value's raw bytes, or is empty if they are unknown.
 fn key_literal(column: &Column, text: &str, hex: &str) -> String {
-    let only = |text: &str, is_valid: fn(char) -> bool| {
+    let keep_only = |text: &str, is_valid: fn(char) -> bool| {
         text.chars().filter(|letter| is_valid(*letter)).collect::<String>()
     };
     match &column.kind {
         Kind::Int { .. } | Kind::Year | Kind::Decimal { .. } => {
-            only(text, |letter| matches!(letter, '0'..='9' | '-' | '.'))
+            keep_only(text, |letter| matches!(letter, '0'..='9' | '-' | '.'))
         }
-        Kind::Binary(_) => format!("X'{}'", only(text, |letter| letter.is_ascii_hexdigit())),
+        Kind::Binary(_) => format!("X'{}'", keep_only(text, |letter| letter.is_ascii_hexdigit())),
         Kind::Text(_) if !hex.is_empty() => {
-            let charset = only(&column.charset, |letter| letter.is_ascii_alphanumeric());
-            format!("_{charset} X'{}'", only(hex, |letter| letter.is_ascii_hexdigit()))
+            let charset = keep_only(&column.charset, |letter| letter.is_ascii_alphanumeric());
+            format!("_{charset} X'{}'", keep_only(hex, |letter| letter.is_ascii_hexdigit()))
         }
         Kind::Enum(labels) => {
             labels.iter().position(|label| label == text).map_or(0, |at| at + 1).to_string()
@@ -79,7 +79,7 @@ fn key_literal(column: &Column, text: &str, hex: &str) -> String {
 pub(super) fn select(
     name: &TableName,
     definition: &Definition,
-    shape: &Shape<'_>,
+    shape: &TableShape<'_>,
     condition: Option<&str>,
 ) -> String {
     let key = definition.key_indexes();
@@ -135,7 +135,8 @@ pub(super) fn select_chunk(
     limit: usize,
 ) -> String {
     let key = definition.key_indexes();
-    // The server uses no index for a comparison of rows.
+    // The server uses no index for `(a, b) > (1, 2)`, so the condition is expanded from the last column
+    // to the first, to `a > 1 OR a = 1 AND (b > 2)`.
     let texts = after.map(|after| &after.key[..]).unwrap_or_default();
     let parts = key.iter().map(|index| &definition.columns[*index]).zip(texts).enumerate().rev();
     let later =

@@ -42,7 +42,7 @@ impl Step<'_> {
         let name = self.name;
         let definition = &layout.definition;
         if !is_exact(&job, definition) && job.cursor.began.is_none() {
-            // Inserts will be left to the stream, so the mark that voids earlier rows must precede them.
+            // Inserts will be delivered as changes, so the mark that voids earlier rows must precede them.
             self.begin_batch(layout, Reach::All).await?.end(&mut self.source.cx, false)?;
             job = self.source.cx.jobs.job(name).cloned().unwrap_or_default();
         }
@@ -64,8 +64,8 @@ impl Step<'_> {
         };
         let mut batch = self.begin_batch(layout, chunk.reach).await?;
         let cx = &mut self.source.cx;
-        for (row, left) in chunk.rows.iter().zip((0..chunk.rows.len()).rev()) {
-            batch.row(cx, layout, row, last.filter(|_| left == 0)).await?;
+        for (row, remaining) in chunk.rows.iter().zip((0..chunk.rows.len()).rev()) {
+            batch.row(cx, layout, row, last.filter(|_| remaining == 0)).await?;
         }
 
         batch.job.cursor.frontier = chunk.frontier;
@@ -122,7 +122,7 @@ impl Step<'_> {
         batch.may_split = true;
         let cx = &mut self.source.cx;
         while let Some(row) = next {
-            // Rows are written, so a failure must restart the task.
+            // Some rows are already written, so the conversion makes a failure restart the task, not the query.
             next = reader.next_row().await.map_err(ConnectorError::from)?;
             batch
                 .row(cx, layout, &selected_row(layout, &row)?, last.filter(|_| next.is_none()))
@@ -231,6 +231,7 @@ impl Step<'_> {
         }
 
         let MySqlSource { cx, tracker, .. } = &mut *self.source;
+        // Test the other tables of the initial snapshot in turn, until one may have rows.
         for empty_tables in 0.. {
             let is_later =
                 |(name, other): &(&TableName, &Job)| other.is_first && *name != self.name;

@@ -43,11 +43,11 @@ struct ChunkEnd {
 }
 
 /// The result of one chunk's query.
-struct Part<R> {
+struct ChunkResult<R> {
     fetched: Fetched<R>,
     /// Whether this chunk's last row has the key after which the next chunk starts, so that no rows
     /// are missing between them.
-    is_joined: bool,
+    meets_next_chunk: bool,
 }
 
 /// The connections that read chunks in addition to the task's query connection.
@@ -83,7 +83,7 @@ impl Readers {
         while running.len() + 1 < query.connections
             && !self.is_refused
             && let Some(end) = query.end_of_chunk(catalog.session().await?, after.as_ref()).await?
-            && let Some(mut reader) = self.take(&catalog.endpoint).await
+            && let Some(mut reader) = self.acquire(&catalog.endpoint).await
         {
             let query = Arc::clone(&query);
             let start = after.replace(end.key.clone());
@@ -93,6 +93,7 @@ impl Readers {
             }));
         }
 
+        // The task's own connection reads the last chunk.
         let last = query.read(catalog.session().await?, after.as_ref(), None).await?;
         let mut parts = Vec::new();
         for mut work in running {
@@ -109,8 +110,9 @@ impl Readers {
         let mut fetched = Fetched::default();
         for part in parts.into_iter().chain([last]) {
             fetched.append(part.fetched);
-            // Rows were written meanwhile, or were too large, so the later chunks would leave a gap.
-            if !part.is_joined {
+            // This chunk ended before the next began, because rows were written meanwhile or were too large.
+            // Using the later chunks would leave a gap.
+            if !part.meets_next_chunk {
                 break;
             }
         }
@@ -119,7 +121,7 @@ impl Readers {
 
     /// Returns an idle snapshot connection, or opens a new one. If the server refuses, returns
     /// `None` and disables parallel reads.
-    async fn take(&mut self, endpoint: &Endpoint) -> Option<Connection> {
+    async fn acquire(&mut self, endpoint: &Endpoint) -> Option<Connection> {
         if let Some(reader) = self.idle.pop() {
             return Some(reader);
         }
@@ -159,7 +161,7 @@ impl ChunkQuery {
         session: &mut Connection,
         after: Option<&Boundary>,
         end: Option<&Bytes>,
-    ) -> Result<Part<R>, ClientError> {
+    ) -> Result<ChunkResult<R>, ClientError> {
         let layout = &*self.layout;
         let sql = select_chunk(self.rows.clone(), &layout.definition, after, self.limit);
         let key = layout.definition.key_indexes();
@@ -170,13 +172,14 @@ impl ChunkQuery {
         let mut fetched = Fetched::<R>::default();
         let mut count = 0;
         let mut last = None;
-        let mut is_joined = false;
+        let mut meets_next_chunk = false;
         session.start(&with_brief_wait(session.flavor, &sql)).await?;
         while let Some(encoded) = session.next_row().await? {
             count += 1;
-            if fetched.bytes < MAX_CHUNK_BYTES && !is_joined {
+            // Surplus rows are discarded, but the result must still be read to its end.
+            if fetched.bytes < MAX_CHUNK_BYTES && !meets_next_chunk {
                 let row = R::of(layout, &encoded)?;
-                is_joined = end.is_some_and(|end| has_same_key(end, &encoded));
+                meets_next_chunk = end.is_some_and(|end| has_same_key(end, &encoded));
                 fetched.bytes += row.size();
                 fetched.rows.push(row);
                 last = Some(encoded);
@@ -185,6 +188,6 @@ impl ChunkQuery {
 
         fetched.last = last.and_then(|row| Boundary::of(layout, &row));
         fetched.is_last = count < self.limit && count == fetched.rows.len();
-        Ok(Part { fetched, is_joined })
+        Ok(ChunkResult { fetched, meets_next_chunk })
     }
 }

@@ -40,15 +40,16 @@ impl Step<'_> {
         let index_of = |name: &String| {
             definition.columns.iter().position(|own| own.name.eq_ignore_ascii_case(name))
         };
-        let mut referring: Vec<usize> =
+        let mut foreign_key_columns: Vec<usize> =
             keys.flat_map(|key| &key.columns).filter_map(index_of).collect();
-        referring.retain(|at| !shape.columns[*at].is_excluded);
+        foreign_key_columns.retain(|at| !shape.columns[*at].is_excluded);
         let all = select(name, definition, &shape, condition);
         let mut unseen: HashMap<_, _> = rows.iter().map(|row| (key_of(layout, row), row)).collect();
-        // Rows may have been inserted among those of the chunk.
+
+        // Rows may have been inserted among those of the chunk, so up to twice as many are read.
         let mut after = Boundary::stored(&job.cursor);
-        let mut room = 2 * rows.len();
-        while !unseen.is_empty() && room > 0 {
+        let mut row_budget = 2 * rows.len();
+        while !unseen.is_empty() && row_budget > 0 {
             let query = ChunkQuery {
                 layout: Arc::clone(layout),
                 rows: all.clone(),
@@ -57,13 +58,20 @@ impl Step<'_> {
                 connections: cx.settings.snapshot_threads,
             };
             let fetched = readers.fetch::<OwnedRow>(&mut tracker.catalog, query, after).await?;
-            for now in &fetched.rows {
-                let Some(row) = unseen.remove(&key_of(layout, now)) else { continue };
-                if referring.iter().any(|at| row[*at] != Field::Absent && row[*at] != now[*at]) {
+            for reread in &fetched.rows {
+                let Some(row) = unseen.remove(&key_of(layout, reread)) else { continue };
+                if foreign_key_columns
+                    .iter()
+                    .any(|at| row[*at] != Field::Absent && row[*at] != reread[*at])
+                {
                     return Ok(false);
                 }
             }
-            room = if fetched.is_last { 0 } else { room.saturating_sub(fetched.rows.len().max(1)) };
+            row_budget = if fetched.is_last {
+                0
+            } else {
+                row_budget.saturating_sub(fetched.rows.len().max(1))
+            };
             after = fetched.last;
         }
         Ok(unseen.is_empty())

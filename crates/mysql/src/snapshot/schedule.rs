@@ -19,7 +19,7 @@ const LOCK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The in-memory state of the table snapshot in progress. It is not kept across restarts.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct TableAttempt {
     name: TableName,
     /// The number of consecutive attempts that had to be repeated.
     pub(super) failures: u32,
@@ -31,7 +31,7 @@ pub(crate) struct Reading {
     not_before: Instant,
 }
 
-impl Reading {
+impl TableAttempt {
     pub(super) const fn needs_lock(&self) -> bool {
         self.failures >= ATTEMPTS_WITHOUT_LOCK
     }
@@ -40,7 +40,7 @@ impl Reading {
 /// The scheduler that chooses which table's snapshot runs next, and delays retries.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
-    reading: Option<Reading>,
+    reading: Option<TableAttempt>,
     /// The tables whose snapshots are postponed until all others finish, because concurrent writes
     /// made repeated attempts fail.
     deferred: BTreeSet<TableName>,
@@ -60,10 +60,10 @@ impl Schedule {
             |name: &&TableName| self.locked.get(*name).is_none_or(|until| *until <= Instant::now());
         let mut names = jobs.runnable().map(|(name, _)| name).filter(is_due);
         let mut ready = names.clone().filter(|name| !self.deferred.contains(*name));
-        let parent = ready.clone().find(|name| !awaits_parent(cx, name));
-        // Tables can refer to each other in a cycle.
+        let unblocked = ready.clone().find(|name| !awaits_parent(cx, name));
+        // Parents are read before their children. In a cycle every table waits, so any first snapshot starts.
         let is_first = |name: &&TableName| jobs.job(name).is_some_and(|job| job.is_first);
-        let name = parent.or_else(|| ready.find(is_first)).or_else(|| names.next())?;
+        let name = unblocked.or_else(|| ready.find(is_first)).or_else(|| names.next())?;
         let waits = self.current(name).is_some_and(|reading| reading.not_before > Instant::now());
         (!waits).then(|| name.clone())
     }
@@ -76,15 +76,15 @@ impl Schedule {
 
     /// Returns the in-memory state of the snapshot in progress, or `None` if that snapshot is not
     /// of the table `name`.
-    pub(super) fn current(&self, name: &TableName) -> Option<&Reading> {
+    pub(super) fn current(&self, name: &TableName) -> Option<&TableAttempt> {
         self.reading.as_ref().filter(|reading| reading.name == *name)
     }
 
     /// Makes `name` the table whose snapshot is in progress, and returns the state of that
     /// snapshot.
-    pub(crate) fn select(&mut self, name: &TableName) -> &mut Reading {
+    pub(crate) fn select(&mut self, name: &TableName) -> &mut TableAttempt {
         self.reading.take_if(|reading| reading.name != *name);
-        self.reading.get_or_insert_with(|| Reading {
+        self.reading.get_or_insert_with(|| TableAttempt {
             name: name.clone(),
             failures: 0,
             limit: FIRST_CHUNK_ROWS,

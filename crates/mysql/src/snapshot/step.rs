@@ -16,11 +16,11 @@ use crate::output::{SourceBlock, Table};
 use crate::schema::Layout;
 use crate::source::MySqlSource;
 use crate::tracking::{
-    Job, Known, Reach, Vantage, end_jobs, next_point, restart, table_read, withdraw_offer,
+    ComparisonPoint, Job, Known, Reach, end_jobs, next_point, restart, table_read, withdraw_offer,
 };
 
 /// The server's error for a table whose tablespace is discarded.
-const DISCARDED: u16 = 1814;
+const TABLESPACE_DISCARDED: u16 = 1814;
 
 /// The next unit of work in a table's current snapshot, such as reading one chunk.
 pub(crate) struct Step<'a> {
@@ -47,11 +47,13 @@ impl Step<'_> {
         }
 
         let has_begun = cx.jobs.job(name).is_some_and(|job| job.cursor.began.is_some());
+        // The definition is checked before a job begins, and once after each selection or failure.
         if !std::mem::replace(&mut schedule.select(name).is_checked, true) || !has_begun {
             self.check_definition().await?;
         }
 
         let MySqlSource { cx, schedule, tracker, log, .. } = &mut *self.source;
+        // The check has read the log, which may have ended the job or put another table first.
         let job = cx.jobs.job(name).filter(|_| schedule.next(cx).as_ref() == Some(name));
         let Some(job) = job.cloned() else { return Ok(true) };
         if job.cursor.is_read {
@@ -78,8 +80,9 @@ impl Step<'_> {
         };
 
         let Some(definition) = known.traced().cloned() else {
+            // 1146 is the server's error for a table that does not exist.
             let error = ClientError::Server(1146, format!("{name} cannot be found"));
-            return self.failed(error).await.map(|()| false);
+            return self.handle_failure(error).await.map(|()| false);
         };
 
         let is_read_whole = KeyOrdering::of(&definition) == KeyOrdering::None;
@@ -94,7 +97,7 @@ impl Step<'_> {
             }
             Ok(false) => self.source.schedule.retry_later(name, is_read_whole),
             Err(error) if is_locked(&error) => self.source.schedule.wait_for_lock(name),
-            Err(error) => self.failed(error).await?,
+            Err(error) => self.handle_failure(error).await?,
         }
         Ok(false)
     }
@@ -140,7 +143,7 @@ impl Step<'_> {
         let before = self.source.cx.state.tables().get(self.name).cloned();
         self.source.catch_up().await?;
         let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
-        tracker.check(cx, &Vantage::current(&log.progress.at), self.name).await?;
+        tracker.check(cx, &ComparisonPoint::current(&log.progress.at), self.name).await?;
         Ok(cx.state.tables().get(self.name) != before.as_ref())
     }
 
@@ -148,20 +151,20 @@ impl Step<'_> {
     ///
     /// The table's definition is checked first, because the cause may be DDL that the connector has
     /// not read yet or that was not logged.
-    async fn failed(&mut self, error: ClientError) -> Result<()> {
+    async fn handle_failure(&mut self, error: ClientError) -> Result<()> {
         let ClientError::Server(number, _) = error else { return Err(error.into()) };
         let name = self.name;
         let error = ConnectorError::from(error);
         let is_changed = self.check_definition().await?;
         let MySqlSource { cx, schedule, .. } = &mut *self.source;
         let Some(job) = cx.jobs.job(name) else { return Ok(()) };
-        let may_pass =
+        let may_be_temporary =
             is_changed || error.retry == Retry::Backoff || schedule.select(name).failures < 2;
         let what = format!("the snapshot of {name} failed: {}", error.what);
-        // The import of a tablespace causes the next snapshot.
-        if may_pass && number != DISCARDED {
+        // A discarded tablespace is not retried, because its import triggers a new snapshot.
+        if may_be_temporary && number != TABLESPACE_DISCARDED {
             schedule.retry_later(name, false);
-        } else if job.request.is_some() || job.is_baseline() || number == DISCARDED {
+        } else if job.request.is_some() || job.is_baseline() || number == TABLESPACE_DISCARDED {
             tracing::warn!(code = error.code, "{what}");
             cx.jobs.end(name, Ending::Failed, Some(error.what));
         } else {

@@ -47,7 +47,7 @@ pub(super) struct Transfer {
     requests: mpsc::Receiver<oneshot::Sender<Portion>>,
     /// The request that the task has yet to satisfy.
     request: Option<oneshot::Sender<Portion>>,
-    /// The task's own reason for the trail.
+    /// The reason for which the task has abandoned the copy, so that the rows go to the trail.
     refusal: Option<String>,
     rows: Arc<AtomicU64>,
     work: Background<DirectReport>,

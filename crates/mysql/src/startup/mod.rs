@@ -19,18 +19,18 @@ use crate::offset::{Offset, Start};
 use crate::preflight::{self, Occasion};
 use crate::snapshot::{DirectCopies, Readers, Schedule};
 use crate::source::{Context, MySqlSource};
-use crate::tracking::{Captured, Era, Tracker, Vantage, has_doubts, queue_again};
+use crate::tracking::{Captured, ComparisonPoint, Era, Tracker, has_doubts, queue_again};
 pub(crate) use added_tables::has_added_tables;
 
 /// The binary log, opened at the point from which the task continues.
-struct Opened {
+struct OpenedLog {
     offset: Offset,
     start: Start,
     dump: Dump,
 }
 
-/// A reason for which a start puts every table in doubt.
-const SWITCHED: &str = "gtid_mode was changed, so changes without a GTID may be missing";
+/// The reason that is reported for every table after a change of `gtid_mode`.
+const GTID_MODE_CHANGED: &str = "gtid_mode was changed, so changes without a GTID may be missing";
 
 /// Opens the source at the stored offset, and queues the table snapshots that are required at
 /// startup.
@@ -49,6 +49,8 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     report.check()?;
     let endpoint = Endpoint::new(&settings, &session, report.variables.folds_case());
     let log = server_log(&mut session).await?;
+
+    // A finished `initial_only` connector skips to the end of the log; see `added_tables`.
     let mut skipped_to = None;
     if let Some(stored) = &stored
         && added_tables::is_finished(&mut cx, stored).await
@@ -57,8 +59,8 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     }
 
     let opened = open_log(&endpoint, &log, skipped_to.as_ref().or(stored.as_ref())).await;
-    let Opened { offset, start, dump } = match (opened, &stored) {
-        // Only a pipeline that recovers by itself acts on the difference between the two codes.
+    let OpenedLog { offset, start, dump } = match (opened, &stored) {
+        // A pipeline recovers by itself from `PURGED`, but not from `UNPROVEN`, so the two are told apart.
         (Err(error), Some(stored)) if error.code == code::PURGED && settings.recovers => {
             // A proof for the time since the offset does not end an earlier doubt.
             cx.resume(stored.clone()).await.map_err(advise_on_lost_state)?;
@@ -76,10 +78,10 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     let is_resumed = !offset.is_first && skipped_to.is_none();
     let doubt = stored.as_ref().filter(|_| is_resumed).and_then(|stored| log.doubt(stored));
     let is_suspect =
-        doubt.is_some() && stored.as_ref().is_some_and(|it| log.was_switched_after(it));
+        doubt.is_some() && stored.as_ref().is_some_and(|it| log.has_gtid_mode_change_after(it));
     cx.warnings.replace("position", doubt);
     let suspicion = match &stored {
-        _ if is_suspect => Some(SWITCHED.to_owned()),
+        _ if is_suspect => Some(GTID_MODE_CHANGED.to_owned()),
         // After a normal restart the offset's file still exists, and shows what the log had.
         // An offset that was set or taken over has no time with which to compare the server's start.
         Some(stored) if is_resumed && stored.file_created.is_some() && log.has_purged(stored) => {
@@ -91,6 +93,8 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         }
         _ => None,
     };
+
+    // The `true` of `begin` starts a new generation.
     let is_other_server = stored.as_ref().is_some_and(|stored| stored.server != offset.server);
     match stored {
         None => cx.begin(offset, false).await,
@@ -98,6 +102,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         Some(stored) if is_other_server || stored.is_first != offset.is_first => {
             cx.begin(Offset { partial: None, ..offset }, true).await
         }
+        // The log ends before the stored position, so it was reset.
         Some(stored) if skipped_to.is_some() && stored.location > Some(log.end()) => {
             cx.begin(offset, true).await
         }
@@ -117,8 +122,11 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     let progress = Progress::new(dump.assembler.at.clone(), &cx.offset, &start, &log);
     let mut schedule = Schedule::default();
     recovery::recover(&mut cx, &mut schedule).await?;
-    let vantage =
-        Vantage { location: progress.at.clone(), start, is_current: progress.at >= log.end() };
+    let vantage = ComparisonPoint {
+        location: progress.at.clone(),
+        start,
+        is_current: progress.at >= log.end(),
+    };
     let is_new_trail = cx.offset.is_first && cx.output.history.tables().next().is_none();
     tracker.open(&mut cx, &vantage).await?;
     if !is_resumed && skipped_to.is_none() {
@@ -159,11 +167,15 @@ fn queue_for_every_start(cx: &mut Context) {
 }
 
 /// Opens the binary log at the stored offset, or at its end for a first start.
-async fn open_log(endpoint: &Endpoint, log: &ServerLog, stored: Option<&Offset>) -> Result<Opened> {
+async fn open_log(
+    endpoint: &Endpoint,
+    log: &ServerLog,
+    stored: Option<&Offset>,
+) -> Result<OpenedLog> {
     let open_at = async |offset: &Offset| {
         let start = log.start(offset)?;
         let dump = endpoint.follow(&start).await?;
-        Ok::<_, ConnectorError>(Opened { offset: log.offset_at(offset, &start), start, dump })
+        Ok::<_, ConnectorError>(OpenedLog { offset: log.offset_at(offset, &start), start, dump })
     };
     if let Some(stored) = stored {
         // Nothing was delivered before the tables were listed.

@@ -21,7 +21,7 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
         cx.jobs.waiting().find_map(|(name, job)| Some((name.clone(), job.cursor.intent.clone()?)));
     let Some((name, intent)) = unconfirmed else { return Ok(()) };
     cx.jobs.change_job(&name, |job| job.cursor.intent = None);
-    // Other paths have keys, or topics, that the source does not know.
+    // Transforms and converters produce keys or topics that the source does not know.
     if cx.shared().options.path != RecordPath::Direct || intent.generation != cx.output.generation()
     {
         return Ok(());
@@ -38,8 +38,9 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
         return Ok(());
     }
 
+    // Search backward for the last record of the interrupted batch.
     let mut last = None;
-    let mut take = |record: LoggedRecord| {
+    let mut visit = |record: LoggedRecord| {
         match record.hw.as_ref().filter(|hw| hw.generation == intent.generation) {
             Some(hw) if hw.position > intent.point => return ControlFlow::Continue(()),
             Some(hw) if hw.position == intent.point => last = Some(record),
@@ -47,7 +48,7 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
         }
         ControlFlow::Break(())
     };
-    cx.store.read_newest_first(&topic, &mut take).await?;
+    cx.store.read_newest_first(&topic, &mut visit).await?;
     let settings = &cx.settings.shared;
     let mut is_complete = false;
     cx.jobs.change_job(&name, |job| {
@@ -80,6 +81,7 @@ fn continue_after(
 
     let op = json(last.value.as_deref())["op"].take();
     let key = json(last.key.as_deref());
+    // The batch's records are numbered from 0, and its begin and end marks are not rows.
     let marks =
         u64::from(job.cursor.began.is_none() && has_marks) + u64::from(op == "snapshot_end");
     let rows = last.hw.as_ref().map_or(0, |hw| (hw.index + 1).saturating_sub(marks));

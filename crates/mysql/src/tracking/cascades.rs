@@ -13,7 +13,7 @@ use crate::source::Context;
 
 /// Returns the id and name of each column in `names`. Returns an empty list if any of them is
 /// excluded, masked or unknown.
-fn delivered(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
+fn visible_columns(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
     let column = |name: &String| {
         let column = table.visible().find(|own| own.name.to_lowercase() == name.to_lowercase())?;
         let id = column.id.clone().filter(|id| !table.restricted.contains(id))?;
@@ -22,14 +22,14 @@ fn delivered(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
     names.iter().map(column).collect::<Option<_>>().unwrap_or_default()
 }
 
-fn stored<'a>(cx: &'a Context, name: &TableName) -> Option<&'a Definition> {
+fn stored_definition<'a>(cx: &'a Context, name: &TableName) -> Option<&'a Definition> {
     cx.state.tables().get(name)?.definition()
 }
 
 /// Returns true if the table's snapshot should wait for the first snapshot of a parent table.
 /// Consumers need the parent rows in order to reproduce cascading foreign key actions.
 pub(crate) fn awaits_parent(cx: &Context, name: &TableName) -> bool {
-    let mut keys = stored(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
+    let mut keys = stored_definition(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
     !cx.shared().is_per_table
         && keys.any(|key| {
             key.parent != *name && cx.jobs.job(&key.parent).is_some_and(|job| job.is_first)
@@ -38,7 +38,7 @@ pub(crate) fn awaits_parent(cx: &Context, name: &TableName) -> bool {
 
 /// Forgets the foreign key actions on a table, because a snapshot replaces its rows.
 pub(crate) fn forget_cascades(cx: &mut Context, name: &TableName) {
-    let id = stored(cx, name).and_then(|table| table.id.clone());
+    let id = stored_definition(cx, name).and_then(|table| table.id.clone());
     if let Some(id) = id.filter(|id| cx.state.header().own.cascaded.contains(id)) {
         cx.state.header_mut().own.cascaded.remove(&id);
     }
@@ -60,15 +60,18 @@ impl Tracker {
     fn orphans(&self, cx: &Context) -> BTreeSet<&TableName> {
         let mut tables = BTreeSet::new();
         loop {
-            let known = tables.len();
+            // Repeat until no table is added.
+            let count_before = tables.len();
             for name in &self.cascading {
-                let mut keys = stored(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
-                if keys.any(|key| stored(cx, &key.parent).is_none() || tables.contains(&key.parent))
-                {
+                let mut keys =
+                    stored_definition(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
+                if keys.any(|key| {
+                    stored_definition(cx, &key.parent).is_none() || tables.contains(&key.parent)
+                }) {
                     tables.insert(name);
                 }
             }
-            if tables.len() == known {
+            if tables.len() == count_before {
                 return tables;
             }
         }
@@ -93,16 +96,17 @@ impl Tracker {
     /// tables, including chains of cascades.
     pub(super) fn cascades(&self, cx: &Context, name: &TableName) -> Vec<Cascade> {
         let mut cascades = Vec::new();
+        // A breadth-first search, in which `parents` is both the queue and the visited set.
         let mut parents = vec![name];
         let mut next = 0;
         while let Some(parent_name) = parents.get(next).copied() {
             next += 1;
-            let Some(parent) = stored(cx, parent_name) else { continue };
+            let Some(parent) = stored_definition(cx, parent_name) else { continue };
             for child_name in &self.cascading {
-                let Some(child) = stored(cx, child_name) else { continue };
+                let Some(child) = stored_definition(cx, child_name) else { continue };
                 for key in child.foreign_keys.iter().filter(|key| key.parent == *parent_name) {
-                    let parent_columns = delivered(parent, &key.parent_columns);
-                    let mut columns = delivered(child, &key.columns);
+                    let parent_columns = visible_columns(parent, &key.parent_columns);
+                    let mut columns = visible_columns(child, &key.columns);
                     if columns.len() != parent_columns.len() {
                         columns.clear();
                     }

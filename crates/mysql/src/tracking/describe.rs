@@ -6,13 +6,13 @@ use highwater_cdc::source::NoRow;
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 
-use super::stale::Stale;
-use super::{Known, Tracker, Vantage};
+use super::stale::StaleFinding;
+use super::{ComparisonPoint, Known, Tracker};
 use crate::binlog::event::Event;
 use crate::error::Result;
 use crate::name::TableName;
 use crate::offset::{Location, Start};
-use crate::output::{Ddl, Described, Open, Shape, SourceBlock, Table};
+use crate::output::{Ddl, Described, OpenTransaction, SourceBlock, Table, TableShape};
 use crate::schema::Definition;
 use crate::source::Context;
 
@@ -37,9 +37,11 @@ impl Era {
         let Some(newest) = newest.map(|table| table.from_position.clone()).max() else {
             return Self::default();
         };
+        // In era 0 positions have no prefix. In later ones they begin with `~` and six digits.
         let era = Self(
             newest.strip_prefix('~').and_then(|rest| rest.get(..6)?.parse().ok()).unwrap_or(0),
         );
+        // A version after the end of the log shows that the log was reset.
         let is_new_log = is_other_server || newest > era.position(&(end.sortable() + NEWEST));
         Self(era.0 + u32::from(is_new_log))
     }
@@ -68,7 +70,7 @@ pub(crate) fn next_point(cx: &mut Context, location: &Location) -> String {
 
 /// Returns the schema change to report in a `ddl` record, if any. A table's first schema version is
 /// not reported as a change.
-fn announced(described: &Described) -> Option<&SchemaChange> {
+fn reportable_change(described: &Described) -> Option<&SchemaChange> {
     described.change.as_ref().filter(|change| !change.is_creation())
 }
 
@@ -79,8 +81,8 @@ impl Tracker {
         cx: &Context,
         name: &'a TableName,
         definition: &'a Definition,
-    ) -> Shape<'a> {
-        Shape::new(&cx.settings, &cx.output.history, name, definition, (NEWEST, 0))
+    ) -> TableShape<'a> {
+        TableShape::new(&cx.settings, &cx.output.history, name, definition, (NEWEST, 0))
     }
 
     /// Sets or removes a table's definition. The defaults of hidden columns are not stored, because
@@ -113,13 +115,13 @@ impl Tracker {
     pub(super) fn describe_in(
         &mut self,
         cx: &mut Context,
-        open: &Open,
+        open: &OpenTransaction,
         name: &TableName,
         definition: &Definition,
     ) -> Result<Described> {
         let at = (&*self.era.position(open.position()), open.index);
-        let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
-        self.review(cx, name, &shape, &open.end)?;
+        let shape = TableShape::new(&cx.settings, &cx.output.history, name, definition, at);
+        self.check_hidden_columns(cx, name, &shape, &open.end)?;
         let cascades = self.cascades(cx, name);
         shape.describe(&cx.settings, &mut cx.output, cascades, at, open.after(open.index))
     }
@@ -129,13 +131,13 @@ impl Tracker {
     pub(crate) fn table_for_rows(
         &mut self,
         cx: &mut Context,
-        open: &mut Open,
+        open: &mut OpenTransaction,
         event: &Event,
         name: &TableName,
         definition: &Definition,
     ) -> Result<Table> {
         let described = self.describe_in(cx, open, name, definition)?;
-        if let change @ Some(_) = announced(&described) {
+        if let change @ Some(_) = reportable_change(&described) {
             open.emit_ddl(cx, &described.table, &Ddl { logged: None, change }, event)?;
         }
         Ok(described.table)
@@ -153,16 +155,17 @@ impl Tracker {
         let point = peek_point(cx, location);
         let position = cx.position();
         let at = (&*self.era.position(&point), 0);
-        let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
+        let shape = TableShape::new(&cx.settings, &cx.output.history, name, definition, at);
         show_warnings(cx, name, &shape);
         let cascades = self.cascades(cx, name);
         let described =
             shape.describe(&cx.settings, &mut cx.output, cascades, at, position.clone())?;
+        // The point that was only peeked at is in use now, so it is allocated.
         if described.is_fresh || described.change.is_some() {
             next_point(cx, location);
         }
 
-        if let Some(change) = announced(&described).filter(|_| !cx.shared().is_per_table) {
+        if let Some(change) = reportable_change(&described).filter(|_| !cx.shared().is_per_table) {
             let statement = &Ddl { logged: None, change: Some(change) }.statement(name);
             let op: Op<'_, NoRow> = Op::Ddl { statement, is_inferred: true, change: Some(change) };
             let origin = Origin { position: &point, time_us: now_us(), ..Origin::default() };
@@ -180,16 +183,17 @@ impl Tracker {
     /// those columns stay hidden after a rename.
     pub(crate) fn describe_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
         // Without a snapshot, a copy that is already filled could not follow a table's first rename.
-        let is_wanted = cx.shared().follows_ids && !cx.shared().snapshot.reads_data();
+        let describes_every_table = cx.shared().follows_ids && !cx.shared().snapshot.reads_data();
         for (name, known) in cx.state.tables().clone() {
             let Some(definition) = known.traced() else { continue };
             let shape = self.shape_at(cx, location, &name, definition);
             let newest = cx.output.history.newest(&name.to_string());
             let lacks_ids = newest.as_ref().is_some_and(|newest| newest.identity.id.is_none());
-            // An estimate must not replace a description that came from a table map.
+            // If the table is described already, only an exact definition may replace that description,
+            // which may have come from a table map.
             let is_due = match newest.is_some_and(|newest| newest.identity.id == definition.id) {
                 true => matches!(known, Known::Exact(_)),
-                false => is_wanted || lacks_ids || !shape.followed.hidden.is_empty(),
+                false => describes_every_table || lacks_ids || !shape.followed.hidden.is_empty(),
             };
             if !is_due || shape.check().is_err() {
                 continue;
@@ -198,7 +202,11 @@ impl Tracker {
             let change = self.table_at(cx, location, &name, definition)?.change;
             if lacks_ids && change.is_some_and(|change| may_be_rename(&change)) {
                 let reason = "a column may have been renamed before it had an id";
-                self.respond(cx, &name, Stale::changed(cx, &name, location, reason).lenient())?;
+                self.handle_stale(
+                    cx,
+                    &name,
+                    StaleFinding::changed(cx, &name, location, reason).lenient(),
+                )?;
             }
         }
         Ok(())
@@ -209,12 +217,16 @@ impl Tracker {
     ///
     /// Save the state before publishing new schema versions, because those no longer show that the
     /// column was hidden.
-    pub(super) async fn review_all(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+    pub(super) async fn review_all(
+        &mut self,
+        cx: &mut Context,
+        vantage: &ComparisonPoint,
+    ) -> Result<()> {
         let location = &vantage.location;
         for (name, known) in cx.state.tables().clone() {
             let Some(definition) = known.traced() else { continue };
             let shape = self.shape_at(cx, location, &name, definition);
-            self.review(cx, &name, &shape, location)?;
+            self.check_hidden_columns(cx, &name, &shape, location)?;
             let revealed = shape.followed.revealed;
             if !revealed.is_empty() && !self.is_final(&name, &known, &vantage.start).await? {
                 let columns = definition.visible().filter(|column| revealed.contains(&column.name));
@@ -262,28 +274,28 @@ impl Tracker {
         location: &Location,
         name: &'a TableName,
         definition: &'a Definition,
-    ) -> Shape<'a> {
+    ) -> TableShape<'a> {
         let at = (&*self.era.position(&peek_point(cx, location)), 0);
-        Shape::new(&cx.settings, &cx.output.history, name, definition, at)
+        TableShape::new(&cx.settings, &cx.output.history, name, definition, at)
     }
 
     /// Updates the warnings about a table's excluded or masked columns, and treats the table as
     /// stale if such a column is no longer hidden.
-    fn review(
+    fn check_hidden_columns(
         &mut self,
         cx: &mut Context,
         name: &TableName,
-        shape: &Shape<'_>,
+        shape: &TableShape<'_>,
         place: &Location,
     ) -> Result<()> {
         show_warnings(cx, name, shape);
         let Some(column) = shape.followed.revealed.first() else { return Ok(()) };
         let reason = format!("column {column} is no longer hidden");
-        self.respond(cx, name, Stale::changed(cx, name, place, &reason).lenient())
+        self.handle_stale(cx, name, StaleFinding::changed(cx, name, place, &reason).lenient())
     }
 }
 
-fn show_warnings(cx: &mut Context, name: &TableName, shape: &Shape<'_>) {
+fn show_warnings(cx: &mut Context, name: &TableName, shape: &TableShape<'_>) {
     const KIND: &str = "hidden columns";
     match &shape.warnings()[..] {
         [] => cx.warnings.clear(KIND, name),

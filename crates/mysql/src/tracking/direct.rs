@@ -1,7 +1,7 @@
 //! Decides whether the sinks of a direct copy may apply an event after all of its rows. No I/O.
 //!
 //! The sinks load every chunk before they apply the events that were logged between the chunks. An
-//! event therefore meets rows that are newer than it is.
+//! event may therefore be applied to rows that are newer than the event.
 
 use crate::name::TableName;
 
@@ -28,7 +28,7 @@ impl DirectWatch {
     }
 
     /// Notes a delivered update. `is_repeatable` tells whether it keeps the key and has all columns,
-    /// so that it leaves the same row whatever it finds.
+    /// so that its result does not depend on the row that it overwrites.
     pub(crate) fn note_update(&mut self, table: &TableName, is_repeatable: impl FnOnce() -> bool) {
         if !self.is_exact && *table == self.table && !is_repeatable() {
             self.conflict = Some("an update during the copy changed a key or was not logged whole");

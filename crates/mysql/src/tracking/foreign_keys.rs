@@ -16,6 +16,7 @@ impl Tracker {
         name: &TableName,
         known: Option<&mut Known>,
     ) {
+        // Whether the table had a key whose actions consumers did not repeat.
         let was_missed =
             self.cascading.contains(name) && !self.repeated_cascades(cx).contains(name);
         self.cascading.remove(name);

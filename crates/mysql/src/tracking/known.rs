@@ -33,7 +33,7 @@ pub enum Known {
 
 /// The result of checking a table definition derived from logged DDL against the data dictionary.
 #[derive(Debug)]
-pub(crate) struct Settled {
+pub(crate) struct CheckedDefinition {
     pub(crate) known: Known,
     /// Whether the table's columns differ from the result of applying the logged DDL statements.
     pub(crate) is_unproven: bool,
@@ -96,8 +96,8 @@ impl Known {
         prior: &Definition,
         outlook: Option<&Outlook>,
         origin: &str,
-    ) -> Settled {
-        let proved = |known| Settled { known, is_unproven: false };
+    ) -> CheckedDefinition {
+        let proved = |known| CheckedDefinition { known, is_unproven: false };
         let (current, later) = match outlook {
             Some(Outlook { current: DictionaryLookup::Sequence, .. }) => {
                 return proved(Self::Sequence);
@@ -107,22 +107,25 @@ impl Known {
             }
             _ => (None, &[][..]),
         };
+        // The dictionary's definition, with the later alterations undone.
         let earlier = current.and_then(|current| current.before(later));
         if let Some(predicted) = &predicted {
             match current.map(|current| predicted.refined(later, current)) {
+                // The dictionary has no entry that could contradict the prediction.
                 None => return proved(Self::of(predicted.clone())),
                 Some(Some(refined)) => return proved(Self::of(refined)),
                 Some(None) if earlier.is_none() => {
                     // The mismatch is reported at the last of the later statements.
                     return proved(Self::of(predicted.clone().uncertain()));
                 }
+                // The dictionary contradicts the prediction, so `earlier` is used instead.
                 Some(None) => {}
             }
         }
 
         let prior = predicted.as_ref().unwrap_or(prior);
         let found = earlier.unwrap_or_else(|| untraced(current.unwrap_or(prior).clone()));
-        Settled { known: Self::of(found.adopt(prior, origin)), is_unproven: true }
+        CheckedDefinition { known: Self::of(found.adopt(prior, origin)), is_unproven: true }
     }
 
     /// Returns true if this definition matches `listed`, the table's entry in the data dictionary.
@@ -153,11 +156,12 @@ impl Known {
             DictionaryLookup::Missing => return Drift::Gone,
             DictionaryLookup::Table(_) | DictionaryLookup::Sequence => {}
         }
-        let Settled { known, .. } = Self::settle(self.traced().cloned(), own, outlook, origin);
+        let CheckedDefinition { known, .. } =
+            Self::settle(self.traced().cloned(), own, outlook, origin);
         match (self.traced(), known.traced()) {
             _ if known == *self => Drift::None,
             (Some(own), Some(new)) if !is_equivalent(own, new) => {
-                Drift::Altered(Self::of(new.clone().doubting_types(own, origin)))
+                Drift::Altered(Self::of(new.clone().with_suspects_by_type(own, origin)))
             }
             (None, None) => Drift::None,
             _ => Drift::Refined(known),

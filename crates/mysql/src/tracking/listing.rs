@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use highwater_cdc::source::{CapturedTables, Name as _};
 
 use super::known::{Drift, UNLOGGED, described_columns};
-use super::stale::{Stale, queue_again, queue_first};
+use super::stale::{StaleFinding, queue_again, queue_first};
 use super::{Job, Known, Tracker};
 use crate::catalog::{DictionaryLookup, Outlook};
 use crate::error::{Result, code};
@@ -23,7 +23,7 @@ pub(super) const APPEARED: &str = "it appeared without a statement that the conn
 const GONE: &str = "it was dropped or renamed without a statement that the connector read";
 
 /// The binary log position at which stored table definitions are compared with the data dictionary.
-pub(crate) struct Vantage {
+pub(crate) struct ComparisonPoint {
     pub(crate) location: Location,
     pub(crate) start: Start,
     /// Whether the connector has read to the end of the binary log. If so, all unread row events
@@ -31,8 +31,8 @@ pub(crate) struct Vantage {
     pub(crate) is_current: bool,
 }
 
-impl Vantage {
-    /// Creates a `Vantage` at `location`, which must be the current end of the binary log.
+impl ComparisonPoint {
+    /// Creates a `ComparisonPoint` at `location`, which must be the current end of the binary log.
     pub(crate) fn current(location: &Location) -> Self {
         Self {
             location: location.clone(),
@@ -49,7 +49,7 @@ impl Vantage {
 
 /// The way to handle a captured table that is not yet in the connector's stored state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Newcomer {
+enum NewTableHandling {
     /// The connector is new, or its table selection has changed. The table gets its first snapshot.
     First,
     /// The offset was imported, and consumers have the table's rows already.
@@ -82,11 +82,11 @@ pub(super) fn described_table(cx: &Context, name: &TableName) -> Definition {
 
 impl Tracker {
     /// Reconciles the stored tables with the settings and the dictionary when the task starts.
-    pub(crate) async fn open(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+    pub(crate) async fn open(&mut self, cx: &mut Context, vantage: &ComparisonPoint) -> Result<()> {
         self.recall_renames(cx, vantage).await?;
 
-        let is_relisted = cx.state.header().own.fingerprint != cx.settings.fingerprint;
-        if is_relisted || cx.offset.is_moved {
+        let has_new_selection = cx.state.header().own.fingerprint != cx.settings.fingerprint;
+        if has_new_selection || cx.offset.is_moved {
             cx.state.header_mut().own.fingerprint.clone_from(&cx.settings.fingerprint);
         }
 
@@ -109,11 +109,11 @@ impl Tracker {
         }
 
         let newcomer = match cx.offset.state {
-            None if !cx.offset.is_first => Newcomer::Imported,
-            _ if is_relisted => Newcomer::First,
-            _ => Newcomer::Appeared,
+            None if !cx.offset.is_first => NewTableHandling::Imported,
+            _ if has_new_selection => NewTableHandling::First,
+            _ => NewTableHandling::Appeared,
         };
-        self.list(cx, vantage, newcomer).await?;
+        self.reconcile_tables(cx, vantage, newcomer).await?;
         // A table that a cut-over leaves in the old database was not dropped.
         if cx.offset.is_first && !cx.settings.is_handover {
             self.empty_missing_tables(cx, vantage).await?;
@@ -124,20 +124,22 @@ impl Tracker {
     /// Compares all captured tables with the data dictionary, and publishes any schema changes. The
     /// connector must have read to the end of the binary log.
     pub(crate) async fn check_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
-        self.list(cx, &Vantage::current(location), Newcomer::Appeared).await?;
+        self.reconcile_tables(cx, &ComparisonPoint::current(location), NewTableHandling::Appeared)
+            .await?;
         self.describe_all(cx, location)
     }
 
-    async fn list(
+    async fn reconcile_tables(
         &mut self,
         cx: &mut Context,
-        vantage: &Vantage,
-        newcomer: Newcomer,
+        vantage: &ComparisonPoint,
+        newcomer: NewTableHandling,
     ) -> Result<()> {
         let mut names = BTreeSet::from_iter(self.catalog.tables().await?);
         self.work_tables.clear();
         names.iter().for_each(|name| self.note_work_table(cx, name));
-        // A listed name that stands for another table gets its own only by a statement in the log.
+        // An entry of the include list may follow a renamed table. While the log has unread statements,
+        // a new table under that entry's name is added only by its own statement.
         let renames = cx.settings.filter.listed.renames();
         if !vantage.is_current {
             names.retain(|name| renames.pairs().all(|(listed, _)| listed != name.plain()));
@@ -166,9 +168,9 @@ impl Tracker {
     async fn add(
         &mut self,
         cx: &mut Context,
-        vantage: &Vantage,
+        vantage: &ComparisonPoint,
         name: &TableName,
-        newcomer: Newcomer,
+        newcomer: NewTableHandling,
         mut outlook: Option<Outlook>,
     ) -> Result<()> {
         let is_delivered = cx.output.history.knows(&name.to_string());
@@ -192,19 +194,21 @@ impl Tracker {
             Known::settle(None, &prior, outlook.as_ref(), &vantage.id_origin(cx, name)).known;
         match newcomer {
             _ if known == Known::Sequence => {}
-            Newcomer::First => queue_first(cx, name, is_delivered),
-            Newcomer::Imported => {}
-            Newcomer::Appeared if known.traced().is_none() || self.catalog.may_be_created(name) => {
+            NewTableHandling::First => queue_first(cx, name, is_delivered),
+            NewTableHandling::Imported => {}
+            NewTableHandling::Appeared
+                if known.traced().is_none() || self.catalog.may_be_created(name) =>
+            {
                 return Ok(());
             }
-            // Its changes may be in the log already, so they are not held back.
-            Newcomer::Appeared
+            // Its changes may have been delivered already, so the snapshot does not skip changes as a first one does.
+            NewTableHandling::Appeared
                 if cx.shared().snapshot.reads_data()
                     && cx.jobs.job(name).is_none_or(Job::is_baseline) =>
             {
                 queue_again(cx, name, APPEARED)
             }
-            Newcomer::Appeared => {}
+            NewTableHandling::Appeared => {}
         }
 
         cx.warnings.clear(code::PRIVILEGE, name);
@@ -217,7 +221,7 @@ impl Tracker {
     async fn reread(
         &mut self,
         cx: &mut Context,
-        vantage: &Vantage,
+        vantage: &ComparisonPoint,
         name: &TableName,
         stored: &Known,
     ) -> Result<()> {
@@ -245,7 +249,11 @@ impl Tracker {
         };
         self.store(cx, name, Some(known));
         let Some(reason) = reason else { return Ok(()) };
-        self.respond(cx, name, Stale::changed(cx, name, &vantage.location, reason).lenient())
+        self.handle_stale(
+            cx,
+            name,
+            StaleFinding::changed(cx, name, &vantage.location, reason).lenient(),
+        )
     }
 
     /// Compares a table's stored definition with the data dictionary, and handles any change that
@@ -253,14 +261,14 @@ impl Tracker {
     pub(crate) async fn check(
         &mut self,
         cx: &mut Context,
-        vantage: &Vantage,
+        vantage: &ComparisonPoint,
         name: &TableName,
     ) -> Result<()> {
         let Some(known) = cx.state.tables().get(name).cloned() else {
             // An operator may request a table that a grant has only now made visible.
             let is_requested = cx.jobs.job(name).is_some_and(Job::is_optional);
             return if is_requested {
-                self.add(cx, vantage, name, Newcomer::Appeared, None).await
+                self.add(cx, vantage, name, NewTableHandling::Appeared, None).await
             } else {
                 Ok(())
             };
@@ -271,7 +279,8 @@ impl Tracker {
         }
 
         let outlook = self.catalog.outlook(name, &vantage.start).await?;
-        let stale = |cx: &Context, reason| Stale::changed(cx, name, &vantage.location, reason);
+        let stale =
+            |cx: &Context, reason| StaleFinding::changed(cx, name, &vantage.location, reason);
         let reason = match known.drift(outlook.as_ref(), &vantage.id_origin(cx, name)) {
             Drift::None => return Ok(()),
             Drift::Refined(new) => {
@@ -279,7 +288,7 @@ impl Tracker {
                 return self.release_withheld(cx, name, &vantage.start).await;
             }
             Drift::Gone if vantage.is_current => {
-                return self.vacate(cx, name, Some(stale(cx, GONE)));
+                return self.stop_tracking(cx, name, Some(stale(cx, GONE)));
             }
             Drift::Gone => GONE,
             // Unread rows may still have the old columns. The snapshot takes the new ones.
@@ -290,15 +299,20 @@ impl Tracker {
                 UNLOGGED
             }
         };
+        // A queued snapshot that has not begun will repair the table anyway.
         if !cx.jobs.job(name).is_some_and(|job| job.repairs() && job.cursor.began.is_none()) {
-            self.respond(cx, name, stale(cx, reason))?;
+            self.handle_stale(cx, name, stale(cx, reason))?;
         }
         Ok(())
     }
 
     /// Tells consumers to remove the rows of previously delivered tables that were dropped before
     /// the connector started over.
-    async fn empty_missing_tables(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+    async fn empty_missing_tables(
+        &mut self,
+        cx: &mut Context,
+        vantage: &ComparisonPoint,
+    ) -> Result<()> {
         for description in cx.output.history.current() {
             let Some(name) = TableName::parse(&description.table) else { continue };
             if cx.settings.filter.matches(&name)
@@ -306,8 +320,8 @@ impl Tracker {
                 && let outlook = self.catalog.outlook(&name, &vantage.start).await?
                 && outlook.is_none_or(|found| found.current != DictionaryLookup::Denied)
             {
-                let stale = Stale::changed(cx, &name, &vantage.location, GONE).lenient();
-                self.vacate(cx, &name, Some(stale))?;
+                let stale = StaleFinding::changed(cx, &name, &vantage.location, GONE).lenient();
+                self.stop_tracking(cx, &name, Some(stale))?;
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use super::known::{Drift, UNLOGGED};
 use super::listing::{APPEARED, described_table};
-use super::stale::{Stale, queue_again};
+use super::stale::{StaleFinding, queue_again};
 use super::{Known, Tracker};
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::Event;
@@ -19,7 +19,7 @@ use crate::catalog::{DictionaryLookup, Outlook};
 use crate::error::{Result, code, unreadable};
 use crate::name::TableName;
 use crate::offset::Start;
-use crate::output::{Open, Table};
+use crate::output::{OpenTransaction, Table};
 use crate::preflight;
 use crate::schema::{Definition, Layout};
 use crate::source::Context;
@@ -50,12 +50,12 @@ pub(crate) enum MappedRows {
     /// The rows belong to a sequence and are not delivered.
     Ignored,
     /// The columns could not be determined.
-    Unnamed(Obstacle),
+    Unnamed(DecodeObstacle),
 }
 
 /// The reason that the columns of row events cannot be determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Obstacle {
+pub(crate) enum DecodeObstacle {
     /// The table was altered again or dropped before the connector could look up its columns.
     LaterChange,
     /// The table has a date or time column in the old storage format, and was altered or dropped
@@ -65,28 +65,28 @@ pub(crate) enum Obstacle {
     Mismatch,
 }
 
-struct Cached {
+struct CachedMap {
     mapped: Arc<Mapped>,
     /// The table id from the table map event. Set only if the event lacks full column metadata,
     /// because a new id may then be the only sign of an unlogged `ALTER TABLE`.
-    number: Option<u64>,
+    table_id: Option<u64>,
     /// The time of the last data dictionary lookup that a changed table id caused.
     rechecked: Option<Instant>,
     /// The binary log file of the event, kept only if the table has excluded or masked columns.
     file: Option<Arc<str>>,
 }
 
-impl Cached {
+impl CachedMap {
     /// Returns true if an equal table map with this table id, in this file, needs no new lookup in
     /// the data dictionary.
     fn covers(&self, id: u64, file: &str) -> bool {
-        let Some(number) = self.number else { return true };
+        let Some(table_id) = self.table_id else { return true };
         match &self.file {
             // A missed move would deliver a hidden value under another name, so there is no pause.
             // A restarted server reuses table ids, but it also begins a new file.
-            Some(own) => number == id && **own == *file,
+            Some(own) => table_id == id && **own == *file,
             None => {
-                number == id || self.rechecked.is_some_and(|time| time.elapsed() < RECHECK_PAUSE)
+                table_id == id || self.rechecked.is_some_and(|time| time.elapsed() < RECHECK_PAUSE)
             }
         }
     }
@@ -94,7 +94,7 @@ impl Cached {
 
 /// A cache of decoded table map events for captured tables, keyed by each event's bytes.
 #[derive(Default)]
-pub(super) struct Cache(HashMap<Box<[u8]>, Cached>);
+pub(super) struct Cache(HashMap<Box<[u8]>, CachedMap>);
 
 impl Cache {
     pub(super) fn forget(&mut self, name: &TableName) {
@@ -104,7 +104,7 @@ impl Cache {
 
 /// The result of comparing a table map with the stored definition and the dictionary.
 #[derive(Default)]
-struct Comparison {
+struct MapComparison {
     /// The definition of the rows, if it can be determined.
     rows: Option<Definition>,
     /// The definition that replaces the stored one.
@@ -122,10 +122,11 @@ impl Tracker {
     pub(crate) async fn map(
         &mut self,
         cx: &mut Context,
-        open: &Open,
+        open: &OpenTransaction,
         head: &MapHead<'_>,
         event: &Event,
     ) -> Result<Option<Arc<Mapped>>> {
+        // The key omits the first six bytes, which are the table id.
         let cached = self.maps.0.get(&event.body[6..]);
         if let Some(cached) = cached.filter(|cached| cached.covers(head.id, &open.start.file)) {
             return Ok(Some(Arc::clone(&cached.mapped)));
@@ -141,22 +142,24 @@ impl Tracker {
         let map = map.map_err(|why| unreadable(&open.start, why))?;
         self.catalog.load_collations(&map).await?;
         // Boxed, so that the future of every event does not have to hold this rare one.
-        let rows = Box::pin(self.columns(cx, open, &name, &map)).await?;
+        let rows = Box::pin(self.resolve_columns(cx, open, &name, &map)).await?;
         let cascades = self.cascades(cx, &name);
         let stored = cx.state.tables().get(&name).and_then(Known::definition);
         let hides = stored.is_some_and(|table| !table.restricted.is_empty());
         let file = hides.then(|| Arc::clone(&open.start.file));
         let mapped = Arc::new(Mapped { name, rows, cascades, table: OnceLock::new() });
-        let number = (!map.is_complete()).then_some(head.id);
-        let cached = Cached { mapped: Arc::clone(&mapped), number, rechecked, file };
+        let table_id = (!map.is_complete()).then_some(head.id);
+        let cached = CachedMap { mapped: Arc::clone(&mapped), table_id, rechecked, file };
         self.maps.0.insert(event.body[6..].into(), cached);
         Ok(Some(mapped))
     }
 
-    async fn columns(
+    /// Determines the columns of the rows that follow `map`, and responds to any unlogged change that this
+    /// reveals.
+    async fn resolve_columns(
         &mut self,
         cx: &mut Context,
-        open: &Open,
+        open: &OpenTransaction,
         name: &TableName,
         map: &TableMap,
     ) -> Result<MappedRows> {
@@ -178,16 +181,16 @@ impl Tracker {
             self.store(cx, name, found.replacement);
         }
         if found.is_altered {
-            self.respond(cx, name, Stale::changed(cx, name, &open.start, UNLOGGED))?;
+            self.handle_stale(cx, name, StaleFinding::changed(cx, name, &open.start, UNLOGGED))?;
         }
 
         match (found.rows, outlook) {
             _ if cx.state.tables().get(name) == Some(&Known::Sequence) => Ok(MappedRows::Ignored),
             (Some(definition), _) if definition.lacks_digits_for(map) => {
-                Ok(MappedRows::Unnamed(Obstacle::OldFormat))
+                Ok(MappedRows::Unnamed(DecodeObstacle::OldFormat))
             }
             (None, _) if map.has_names() && !map.is_complete() => {
-                Ok(MappedRows::Unnamed(Obstacle::OldFormat))
+                Ok(MappedRows::Unnamed(DecodeObstacle::OldFormat))
             }
             (Some(definition), _) => {
                 let storage = map.columns.iter().map(|column| column.storage).collect();
@@ -206,9 +209,9 @@ impl Tracker {
                     !is_listed && outlook.is_none_or(|found| !found.later.is_empty());
                 let is_explained = found.is_ambiguous || changes_later;
                 Ok(MappedRows::Unnamed(if is_explained {
-                    Obstacle::LaterChange
+                    DecodeObstacle::LaterChange
                 } else {
-                    Obstacle::Mismatch
+                    DecodeObstacle::Mismatch
                 }))
             }
         }
@@ -245,36 +248,39 @@ impl Tracker {
     }
 
     /// Responds to row events whose column names cannot be determined.
-    pub(crate) fn unnamed_rows(
+    pub(crate) fn handle_undecodable_rows(
         &mut self,
         cx: &mut Context,
-        open: &mut Open,
+        open: &mut OpenTransaction,
         event: &Event,
         name: &TableName,
-        obstacle: Obstacle,
+        obstacle: DecodeObstacle,
     ) -> Result<()> {
         // Consumers have no earlier rows of a table that came and went, and it will have no later ones.
         let is_short_lived = self.short_lived.contains(name);
         let fallback = if is_short_lived { ChangeHandling::Warn } else { ChangeHandling::Fail };
         let (reason, handling) = match obstacle {
-            Obstacle::LaterChange => (
+            DecodeObstacle::LaterChange => (
                 "it was altered or dropped before its columns were read",
                 cx.shared().handling(fallback),
             ),
-            Obstacle::OldFormat => (OLD_FORMAT, cx.shared().handling(fallback)),
-            Obstacle::Mismatch => (
+            DecodeObstacle::OldFormat => (OLD_FORMAT, cx.shared().handling(fallback)),
+            DecodeObstacle::Mismatch => (
                 "its rows do not fit the dictionary",
                 cx.shared().change_handling.unwrap_or(ChangeHandling::Fail),
             ),
         };
         let prevention = Some(match obstacle {
-            Obstacle::OldFormat => "rebuild old tables with ALTER TABLE … FORCE",
-            Obstacle::LaterChange | Obstacle::Mismatch => "set binlog_row_metadata to FULL",
+            DecodeObstacle::OldFormat => "rebuild old tables with ALTER TABLE … FORCE",
+            DecodeObstacle::LaterChange | DecodeObstacle::Mismatch => {
+                "set binlog_row_metadata to FULL"
+            }
         });
         let mut what =
             format!("rows of {name} at {} cannot be decoded, because {reason}", open.start);
         what.extend(
-            (obstacle != Obstacle::OldFormat).then_some(", and binlog_row_metadata was not FULL"),
+            (obstacle != DecodeObstacle::OldFormat)
+                .then_some(", and binlog_row_metadata was not FULL"),
         );
         if is_short_lived && handling == ChangeHandling::Warn {
             // The drop clears the warnings whose subject is the table.
@@ -285,12 +291,18 @@ impl Tracker {
             self.notice(cx, code::LAYOUT, format!("rows of {name}"), text);
         }
 
-        self.leave_out(
+        self.skip_changes(
             cx,
             open,
             event,
             name,
-            Stale { code: code::LAYOUT, reason: reason.to_owned(), what, handling, prevention },
+            StaleFinding {
+                code: code::LAYOUT,
+                reason: reason.to_owned(),
+                what,
+                handling,
+                prevention,
+            },
         )
     }
 }
@@ -305,13 +317,14 @@ fn compare(
     drift: Drift,
     charsets: &Charsets,
     origin: &str,
-) -> Comparison {
+) -> MapComparison {
+    // Returns the rows' definition if `known` matches the map.
     let fit = |known: &Known| {
         let own = known.traced().filter(|own| map.has_names() || own.decodes(map))?;
         let rows = Definition::of_map(map, Some(own), charsets)?;
         rows.has_names_of(own).then(|| rows.adopt(own, origin))
     };
-    let mut found = Comparison { rows: fit(known), ..Comparison::default() };
+    let mut found = MapComparison { rows: fit(known), ..MapComparison::default() };
     match drift {
         Drift::None | Drift::Gone => {}
         Drift::Refined(new) => (found.rows, found.replacement) = (fit(&new), Some(new)),
@@ -319,7 +332,7 @@ fn compare(
             let rows = fit(&new);
             let differ = |(old, new): (&Definition, &Definition)| !old.decodes_like(new);
             if !map.is_complete() && found.rows.as_ref().zip(rows.as_ref()).is_some_and(differ) {
-                return Comparison { is_ambiguous: true, ..Comparison::default() };
+                return MapComparison { is_ambiguous: true, ..MapComparison::default() };
             }
             if rows.is_some() {
                 (found.rows, found.replacement) = (rows, Some(new));
@@ -328,6 +341,7 @@ fn compare(
         }
     }
 
+    // If no definition matches, a map with column names can still decode the rows.
     let prior = found.replacement.as_ref().unwrap_or(known);
     if let (None, true, Some(own)) = (&found.rows, map.has_names(), prior.definition()) {
         found.is_altered = !own.is_untraced;

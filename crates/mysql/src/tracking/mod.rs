@@ -34,7 +34,7 @@ pub(crate) use cascades::{awaits_parent, forget_cascades};
 pub(crate) use describe::{Era, next_point};
 pub(crate) use direct::DirectWatch;
 pub(crate) use known::Known;
-pub(crate) use listing::{Captured, Vantage};
+pub(crate) use listing::{Captured, ComparisonPoint};
 pub(crate) use maps::{Mapped, MappedRows};
 pub(crate) use stale::{end_jobs, has_doubts, note_merged, queue_again};
 pub(crate) use state::{
@@ -48,7 +48,7 @@ pub(crate) struct Tracker {
     era: Era,
     maps: maps::Cache,
     /// The temporary tables of online schema change tools, such as gh-ost, that currently exist and
-    /// are skipped, and no event has named them yet.
+    /// are skipped, and that have not been reported to the operator yet.
     work_tables: BTreeSet<TableName>,
     /// The captured tables whose rows a foreign key can change without row events.
     pub(crate) cascading: BTreeSet<TableName>,
@@ -104,13 +104,14 @@ impl Tracker {
         }
     }
 
-    /// Remembers `name` for an event if the table is skipped because an online schema
+    /// Remembers `name` for a notice if the table is skipped because an online schema
     /// change tool, such as gh-ost, created it.
     fn note_work_table(&mut self, cx: &Context, name: &TableName) {
         self.work_tables.extend(cx.settings.filter.is_left_out(name).then(|| name.clone()));
     }
 
-    fn disturb(&mut self, name: &TableName) {
+    /// Invalidates the snapshot chunk or the direct copy that is reading this table.
+    fn invalidate_running_read(&mut self, name: &TableName) {
         self.undisturbed.take_if(|table| table == name);
         if let Some(watch) = &mut self.direct {
             watch.note_statement(name);

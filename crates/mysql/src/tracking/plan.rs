@@ -1,6 +1,6 @@
 //! Combines the effects of one statement into one change for each table name. No I/O.
 
-use super::known::{Known, Settled};
+use super::known::{CheckedDefinition, Known};
 use crate::binlog::statement::{Alteration, Effect};
 use crate::name::TableName;
 use crate::schema::Definition;
@@ -35,9 +35,9 @@ pub(crate) struct TableChange {
 /// The changes that one statement makes, one for each table name. They are ordered so that a name
 /// is freed before another table takes it.
 #[derive(Debug, Default)]
-pub(crate) struct Plan(pub(crate) Vec<TableChange>);
+pub(crate) struct DdlPlan(pub(crate) Vec<TableChange>);
 
-impl Plan {
+impl DdlPlan {
     /// Adds one effect of the statement, on the table `name`, to this plan. `existing` lists the
     /// tables that are known to exist.
     pub(crate) fn add<'a>(
@@ -63,6 +63,7 @@ impl Plan {
             Effect::RenameTo(to) => {
                 let moved = TableChange { name: to.clone(), ..self.entry(name.clone()).clone() };
                 self.reset(name, DdlOutcome::RenamedAway);
+                // `reset` moves the new name's entry to the end. Its outcome is overwritten at once.
                 *self.reset(to, DdlOutcome::RenamedAway) = moved;
             }
             Effect::Truncate => self.entry(name).is_truncated = true,
@@ -86,6 +87,7 @@ impl Plan {
         }
     }
 
+    /// Replaces the entry for `name` with an empty one at the end of the list.
     fn reset(&mut self, name: TableName, outcome: DdlOutcome) -> &mut TableChange {
         self.0.retain(|change| change.name != name);
         let alteration = Alteration::default();
@@ -141,7 +143,7 @@ impl TableChange {
     pub(crate) fn constant_defaults(
         &self,
         old: &Known,
-        new: &Settled,
+        new: &CheckedDefinition,
         consumers: Consumers,
     ) -> Option<Vec<(String, String)>> {
         let mut definition = new.known.traced().filter(|_| !self.is_renamed())?.clone();
@@ -150,7 +152,8 @@ impl TableChange {
         for column in &mut definition.columns {
             column.is_nullable |= filled.iter().any(|(name, _)| *name == column.name);
         }
-        let unfilled = Settled { known: Known::of(definition), is_unproven: new.is_unproven };
+        let unfilled =
+            CheckedDefinition { known: Known::of(definition), is_unproven: new.is_unproven };
         let rest = Self { replaces_rows: false, ..self.clone() };
         rest.stale_reason(old, &unfilled, consumers).is_none().then_some(filled)
     }
@@ -160,7 +163,7 @@ impl TableChange {
     pub(crate) fn stale_reason(
         &self,
         old: &Known,
-        new: &Settled,
+        new: &CheckedDefinition,
         consumers: Consumers,
     ) -> Option<String> {
         const UNFOLLOWED: &str =
@@ -208,7 +211,7 @@ mod tests {
             ("b TO c, a TO b", "c<b a< b<a"),
             ("a TO t, t TO a", "t< a<a"),
         ] {
-            let mut plan = Plan::default();
+            let mut plan = DdlPlan::default();
             for (name, effect) in
                 Query::default().effects(&format!("RENAME TABLE {renames}"), false)
             {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_cdc::internal::TableRenames;
 use highwater_cdc::source::Name as _;
 
-use super::plan::{Plan, TableChange};
-use super::{Tracker, Vantage};
+use super::plan::{DdlPlan, TableChange};
+use super::{ComparisonPoint, Tracker};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::source::Context;
@@ -16,11 +16,11 @@ impl Tracker {
     pub(super) async fn recall_renames(
         &mut self,
         cx: &mut Context,
-        vantage: &Vantage,
+        vantage: &ComparisonPoint,
     ) -> Result<()> {
         let filter = &cx.settings.filter;
         if filter.listed.is_empty() {
-            keep(cx, TableRenames::default());
+            store_renames(cx, TableRenames::default());
             return Ok(());
         }
 
@@ -29,7 +29,7 @@ impl Tracker {
             let tables = self.catalog.tables().await?;
             let names: BTreeSet<_> = tables.iter().map(TableName::plain).collect();
             let listed = filter.listed.after(&BTreeMap::new(), |name| names.contains(name));
-            keep(cx, listed.renames());
+            store_renames(cx, listed.renames());
             return Ok(());
         }
 
@@ -47,14 +47,14 @@ impl Tracker {
             }
         }
 
-        keep(cx, renames);
+        store_renames(cx, renames);
         Ok(())
     }
 }
 
 /// Applies a statement to the renames. Returns the renamed tables that are no longer captured,
 /// because another table has taken their listed name.
-pub(super) fn follow_renames(cx: &mut Context, plan: &Plan) -> Vec<TableName> {
+pub(super) fn follow_renames(cx: &mut Context, plan: &DdlPlan) -> Vec<TableName> {
     let filter = &cx.settings.filter;
     if filter.listed.is_empty() || plan.0.is_empty() {
         return Vec::new();
@@ -72,7 +72,7 @@ pub(super) fn follow_renames(cx: &mut Context, plan: &Plan) -> Vec<TableName> {
         return Vec::new();
     }
 
-    keep(cx, renames);
+    store_renames(cx, renames);
     let has_left = |name: &&TableName| {
         !cx.settings.filter.matches(name)
             && !plan.0.iter().any(|change| change.name == **name && change.is_gone())
@@ -87,7 +87,8 @@ pub(super) fn warnings(cx: &Context) -> Vec<String> {
     cx.state.header().own.renames.warnings(exists)
 }
 
-fn keep(cx: &mut Context, renames: TableRenames) {
+/// Passes the renames to the filter, and stores them if they have changed.
+fn store_renames(cx: &mut Context, renames: TableRenames) {
     cx.settings.filter.listed.set(renames);
 
     let renames = cx.settings.filter.listed.renames();

@@ -1,13 +1,13 @@
 //! Gives the tables new ids when the connector starts over in another history (rule R9).
 //!
-//! A start over has lost the statements that would prove an id. If the data dictionary differs from
+//! A connector that starts over has missed the statements that would prove an id. If the data dictionary differs from
 //! the descriptions, as after a restore, a name may belong to another table or column than before.
 
 use highwater_cdc::source::Name as _;
 use highwater_connector::TableDescription;
 
 use super::listing::described_table;
-use super::{Known, Tracker, Vantage};
+use super::{ComparisonPoint, Known, Tracker};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::schema::Definition;
@@ -16,20 +16,25 @@ use crate::source::Context;
 impl Tracker {
     /// Replaces the ids that the tables of a start over have taken from their descriptions by name,
     /// unless every description is still right.
-    pub(crate) async fn renew_ids(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+    pub(crate) async fn renew_ids(
+        &mut self,
+        cx: &mut Context,
+        vantage: &ComparisonPoint,
+    ) -> Result<()> {
         if !is_contradicted(cx) {
             return Ok(());
         }
 
         for (name, known) in cx.state.tables().clone() {
             // Destinations trust the rows of a table with a new id only after a snapshot.
-            let is_read = cx.jobs.job(&name).is_some_and(|job| job.is_first);
-            let Some(kept) = known.traced().filter(|_| is_read) else { continue };
+            let has_first_snapshot = cx.jobs.job(&name).is_some_and(|job| job.is_first);
+            let Some(current) = known.traced().filter(|_| has_first_snapshot) else { continue };
             let outlook = self.catalog.outlook(&name, &vantage.start).await?;
             let origin = format!("{} {} renewed {name}", cx.output.generation(), vantage.location);
             let renewed = Known::settle(None, &Definition::default(), outlook.as_ref(), &origin);
-            // Only its id hides a column that was renamed (rule R10).
-            let hidden = hidden_columns(cx, &name, kept);
+            // A renamed column stays hidden only through its id, so the old ids are kept if new ones would
+            // change which columns are hidden (rule R10).
+            let hidden = hidden_columns(cx, &name, current);
             if renewed.known.traced().is_some_and(|it| hidden_columns(cx, &name, it) == hidden) {
                 self.store(cx, &name, Some(renewed.known));
             }

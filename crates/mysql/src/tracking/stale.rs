@@ -16,7 +16,7 @@ use super::{Captured, Cursor, Job, Reach, Tracker, restart};
 use crate::binlog::event::Event;
 use crate::error::{Result, code};
 use crate::name::TableName;
-use crate::output::{Open, Table};
+use crate::output::{OpenTransaction, Table};
 use crate::source::Context;
 
 /// The time for which the status shows a warning about a past event.
@@ -31,7 +31,7 @@ pub(super) struct Notice {
 
 /// A finding that the rows already delivered for a table no longer match the source. It includes
 /// the action to take: a new snapshot, a warning or an error.
-pub(super) struct Stale {
+pub(super) struct StaleFinding {
     pub(super) code: &'static str,
     /// The reason that the delivered rows are out of date. It is shown as the reason for the new
     /// snapshot.
@@ -43,7 +43,7 @@ pub(super) struct Stale {
     pub(super) prevention: Option<&'static str>,
 }
 
-impl Stale {
+impl StaleFinding {
     /// Builds the report for a table whose rows changed without row events. `place` tells the
     /// operator where the change was detected.
     pub(super) fn changed(
@@ -81,7 +81,7 @@ pub(super) fn is_withheld(cx: &Context, name: &TableName) -> bool {
     cx.jobs.job(name).is_some_and(|job| job.cursor.reach == Reach::Nothing)
 }
 
-/// Records once that the table's first snapshot takes the place of a change.
+/// Records that a change was skipped, because the table's first snapshot will include its effect.
 pub(crate) fn note_merged(cx: &mut Context, name: &TableName) {
     let is_new = cx.jobs.job(name).is_some_and(|job| !job.cursor.has_merged);
     if is_new && !cx.shared().is_per_table {
@@ -150,13 +150,13 @@ pub(crate) fn end_jobs(cx: &mut Context, name: &TableName) {
 impl Tracker {
     /// Handles a table whose delivered rows are out of date. Depending on `stale.handling`, queues
     /// a new snapshot, raises a warning or returns an error.
-    pub(super) fn respond(
+    pub(super) fn handle_stale(
         &mut self,
         cx: &mut Context,
         name: &TableName,
-        stale: Stale,
+        stale: StaleFinding,
     ) -> Result<()> {
-        self.disturb(name);
+        self.invalidate_running_read(name);
         cx.jobs.change_job(name, restart);
         match stale.handling {
             _ if is_withheld(cx, name) => return Ok(()),
@@ -200,7 +200,7 @@ impl Tracker {
         reason: &str,
     ) -> Result<()> {
         for name in tables {
-            let stale = Stale {
+            let stale = StaleFinding {
                 code: code::DOUBT,
                 reason: format!("{}: {reason}", code::DOUBT),
                 what: format!("table {name} may differ from its copies: {reason}"),
@@ -208,7 +208,7 @@ impl Tracker {
                 prevention: None,
             };
             self.doubts.insert(name.clone(), stale.reason.clone());
-            self.respond(cx, &name, stale)?;
+            self.handle_stale(cx, &name, stale)?;
         }
         Ok(())
     }
@@ -217,19 +217,20 @@ impl Tracker {
     ///
     /// If the output is a trail, a gap record reports the skipped changes, once per table and
     /// transaction (rule R5).
-    pub(super) fn leave_out(
+    pub(super) fn skip_changes(
         &mut self,
         cx: &mut Context,
-        open: &mut Open,
+        open: &mut OpenTransaction,
         event: &Event,
         name: &TableName,
-        stale: Stale,
+        stale: StaleFinding,
     ) -> Result<()> {
         if open.gaps.contains(name) {
             return Ok(());
         }
 
         open.gaps.push(name.clone());
+        // The code and the text of the gap record.
         let mut code = stale.code;
         let mut what = stale.what.clone();
         if stale.handling == ChangeHandling::Snapshot && !is_withheld(cx, name) {
@@ -241,7 +242,7 @@ impl Tracker {
             (code, what) = (CHANGES_REPLACED, format!("{code}: {what}"));
         }
 
-        self.respond(cx, name, stale)?;
+        self.handle_stale(cx, name, stale)?;
         if is_withheld(cx, name) || cx.shared().is_per_table {
             note_merged(cx, name);
             return Ok(());
@@ -256,14 +257,14 @@ impl Tracker {
     ///
     /// `stale` specifies how to handle the rows already delivered under that name. Pass `None` if
     /// they need no handling.
-    pub(super) fn vacate(
+    pub(super) fn stop_tracking(
         &mut self,
         cx: &mut Context,
         name: &TableName,
-        stale: Option<Stale>,
+        stale: Option<StaleFinding>,
     ) -> Result<()> {
         self.store(cx, name, None);
-        self.disturb(name);
+        self.invalidate_running_read(name);
         self.short_lived.remove(name);
         self.doubts.remove(name);
         end_jobs(cx, name);
@@ -278,7 +279,7 @@ impl Tracker {
         if stale.handling == ChangeHandling::Fail
             || stale.handling == ChangeHandling::Snapshot && has_marks
         {
-            return self.respond(cx, name, stale);
+            return self.handle_stale(cx, name, stale);
         }
 
         let text = format!("{}: {}; consumers keep its rows", stale.code, stale.what);

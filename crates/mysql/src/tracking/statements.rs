@@ -8,12 +8,12 @@ use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Name as _, NoRow, TableJobs};
 use highwater_connector::TableDescription;
 
-use super::known::Settled;
+use super::known::CheckedDefinition;
 use super::listing::described_table;
-use super::plan::{Consumers, DdlOutcome, Plan, TableChange};
+use super::plan::{Consumers, DdlOutcome, DdlPlan, TableChange};
 use super::renames::follow_renames;
-use super::restore::{restored, sign_of_restore};
-use super::stale::{Stale, end_jobs, is_withheld, note_merged, queue_first};
+use super::restore::{restore_error, sign_of_restore};
+use super::stale::{StaleFinding, end_jobs, is_withheld, note_merged, queue_first};
 use super::{Cursor, Known, Tracker, restart};
 use crate::binlog::event::Event;
 use crate::binlog::statement::{Effect, Query};
@@ -21,13 +21,13 @@ use crate::catalog::{DictionaryLookup, Outlook};
 use crate::error::{Result, code};
 use crate::name::TableName;
 use crate::offset::{Location, Start};
-use crate::output::{Ddl, Described, Open, Table};
+use crate::output::{Ddl, Described, OpenTransaction, Table};
 use crate::schema::Definition;
 use crate::source::Context;
 
 /// A logged SQL statement that is being processed, and the transaction that contains it.
 struct Statement<'a> {
-    open: &'a mut Open,
+    open: &'a mut OpenTransaction,
     event: &'a Event,
     text: &'a str,
     /// Whether the statement's text may contain column values, such as a default or a partition
@@ -44,14 +44,14 @@ struct Predecessor {
     jobs: Option<TableJobs<Cursor>>,
     /// Whether the statement replaces another table of the same name, which must be reported to
     /// consumers as dropped.
-    ends_occupant: bool,
+    replaces_table: bool,
 }
 
 impl Tracker {
     pub(crate) async fn statement(
         &mut self,
         cx: &mut Context,
-        open: &mut Open,
+        open: &mut OpenTransaction,
         event: &Event,
     ) -> Result<()> {
         let Some((text, effects)) = self.catalog.statement(event, &open.start).await? else {
@@ -61,7 +61,7 @@ impl Tracker {
             check_restore(cx, event, &effects, &open.start).await?;
         }
 
-        let mut plan = Plan::default();
+        let mut plan = DdlPlan::default();
         let mut writes = Vec::new();
         let mut has_values = false;
         for (name, effect) in effects {
@@ -121,13 +121,13 @@ impl Tracker {
         cx: &mut Context,
         statement: &mut Statement<'_>,
         change: &TableChange,
-        Predecessor { known: source, jobs, ends_occupant }: Predecessor,
+        Predecessor { known: source, jobs, replaces_table }: Predecessor,
     ) -> Result<()> {
         let name = &change.name;
         let settled = self.settle(cx, statement.open, change, source.as_ref()).await?;
         let old = cx.state.tables().get(name).cloned();
         let is_delivered = cx.output.history.knows(&name.to_string());
-        if let Some(old) = old.as_ref().and_then(Known::definition).filter(|_| ends_occupant)
+        if let Some(old) = old.as_ref().and_then(Known::definition).filter(|_| replaces_table)
             && let Some(change) =
                 self.describe_drop(cx, statement.open, name, old, change.is_renamed())
         {
@@ -137,11 +137,12 @@ impl Tracker {
         }
 
         if settled.known == Known::Sequence {
-            self.vacate(cx, name, None)?;
+            self.stop_tracking(cx, name, None)?;
             self.store(cx, name, Some(Known::Sequence));
             return Ok(());
         }
 
+        // Whether consumers see the same table before and after the statement.
         let is_continued = jobs.is_some() || change.source() == Some(name) && old.is_some();
         if let Some(jobs) = jobs {
             end_jobs(cx, name);
@@ -149,7 +150,8 @@ impl Tracker {
         }
 
         let key = |known: &Known| known.traced().map(|definition| definition.key.clone());
-        // A snapshot's progress is a key, and its marks have the table's name.
+        // A running snapshot must restart if the key, its order or the table's name changes, because its
+        // progress is a key, and its marks have the table's name.
         let is_reordered = source
             .as_ref()
             .and_then(Known::traced)
@@ -161,13 +163,15 @@ impl Tracker {
             cx.jobs.change_job(name, restart);
         }
 
-        self.disturb(name);
+        self.invalidate_running_read(name);
         self.store(cx, name, Some(settled.known.clone()));
         self.release_withheld(cx, name, &Start::File(statement.open.end.clone(), None)).await?;
         cx.warnings.clear(code::TABLE_CHANGED, name);
         let known = cx.state.tables().get(name).cloned().unwrap_or(Known::Unknown);
         let described = self.announce(cx, statement, change, &known)?;
         let source = source.filter(|_| is_continued);
+
+        // Constant defaults in the `ddl` record can make a new snapshot unnecessary.
         if cx.settings.applies_defaults
             && cx.shared().handling(ChangeHandling::Warn) == ChangeHandling::Snapshot
             && let Some((source, described)) = source.as_ref().zip(described)
@@ -181,6 +185,7 @@ impl Tracker {
             Some(source) => change.stale_reason(&source, &settled, consumers(cx)),
             None if old.is_some() || is_delivered => Some(change.replacement_reason().to_owned()),
             None => {
+                // A table that is renamed into the selection has rows that were never delivered.
                 if change.source().is_some() {
                     queue_first(cx, name, false);
                 }
@@ -188,19 +193,19 @@ impl Tracker {
             }
         };
         let Some(reason) = reason else { return Ok(()) };
-        self.respond(cx, name, Stale::changed(cx, name, &statement.open.end, &reason))
+        self.handle_stale(cx, name, StaleFinding::changed(cx, name, &statement.open.end, &reason))
     }
 
     /// Determines the definition that a statement gives a table.
     async fn settle(
         &mut self,
         cx: &mut Context,
-        open: &Open,
+        open: &OpenTransaction,
         change: &TableChange,
         source: Option<&Known>,
-    ) -> Result<Settled> {
+    ) -> Result<CheckedDefinition> {
         if change.outcome == DdlOutcome::Sequence || source == Some(&Known::Sequence) {
-            return Ok(Settled { known: Known::Sequence, is_unproven: false });
+            return Ok(CheckedDefinition { known: Known::Sequence, is_unproven: false });
         }
 
         let name = &change.name;
@@ -279,15 +284,18 @@ impl Tracker {
         let earlier =
             id.and_then(|id| history.by_id(id)).or_else(|| history.newest(&name.to_string()));
         let shape = known.traced().map(|definition| Self::newest_shape(cx, name, definition));
-        let hides = earlier.as_deref().is_some_and(has_hidden_columns)
+        // Whether the table has, or may have, hidden columns. The statement's text could reveal their values.
+        let has_hidden = earlier.as_deref().is_some_and(has_hidden_columns)
             || known.definition().is_some_and(|definition| !definition.withheld.is_empty())
             || shape.as_ref().map_or(!cx.shared().options.columns.is_empty(), |shape| {
                 !shape.followed.hidden.is_empty()
             });
-        let is_new = earlier.is_none() && !hides;
+        let is_new = earlier.is_none() && !has_hidden;
         if is_withheld(cx, name) && change.is_truncated {
             note_merged(cx, name);
         }
+
+        // Before its first snapshot, consumers need neither a new table's DDL nor a truncate.
         if is_withheld(cx, name) && (is_new || change.is_truncated)
             || change.is_truncated && cx.shared().skipped.truncate
         {
@@ -316,7 +324,7 @@ impl Tracker {
             },
         };
         let ddl = Ddl {
-            logged: Some(*text).filter(|_| !(hides && *has_values)),
+            logged: Some(*text).filter(|_| !(has_hidden && *has_values)),
             change: described.change.as_ref(),
         };
         open.emit_schema_change(cx, &described.table, &ddl.statement(name), event);
@@ -338,7 +346,7 @@ impl Tracker {
         let is_followed =
             cx.shared().follows_ids && successor.is_some_and(|to| cx.settings.filter.matches(to));
         if is_followed || old == Known::Sequence {
-            return self.vacate(cx, name, None);
+            return self.stop_tracking(cx, name, None);
         }
 
         self.store(cx, name, None);
@@ -355,8 +363,9 @@ impl Tracker {
             open.emit_schema_change(cx, &table, &ddl.statement(name), event);
             open.emit_ddl(cx, &table, &ddl, event)?;
         }
-        let stale = Stale::changed(cx, name, &statement.open.end, "it was dropped or renamed");
-        self.vacate(cx, name, Some(stale))
+        let stale =
+            StaleFinding::changed(cx, name, &statement.open.end, "it was dropped or renamed");
+        self.stop_tracking(cx, name, Some(stale))
     }
 
     /// Stops capturing a renamed table whose listed name another table has taken. Its copies would
@@ -384,8 +393,8 @@ impl Tracker {
         }
 
         let reason = "another table took its listed name, so it is no longer captured";
-        let stale = Stale::changed(cx, name, &statement.open.end, reason);
-        self.vacate(cx, name, Some(stale))
+        let stale = StaleFinding::changed(cx, name, &statement.open.end, reason);
+        self.stop_tracking(cx, name, Some(stale))
     }
 
     /// Publishes a final schema version that marks the table as dropped, and returns that change.
@@ -395,7 +404,7 @@ impl Tracker {
     fn describe_drop(
         &self,
         cx: &mut Context,
-        open: &Open,
+        open: &OpenTransaction,
         name: &TableName,
         table: &Definition,
         is_rebuilt: bool,
@@ -423,13 +432,13 @@ async fn check_restore(
     effects: &[(TableName, Effect)],
     place: &Location,
 ) -> Result<()> {
-    let is_of_dump = Query::read(event).ok().flatten().is_some_and(|query| query.is_of_dump());
+    let is_from_dump = Query::read(event).ok().flatten().is_some_and(|query| query.is_from_dump());
     let history = &cx.output.history;
     let delivered = cx.state.tables().keys().filter(|name| history.knows(&name.to_string()));
-    let Some(sign) = sign_of_restore(effects, is_of_dump, delivered) else { return Ok(()) };
+    let Some(sign) = sign_of_restore(effects, is_from_dump, delivered) else { return Ok(()) };
 
     cx.checkpoint_and_wait().await?;
-    Err(restored(&sign, place))
+    Err(restore_error(&sign, place))
 }
 
 /// Adds the constant defaults of new columns to the `ddl` record that was just written. Returns true if
@@ -453,10 +462,10 @@ async fn deliver_defaults(
     let values = values.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let values: Vec<_> = values.filter(|(name, _)| is_delivered(name)).collect();
     // An earlier run may have written the record without the header.
-    let is_first = *is_fresh && !statement.open.is_repeat();
+    let is_new_record = *is_fresh && !statement.open.is_repeat();
     let header = defaults::encode(&mut cx.output, &cx.settings.shared, &table.schema, &values);
     let ids: Option<Vec<_>> = values.iter().map(|(name, _)| added_id(name)).collect();
-    let Some((header, ids)) = header.zip(ids).filter(|_| is_first) else {
+    let Some((header, ids)) = header.zip(ids).filter(|_| is_new_record) else {
         return Ok(false);
     };
     if values.is_empty() {
@@ -496,29 +505,29 @@ const fn has_hidden_columns(description: &TableDescription) -> bool {
 ///
 /// If the table was renamed and consumers identify tables by id, its snapshot jobs are moved into
 /// the result.
-fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecessor {
+fn predecessor(cx: &mut Context, plan: &DdlPlan, change: &TableChange) -> Predecessor {
     let follows_ids = cx.shared().follows_ids;
     let filter = &cx.settings.filter;
     let Some(source) = change.source() else {
         // CREATE OR REPLACE drops the earlier table.
-        return Predecessor { ends_occupant: !cx.shared().is_per_table, ..Predecessor::default() };
+        return Predecessor { replaces_table: !cx.shared().is_per_table, ..Predecessor::default() };
     };
 
     // An online rebuild retires the table under a name whose later drop is not captured.
-    let ends_occupant = follows_ids
+    let replaces_table = follows_ids
         && plan
             .successor(&change.name)
             .is_some_and(|to| filter.is_work_table(to) && !filter.matches(to));
     let Some(known) = cx.state.tables().get(source).cloned() else {
         let departed = cx.state.header().own.departed.get(&source.to_string());
-        return Predecessor { known: departed.cloned().map(Known::of), jobs: None, ends_occupant };
+        return Predecessor { known: departed.cloned().map(Known::of), jobs: None, replaces_table };
     };
 
     let is_followed = follows_ids && change.is_renamed() && filter.matches(&change.name);
     Predecessor {
         known: Some(known),
         jobs: is_followed.then(|| cx.jobs.remove(source)),
-        ends_occupant,
+        replaces_table,
     }
 }
 
@@ -526,7 +535,7 @@ fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecess
 /// definition is kept in `Header::departed`, so that the columns stay hidden if it is renamed back.
 fn follow_departed(
     cx: &mut Context,
-    plan: &Plan,
+    plan: &DdlPlan,
     change: &TableChange,
     source: Option<&Known>,
     origin: &str,

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use highwater_cdc::settings::ChangeHandling;
 
-use super::stale::Stale;
+use super::stale::StaleFinding;
 use super::{Known, Tracker};
 use crate::binlog::event::Event;
 use crate::binlog::statement::Effect;
 use crate::error::{Result, code};
 use crate::name::TableName;
-use crate::output::Open;
+use crate::output::OpenTransaction;
 use crate::schema::Definition;
 use crate::source::Context;
 
@@ -39,7 +39,7 @@ impl Tracker {
     pub(super) fn follow_writes(
         &mut self,
         cx: &mut Context,
-        open: &mut Open,
+        open: &mut OpenTransaction,
         event: &Event,
         writes: &[(TableName, Effect)],
     ) -> Result<()> {
@@ -66,12 +66,15 @@ impl Tracker {
                 "the changes of table {name} at {} are not in the binary log: {reason}",
                 open.start
             );
-            let stale = Stale { code, reason: reason.to_owned(), what, handling, prevention };
-            self.leave_out(cx, open, event, name, stale)?;
+            let stale =
+                StaleFinding { code, reason: reason.to_owned(), what, handling, prevention };
+            self.skip_changes(cx, open, event, name, stale)?;
         }
         Ok(())
     }
 
+    /// Returns the captured tables that the writes name. If there are none, returns those that the writes
+    /// may reach indirectly.
     fn written_tables(&self, cx: &Context, writes: &[(TableName, Effect)]) -> BTreeSet<TableName> {
         let tables = cx.state.tables();
         let is_written = |known: &Known, effect: &Effect| match (known.traced(), effect) {

@@ -145,8 +145,9 @@ pub(crate) enum Placement {
 
 /// The table changes collected from the DDL clauses that have been parsed so far.
 #[derive(Default)]
-struct Clauses {
+struct ParsedClauses {
     alteration: Alteration,
+    /// Whether a clause adds, removes or changes rows without row events.
     replaces_rows: bool,
     /// Whether a new column has a default or is `NOT NULL`.
     fills_rows: bool,
@@ -174,7 +175,8 @@ impl<'a> Parser<'a> {
             self.lexer.next();
         }
 
-        let mut clauses = Clauses { replaces_rows: ignores, ..Clauses::default() };
+        // `ALTER IGNORE` deletes the rows that violate a new unique key.
+        let mut clauses = ParsedClauses { replaces_rows: ignores, ..ParsedClauses::default() };
         clauses.alteration.is_strict = self.lexer.sql_mode & STRICT != 0;
         loop {
             clauses.alteration.is_opaque |= self.clause(&mut clauses).is_none();
@@ -183,7 +185,7 @@ impl<'a> Parser<'a> {
             }
         }
 
-        let Clauses { mut alteration, replaces_rows, fills_rows, new_name } = clauses;
+        let ParsedClauses { mut alteration, replaces_rows, fills_rows, new_name } = clauses;
         alteration.only_fills = fills_rows && !replaces_rows && !alteration.is_opaque;
         let replaces_rows = replaces_rows || fills_rows;
         self.effects.push((table.clone(), Effect::Alter(alteration)));
@@ -195,7 +197,7 @@ impl<'a> Parser<'a> {
 
     /// Reads the columns and keys of `CREATE TABLE`. Returns `None` if they are not listed.
     pub(super) fn column_list(&mut self) -> Option<Alteration> {
-        let mut clauses = Clauses::default();
+        let mut clauses = ParsedClauses::default();
         if self.eat("LIKE") || self.eat_phrase("( LIKE") {
             return Some(Alteration { template: Some(self.table()?), ..Alteration::default() });
         }
@@ -220,7 +222,7 @@ impl<'a> Parser<'a> {
 
     /// Parses one `ALTER TABLE` clause into `clauses`. Returns `None` if the clause affects columns
     /// but cannot be parsed.
-    fn clause(&mut self, clauses: &mut Clauses) -> Option<()> {
+    fn clause(&mut self, clauses: &mut ParsedClauses) -> Option<()> {
         if self.eat("ADD") {
             self.eat("COLUMN");
             let is_conditional = self.eat_phrase("IF NOT EXISTS");
@@ -262,7 +264,7 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    fn drop_clause(&mut self, clauses: &mut Clauses) -> Option<()> {
+    fn drop_clause(&mut self, clauses: &mut ParsedClauses) -> Option<()> {
         if self.eat("PARTITION") {
             clauses.replaces_rows = true;
         } else if self.eat("PRIMARY") {
@@ -287,7 +289,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a clause about partitions, tablespaces or table options.
-    fn storage_clause(&mut self, clauses: &mut Clauses) -> Option<()> {
+    fn storage_clause(&mut self, clauses: &mut ParsedClauses) -> Option<()> {
         if self.eat("TRUNCATE DISCARD IMPORT REPAIR") {
             clauses.replaces_rows = true;
         } else if self.eat("REORGANIZE") {
@@ -306,7 +308,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses table options, such as `ENGINE=InnoDB CHARSET=latin1`, up to the next comma.
-    fn table_options(&mut self, clauses: &mut Clauses) {
+    fn table_options(&mut self, clauses: &mut ParsedClauses) {
         loop {
             if let Some(charset) = self.charset() {
                 clauses.alteration.charset = Some(charset);
@@ -319,7 +321,7 @@ impl<'a> Parser<'a> {
                     clauses.alteration.members.push(member);
                     self.eat(",");
                 }
-            } else if let Some(token) = self.token_of_element() {
+            } else if let Some(token) = self.next_element_token() {
                 clauses.replaces_rows |= text_of(token).eq_ignore_ascii_case("BLACKHOLE");
             } else {
                 return;
@@ -355,7 +357,7 @@ impl<'a> Parser<'a> {
 
     fn change(
         &mut self,
-        clauses: &mut Clauses,
+        clauses: &mut ParsedClauses,
         from: String,
         to: String,
         is_conditional: bool,
@@ -369,7 +371,7 @@ impl<'a> Parser<'a> {
 
     /// Parses a comma-separated list of column and key definitions, including its closing
     /// parenthesis.
-    fn elements(&mut self, clauses: &mut Clauses, is_conditional: bool) -> Option<()> {
+    fn elements(&mut self, clauses: &mut ParsedClauses, is_conditional: bool) -> Option<()> {
         loop {
             self.element(clauses, is_conditional)?;
             if !self.seek(",") {
@@ -379,7 +381,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a new column, index or constraint.
-    fn element(&mut self, clauses: &mut Clauses, is_conditional: bool) -> Option<()> {
+    fn element(&mut self, clauses: &mut ParsedClauses, is_conditional: bool) -> Option<()> {
         let alteration = &mut clauses.alteration;
         let is_constraint = self.eat("CONSTRAINT");
         let mut constraint = None;
@@ -443,7 +445,7 @@ impl<'a> Parser<'a> {
                 spec.charset = Some(charset);
             }
 
-            let Some(token) = self.token_of_element() else { break };
+            let Some(token) = self.next_element_token() else { break };
             let Token::Word(word) = token else { continue };
             match word.to_ascii_lowercase().as_str() {
                 "unsigned" | "zerofill" => spec.is_unsigned = true,
@@ -455,9 +457,10 @@ impl<'a> Parser<'a> {
                 "ascii" => spec.charset = Some("latin1".to_owned()),
                 "unicode" => spec.charset = Some("ucs2".to_owned()),
                 "byte" => spec.charset = Some("binary".to_owned()),
+                // A generated column. `next_element_token` skips its expression in parentheses.
                 "as" => {
                     let text = self.lexer.rest;
-                    self.token_of_element();
+                    self.next_element_token();
                     spec.inputs = names_in(&text[..text.len() - self.lexer.rest.len()]);
                     spec.is_generated = true;
                     // The period columns of system versioning are never NULL.
@@ -512,6 +515,7 @@ impl<'a> Parser<'a> {
             }
             Token::Literal(text) => DefaultClause::Text(text),
             _ => {
+                // The lexer splits a number at its sign and its point, so the text is read directly.
                 let unsigned = start.strip_prefix('-').unwrap_or(start);
                 let end = unsigned.find(|it: char| !it.is_alphanumeric() && it != '.');
                 let (number, rest) = unsigned.split_at(end.unwrap_or(unsigned.len()));
@@ -550,7 +554,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the next token of the current list item, skipping nested parentheses. Returns `None`
     /// on reaching the comma or parenthesis that ends the item.
-    fn token_of_element(&mut self) -> Option<Token<'a>> {
+    fn next_element_token(&mut self) -> Option<Token<'a>> {
         if matches!(self.lexer.clone().next()?, Token::Symbol(',' | ')')) {
             return None;
         }

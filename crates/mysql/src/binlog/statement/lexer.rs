@@ -74,12 +74,14 @@ impl Lexer<'_> {
                 }
                 [b'*', b'/', ..] => &rest[2..],
                 [b'/', b'*', ..] => rest[2..].split_once("*/").map_or("", |(_, after)| after),
+                // `--` begins a comment only before a space or a control character.
                 [b'#', ..] | [b'-', b'-', ..=b' ', ..] => after("\n"),
                 _ => break self.rest = rest,
             };
         }
     }
 
+    /// Reads the text up to the closing quote. A doubled quote stands for one.
     fn quoted(&mut self, quote: char, has_escapes: bool) -> String {
         let mut letters = self.rest.chars();
         let mut text = String::new();

@@ -108,7 +108,10 @@ impl Parser<'_> {
         Some(table)
     }
 
+    /// Parses the statement into `effects`. Here and in the other methods, `None` only ends the parsing:
+    /// the effects that were found so far remain.
     pub(super) fn statement(&mut self) -> Option<()> {
+        // MariaDB's `SET STATEMENT … FOR` precedes another statement.
         if self.eat("SET") && !(self.eat("STATEMENT") && self.seek("FOR")) {
             return None;
         }
@@ -155,10 +158,11 @@ impl Parser<'_> {
 
     fn create(&mut self) -> Option<()> {
         let replaces = self.skip("OR REPLACE");
+        // `CREATE OR REPLACE DATABASE` drops the existing database.
         if self.eat("DATABASE SCHEMA") && replaces {
             return self.drop_database();
         }
-        if self.seek_index(false) {
+        if self.index_statement(false) {
             return Some(());
         }
         if self.eat_phrase("TEMPORARY TABLE") {
@@ -183,7 +187,7 @@ impl Parser<'_> {
 
     /// Parses `CREATE INDEX` or `DROP INDEX`. These statements matter because a unique index serves
     /// as the key of a table that has no primary key.
-    fn seek_index(&mut self, is_drop: bool) -> bool {
+    fn index_statement(&mut self, is_drop: bool) -> bool {
         self.skip("ONLINE OFFLINE FULLTEXT SPATIAL VECTOR");
         let changes_unique_keys = self.eat("UNIQUE") || is_drop;
         let alteration = Alteration { changes_unique_keys, ..Alteration::default() };
@@ -201,7 +205,7 @@ impl Parser<'_> {
         if self.eat("DATABASE SCHEMA") {
             return self.drop_database();
         }
-        (!self.seek_index(true) && self.eat("TABLE TABLES SEQUENCE")).then_some(())?;
+        (!self.index_statement(true) && self.eat("TABLE TABLES SEQUENCE")).then_some(())?;
         self.skip("IF EXISTS");
         while self.affect(Effect::Drop).is_some() && self.eat(",") {}
         Some(())

@@ -12,7 +12,7 @@ const NOT_ALIASES: &str = "SET FROM WHERE ORDER LIMIT RETURNING JOIN INNER LEFT 
                            STRAIGHT_JOIN ON USING USE FORCE IGNORE FOR";
 
 /// A table that a statement reads or writes.
-struct Reference {
+struct TableReference {
     table: TableName,
     /// The name by which the rest of the statement refers to the table.
     alias: String,
@@ -29,6 +29,7 @@ impl Parser<'_> {
         }
 
         loop {
+            // With several tables, only those whose columns are assigned are written.
             let mut qualifier = None;
             let mut column = self.identifier()?;
             while self.eat(".") {
@@ -47,13 +48,14 @@ impl Parser<'_> {
         self.skip("LOW_PRIORITY QUICK IGNORE");
         let before = self.lexer.clone();
         // MariaDB's `DELETE HISTORY` removes no current row. `history` may also name a table.
-        let is_history = |found: &Reference| found.alias.eq_ignore_ascii_case("history");
+        let is_history = |found: &TableReference| found.alias.eq_ignore_ascii_case("history");
         if self.eat_phrase("HISTORY FROM") && !self.references(AFTER_TABLES).iter().any(is_history)
         {
             return;
         }
 
         self.lexer = before;
+        // The forms with several tables are `DELETE FROM targets USING tables` and `DELETE targets FROM tables`.
         let separator = if self.eat("FROM") { "USING" } else { "FROM" };
         let targets = self.references(&format!("{separator} {AFTER_TABLES}"));
         if !self.eat(separator) {
@@ -78,14 +80,14 @@ impl Parser<'_> {
         Some(())
     }
 
-    fn write_all(&mut self, tables: &[Reference], effect: &Effect) {
+    fn write_all(&mut self, tables: &[TableReference], effect: &Effect) {
         self.effects.extend(tables.iter().map(|found| (found.table.clone(), effect.clone())));
     }
 
     /// Records that the statement writes to the table named `alias`. If no table in `tables` has
     /// that alias, all of them are assumed to be written.
-    fn write_named(&mut self, tables: &[Reference], alias: &str) {
-        let is_named = |found: &&Reference| found.alias.to_lowercase() == alias.to_lowercase();
+    fn write_named(&mut self, tables: &[TableReference], alias: &str) {
+        let is_named = |found: &&TableReference| found.alias.to_lowercase() == alias.to_lowercase();
         let count = self.effects.len();
         self.effects.extend(
             tables.iter().filter(is_named).map(|found| (found.table.clone(), Effect::Write)),
@@ -97,7 +99,7 @@ impl Parser<'_> {
 
     /// Reads a list of joined tables, up to one of the keywords in `end`. Derived tables are
     /// skipped, because they cannot be written.
-    fn references(&mut self, end: &str) -> Vec<Reference> {
+    fn references(&mut self, end: &str) -> Vec<TableReference> {
         let mut found = Vec::new();
         let mut expects_table = true;
         while self.lexer.clone().next().is_some() && !self.is_next(end) {
@@ -122,7 +124,7 @@ impl Parser<'_> {
     }
 
     /// Reads a table's name and alias. Returns `None` for a function, such as `JSON_TABLE`.
-    fn reference(&mut self) -> Option<Reference> {
+    fn reference(&mut self) -> Option<TableReference> {
         let table = self.table().filter(|_| !self.is_next("("))?;
         if self.eat_phrase("PARTITION (") {
             self.seek(")");
@@ -133,6 +135,6 @@ impl Parser<'_> {
         if alias.is_none() {
             self.lexer = before;
         }
-        Some(Reference { alias: alias.unwrap_or_else(|| table.table.clone()), table })
+        Some(TableReference { alias: alias.unwrap_or_else(|| table.table.clone()), table })
     }
 }
