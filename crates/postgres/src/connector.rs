@@ -13,13 +13,13 @@ use highwater_connector::{
 use crate::catalog::{Catalog, ownership};
 use crate::monitor::{doctor, old_values};
 use crate::offset::StoredOffset;
-use crate::offset::debezium::is_debeziums;
+use crate::offset::debezium::is_debezium_offset;
 use crate::preflight::drop_slot;
 use crate::preflight::offset_edit;
 use crate::settings::{self, Settings, definition, fingerprint};
 use crate::snapshot::request;
 use crate::startup::move_plan;
-use crate::startup::{self, Connections, forms_unstated};
+use crate::startup::{self, Connections, formats_unstated_error};
 use crate::task::PostgresTask;
 
 /// The accepted values of `connector.class`.
@@ -115,9 +115,9 @@ impl SourceConnector for PostgresConnector {
 
         let settings = Settings::new(config)?;
         let mut change = change.clone();
-        if let Some(wanted) = change.wanted.as_ref().filter(|wanted| is_debeziums(wanted)) {
+        if let Some(wanted) = change.wanted.as_ref().filter(|wanted| is_debezium_offset(wanted)) {
             if settings.modes.is_none() {
-                let ConnectorError { what, remedy, .. } = forms_unstated(wanted);
+                let ConnectorError { what, remedy, .. } = formats_unstated_error(wanted);
                 return Ok(OffsetDecision::Refused { what, remedy });
             }
             // Debezium already delivered the changes between the slot and its own position.
@@ -126,7 +126,7 @@ impl SourceConnector for PostgresConnector {
 
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
         let slot = catalog.slot(&settings.slot).await?;
-        Ok(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server))
+        Ok(offset_edit::decide_offset_change(&change, &settings.slot, slot.as_ref(), &server))
     }
 
     fn position_text(&self, offset: &SourceOffset) -> Option<String> {
@@ -200,7 +200,7 @@ impl SourceConnector for PostgresConnector {
     async fn hold(&self, config: &Config) -> Result<Option<Hold>, ConnectorError> {
         let settings = Settings::new(config)?;
         let catalog = Catalog::connect(&settings.login).await?;
-        let holding = catalog.holding(&settings.slot).await?;
+        let holding = catalog.wal_retention(&settings.slot).await?;
         Ok(holding.map(|holding| holding.hold(settings.place(), settings.wal_warn, None)))
     }
 
@@ -212,7 +212,7 @@ impl SourceConnector for PostgresConnector {
         let settings = Settings::new(config)?;
         let stored = offset.map(|offset| startup::read(offset, &settings)).transpose()?;
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
-        let Some(slot) = startup::released(&catalog, &settings.slot).await? else {
+        let Some(slot) = startup::wait_for_release(&catalog, &settings.slot).await? else {
             return Ok(None);
         };
         drop_slot::check(&settings.slot, &slot, stored.as_ref(), &server)?;

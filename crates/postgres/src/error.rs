@@ -208,6 +208,7 @@ pub(crate) mod sqlstate {
         // Connections, transaction states, rollbacks, resources, interventions and old snapshots.
         const CLASSES: [&str; 6] = ["08", "25", "40", "53", "57", "72"];
         // Races with other sessions. Concurrent DDL also causes internal errors in catalog lookups.
+        // The codes are duplicate_object, unique_violation, undefined_table and io_error.
         const CONDITIONS: [&str; 6] =
             [LOCK_NOT_AVAILABLE, "42710", "23505", "42P01", "58030", INTERNAL_ERROR];
         // A configured limit, such as `temp_file_limit`, stays until someone raises it.
@@ -231,7 +232,7 @@ pub(crate) struct ServerError {
 impl ServerError {
     /// Returns true if the error indicates that a connection pooler sits between the connector and
     /// the server.
-    fn is_of_pooler(&self) -> bool {
+    fn indicates_pooler(&self) -> bool {
         // PgBouncer and Neon's proxy, RDS Proxy, and Supavisor.
         const MARKS: [&str; 3] = ["unsupported startup parameter", "rds proxy", "tenant or user"];
         let message = self.message.to_ascii_lowercase();
@@ -261,13 +262,13 @@ pub(crate) fn pooler(evidence: &str) -> ConnectorError {
 
 impl From<ServerError> for ConnectorError {
     fn from(error: ServerError) -> Self {
-        let is_of_pooler = error.is_of_pooler();
+        let indicates_pooler = error.indicates_pooler();
         let ServerError { doing, sqlstate, message } = error;
         let what = format!("{doing}: {message} (SQLSTATE {sqlstate})");
         let stop =
             |code, kind, remedy: &str| Self::stop(code, kind, what.as_str(), remedy.to_owned());
         match sqlstate.as_str() {
-            _ if is_of_pooler => pooler(&what),
+            _ if indicates_pooler => pooler(&what),
             sqlstate::INVALID_AUTHORIZATION | sqlstate::INVALID_PASSWORD => {
                 stop(code::LOGIN, ErrorKind::Source, LOGIN_REMEDY)
             }
@@ -349,16 +350,16 @@ pub(crate) fn from_query(doing: &str, error: &tokio_postgres::Error) -> Connecto
         }
         .into(),
         // The client library has no kind for this error.
-        None if chain(error).ends_with("password missing") => {
+        None if error_chain(error).ends_with("password missing") => {
             let what = "the server requested a password, but database.password is empty";
             ConnectorError::stop(code::LOGIN, ErrorKind::Source, what, LOGIN_REMEDY)
         }
-        None => connection(format!("{doing}: {}", chain(error))),
+        None => connection(format!("{doing}: {}", error_chain(error))),
     }
 }
 
 /// Formats an error with its chain of causes.
-fn chain(error: &dyn std::error::Error) -> String {
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {

@@ -57,12 +57,12 @@ fn stream(input: &[u8]) {
     for piece in input.chunks(100) {
         buffer.space(piece.len()).extend_from_slice(piece);
         while let Ok(Some(frame)) = buffer.next() {
-            take(&mut decoder, frame);
+            decode_frame(&mut decoder, frame);
         }
     }
 }
 
-fn take(decoder: &mut Decoder, frame: Frame) {
+fn decode_frame(decoder: &mut Decoder, frame: Frame) {
     match frame {
         Frame::Whole { tag: b'd', body } => {
             if let Ok((Wal::Data { payload, .. }, _)) = copy_data(body) {

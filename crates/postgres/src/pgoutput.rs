@@ -234,11 +234,12 @@ fn message(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
         b'D' => delete(cursor),
         b'T' => truncate(cursor),
         b'M' => logical(cursor),
-        other => streamed(other, cursor),
+        other => streaming_message(other, cursor),
     }
 }
 
-fn streamed(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
+/// Decodes the messages about transactions in progress, and passes any other tag on.
+fn streaming_message(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
     match tag {
         b'S' => Ok(Message::StreamStart {
             xid: cursor.u32("xid")?,
@@ -263,11 +264,12 @@ fn streamed(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
             };
             Ok(Message::StreamAbort { xid, subxid, at })
         }
-        other => prepared(other, cursor),
+        other => two_phase_message(other, cursor),
     }
 }
 
-fn prepared(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
+/// Decodes the messages of two-phase commit, which share one layout.
+fn two_phase_message(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
     if !matches!(tag, b'b' | b'P' | b'K' | b'r' | b'p') {
         return Err(DecodeError::Unknown(char::from(tag)));
     }

@@ -19,16 +19,16 @@ use crate::name::quoted;
 use crate::offset::{State, StoredOffset};
 use crate::output::delivery::Delivery;
 use crate::settings::{Settings, state_topic};
-use crate::startup::{self, Opened};
+use crate::startup::{self, StartedTask};
 
 /// The maximum duration of one poll. The worker expects a poll to return within 200 ms.
-const POLL: Duration = Duration::from_millis(150);
+const MAX_POLL_DURATION: Duration = Duration::from_millis(150);
 
 enum Phase {
     /// The task has not started yet, has stopped, or has failed.
     Closed,
     /// The task is reading the existing rows of the tables in the initial snapshot.
-    Snapshot(Box<Opened>),
+    Snapshot(Box<StartedTask>),
     /// The task is streaming changes from the replication slot.
     Streaming(Box<Stream>),
     /// The snapshot of `snapshot.mode=initial_only` is complete.
@@ -98,10 +98,10 @@ impl PostgresTask {
             (Phase::Snapshot(opened), _) => {
                 match opened.first.as_mut().filter(|it| !it.is_finished()) {
                     Some(first) => {
-                        let most = self.settings.fetch_size;
-                        let deadline = Instant::now() + POLL;
+                        let max_items = self.settings.fetch_size;
+                        let deadline = Instant::now() + MAX_POLL_DURATION;
                         first
-                            .read(&mut opened.delivery, store.as_ref(), most, deadline, items)
+                            .read(&mut opened.delivery, store.as_ref(), max_items, deadline, items)
                             .await
                     }
                     None => self.leave_snapshot(store).await,
@@ -109,10 +109,10 @@ impl PostgresTask {
             }
             (Phase::Streaming(stream), Some(watch)) => match watch.trouble() {
                 Some(trouble) => Err(trouble),
-                None => stream.read(watch, POLL, items).await,
+                None => stream.read(watch, MAX_POLL_DURATION, items).await,
             },
             _ => {
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(MAX_POLL_DURATION).await;
                 Ok(())
             }
         }
@@ -123,7 +123,7 @@ impl PostgresTask {
             return Ok(());
         };
 
-        let Opened { delivery, temporary, mut opening, .. } = *opened;
+        let StartedTask { delivery, temporary, mut opening, .. } = *opened;
         if let Some(slot) = temporary {
             // The stream keeps the connection, and with it the slot would continue to hold WAL.
             opening.session.query(&format!("DROP_REPLICATION_SLOT {}", quoted(&slot))).await?;

@@ -7,6 +7,8 @@ use tokio_postgres::Row;
 use super::Catalog;
 use crate::schema::column_type::{json_type, type_id};
 
+/// SQL query for the columns of the tables in `$1`. The function `column` shows what each field means.
+///
 /// The provider of a database's locale is read through JSON, because releases before 15 lack the
 /// column. The built-in provider and the C locales compare bytes, which is the order of code points
 /// only in some encodings.

@@ -40,15 +40,20 @@ impl Catalog {
             publication = Some(Publication { all_tables: true, via_root, ..Default::default() });
         }
 
+        // A publication for all tables may be created, so all tables need their details.
         let needs_all = publication.is_none()
             && matches!(settings.autocreate, Autocreate::AllTables | Autocreate::AllIfSafe);
         let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
         let sql = sql.replace("{partition key}", PARTITION_KEY);
         let rows = self.rows("reading the tables", &sql, &[]).await?;
         let tables: Vec<_> = rows.iter().map(table).collect::<Result<_, _>>()?;
-        let members = tables.iter().zip(&rows).filter(|(_, row)| row.get("is_of_extension"));
-        settings.filter.note_extension_tables(members.map(|(table, _)| table.name.clone()));
+        let extension_tables =
+            tables.iter().zip(&rows).filter(|(_, row)| row.get("is_of_extension"));
+        settings
+            .filter
+            .note_extension_tables(extension_tables.map(|(table, _)| table.name.clone()));
 
+        // Columns and keys are read only for the tables that are published or related to a captured one.
         let mut inventory = Inventory::new(tables, publication, &settings.filter);
         let parents = inventory.tables.values().flat_map(|it| it.inherits.iter().copied());
         let related: HashSet<u32> =
@@ -82,6 +87,7 @@ impl Catalog {
 
         for row in self.rows(doing, IDENTITIES, &[&oids]).await? {
             let Some(table) = inventory.tables.get_mut(&row.get(0)) else { continue };
+            // The index is the table's replica identity.
             if row.get(1) {
                 let numbers: Vec<i16> = row.get(2);
                 let columns = table.columns.iter().filter(|it| numbers.contains(&it.number));
@@ -161,7 +167,7 @@ impl Catalog {
              WHERE age(writer) NOT BETWEEN 0 AND age('{horizon}'::xid) LIMIT 1",
             table.sql()
         );
-        match self.once(&format!("probing {table}"), &sql).await {
+        match self.query_uncached(&format!("probing {table}"), &sql).await {
             Ok(rows) => Ok(!rows.is_empty()),
             // Without the right to read the table there is no proof.
             Err(error) if error.retry == Retry::Never => Ok(false),
@@ -191,11 +197,13 @@ impl Catalog {
              LEFT JOIN pg_inherits h ON h.inhrelid = {oid}",
             readable.name.sql()
         );
-        let row = match self.once(&doing, &sql).await {
+        let row = match self.query_uncached(&doing, &sql).await {
             Ok(mut rows) => rows.pop(),
             Err(error) if error.retry == Retry::Never => None,
             Err(error) => return Err(error),
         };
+        // The fields are the number of sampled rows, the writer of the table's first row, and whether every
+        // row is newer than the attachment. A sample that reached its limit proves nothing.
         Ok(row.and_then(|row| match (row.get::<_, i64>(0), row.get(2)) {
             (0, _) => Some(AttachedRows::None),
             (count, Some(true)) if count < PROBED_ROWS.into() => row
@@ -205,8 +213,10 @@ impl Catalog {
         }))
     }
 
-    /// Returns the short missing values of these tables' columns, by table OID. Must be called outside
-    /// a transaction.
+    /// Returns the missing values (`attmissingval`) of these tables' columns, by table OID. A missing value
+    /// is the default that `ADD COLUMN` gave the existing rows. Values of 4 KiB or more are left out.
+    ///
+    /// Must be called outside a transaction.
     pub(crate) async fn missing_values(
         &self,
         oids: &[u32],
@@ -253,6 +263,8 @@ impl Catalog {
 /// `ctid` is never updated, so its `xmin` is the transaction that created the table. Renaming the
 /// table, or moving it to another schema, updates the row of its row type. Attaching or detaching a
 /// partition updates the row of every column.
+///
+/// The OIDs 1259 and 2615 are those of `pg_class` and `pg_namespace`. User objects begin at 16384.
 const TABLES: &str = "
     SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
            c.relpersistence = 'p' OR c.relkind = 'p', c.relreplident::text, c.relnatts,
@@ -273,6 +285,7 @@ const TABLES: &str = "
     WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384
       AND n.nspname NOT IN ('pg_catalog', 'information_schema')";
 
+/// SQL query for the columns of the tables in `$1`. The function `attribute` names the fields.
 const ATTRIBUTES: &str = "
     SELECT attrelid, attnum, attname::text, atttypid, xmin::text::oid, atthasmissing,
            attgenerated = 's', attgenerated = 'v',
@@ -281,6 +294,9 @@ const ATTRIBUTES: &str = "
     FROM pg_attribute a WHERE attrelid IN (SELECT unnest($1::oid[])) AND attnum > 0 AND NOT attisdropped
     ORDER BY attrelid, attnum";
 
+/// SQL query for each primary key or replica identity index of the tables in `$1`. The fields are the
+/// table, whether the index is its replica identity, the column numbers, and whether it is a deferrable
+/// primary key.
 const IDENTITIES: &str = "
     SELECT i.indrelid,
            i.indisvalid AND i.indimmediate AND CASE c.relreplident WHEN 'd' THEN i.indisprimary
@@ -307,6 +323,7 @@ const MEMBERS: &str = "
         WHERE r.prattrs IS NOT NULL AND attrelid = r.prrelid AND attnum = ANY (r.prattrs::int2[])) l
     WHERE r.prpubid = $1";
 
+/// `MEMBERS` for releases before 15, which have no column lists or row filters.
 const PLAIN_MEMBERS: &str = "
     SELECT prrelid, oid::text || ':' || xmin::text, false, NULL::int2[], NULL::text[]
     FROM pg_publication_rel WHERE prpubid = $1";

@@ -100,18 +100,22 @@ impl Catalog {
     }
 
     async fn open(login: &Login, lifespan: Lifespan) -> Result<Self, ConnectorError> {
-        match timeout(login.connect_timeout, Self::prepared(login, lifespan)).await {
+        match timeout(login.connect_timeout, Self::connect_and_prepare(login, lifespan)).await {
             Ok(catalog) => catalog,
             Err(_) => Err(silent(login, login.connect_timeout)),
         }
     }
 
-    async fn prepared(login: &Login, lifespan: Lifespan) -> Result<Self, ConnectorError> {
+    /// Logs in, rejects a pooler or an old server, and applies the session's settings.
+    async fn connect_and_prepare(
+        login: &Login,
+        lifespan: Lifespan,
+    ) -> Result<Self, ConnectorError> {
         let mut catalog = Self::log_in(login, lifespan).await?;
         // A pooler that ignores startup options would pass every later setting on to other clients.
         let sql =
             "SELECT FROM pg_catalog.pg_settings WHERE name = 'bytea_output' AND source = 'client'";
-        if catalog.once("preparing the connection", sql).await?.is_empty() {
+        if catalog.query_uncached("preparing the connection", sql).await?.is_empty() {
             return Err(pooler("the server did not receive the connection's startup options"));
         }
 
@@ -181,17 +185,17 @@ impl Catalog {
 
     /// Waits for the server's response, and converts a query error or a timeout to a
     /// `ConnectorError`.
-    async fn answer<T>(
+    async fn await_response<T>(
         &self,
         doing: &str,
         asked: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, ConnectorError> {
-        let answer = timeout(self.login.answer_timeout, asked).await;
-        let is_locked_out = matches!(&answer, Ok(Err(error))
+        let await_response = timeout(self.login.answer_timeout, asked).await;
+        let is_locked_out = matches!(&await_response, Ok(Err(error))
             if error.code().is_some_and(|it| it.code() == sqlstate::LOCK_NOT_AVAILABLE));
         self.was_locked_out.store(is_locked_out, Ordering::Relaxed);
-        match answer {
-            Ok(answer) => answer.map_err(|error| from_query(doing, &error)),
+        match await_response {
+            Ok(await_response) => await_response.map_err(|error| from_query(doing, &error)),
             Err(_) => Err(silent(&self.login, self.login.answer_timeout)),
         }
     }
@@ -201,7 +205,7 @@ impl Catalog {
     /// # Errors
     /// When the server refuses them or does not answer in time.
     pub(crate) async fn statement(&self, doing: &str, sql: &str) -> Result<(), ConnectorError> {
-        self.answer(doing, self.client.batch_execute(sql)).await
+        self.await_response(doing, self.client.batch_execute(sql)).await
     }
 
     /// Runs a query as a prepared statement, and caches the statement for later calls with the same
@@ -216,12 +220,12 @@ impl Catalog {
         let statement = match known {
             Some(statement) => statement,
             None => {
-                let statement = self.answer(doing, self.client.prepare(sql)).await?;
+                let statement = self.await_response(doing, self.client.prepare(sql)).await?;
                 self.statements.lock().insert(sql.to_owned(), statement.clone());
                 statement
             }
         };
-        self.answer(doing, self.client.query(&statement, parameters)).await
+        self.await_response(doing, self.client.query(&statement, parameters)).await
     }
 
     async fn one(
@@ -236,8 +240,8 @@ impl Catalog {
 
     /// Runs a query without caching its prepared statement. The server rejects SQL text that
     /// contains more than one statement.
-    async fn once(&self, doing: &str, sql: &str) -> Result<Vec<Row>, ConnectorError> {
-        self.answer(doing, self.client.query_typed(sql, &[])).await
+    async fn query_uncached(&self, doing: &str, sql: &str) -> Result<Vec<Row>, ConnectorError> {
+        self.await_response(doing, self.client.query_typed(sql, &[])).await
     }
 }
 
@@ -272,6 +276,7 @@ const HIDES_ROWS: &str = "
 /// whose name sorts first.
 ///
 /// An index that is deferrable or has nullable columns allows duplicates, so it is never a key.
+/// Namespace 11 is `pg_catalog`.
 const KEYS: &str = "
     SELECT DISTINCT ON (i.indrelid) i.indrelid, i.xmin::text::oid, k.names, k.types, k.collations, k.is_sorted
     FROM pg_index i JOIN pg_class c ON c.oid = i.indrelid JOIN pg_class x ON x.oid = i.indexrelid

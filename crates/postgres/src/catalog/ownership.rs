@@ -11,7 +11,9 @@ use crate::error::drop_statement;
 use crate::name::quoted;
 use crate::settings::{Adopt, Settings};
 
-/// A walsender's query lists its publications. The slot of a deleted connector no longer exists.
+/// SQL query for the comment of the publication `$1`, and whether any slot is streaming it.
+///
+/// A walsender's query text lists its publications. The deleted connector's own slot no longer exists.
 const COMMENT_AND_USE: &str = "
     SELECT obj_description(oid, 'pg_publication'), EXISTS (
         SELECT FROM pg_stat_activity a JOIN pg_replication_slots s ON s.active_pid = a.pid

@@ -29,6 +29,8 @@ const TREE: &str = "
         SELECT $1::oid UNION SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = tree.oid
                              JOIN pg_class p ON p.oid = inhrelid AND p.relispartition)";
 
+/// Follows `TREE`. The fields are the heap bytes, the pages of the largest partition, `shared_buffers`,
+/// whether all partitions use the heap access method, and the bytes with TOAST.
 const SIZE: &str = "
     SELECT coalesce(sum(bytes), 0)::int8, coalesce(max(bytes), 0) / current_setting('block_size')::int8,
            pg_size_bytes(current_setting('shared_buffers')), bool_and(amname IS NOT DISTINCT FROM 'heap') IS TRUE,
@@ -63,7 +65,8 @@ impl Catalog {
         let is_prepared = self.statements.lock().contains_key(&sql);
         let measure = async { self.one(&doing, &sql, &[&table.oid]).await };
         let queries = futures_util::future::join(self.open_exported(table, exported), measure);
-        // All requests share a round trip. The end would overtake a query that must be prepared first.
+        // The requests are pipelined in one round trip. If the query must be prepared first, the end of
+        // the transaction would overtake it, so it is then sent separately.
         let ((opened, row), ended) = if is_prepared {
             futures_util::future::join(queries, self.end()).await
         } else {
@@ -105,7 +108,7 @@ impl Catalog {
             pages(&format!("ORDER BY {key}")),
             pages(""),
         );
-        Ok(!self.once(&table.doing(), &sql).await?.is_empty())
+        Ok(!self.query_uncached(&table.doing(), &sql).await?.is_empty())
     }
 
     /// Returns the types of all columns of a table.

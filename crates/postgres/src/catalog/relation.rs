@@ -17,7 +17,7 @@ use crate::pgoutput::Relation;
 use crate::schema::column_type::{ColumnFacts, type_id};
 use crate::schema::labels::EnumType;
 use crate::schema::lineage::Lineage;
-use crate::schema::partition::Place;
+use crate::schema::partition::PartitionLink;
 use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::{CatalogColumn, TableFacts};
 
@@ -56,15 +56,20 @@ impl Catalog {
         let mut lineage = Lineage { oids: vec![oid], ..Lineage::default() };
         let mut places = Vec::new();
         let sql = PARENTS.replace("{partition key}", PARTITION_KEY);
-        let formed_columns = self.rows_if(true, doing, FORMED_COLUMNS, oid);
-        let (parents, attributes, formed_columns) =
-            try_join3(self.rows_if(true, doing, &sql, oid), self.attributes(oid), formed_columns)
+        let jdbc_columns = self.rows_if(true, doing, JDBC_COLUMNS, oid);
+        let (parents, attributes, jdbc_columns) =
+            try_join3(self.rows_if(true, doing, &sql, oid), self.attributes(oid), jdbc_columns)
                 .await?;
         for row in parents {
+            // The parent is a partitioned table. Otherwise it is an inheritance parent.
             if row.get(2) {
                 let clause: Option<&str> = row.get(4);
                 let key: Option<_> = row.get(5);
-                places.push(Place::new(row.get(3), clause.unwrap_or(""), key.unwrap_or_default()));
+                places.push(PartitionLink::new(
+                    row.get(3),
+                    clause.unwrap_or(""),
+                    key.unwrap_or_default(),
+                ));
                 lineage.oids.push(row.get(3));
                 lineage.ancestors.push(name(&row));
             } else {
@@ -79,10 +84,10 @@ impl Catalog {
             false => facts.number_in_root(&self.attributes(root).await?),
         }
 
-        facts.noted_columns = formed_columns.iter().map(formed).collect();
-        facts.noted_key = key.to_vec();
+        facts.description_columns = jdbc_columns.iter().map(jdbc_column).collect();
+        facts.description_key = key.to_vec();
         if has_modes {
-            facts.columns = facts.noted_columns.clone();
+            facts.columns = facts.description_columns.clone();
             facts.key = key.to_vec();
         }
         Ok(facts)
@@ -179,7 +184,7 @@ impl Catalog {
         let type_names = types.iter().map(|row| ((row.get(0), row.get(1)), row.get(2))).collect();
         let index = index.pop();
         let key: Vec<String> = index.as_ref().map(|row| row.get(2)).unwrap_or_default();
-        table.noted_key.clone_from(&key);
+        table.description_key.clone_from(&key);
         if has_modes {
             table.key.clone_from(&key);
         }
@@ -204,9 +209,9 @@ impl Catalog {
         };
 
         // A rule may name the table as it is now, while the change has an earlier name.
-        let present = TableName::new(row.get::<_, String>(4), row.get::<_, String>(5));
-        if present.schema != relation.schema || present.table != relation.table {
-            table.lineage.related.insert(present);
+        let current_name = TableName::new(row.get::<_, String>(4), row.get::<_, String>(5));
+        if current_name.schema != relation.schema || current_name.table != relation.table {
+            table.lineage.related.insert(current_name);
         }
 
         Ok(RelationFacts {
@@ -226,6 +231,7 @@ impl Catalog {
 /// The lowest OID of an object that `initdb` did not create.
 const FIRST_USER_OID: u32 = 16_384;
 
+/// SQL query that returns a row while the transaction `$2` holds the exclusive lock on the table `$1`.
 const HOLDS_TABLE: &str = "
     WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
     SELECT FROM locks l JOIN locks x USING (virtualtransaction)
@@ -247,6 +253,8 @@ const TYPE_NAMES: &str = "
     SELECT DISTINCT o, m, format_type(o, m) FROM unnest($1::oid[], $2::int4[]) AS t(o, m)
     WHERE EXISTS (SELECT FROM pg_type WHERE oid = o)";
 
+/// SQL query for the facts that `Catalog::facts` reads last. `born` is the catalog row of the table's
+/// `ctid` column, whose `xmin` is the transaction that created the table.
 const RELATION: &str = "
     SELECT c.relkind = 'p', own.changed_by, born.xmin::text::oid,
            (SELECT xmin::text::oid FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition LIMIT 1),
@@ -289,7 +297,7 @@ fn name(row: &Row) -> TableName {
 /// SQL query for a table's columns as the JDBC driver reports them to Debezium, with domains
 /// resolved to their base types. A default names no column, so `pg_get_expr` does not get the table,
 /// which it would lock.
-const FORMED_COLUMNS: &str = "
+const JDBC_COLUMNS: &str = "
     SELECT a.attname::text, base.oid, base.typname::text, base.modifier,
            NOT (a.attnotnull OR t.typtype = 'd' AND t.typnotnull),
            pg_get_expr(d.adbin, 0),
@@ -311,7 +319,7 @@ const FORMED_COLUMNS: &str = "
     LEFT JOIN pg_type item ON item.oid = coalesce(nullif(listed.typbasetype, 0), listed.oid)
     WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped";
 
-fn formed(row: &Row) -> (String, ColumnFacts) {
+fn jdbc_column(row: &Row) -> (String, ColumnFacts) {
     let facts = ColumnFacts {
         oid: row.get(1),
         type_name: row.get(2),

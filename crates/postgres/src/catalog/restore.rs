@@ -19,7 +19,7 @@ const RESTORE_SESSIONS: &str = "
 ///
 /// A rename updates the row type. A key that makes its columns `NOT NULL`, as after `CREATE TABLE AS`,
 /// updates those columns. A table that has lost its only index counts as keyed from the start.
-const STEPS: &str = "
+const CREATION_ORDER: &str = "
     WITH defined AS (
         SELECT -age(xmin) AS turn, cmin::text::int8 AS command FROM pg_type WHERE typrelid = {oid}
         UNION ALL SELECT -age(xmin), cmin::text::int8 FROM pg_attribute
@@ -56,14 +56,16 @@ impl Catalog {
         let oid = table.oid;
         let doing = format!("probing {}", table.name);
         let key: Vec<_> = key.iter().map(|column| standard_literal(column)).collect();
-        let steps = STEPS.replace("{oid}", &oid.to_string()).replace("{key}", &key.join(", "));
+        let steps =
+            CREATION_ORDER.replace("{oid}", &oid.to_string()).replace("{key}", &key.join(", "));
 
         let rows = format!(
             "(SELECT -age(xmin) AS turn, cmin::text::int8 AS command FROM ONLY {} LIMIT {SAMPLED_ROWS}) loaded",
             table.name.sql()
         );
 
-        // A migration fills a table under another name, and may add the key after the rename.
+        // Rows that are mostly older than the name show a migration, which fills a table under another name
+        // and may add the key after the rename.
         let sql = format!(
             "{steps} SELECT FROM {rows}
              HAVING 2 * count(*) FILTER (WHERE turn < (SELECT max(turn) FROM defined)) > count(*)"
@@ -72,12 +74,13 @@ impl Catalog {
             return Ok(false);
         }
 
-        // The change of a column's type builds the indexes again in its own transaction.
+        // The key is late if every unique index is from a later transaction than the definition. An index
+        // does not count if its transaction also changed a column, because a new type rebuilds the indexes.
         let sql = format!(
             "{steps} SELECT FROM keyed WHERE turn <= (SELECT max(turn) FROM defined)
              OR turn IN (SELECT -age(xmin) FROM pg_attribute WHERE attrelid = {oid})"
         );
-        if self.once(&doing, &sql).await?.is_empty() {
+        if self.query_uncached(&doing, &sql).await?.is_empty() {
             return Ok(true);
         }
 
@@ -96,7 +99,7 @@ impl Catalog {
 
     /// Returns true if a query on a table's rows has a result.
     async fn sample_matches(&self, doing: &str, sql: &str) -> Result<bool, ConnectorError> {
-        match self.once(doing, sql).await {
+        match self.query_uncached(doing, sql).await {
             Ok(rows) => Ok(!rows.is_empty()),
             // Without the right to read the table there is no evidence.
             Err(error) if error.retry == Retry::Never => Ok(false),

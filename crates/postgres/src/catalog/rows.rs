@@ -54,6 +54,7 @@ impl Target {
         format!("FROM {}{alias} WHERE ({condition})", self.sql())
     }
 
+    /// Returns the activity that error messages name.
     pub(super) fn doing(&self) -> String {
         format!("reading {}", self.name)
     }
@@ -147,7 +148,8 @@ impl Catalog {
         }
         // The server applies the current policies, but this transaction sees those of its snapshot.
         let sql = format!("SELECT FROM pg_class c WHERE c.oid = {} AND {HIDES_ROWS}", table.oid);
-        if !Self::connect(&self.login).await?.once(&table.doing(), &sql).await?.is_empty() {
+        if !Self::connect(&self.login).await?.query_uncached(&table.doing(), &sql).await?.is_empty()
+        {
             return Err(row_security::error(&self.login.user, &[&table.name]));
         }
         self.statement(&table.doing(), "SET LOCAL row_security = on").await
@@ -173,6 +175,7 @@ impl Catalog {
         if table.is_partitioned {
             facts.lineage.related.extend(self.partitions(*oid).await?);
         }
+        // Field 5 says whether the index can serve an `ORDER BY`.
         let order = index.filter(|row| is_published && row.get(5)).map(|row| key_order(&row));
         Ok(Layout { columns, facts, order })
     }
@@ -199,7 +202,7 @@ impl Catalog {
              ORDER BY {names} OFFSET {skipped} LIMIT 1) last",
             table.filtered(condition)
         );
-        let row = self.once(&table.doing(), &sql).await?.pop();
+        let row = self.query_uncached(&table.doing(), &sql).await?.pop();
         Ok(row.map(|row| {
             order.names().map(str::to_owned).zip(row.get::<_, Vec<String>>(0)).collect()
         }))
@@ -212,7 +215,7 @@ impl Catalog {
         condition: &str,
     ) -> Result<bool, ConnectorError> {
         let sql = format!("SELECT {} LIMIT 1", table.filtered(condition));
-        Ok(!self.once(&table.doing(), &sql).await?.is_empty())
+        Ok(!self.query_uncached(&table.doing(), &sql).await?.is_empty())
     }
 
     /// Restores the user's normal `search_path` for the rest of the transaction, so that names in
@@ -233,7 +236,11 @@ impl Catalog {
     ) -> Result<(), ConnectorError> {
         self.open_current(table).await?;
         self.use_search_path(table).await?;
-        self.once(&table.doing(), &format!("SELECT {} LIMIT 0", table.filtered(condition))).await?;
+        self.query_uncached(
+            &table.doing(),
+            &format!("SELECT {} LIMIT 0", table.filtered(condition)),
+        )
+        .await?;
         self.end().await
     }
 
@@ -257,7 +264,7 @@ impl Catalog {
             table.filtered(condition),
             order.unwrap_or_default()
         );
-        self.answer(&table.doing(), self.client.prepare(&sql)).await
+        self.await_response(&table.doing(), self.client.prepare(&sql)).await
     }
 
     /// Starts a `COPY` of some columns of the rows that meet `condition`, in any order.
@@ -272,7 +279,8 @@ impl Catalog {
         let rows = table.filtered(condition);
         let format = if is_binary { "binary" } else { "text" };
         let sql = format!("COPY (SELECT {columns} {rows}) TO STDOUT (FORMAT {format})");
-        self.copy(table, self.answer(&table.doing(), self.client.prepare(&sql)).await?).await
+        self.copy(table, self.await_response(&table.doing(), self.client.prepare(&sql)).await?)
+            .await
     }
 
     /// Starts a prepared `COPY`.
@@ -282,7 +290,7 @@ impl Catalog {
         statement: Statement,
     ) -> Result<CopyRows, ConnectorError> {
         let doing = table.doing();
-        let stream = Box::pin(self.answer(&doing, self.client.copy_out(&statement)).await?);
+        let stream = Box::pin(self.await_response(&doing, self.client.copy_out(&statement)).await?);
         Ok(CopyRows { stream, doing })
     }
 
@@ -321,7 +329,7 @@ impl Catalog {
         bound: &Key,
     ) -> Result<bool, ConnectorError> {
         let sql = format!("SELECT WHERE {} > {}", order.values(key), order.values(bound));
-        Ok(!self.once("comparing two keys", &sql).await?.is_empty())
+        Ok(!self.query_uncached("comparing two keys", &sql).await?.is_empty())
     }
 
     /// Returns each table's estimated row count, including its partitions, from the server's
@@ -348,6 +356,8 @@ fn lock(table: &Target) -> String {
     format!("LOCK TABLE {} IN ACCESS SHARE MODE", table.sql())
 }
 
+/// SQL query with two fields. The first is true if the table `$1` still has the name `$2`, and the data
+/// files and column names that the transaction's snapshot shows. The second is true if row security applies.
 const UNCHANGED: &str = "
     WITH RECURSIVE tree(oid) AS (
         SELECT $1::oid UNION SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = tree.oid
@@ -361,6 +371,8 @@ const UNCHANGED: &str = "
                                          <> attname::text END),
            row_security_active($1)";
 
+/// SQL query for the published columns of the table `$1`: those in the column list `$2`, or without a list
+/// all that are not generated. `$3` adds the stored generated columns.
 const COLUMNS: &str = "
     SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), NOT a.attnotnull, a.atttypid, a.atttypmod,
            {base}

@@ -48,7 +48,7 @@ impl QueryPoint {
     }
 }
 
-/// A session that holds a slot and has a connector's mark.
+/// A session that holds a slot and has a connector's mark, which is an advisory lock.
 pub(crate) struct SlotReader {
     pub(crate) pid: i32,
     pub(crate) mark: i32,
@@ -118,7 +118,7 @@ impl Catalog {
     }
 
     /// Returns the maximum and the current number of WAL senders.
-    pub(crate) async fn room(&self) -> Result<WalSenders, ConnectorError> {
+    pub(crate) async fn wal_senders(&self) -> Result<WalSenders, ConnectorError> {
         let sql = "SELECT current_setting('max_wal_senders')::int8,
                           (SELECT count(*) FROM pg_stat_get_wal_senders())";
         let row = self.one("counting WAL senders", sql, &[]).await?;
@@ -178,7 +178,10 @@ impl Catalog {
     }
 
     /// Returns the WAL retention and lag of a replication slot, if it exists.
-    pub(crate) async fn holding(&self, name: &str) -> Result<Option<WalRetention>, ConnectorError> {
+    pub(crate) async fn wal_retention(
+        &self,
+        name: &str,
+    ) -> Result<Option<WalRetention>, ConnectorError> {
         let rows = self.rows("reading the slot's WAL retention", WAL_RETENTION, &[&name]).await?;
         let bytes = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
         Ok(rows.first().map(|row| WalRetention {
@@ -235,7 +238,7 @@ impl Catalog {
                    FROM pg_settings WHERE name = 'wal_writer_delay'";
         let began = Instant::now();
         let mut last_inserted = None;
-        let mut has_asked = false;
+        let mut has_forced_flush = false;
         let mut after_flush = None;
         let flushed = loop {
             let waited = began.elapsed();
@@ -247,8 +250,9 @@ impl Catalog {
                 break flushed;
             }
 
-            if inserted == last_inserted && !has_asked {
-                has_asked = true;
+            // No WAL was written since the last check, so the server is idle and needs the empty transaction.
+            if inserted == last_inserted && !has_forced_flush {
+                has_forced_flush = true;
                 // After a failure, the server's next flush ends the wait.
                 after_flush = Box::pin(self.commit_empty_transaction()).await.ok();
             }

@@ -1,4 +1,5 @@
-//! Stamps, by which a sink notices a migration before the connector's next check.
+//! Computes each table's stamp: a hash that changes with DDL. By comparing stamps, a sink notices a
+//! migration before the connector's next check.
 
 use highwater_connector::ConnectorError;
 use serde_json::Value;
@@ -64,6 +65,7 @@ impl Catalog {
         let session = "SET jit = off; SET enable_nestloop = off; SET statement_timeout = '10s'";
         self.statement(doing, session).await?;
         let rows = self.rows(doing, STAMPS, &[&settings.publication]).await?;
+        // Fields 3 and 4 list the table and its partitioned ancestors. The filter may select any of them.
         let selected = rows.iter().filter(|row| {
             std::iter::zip(row.get::<_, Vec<&str>>(3), row.get::<_, Vec<&str>>(4))
                 .any(|(schema, table)| settings.filter.selects(&TableName::new(schema, table)))

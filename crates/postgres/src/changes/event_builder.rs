@@ -79,7 +79,7 @@ impl CurrentTransaction {
 
     /// Records this commit as evidence of the server's history, unless the transaction has no rows.
     /// Whether a server sends a transaction without rows depends on its size, so it proves nothing.
-    const fn become_witness(&self, tracker: &mut Tracker) {
+    const fn record_as_witness(&self, tracker: &mut Tracker) {
         if self.has_rows {
             tracker.witness(self.commit_lsn, self.time.0);
         }
@@ -135,17 +135,18 @@ pub(super) struct KeyComparison {
 #[derive(Debug)]
 pub(crate) struct EventBuilder {
     /// The record builder, table state and stream position. All transactions that committed before
-    /// `delivery.at` have been returned to the task.
+    /// `delivery.at` have been returned to the task. `at.0` is that LSN, called the floor, and `at.1` is
+    /// the progress within a partly delivered transaction.
     pub(super) delivery: Delivery,
     pub(super) changes: ChangeLog,
-    /// Whether the table definitions must be read from the catalog now instead of at the next
-    /// periodic check. Set when the stream sends an unknown table or column.
+    /// Whether a survey, which reads the table definitions from the catalog, is needed before the next
+    /// periodic one. Set when the stream sends an unknown table or column.
     pub(super) wants_survey: bool,
     /// Two row keys that the server must compare before [`Self::apply`] can process the current
     /// message.
     ///
     /// The caller must add the server's result to `answers`, and apply the message again.
-    pub(super) question: Option<KeyComparison>,
+    pub(super) pending_comparison: Option<KeyComparison>,
     /// The results of the key comparisons that the server made for the current message. Each flag
     /// is true if the key sorts after the last key that the initial snapshot read.
     pub(super) answers: Vec<(Key, bool)>,
@@ -153,6 +154,7 @@ pub(crate) struct EventBuilder {
     relations: BTreeMap<u32, KnownRelation>,
     /// The table OID from the latest Relation message. Cleared when the next row change arrives.
     described: Option<u32>,
+    /// The JSON type for each type that a Type message announced, by OID.
     domains: HashMap<u32, &'static str>,
     /// The enum labels seen in streamed rows since the catalog was last checked, keyed by table OID
     /// and enum OID. This cache avoids recording a label twice.
@@ -175,7 +177,7 @@ impl EventBuilder {
             delivery,
             changes,
             wants_survey: false,
-            question: None,
+            pending_comparison: None,
             answers: Vec::new(),
             skipped,
             relations: BTreeMap::new(),
@@ -268,7 +270,7 @@ impl EventBuilder {
     ///
     /// # Errors
     /// When the message belongs to a captured table and errors are not tolerated.
-    pub(crate) fn cut(
+    pub(crate) fn apply_oversized(
         &mut self,
         prefix: Bytes,
         size: usize,
@@ -299,11 +301,13 @@ impl EventBuilder {
             Some(b'D') => delete,
             _ => false,
         };
+        // `true`: the message is a row, not a truncate.
         let Some(table) = self.table(oid, true, is_skipped, commit.lsn, out)? else {
             return Ok(());
         };
 
-        // The change log cannot apply such a row, so a chunk that lacks it is read again.
+        // The change log cannot apply such a row, so a chunk that lacks it is read again. `StreamStop`
+        // is a placeholder for a message without usable values.
         self.changes.note(commit, &table, &Message::StreamStop);
         values.0.resize(table.schema.columns().len(), Cell::Unchanged);
         self.emit(&table, Err(RowError::TooLarge(size, Some(values))), commit.lsn, out)
@@ -334,7 +338,7 @@ impl EventBuilder {
     /// because an offset must never cover a record that may not be durable.
     ///
     /// See rule P1 in `docs/reference/invariants.md`.
-    pub(crate) fn idle(&self, stored: Reached) -> Option<Arc<dyn Position>> {
+    pub(crate) fn idle_position(&self, stored: Reached) -> Option<Arc<dyn Position>> {
         let covered = self.yielded.is_none_or(|yielded| yielded <= stored);
         let is_due = self.is_between_transactions() && covered && self.delivery.at > stored;
         if !is_due {
@@ -345,7 +349,7 @@ impl EventBuilder {
 
     /// Appends the last record built, which normally waits for the next message. Called when an
     /// error ends the stream in the middle of a transaction.
-    pub(crate) fn give_up(&mut self, out: &mut Vec<SourceItem>) {
+    pub(crate) fn release_on_error(&mut self, out: &mut Vec<SourceItem>) {
         self.release(out);
     }
 
@@ -356,7 +360,7 @@ impl EventBuilder {
 
     /// Returns the names of the tables that the next change may belong to, as text for an error
     /// message. The server's encoding conversion errors do not name the table.
-    pub(super) fn suspects(&self) -> String {
+    pub(super) fn possible_tables(&self) -> String {
         let is_suspect = |oid: &u32| self.described.is_none_or(|described| described == *oid);
         let known = self.relations.iter().filter(|(oid, _)| is_suspect(oid));
         let names: BTreeSet<_> = known.map(|(_, known)| &known.name).collect();
@@ -456,7 +460,8 @@ impl EventBuilder {
         }
 
         let Some(mut last) = self.pending.take() else {
-            // Some record must end the transaction, so force one on the state topic.
+            // Some record must end the transaction. `header_mut` marks the header as changed, which forces
+            // one on the state topic.
             if open.has_records || has_end {
                 tracker.header_mut();
             }
@@ -468,7 +473,7 @@ impl EventBuilder {
             }
 
             at.0 = floor.max(end_lsn);
-            open.become_witness(tracker);
+            open.record_as_witness(tracker);
             if let Some(SourceItem::Record(last)) = out[from..].last_mut() {
                 last.position = tracker.position(*at);
                 last.boundary = true;
@@ -482,7 +487,7 @@ impl EventBuilder {
         }
 
         at.0 = floor.max(end_lsn);
-        open.become_witness(tracker);
+        open.record_as_witness(tracker);
         self.yielded = Some(*at);
 
         // The last record carries the position after the commit, and the number of events.
@@ -551,8 +556,8 @@ impl EventBuilder {
                         op = Ok(event);
                     }
                     Ok(None) => return Ok(()),
-                    Err(question) => {
-                        self.question = Some(question);
+                    Err(pending_comparison) => {
+                        self.pending_comparison = Some(pending_comparison);
                         return Ok(());
                     }
                 }
@@ -601,6 +606,7 @@ impl EventBuilder {
             Ok(Op::Create(after)) => (None, after),
             _ => return,
         };
+        // The row's new key, if it differs from the old one or the old one is unknown.
         let moved = after.key().filter(|key| before.and_then(|it| it.key()).as_ref() != Some(key));
         if let Some(key) = moved
             && after.has_unchanged()
@@ -757,6 +763,7 @@ impl EventBuilder {
         Ok(())
     }
 
+    /// Appends the records that were held back.
     fn release(&mut self, out: &mut Vec<SourceItem>) {
         if let Some(begin) = self.pending_begin.take() {
             out.push(SourceItem::Record(begin));
@@ -784,7 +791,7 @@ fn without_snapshot_overlap<'a>(
     bound: &Key,
     answers: &[(Key, bool)],
 ) -> Result<Option<Op<'a, Image<'a>>>, KeyComparison> {
-    let is_early = |row: &Image<'_>| {
+    let is_up_to_bound = |row: &Image<'_>| {
         let Some(key) = row.key().filter(|key| order.fits(key)) else { return Ok(true) };
         let answer = answers.iter().find(|(asked, _)| *asked == key).map(|(_, is_after)| *is_after);
         let is_after = order.compare(&key, bound).map(std::cmp::Ordering::is_gt).or(answer);
@@ -797,7 +804,7 @@ fn without_snapshot_overlap<'a>(
 
     Ok(match op {
         Op::Update { before: Some(before), after, .. } => {
-            match (is_early(&before)?, is_early(&after)?) {
+            match (is_up_to_bound(&before)?, is_up_to_bound(&after)?) {
                 (true, true) => Some(op),
                 (true, false) => Some(Op::Delete(before)),
                 (false, true) => Some(Op::Create(after)),
@@ -805,7 +812,7 @@ fn without_snapshot_overlap<'a>(
             }
         }
         Op::Create(row) | Op::Delete(row) | Op::Update { after: row, .. } => {
-            is_early(&row)?.then_some(op)
+            is_up_to_bound(&row)?.then_some(op)
         }
         _ => Some(op),
     })

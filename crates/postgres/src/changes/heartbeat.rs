@@ -35,8 +35,9 @@ impl Heartbeat {
             let settings = Arc::clone(settings);
             Background::spawn(async move {
                 loop {
-                    let Err(error) = repeat(&settings, &query, interval, &report).await;
+                    let Err(error) = repeat_query(&settings, &query, interval, &report).await;
                     let warning = format!("heartbeat.action.query failed: {}", error.what);
+                    // Only the first of consecutive failures is logged.
                     if report.send_replace(Some(warning.clone())).is_none() {
                         tracing::warn!(code = error.code, "{warning}");
                     }
@@ -62,15 +63,15 @@ impl Heartbeat {
     }
 }
 
-async fn repeat(
+async fn repeat_query(
     settings: &Settings,
     query: &str,
     interval: Duration,
     report: &watch::Sender<Option<String>>,
 ) -> Result<std::convert::Infallible, ConnectorError> {
     let catalog = Catalog::connect_lasting(&settings.login).await?;
-    let as_usual = r#"SET search_path = "$user", public; SET row_security = on"#;
-    catalog.statement("preparing the connection", as_usual).await?;
+    let default_settings = r#"SET search_path = "$user", public; SET row_security = on"#;
+    catalog.statement("preparing the connection", default_settings).await?;
     loop {
         catalog.statement("running the query", query).await?;
         report.send_replace(None);

@@ -160,6 +160,7 @@ impl Input {
         }
 
         while let Some(wal) = self.received.pop_front() {
+            // Between Stream Start and Stream Stop (`E`), messages go to the spool without being decoded.
             let is_stop =
                 matches!(&wal, Wal::Data { payload, .. } if payload.first() == Some(&b'E'));
             let spooled = match self.spool.is_receiving() && !is_stop {
@@ -174,6 +175,7 @@ impl Input {
                         lsn,
                         Message::StreamCommit { xid, commit_lsn, end_lsn, commit_time },
                     ) => {
+                        // The transaction is replayed as if it had not been streamed: Begin, its messages, Commit.
                         let replay = self
                             .spool
                             .commit(xid)

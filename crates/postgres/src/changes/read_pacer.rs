@@ -57,6 +57,8 @@ impl ReadPacer {
     pub(super) fn observe(&mut self, body: &[u8]) {
         let time =
             |at: usize| body.get(at..)?.first_chunk().map(|it| PgTime(i64::from_be_bytes(*it)));
+        // An XLogData message (`w`) has its send time at byte 17, and a pgoutput message from byte 25.
+        // A Begin message (`B`) has its commit time at byte 34.
         match (body.first(), body.get(25)) {
             (Some(b'w'), Some(b'B')) => {
                 let lag =
@@ -79,6 +81,8 @@ impl ReadPacer {
                 Duration::ZERO
             };
         }
+
+        // With a backlog, pause only after a whole interval in which little has arrived.
         if read < LARGE_READ_BYTES && now < start + INTERVAL {
             self.interval = Some((start, before + read));
         } else if read < LARGE_READ_BYTES && before + read < FULL_INTERVAL_BYTES {

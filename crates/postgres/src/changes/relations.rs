@@ -29,6 +29,7 @@ pub(super) struct KnownRelation {
     /// The id of the transaction that changed the table's key. Set while the stream is still
     /// delivering older changes, which use the previous key.
     pub(super) key_pending: Option<u32>,
+    /// Whether a partition that is published under this table's name lacks `REPLICA IDENTITY FULL`.
     pub(super) has_narrow_partition: bool,
     /// The parent tables whose column exclusions and masks also apply to this table.
     pub(super) lineage: Lineage,

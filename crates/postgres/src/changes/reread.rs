@@ -1,4 +1,5 @@
-//! Has the server send the end of the delivered WAL again, to compare it with the offset's witness.
+//! Reads the end of the delivered WAL again, and compares it with the offset's witness: the record of
+//! recent commits by which the server's history is recognized.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +41,7 @@ pub(crate) async fn is_unchanged(
             Event::Message(_, Message::Commit { end_lsn: lsn, .. }) | Event::Reached(lsn) => {
                 comparison.result_at(lsn)
             }
+            // A transaction is compared at its first row, because one without rows proves nothing.
             Event::Cut(..)
             | Event::Message(
                 _,

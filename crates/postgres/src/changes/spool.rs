@@ -18,14 +18,14 @@ use crate::offset::lsn::Lsn;
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Maximum number of transactions that are spooled at once. Each uses a file descriptor.
-const TRANSACTIONS: usize = 128;
+const MAX_TRANSACTIONS: usize = 128;
 
 /// The maximum number of aborted subtransactions in one spooled transaction.
-const ABORTS: usize = 1_000_000;
+const MAX_ABORTS: usize = 1_000_000;
 
 /// The size, in bytes, of the header before each message in a spill file.
 ///
-/// The header has three fields: a flag that marks a truncated message, the LSN, and the length. For
+/// The header has three fields: a flag that is 0 for a truncated message, the LSN, and the length. For
 /// a truncated message, the full size replaces the LSN.
 const HEADER_BYTES: usize = 13;
 
@@ -74,9 +74,9 @@ impl Spool {
     pub(super) fn start(&mut self, xid: u32) -> io::Result<()> {
         self.current = Some(xid);
         self.transactions.entry(xid).or_default();
-        if self.transactions.len() > TRANSACTIONS {
+        if self.transactions.len() > MAX_TRANSACTIONS {
             return Err(io::Error::other(format!(
-                "more than {TRANSACTIONS} large transactions are open"
+                "more than {MAX_TRANSACTIONS} large transactions are open"
             )));
         }
         Ok(())
@@ -133,8 +133,10 @@ impl Spool {
             self.take(xid);
         } else if let Some(spooled) = self.transactions.get_mut(&xid) {
             spooled.aborted.insert(subxid);
-            if spooled.aborted.len() > ABORTS {
-                return Err(io::Error::other(format!("a transaction has over {ABORTS} rollbacks")));
+            if spooled.aborted.len() > MAX_ABORTS {
+                return Err(io::Error::other(format!(
+                    "a transaction has over {MAX_ABORTS} rollbacks"
+                )));
             }
         }
         Ok(())

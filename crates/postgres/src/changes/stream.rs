@@ -56,7 +56,7 @@ const POLL_RECORDS: usize = 512;
 
 /// The values that startup passes to the streaming phase: the replication connection, its protocol
 /// options and the running transactions.
-pub(crate) struct Opening {
+pub(crate) struct StreamStartup {
     pub(crate) session: Session,
     pub(crate) protocol: Protocol,
     /// The transactions that were running when the task started.
@@ -91,7 +91,7 @@ pub(crate) struct Stream {
     external_signals: Option<Signals>,
     heartbeat: Option<Heartbeat>,
     incremental: Incremental,
-    /// The result of a catalog check, kept until the stream reaches the WAL position at which the
+    /// The result of a catalog check (a survey), kept until the stream reaches the WAL position at which the
     /// catalog was read.
     survey: Option<Box<Survey>>,
     /// Whether the background monitor has been asked for the first catalog check.
@@ -104,7 +104,8 @@ pub(crate) struct Stream {
     barrier: Option<Barrier>,
     barrier_began: Instant,
     /// The time at which the barrier asks for another catalog check.
-    survey_again: Option<Instant>,
+    next_survey_at: Option<Instant>,
+    /// The position of the last stored offset.
     stored: Reached,
     /// Whether the offset that marks the end of the initial snapshot has been stored. Also true if
     /// there was no initial snapshot to finish.
@@ -121,7 +122,7 @@ impl Stream {
     pub(crate) async fn start(
         settings: &Arc<Settings>,
         store: &Arc<dyn TaskStore>,
-        Opening { session, protocol, running }: Opening,
+        StreamStartup { session, protocol, running }: StreamStartup,
         delivery: Delivery,
         is_snapshot_stored: bool,
     ) -> Result<Self, ConnectorError> {
@@ -150,7 +151,7 @@ impl Stream {
             next_commit: stored.0,
             barrier: None,
             barrier_began: Instant::now(),
-            survey_again: None,
+            next_survey_at: None,
             stored,
             is_snapshot_stored,
             idle_since: None,
@@ -182,7 +183,7 @@ impl Stream {
             watch.compared(self.engine.delivery.tracker.files());
             // A waiting barrier requests the check itself, and could not use an earlier one.
             if self.barrier != Some(Barrier::Requested) {
-                watch.hurry();
+                watch.request_survey();
             }
         }
 
@@ -194,7 +195,7 @@ impl Stream {
         let had_passed = self.has_passed_barrier();
         let had_turn = self.engine.is_between_transactions();
         if had_turn {
-            self.take_turn(watch, items).await?;
+            self.run_between_transactions(watch, items).await?;
         }
 
         // The worker answers a barrier only between polls.
@@ -213,13 +214,13 @@ impl Stream {
         if let Err(error) = self.take_events(watch, Instant::now() + wait, had_turn, items).await {
             // After a lost connection, the held record may turn out to end its transaction.
             if error.retry == Retry::Never {
-                self.engine.give_up(items);
+                self.engine.release_on_error(items);
             }
             return Err(error);
         }
 
         if std::mem::take(&mut self.engine.wants_survey) {
-            watch.hurry();
+            watch.request_survey();
         }
         if items.len() > from {
             self.last_change = Some(Instant::now());
@@ -232,7 +233,8 @@ impl Stream {
     /// Converts replication messages to records until there are records to return.
     ///
     /// Also stops between two transactions if the result of a catalog check, or a snapshot chunk,
-    /// must be applied at that position.
+    /// must be applied at that position. `had_turn` is false if the work between transactions has not run
+    /// in this poll, and the next transaction must then wait for it.
     async fn take_events(
         &mut self,
         watch: &Watch,
@@ -248,7 +250,8 @@ impl Stream {
                 let is_due =
                     self.engine.is_between_transactions() && self.engine.floor() >= barrier;
                 let wait = deadline.saturating_duration_since(Instant::now());
-                // Batches without captured changes are frequent, and cheap.
+                // Batches without captured changes are frequent and cheap, so more are received until there are
+                // records, other work is due, or the time is up.
                 if !items.is_empty()
                     || is_due
                     || wait.is_zero() && taken > 0
@@ -269,7 +272,7 @@ impl Stream {
                     break;
                 }
                 Event::Reached(lsn) => self.engine.reached(lsn)?,
-                Event::Cut(size, prefix) => self.engine.cut(prefix, size, items)?,
+                Event::Cut(size, prefix) => self.engine.apply_oversized(prefix, size, items)?,
                 Event::Message(_, Message::Relation(relation)) => {
                     self.check_restore(&relation).await?;
                     let facts = self.relation_facts(&relation).await?;
@@ -309,9 +312,11 @@ impl Stream {
         let delivered = tracker.delivered_tables();
         let settings = Arc::clone(&self.settings);
         let catalog = self.catalog().await?;
-        let (inventory, _) = in_time(Box::pin(catalog.inventory(&settings, None))).await?;
+        let (inventory, _) =
+            with_catalog_timeout(Box::pin(catalog.inventory(&settings, None))).await?;
 
-        in_time(Box::pin(restore::check(&settings, catalog, &delivered, &inventory))).await
+        with_catalog_timeout(Box::pin(restore::check(&settings, catalog, &delivered, &inventory)))
+            .await
     }
 
     async fn relation_facts(
@@ -321,13 +326,15 @@ impl Stream {
         let oid = relation.oid;
         let has_modes = self.settings.modes.is_some();
         let xid = self.engine.open_xid().unwrap_or_default();
-        let mut facts = in_time(self.catalog().await?.facts(relation, xid, has_modes)).await?;
+        let mut facts =
+            with_catalog_timeout(self.catalog().await?.facts(relation, xid, has_modes)).await?;
         let tracker = &self.engine.delivery.tracker;
         let mut filled = facts.table.attributes.iter().filter(|column| column.has_missing_value);
         if self.settings.announces_defaults()
             && filled.any(|it| tracker.is_new_column(oid, it.number))
         {
-            let mut values = in_time(self.catalog().await?.missing_values(&[oid])).await?;
+            let mut values =
+                with_catalog_timeout(self.catalog().await?.missing_values(&[oid])).await?;
             facts.missing_values = values.remove(&oid).unwrap_or_default();
         }
         Ok(facts)
@@ -341,9 +348,11 @@ impl Stream {
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         self.engine.apply(message, lsn, items)?;
-        while let Some(it) = self.engine.question.take() {
-            let is_after =
-                in_time(self.catalog().await?.sorts_after(&it.order, &it.key, &it.bound)).await?;
+        while let Some(it) = self.engine.pending_comparison.take() {
+            let is_after = with_catalog_timeout(
+                self.catalog().await?.sorts_after(&it.order, &it.key, &it.bound),
+            )
+            .await?;
             self.engine.answers.push((it.key, is_after));
             self.engine.apply(message, lsn, items)?;
         }
@@ -353,19 +362,20 @@ impl Stream {
 
     /// Runs the work that is allowed only between transactions: catalog checks, signals, heartbeats
     /// and incremental snapshot steps.
-    async fn take_turn(
+    async fn run_between_transactions(
         &mut self,
         watch: &mut Watch,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
+        // Every transaction that committed before this LSN has been processed.
         let passed = self.engine.floor().max(self.next_commit);
         if self.barrier == Some(Barrier::Requested) {
             self.read_signals(items).await?;
             self.barrier = Some(Barrier::Surveying(watch.request_barrier()));
             self.barrier_began = Instant::now();
         }
-        if self.survey_again.take_if(|at| *at <= Instant::now()).is_some() {
-            watch.hurry();
+        if self.next_survey_at.take_if(|at| *at <= Instant::now()).is_some() {
+            watch.request_survey();
         }
 
         self.survey = self.survey.take().or_else(|| watch.survey());
@@ -382,7 +392,7 @@ impl Stream {
                     // The cause can last for days, so the checks become rarer.
                     true => {
                         let pause = (self.barrier_began.elapsed() / 10).min(MAX_SURVEY_PAUSE);
-                        self.survey_again = Some(Instant::now() + pause);
+                        self.next_survey_at = Some(Instant::now() + pause);
                     }
                     false => self.barrier = Some(Barrier::Reading),
                 }
@@ -398,7 +408,7 @@ impl Stream {
             signal::take_request(delivery, &record);
             delivery.checkpoint(items);
             // The request may name a table that is newer than the last survey.
-            watch.hurry();
+            watch.request_survey();
         }
 
         while let Some(record) =
@@ -406,7 +416,7 @@ impl Stream {
         {
             signal::take_record(delivery, &record);
             delivery.checkpoint(items);
-            watch.hurry();
+            watch.request_survey();
         }
 
         if delivery.tracker.jobs.has_changes() {
@@ -423,7 +433,7 @@ impl Stream {
                 .step(&mut StepContext { delivery, changes, store: &self.store, passed, items })
                 .await?;
             if self.incremental.take_survey_request() {
-                watch.hurry();
+                watch.request_survey();
             }
         }
 
@@ -472,9 +482,11 @@ impl Stream {
         items: &mut Vec<SourceItem>,
     ) -> Result<bool, ConnectorError> {
         let delivery = &mut self.engine.delivery;
-        let before: Vec<u32> = delivery.tracker.tables().map(|(oid, _)| oid).collect();
+        let oids_before: Vec<u32> = delivery.tracker.tables().map(|(oid, _)| oid).collect();
         let families = delivery.tracker.families().clone();
         let is_renamed = delivery.tracker.header().renames != survey.inventory.renames;
+
+        // Free the topics of the tables whose names are no longer delivered.
         let outputs: HashSet<_> = survey.inventory.outputs().map(|it| &it.name).collect();
         let names =
             delivery.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
@@ -491,7 +503,8 @@ impl Stream {
             delivery.note(notice);
         }
 
-        let read: HashSet<_> = delivery
+        // The tables that have a snapshot queued for all consumers.
+        let snapshot_tables: HashSet<_> = delivery
             .tracker
             .jobs
             .tables()
@@ -499,9 +512,9 @@ impl Stream {
             .filter(|(_, table)| table.has_common_job())
             .map(|(name, _)| name.clone())
             .collect();
-        delivery.introduce(&mut revision, |name| read.contains(name));
+        delivery.introduce(&mut revision, |name| snapshot_tables.contains(name));
         delivery.write_revision(&revision, items)?;
-        for (name, reason) in omissions.iter().filter(|(name, _)| read.contains(name)) {
+        for (name, reason) in omissions.iter().filter(|(name, _)| snapshot_tables.contains(name)) {
             delivery.report_omission(name, reason, passed, items)?;
         }
 
@@ -515,7 +528,7 @@ impl Stream {
         let has_changes = delivery.tracker.has_changes();
         delivery.flush(items);
         // The set of tables decides how events are numbered, so a restart must find the same one.
-        delivery.must_store |= !delivery.tracker.tables().map(|(oid, _)| oid).eq(before)
+        delivery.must_store |= !delivery.tracker.tables().map(|(oid, _)| oid).eq(oids_before)
             || !revised.is_empty()
             || is_renamed
             || *delivery.tracker.families() != families
@@ -540,7 +553,7 @@ impl Stream {
         }
 
         let Some(commit) = self.engine.open_commit() else { return error };
-        error.what = format!("{}; the value is in {}", error.what, self.engine.suspects());
+        error.what = format!("{}; the value is in {}", error.what, self.engine.possible_tables());
         error.remedy = format!(
             "fix the value in its table, then skip the transaction: {steps}; then read the tables \
              that it changed again, {DISCARDS}: highwater snapshot",
@@ -595,16 +608,16 @@ impl Stream {
             }
         };
         let spilled = Some(self.input.spilled_bytes()).filter(|it| *it > 0);
-        let further = [
+        let details = [
             watch
                 .behind()
                 .map(|behind| format!("{} behind the end of the server's WAL", bytes(behind))),
             spilled.map(|it| format!("{} of open transactions spilled", bytes(it))),
             self.incremental.activity(&self.engine.delivery),
         ];
-        let further: String = further.into_iter().flatten().map(|it| format!("; {it}")).collect();
+        let details: String = details.into_iter().flatten().map(|it| format!("; {it}")).collect();
         format!(
-            "streaming from slot {slot}: read up to {read}, stored up to {stored}; {state}{further}"
+            "streaming from slot {slot}: read up to {read}, stored up to {stored}; {state}{details}"
         )
     }
 
@@ -634,7 +647,7 @@ impl Stream {
         if self.idle_since.is_some_and(|since| since.elapsed() < IDLE_PAUSE) {
             return None;
         }
-        let position = self.engine.idle(self.stored)?;
+        let position = self.engine.idle_position(self.stored)?;
         self.idle_since = Some(Instant::now());
         Some(SourceItem::Idle(position))
     }
@@ -649,7 +662,7 @@ impl Stream {
     }
 }
 
-async fn in_time<T>(
+async fn with_catalog_timeout<T>(
     query: impl Future<Output = Result<T, ConnectorError>>,
 ) -> Result<T, ConnectorError> {
     let answer = timeout(CATALOG_TIMEOUT, query).await;

@@ -87,7 +87,8 @@ impl WalReceiver {
             };
 
             if let Err(error) = pump.run(&sender).await {
-                // The connection closes at once, even if the task is not taking batches.
+                // The block drops the rest of the pump, so the connection closes at once, even if the task is
+                // not taking batches.
                 let ReplicationPump { mut batch, .. } = { pump };
                 let _ = sender.send(Ok(batch.take())).await;
                 // The send fails only if the task has been dropped.
@@ -259,15 +260,16 @@ impl ReplicationPump {
         Ok(())
     }
 
+    /// Moves the received frames into the batch, and answers the keepalives that request a reply.
     async fn collect(&mut self) -> Result<(), ConnectorError> {
-        while let Some(frame) = self.session.arrived()? {
+        while let Some(frame) = self.session.next_buffered_frame()? {
             match frame {
                 Frame::Whole { tag: b'd', body } => {
                     self.pacer.observe(&body);
-                    let (wal, asked) = copy_data(body)?;
-                    self.is_caught_up = matches!(wal, Wal::Reached(_)) && !asked;
+                    let (wal, wants_reply) = copy_data(body)?;
+                    self.is_caught_up = matches!(wal, Wal::Reached(_)) && !wants_reply;
                     self.batch.push(wal);
-                    if asked {
+                    if wants_reply {
                         // A server that is shutting down asks again as soon as it has an answer.
                         tokio::time::sleep(ANSWER_PAUSE).await;
                         self.send_status(false).await?;
@@ -279,7 +281,9 @@ impl ReplicationPump {
                 Frame::Whole { tag: b'N', body } if skips_publication(&body) => {
                     return Err(self.publication_missing(&server_error("streaming", body).message));
                 }
+                // Other notices, and parameter changes.
                 Frame::Whole { tag: b'N' | b'S', .. } => {}
+                // CopyDone, CommandComplete or ReadyForQuery.
                 Frame::Whole { tag: b'c' | b'C' | b'Z', .. } => {
                     return Err(connection("the server ended the replication stream"));
                 }
@@ -327,9 +331,9 @@ impl ReplicationPump {
         }
     }
 
-    async fn send_status(&mut self, ask: bool) -> Result<(), ConnectorError> {
+    async fn send_status(&mut self, wants_reply: bool) -> Result<(), ConnectorError> {
         let stored = *self.stored.borrow_and_update();
-        self.session.send(&status_update(stored, ask)).await
+        self.session.send(&status_update(stored, wants_reply)).await
     }
 
     /// Sends CopyDone and Terminate, without confirming a new position.
@@ -342,7 +346,7 @@ impl ReplicationPump {
         // The server closes the connection once it has released the slot.
         let closing = async {
             while self.session.read().await.is_ok() {
-                while let Ok(Some(_)) = self.session.arrived() {}
+                while let Ok(Some(_)) = self.session.next_buffered_frame() {}
             }
         };
         let _ = timeout(Duration::from_secs(1), closing).await;
@@ -390,9 +394,10 @@ pub(crate) fn cut(size: usize, prefix: Bytes) -> Result<Wal, ConnectorError> {
 }
 
 /// Encodes the replication protocol's "Standby status update" message. It reports `stored` as the
-/// written, flushed and applied position. `ask` requests a reply.
-fn status_update(stored: Lsn, ask: bool) -> BytesMut {
+/// written, flushed and applied position. `wants_reply` requests a reply.
+fn status_update(stored: Lsn, wants_reply: bool) -> BytesMut {
     let mut out = BytesMut::with_capacity(39);
+    // A CopyData frame of 38 bytes, which holds the message `r`.
     out.put_u8(b'd');
     out.put_u32(38);
     out.put_u8(b'r');
@@ -402,7 +407,7 @@ fn status_update(stored: Lsn, ask: bool) -> BytesMut {
         out.put_u64(stored.0);
     }
     out.put_i64(PgTime::from_unix_us(now_us()).0);
-    out.put_u8(u8::from(ask));
+    out.put_u8(u8::from(wants_reply));
     out
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Authentication<'a> {
 }
 
 /// The client's next step after an authentication message.
-pub(crate) enum Step {
+pub(crate) enum AuthStep {
     /// Send these bytes.
     Answer(BytesMut),
     /// Wait for the next message.
@@ -48,18 +48,20 @@ impl<'a> Authentication<'a> {
     ///
     /// # Errors
     /// When the server requests an unsupported method, or fails SCRAM verification.
-    pub(crate) fn step(&mut self, body: Bytes) -> Result<Step, ConnectorError> {
+    pub(crate) fn step(&mut self, body: Bytes) -> Result<AuthStep, ConnectorError> {
         let mut cursor = Cursor::new(body);
+        // The kinds are 0: success, 3: cleartext password, 5: MD5, and 10 to 12: the steps of SASL.
         match cursor.u32("authentication kind")? {
+            // Only SCRAM can bind the channel, so any other method fails, and so does success without one.
             kind @ (0 | 3 | 5)
                 if self.requires_binding() && (kind != 0 || self.scram.is_none()) =>
             {
                 Err(binding_unavailable(&self.login.host))
             }
             0 if self.scram.is_some() && !self.server_proved => {
-                Err(refused("the server did not complete SCRAM-SHA-256 verification"))
+                Err(login_error("the server did not complete SCRAM-SHA-256 verification"))
             }
-            0 => Ok(Step::Authenticated),
+            0 => Ok(AuthStep::Authenticated),
             3 => self.password(self.login.password.as_bytes()),
             5 => {
                 let salt = cursor.take(4, "salt")?;
@@ -71,7 +73,7 @@ impl<'a> Authentication<'a> {
             10 => self.begin_scram(cursor),
             11 => self.continue_scram(&cursor.rest()),
             12 => self.finish_scram(&cursor.rest()),
-            other => Err(refused(&format!(
+            other => Err(login_error(&format!(
                 "the server requested unsupported authentication method {other}; SCRAM-SHA-256, MD5 and \
                  cleartext password are supported"
             ))),
@@ -82,34 +84,40 @@ impl<'a> Authentication<'a> {
         self.login.tls.channel_binding == ChannelBindingMode::Require
     }
 
-    fn password(&self, password: &[u8]) -> Result<Step, ConnectorError> {
+    fn password(&self, password: &[u8]) -> Result<AuthStep, ConnectorError> {
         if self.login.password.is_empty() {
-            return Err(refused("the server requested a password, but database.password is empty"));
+            return Err(login_error(
+                "the server requested a password, but database.password is empty",
+            ));
         }
         answer(|out| frontend::password_message(password, out))
     }
 
-    fn begin_scram(&mut self, mut cursor: Cursor) -> Result<Step, ConnectorError> {
+    fn begin_scram(&mut self, mut cursor: Cursor) -> Result<AuthStep, ConnectorError> {
         let mut offered = Vec::new();
         while cursor.left() > 1 {
             offered.push(cursor.text("SASL mechanism")?);
         }
 
         let offers = |name| offered.iter().any(|mechanism| mechanism == name);
-        let plus = offers(SCRAM_SHA_256_PLUS) && self.binding.is_some();
-        if !plus && self.requires_binding() {
+        let uses_binding = offers(SCRAM_SHA_256_PLUS) && self.binding.is_some();
+        if !uses_binding && self.requires_binding() {
             return Err(binding_unavailable(&self.login.host));
         }
-        if !plus && !offers(SCRAM_SHA_256) {
-            return Err(refused(&format!("the server offers {offered:?} but not {SCRAM_SHA_256}")));
+        if !uses_binding && !offers(SCRAM_SHA_256) {
+            return Err(login_error(&format!(
+                "the server offers {offered:?} but not {SCRAM_SHA_256}"
+            )));
         }
         if self.login.password.is_empty() {
-            return Err(refused("the server requested a password, but database.password is empty"));
+            return Err(login_error(
+                "the server requested a password, but database.password is empty",
+            ));
         }
 
         let password = self.login.password.as_bytes();
         let (mechanism, binding) = match self.binding.take() {
-            Some(binding) if plus => {
+            Some(binding) if uses_binding => {
                 (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(binding))
             }
             // This flag lets the server detect an attacker who removed its offer of channel
@@ -121,7 +129,7 @@ impl<'a> Authentication<'a> {
         answer(|out| frontend::sasl_initial_response(mechanism, scram.message(), out))
     }
 
-    fn continue_scram(&mut self, message: &[u8]) -> Result<Step, ConnectorError> {
+    fn continue_scram(&mut self, message: &[u8]) -> Result<AuthStep, ConnectorError> {
         let scram = self.scram.as_mut().ok_or_else(|| {
             unreadable(
                 "the server continued a SASL exchange that \
@@ -130,18 +138,18 @@ impl<'a> Authentication<'a> {
         })?;
         if iterations(message).is_some_and(|asked| asked > MAX_SCRAM_ITERATIONS) {
             let most = MAX_SCRAM_ITERATIONS;
-            return Err(refused(&format!(
+            return Err(login_error(&format!(
                 "the server requested more than {most} SCRAM iterations"
             )));
         }
 
         scram
             .update(message)
-            .map_err(|error| refused(&format!("SCRAM-SHA-256 failed: {error}")))?;
+            .map_err(|error| login_error(&format!("SCRAM-SHA-256 failed: {error}")))?;
         answer(|out| frontend::sasl_response(scram.message(), out))
     }
 
-    fn finish_scram(&mut self, message: &[u8]) -> Result<Step, ConnectorError> {
+    fn finish_scram(&mut self, message: &[u8]) -> Result<AuthStep, ConnectorError> {
         let scram = self.scram.as_mut().ok_or_else(|| {
             unreadable(
                 "the server ended a SASL exchange that was \
@@ -149,10 +157,10 @@ impl<'a> Authentication<'a> {
             )
         })?;
         scram.finish(message).map_err(|error| {
-            refused(&format!("the server's SCRAM signature could not be verified: {error}"))
+            login_error(&format!("the server's SCRAM signature could not be verified: {error}"))
         })?;
         self.server_proved = true;
-        Ok(Step::Wait)
+        Ok(AuthStep::Wait)
     }
 }
 
@@ -164,13 +172,14 @@ fn iterations(message: &[u8]) -> Option<u64> {
 
 fn answer(
     write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>,
-) -> Result<Step, ConnectorError> {
+) -> Result<AuthStep, ConnectorError> {
     let mut out = BytesMut::new();
-    write(&mut out)
-        .map_err(|error| refused(&format!("cannot encode the authentication response: {error}")))?;
-    Ok(Step::Answer(out))
+    write(&mut out).map_err(|error| {
+        login_error(&format!("cannot encode the authentication response: {error}"))
+    })?;
+    Ok(AuthStep::Answer(out))
 }
 
-fn refused(what: &str) -> ConnectorError {
+fn login_error(what: &str) -> ConnectorError {
     ConnectorError::stop(code::LOGIN, ErrorKind::Source, what, LOGIN_REMEDY)
 }

@@ -5,7 +5,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 
 /// The number of leading bytes that are kept of an oversized frame, so that the message and its
 /// table can be identified.
-const PREFIX: usize = 16 * 1024;
+const PREFIX_BYTES: usize = 16 * 1024;
 
 /// The free buffer space, in bytes, below which more is reserved.
 const MIN_FREE_BYTES: usize = 16 * 1024;
@@ -71,15 +71,15 @@ impl FrameBuffer {
         let claimed = u32::from_be_bytes([a, b, c, d]);
         let size = usize::try_from(claimed).unwrap_or(usize::MAX);
         let size = size.checked_sub(4).ok_or(FrameError(claimed))?;
-        let kept = if size > self.limit { size.min(PREFIX) } else { size };
-        if self.bytes.len() < 5 + kept {
+        let kept_bytes = if size > self.limit { size.min(PREFIX_BYTES) } else { size };
+        if self.bytes.len() < 5 + kept_bytes {
             return Ok(None);
         }
 
         self.bytes.advance(5);
-        let body = self.bytes.split_to(kept).freeze();
+        let body = self.bytes.split_to(kept_bytes).freeze();
         if size > self.limit {
-            self.skip = size - kept;
+            self.skip = size - kept_bytes;
             return Ok(Some(Frame::Cut { tag, size, prefix: body }));
         }
         Ok(Some(Frame::Whole { tag, body }))
@@ -148,7 +148,7 @@ mod tests {
         let frames = wire(&[(b'd', vec![7; 100_000]), (b'k', vec![1])]);
         let read = read(&frames, 1000, 50_000);
         let Frame::Cut { tag: b'd', size: 100_000, prefix } = &read[0] else { panic!("{read:?}") };
-        assert_eq!(prefix.len(), PREFIX);
+        assert_eq!(prefix.len(), PREFIX_BYTES);
         assert_eq!(read[1], Frame::Whole { tag: b'k', body: Bytes::from_static(&[1]) });
     }
 

@@ -13,7 +13,7 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::auth::{Authentication, Step};
+use super::auth::{AuthStep, Authentication};
 use super::byte_reader::{Cursor, DecodeError};
 use super::frame::{Frame, FrameBuffer};
 use super::session_mark::{Owner, SessionMark};
@@ -59,7 +59,7 @@ pub(crate) const SHUTDOWN_CHECK: Duration = Duration::from_secs(2);
 const HANDSHAKE_LIMIT: usize = 1024 * 1024;
 
 /// The buffer space reserved for reads, in bytes.
-const READ: usize = 128 * 1024;
+const READ_BYTES: usize = 128 * 1024;
 
 /// The timeout of one write. A longer write means that the server has stopped reading.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -152,9 +152,10 @@ impl Session {
         loop {
             let (tag, body) = self.message().await?;
             match tag {
+                // `R` is an authentication request, `Z` ReadyForQuery, and `E` an error.
                 b'R' => match authentication.step(body)? {
-                    Step::Answer(answer) => self.send(&answer).await?,
-                    Step::Wait | Step::Authenticated => {}
+                    AuthStep::Answer(answer) => self.send(&answer).await?,
+                    AuthStep::Wait | AuthStep::Authenticated => {}
                 },
                 b'Z' => return Ok(()),
                 b'E' => return Err(server_error("connecting", body).into()),
@@ -170,10 +171,10 @@ impl Session {
     /// # Errors
     /// When the server rejects the statement, the connection fails, or the response times out.
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<TextRow>, QueryError> {
-        let bound = self.login.answer_timeout;
-        match timeout(bound, self.query_unbounded(sql)).await {
+        let time_limit = self.login.answer_timeout;
+        match timeout(time_limit, self.query_unbounded(sql)).await {
             Ok(answer) => answer,
-            Err(_) => Err(silent(&self.login, bound).into()),
+            Err(_) => Err(silent(&self.login, time_limit).into()),
         }
     }
 
@@ -182,7 +183,7 @@ impl Session {
     /// # Errors
     /// When the server rejects the statement or the connection fails.
     pub(crate) async fn query_unbounded(&mut self, sql: &str) -> Result<Vec<TextRow>, QueryError> {
-        self.ask(sql).await?;
+        self.send_query(sql).await?;
         let mut rows = Vec::new();
         let mut error = None;
         loop {
@@ -191,6 +192,7 @@ impl Session {
                 b'D' => rows.push(text_row(body)?),
                 b'E' => error = Some(server_error(sql, body)),
                 b'Z' => return error.map_or(Ok(rows), |error| Err(QueryError::Refused(error))),
+                // The row description, the command's end, an empty query, notices and parameters.
                 b'T' | b'C' | b'I' | b'N' | b'S' => {}
                 other => return Err(unexpected(other).into()),
             }
@@ -218,20 +220,21 @@ impl Session {
         sql: &str,
         limit: usize,
     ) -> Result<(), ConnectorError> {
-        let bound = self.login.answer_timeout;
-        match timeout(bound, self.begin_to_stream(sql)).await {
+        let time_limit = self.login.answer_timeout;
+        match timeout(time_limit, self.begin_to_stream(sql)).await {
             Ok(answer) => answer?,
-            Err(_) => return Err(silent(&self.login, bound)),
+            Err(_) => return Err(silent(&self.login, time_limit)),
         }
         self.frames.set_limit(limit);
         Ok(())
     }
 
     async fn begin_to_stream(&mut self, sql: &str) -> Result<(), ConnectorError> {
-        self.ask(sql).await?;
+        self.send_query(sql).await?;
         loop {
             let (tag, body) = self.message().await?;
             match tag {
+                // CopyBothResponse: the stream has begun.
                 b'W' => return Ok(()),
                 b'E' => return Err(server_error(sql, body).into()),
                 b'N' | b'S' => {}
@@ -240,7 +243,7 @@ impl Session {
         }
     }
 
-    async fn ask(&mut self, sql: &str) -> Result<(), ConnectorError> {
+    async fn send_query(&mut self, sql: &str) -> Result<(), ConnectorError> {
         let mut out = BytesMut::new();
         frontend::query(sql, &mut out)
             .map_err(|error| connection(format!("cannot encode query {sql:?}: {error}")))?;
@@ -267,7 +270,7 @@ impl Session {
     ///
     /// # Errors
     /// When the frame length is invalid.
-    pub(crate) fn arrived(&mut self) -> Result<Option<Frame>, ConnectorError> {
+    pub(crate) fn next_buffered_frame(&mut self) -> Result<Option<Frame>, ConnectorError> {
         self.frames.next().map_err(|error| unreadable(error.to_string()))
     }
 
@@ -276,10 +279,10 @@ impl Session {
     /// # Errors
     /// When the connection is closed or fails.
     pub(crate) async fn read(&mut self) -> Result<usize, ConnectorError> {
-        match self.stream.read_buf(self.frames.space(READ)).await {
+        match self.stream.read_buf(self.frames.space(READ_BYTES)).await {
             Ok(0) => Err(connection("the server closed the connection")),
             Ok(read) => Ok(read),
-            // Under TLS 1.3 a server refuses our certificate only after the handshake.
+            // Under TLS 1.3 a server refuses the client's certificate only after the handshake.
             Err(error) => Err(tls_cause(&error).map_or_else(
                 || connection(format!("the connection was lost: {error}")),
                 |cause| tls_error(&self.login.host, cause),
@@ -289,7 +292,7 @@ impl Session {
 
     async fn message(&mut self) -> Result<(u8, Bytes), ConnectorError> {
         loop {
-            match self.arrived()? {
+            match self.next_buffered_frame()? {
                 Some(Frame::Whole { tag, body }) => return Ok((tag, body)),
                 Some(Frame::Cut { size, .. }) => {
                     return Err(unreadable(format!("a response of {size} bytes is too large")));
@@ -323,6 +326,7 @@ pub(crate) fn text_row(body: Bytes) -> Result<TextRow, ConnectorError> {
     for _ in 0..cursor.u16("column count")? {
         let len = cursor.i32("value length")?;
         row.push(match usize::try_from(len) {
+            // A length of -1 stands for NULL.
             Err(_) => None,
             Ok(len) => {
                 let value = cursor.take(len, "value")?;
@@ -343,6 +347,7 @@ pub(crate) fn server_error(doing: &str, body: Bytes) -> ServerError {
         match field {
             b'C' => sqlstate = text,
             b'M' => message = text,
+            // The detail, the hint and the context.
             b'D' | b'H' | b'W' => message = format!("{message}; {text}"),
             _ => {}
         }

@@ -14,7 +14,7 @@ use crate::name::{TableName, rule_names};
 use crate::offset::xid::Visibility;
 use crate::pgoutput::ReplicaIdentity;
 use crate::schema::lineage::{Families, Lineage, listed_names};
-use crate::schema::partition::Place;
+use crate::schema::partition::PartitionLink;
 use crate::schema::relation::MissingValue;
 use crate::settings::filter::{Filter, LeftOut};
 pub(crate) use publication::{Member, Publication, Published};
@@ -223,19 +223,22 @@ impl Inventory {
         };
         let reasons: Vec<_> = self.tables.values().map(reason).collect();
         for (table, reason) in self.tables.values_mut().zip(reasons) {
-            // Under a root's name, the rows of one partition cannot be left out.
+            // A partition that is published under a selected root's name is captured, because its rows
+            // cannot be left out.
             table.is_captured = selected.contains(&table.oid)
                 || table.published.as_ref().is_some_and(|it| selected.contains(&it.as_oid));
             table.left_out = reason.filter(|_| !table.is_captured);
         }
     }
 
+    /// Returns the reason to skip a table that the lists select, or `None` if there is none.
     fn left_out(&self, table: &Table, filter: &Filter) -> Option<LeftOut> {
         self.lineage(table).find(|it| filter.selects(&it.name))?;
         if filter.is_work_table(&table.name, |oid| self.tables.contains_key(&oid)) {
             return Some(LeftOut::WorkTable);
         }
-        // A table that joins another partitioned table leaves its former parent's exclusion behind.
+        // Former parents are looked up for the topmost table only, so a table that joins another
+        // partitioned table loses its former parent's exclusion.
         let top = self.lineage(table).last().filter(|top| !filter.excludes(&top.name))?;
         let inherited = self.inherited(table).into_iter().map(|it| &it.name);
         let parents = inherited.chain(self.families.parents_of(top.oid));
@@ -248,9 +251,9 @@ impl Inventory {
     }
 
     /// Returns a partition's parent and bounds at each level of its partition tree, nearest first.
-    pub(crate) fn places(&self, table: &Table) -> Vec<Place> {
+    pub(crate) fn places(&self, table: &Table) -> Vec<PartitionLink> {
         let place = |(child, parent): (&Table, &Table)| {
-            Place::new(parent.oid, &child.bounds_clause, parent.partition_key.clone())
+            PartitionLink::new(parent.oid, &child.bounds_clause, parent.partition_key.clone())
         };
         self.lineage(table).zip(self.lineage(table).skip(1)).map(place).collect()
     }
@@ -309,12 +312,13 @@ impl Inventory {
     /// composite type nested in `type_oid`.
     pub(crate) fn composite_changes(&self, type_oid: u32) -> Vec<u32> {
         let mut changes = Vec::new();
-        let mut open = vec![(type_oid, false)];
-        while let Some((oid, is_field)) = open.pop() {
+        // The flag says whether the type is inside a composite type.
+        let mut pending = vec![(type_oid, false)];
+        while let Some((oid, is_field)) = pending.pop() {
             let Some(parts) = self.types.get(&oid) else { continue };
             let is_field = is_field || parts.is_composite;
             changes.extend(parts.altered_by.iter().filter(|_| is_field));
-            open.extend(parts.inner.iter().map(|inner| (*inner, is_field)));
+            pending.extend(parts.inner.iter().map(|inner| (*inner, is_field)));
         }
         changes
     }
@@ -323,10 +327,10 @@ impl Inventory {
     fn inherited(&self, table: &Table) -> Vec<&Table> {
         let mut found = Vec::new();
         let mut seen = HashSet::new();
-        let mut open = table.inherits.clone();
-        while let Some(oid) = open.pop() {
+        let mut pending = table.inherits.clone();
+        while let Some(oid) = pending.pop() {
             if let Some(parent) = self.tables.get(&oid).filter(|_| seen.insert(oid)) {
-                open.extend(&parent.inherits);
+                pending.extend(&parent.inherits);
                 found.push(parent);
             }
         }
@@ -393,14 +397,14 @@ impl Inventory {
     pub(crate) fn label_digest(&self, type_oid: u32, limit: u32) -> Option<(u32, String)> {
         let mut hash = Sha256::new();
         let mut highest = None;
-        let mut open = vec![type_oid];
-        while let Some(oid) = open.pop() {
+        let mut pending = vec![type_oid];
+        while let Some(oid) = pending.pop() {
             let Some(parts) = self.types.get(&oid) else { continue };
             for (oid, label) in parts.labels.iter().filter(|(oid, _)| *oid <= limit) {
                 hash.update(format!("{oid}:{label}\0"));
                 highest = highest.max(Some(*oid));
             }
-            open.extend(&parts.inner);
+            pending.extend(&parts.inner);
         }
         let highest = highest?;
         Some((highest, hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()))

@@ -67,14 +67,16 @@ impl Publication {
     pub(super) fn covers(&self, lineage: &[&Table]) -> Option<Published> {
         let table = lineage.first().filter(|table| table.is_logged)?;
         let mut paths = Vec::new();
+        // The versions of the attachments between the table and the current level.
         let mut links = String::new();
+        // The highest level that the publication includes.
         let mut top = table;
         for level in lineage {
-            let found = paths.len();
+            let paths_before = paths.len();
             paths.extend(self.members.get(&level.oid).map(|it| format!("{}{links}", it.row)));
             let schema = self.schemas.get(&level.name.schema);
             paths.extend(schema.map(|row| format!("{row}/{}{links}", level.schema_version)));
-            if self.all_tables || paths.len() > found {
+            if self.all_tables || paths.len() > paths_before {
                 top = level;
             }
             links.extend(level.parent.map(|(_, version)| format!("/{version}")));
@@ -83,6 +85,7 @@ impl Publication {
         paths.extend(self.all_tables.then(|| "*".to_owned()));
         let sent_as = if self.via_root { top } else { table };
         let member = self.members.get(&sent_as.oid);
+        // If the whole schema is published, the table's own column list and row filter do not apply.
         let member = member.filter(|_| !self.schemas.contains_key(&sent_as.name.schema));
         (!paths.is_empty()).then(|| Published {
             as_oid: sent_as.oid,

@@ -6,7 +6,7 @@ use highwater_connector::{ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, 
 use crate::catalog::Catalog;
 use crate::error::code;
 use crate::offset::{State, StoredOffset};
-use crate::preflight::plan::Plan;
+use crate::preflight::plan::PublicationPlan;
 use crate::preflight::retained_wal::WalRetention;
 use crate::preflight::service::Service;
 use crate::preflight::start_decision::{Slot, invalidation, slot_without_offset};
@@ -37,46 +37,48 @@ async fn findings(
     offset: Option<&SourceOffset>,
 ) -> Result<Vec<Finding>, ConnectorError> {
     let slot = catalog.slot(&settings.slot).await?;
-    let room = catalog.room().await?;
-    let holding = catalog.holding(&settings.slot).await?;
+    let usage = catalog.wal_senders().await?;
+    let retention = catalog.wal_retention(&settings.slot).await?;
     let capacity = catalog.capacity().await?;
     let (inventory, _) = catalog.inventory(settings, None).await?;
     let is_first = offset.is_none();
     let is_streamed = settings.snapshot.streams();
+    // The last argument is the number of slots that the connector has yet to create.
     let mut problems = preflight::server_problems(settings, &capacity, i64::from(slot.is_none()));
     let (plan, of_tables) = preflight::table_problems(settings, &inventory, is_first);
     problems.extend(of_tables);
     // Last, because the SQL that publishes tables is safe only after their replica identity is fixed.
     let is_unsafe = problems.iter().any(|it| it.code == code::REPLICA_IDENTITY && it.sql.is_none());
-    let published = if is_unsafe { &Plan::Keep } else { &plan };
+    let published = if is_unsafe { &PublicationPlan::Keep } else { &plan };
     problems.extend(role::problems(settings, &catalog.role().await?, &inventory, published));
     let foreign = slot.as_ref().filter(|_| is_first && is_streamed && settings.adopt == Adopt::No);
     problems.extend(foreign.map(|slot| slot_without_offset(&settings.slot, slot)));
     let mut findings: Vec<Finding> = problems.iter().map(Finding::from_error).collect();
     let is_ready = findings.is_empty();
+
     // These modes replace a slot that is missing or lost.
     let is_replaced = settings.snapshot.may_start_over();
-    // An intent has no position to lose: the task is about to create or replace the slot.
+    // An offset in the state `Intent` has no position to lose: the task is about to create or replace the slot.
     let is_intent =
         offset.is_some_and(|it| StoredOffset::read(it).is_ok_and(|it| it.state == State::Intent));
-    let of_slot =
-        of_slot(&settings.slot, !is_first && is_streamed, slot.as_ref()).filter(|_| !is_intent);
-    findings.extend(
-        of_slot.map(
-            |it| {
-                if is_replaced { Finding { severity: Severity::Warning, ..it } } else { it }
-            },
-        ),
-    );
-    findings.extend(of_room(&room, slot.as_ref()));
-    let hold = holding.as_ref().map(|held| held.hold(settings.place(), settings.wal_warn, None));
+    let slot_problem = slot_finding(&settings.slot, !is_first && is_streamed, slot.as_ref())
+        .filter(|_| !is_intent);
+    findings
+        .extend(slot_problem.map(|it| {
+            if is_replaced { Finding { severity: Severity::Warning, ..it } } else { it }
+        }));
+    findings.extend(senders_finding(&usage, slot.as_ref()));
+    let hold = retention.as_ref().map(|held| held.hold(settings.place(), settings.wal_warn, None));
     // A slot that is lost or at risk has already been reported.
-    findings.extend(hold.filter(|hold| hold.pressing && !is_given_up(slot.as_ref())).map(of_hold));
+    findings.extend(
+        hold.filter(|hold| hold.pressing && !is_lost_or_unreserved(slot.as_ref()))
+            .map(retention_finding),
+    );
     // No limit is PostgreSQL's default, and harmless while the slot is read.
     let is_unread = slot.as_ref().is_some_and(|slot| slot.active_pid.is_none());
-    findings.extend(holding.as_ref().filter(|_| is_unread).and_then(of_limit));
+    findings.extend(retention.as_ref().filter(|_| is_unread).and_then(unlimited_retention_finding));
     if let Some(service) = capacity.service {
-        findings.iter_mut().for_each(|finding| adapt(finding, service, &room));
+        findings.iter_mut().for_each(|finding| adapt_to_service(finding, service, &usage));
     }
 
     // A first start is expected to create the publication, so that is not reported.
@@ -84,7 +86,7 @@ async fn findings(
         plan.statements(settings, &inventory)
             .first()
             .filter(|_| !is_first)
-            .map(|it| of_plan(settings, it)),
+            .map(|it| publication_finding(settings, it)),
     );
     findings.extend(preflight::server_warnings(settings, &capacity));
     findings.extend(preflight::stall(settings, &capacity));
@@ -97,10 +99,10 @@ async fn findings(
     Ok(findings)
 }
 
-fn of_slot(name: &str, stored: bool, slot: Option<&Slot>) -> Option<Finding> {
+fn slot_finding(name: &str, has_position: bool, slot: Option<&Slot>) -> Option<Finding> {
     let status = slot.and_then(|slot| slot.wal_status.as_deref());
     match (slot, status) {
-        (None, _) if stored => Some(Finding::new(
+        (None, _) if has_position => Some(Finding::new(
             Severity::Error,
             code::SLOT_MISSING,
             format!("replication slot {name} does not exist, but a position is stored"),
@@ -134,15 +136,15 @@ fn of_slot(name: &str, stored: bool, slot: Option<&Slot>) -> Option<Finding> {
     }
 }
 
-fn of_room(room: &WalSenders, slot: Option<&Slot>) -> Option<Finding> {
+fn senders_finding(usage: &WalSenders, slot: Option<&Slot>) -> Option<Finding> {
     let is_read = slot.is_some_and(|slot| slot.active_pid.is_some());
-    (!is_read && room.senders_used >= room.senders).then(|| {
-        let sql = format!("ALTER SYSTEM SET max_wal_senders = {}", room.senders + 10);
+    (!is_read && usage.senders_used >= usage.senders).then(|| {
+        let sql = format!("ALTER SYSTEM SET max_wal_senders = {}", usage.senders + 10);
         let finding = Finding::new(
             // Before the first start there is nothing that could wait for a free sender.
             if slot.is_some() { Severity::Warning } else { Severity::Error },
             code::SENDERS_FULL,
-            format!("{} of {} WAL senders are in use", room.senders_used, room.senders),
+            format!("{} of {} WAL senders are in use", usage.senders_used, usage.senders),
             "the connector needs a WAL sender to read changes",
             format!("{sql}; then restart PostgreSQL"),
         );
@@ -151,7 +153,7 @@ fn of_room(room: &WalSenders, slot: Option<&Slot>) -> Option<Finding> {
 }
 
 /// Replaces a remedy's `ALTER SYSTEM`, which a managed service refuses.
-fn adapt(finding: &mut Finding, service: Service, room: &WalSenders) {
+fn adapt_to_service(finding: &mut Finding, service: Service, usage: &WalSenders) {
     const LIMIT: &str = "max_slot_wal_keep_size";
     finding.remedy = match &*finding.code {
         code::SLOT_AT_RISK => {
@@ -160,26 +162,26 @@ fn adapt(finding: &mut Finding, service: Service, room: &WalSenders) {
         code::WAL_UNLIMITED => {
             format!("decide which risk to accept; for a limit, {}", service.set(LIMIT, "51200"))
         }
-        code::SENDERS_FULL => service.set("max_wal_senders", &(room.senders + 10).to_string()),
+        code::SENDERS_FULL => service.set("max_wal_senders", &(usage.senders + 10).to_string()),
         _ => return,
     };
     finding.sql = None;
 }
 
-fn is_given_up(slot: Option<&Slot>) -> bool {
+fn is_lost_or_unreserved(slot: Option<&Slot>) -> bool {
     let status = slot.and_then(|slot| slot.wal_status.as_deref());
     matches!(status, Some("lost" | "unreserved"))
 }
 
 /// Converts the report about a slot that retains too much WAL into a warning for `highwater
 /// doctor`.
-fn of_hold(hold: Hold) -> Finding {
+fn retention_finding(hold: Hold) -> Finding {
     let reason = "if the slot is not read, the server's disk fills or the slot is invalidated";
     Finding::new(Severity::Warning, code::WAL_HELD, hold.says, reason, hold.remedy)
 }
 
-fn of_limit(holding: &WalRetention) -> Option<Finding> {
-    holding.limit.is_none().then(|| {
+fn unlimited_retention_finding(retention: &WalRetention) -> Option<Finding> {
+    retention.limit.is_none().then(|| {
         Finding::new(
             Severity::Note,
             code::WAL_UNLIMITED,
@@ -192,7 +194,7 @@ fn of_limit(holding: &WalRetention) -> Option<Finding> {
     })
 }
 
-fn of_plan(settings: &Settings, statement: &str) -> Finding {
+fn publication_finding(settings: &Settings, statement: &str) -> Finding {
     Finding::new(
         Severity::Warning,
         code::PUBLICATION_DRIFT,
@@ -218,33 +220,38 @@ mod tests {
 
     #[test]
     fn a_managed_service_gets_its_own_steps() {
-        let room = WalSenders { senders: 2, senders_used: 2 };
-        for finding in [of_slot("s", true, Some(&slot("unreserved"))), of_room(&room, None)] {
+        let usage = WalSenders { senders: 2, senders_used: 2 };
+        for finding in
+            [slot_finding("s", true, Some(&slot("unreserved"))), senders_finding(&usage, None)]
+        {
             let mut finding = finding.unwrap();
-            adapt(&mut finding, Service::CloudSql, &room);
+            adapt_to_service(&mut finding, Service::CloudSql, &usage);
             assert!(finding.remedy.contains("database flag") && finding.sql.is_none());
         }
     }
 
     #[test]
     fn missing_lost_or_unreserved_slot_is_reported() {
-        assert_eq!(codes(of_slot("s", true, None)), [code::SLOT_MISSING]);
-        assert_eq!(codes(of_slot("s", false, None)), [""; 0]);
-        assert_eq!(codes(of_slot("s", true, Some(&slot("lost")))), [code::SLOT_LOST]);
-        assert_eq!(codes(of_slot("s", true, Some(&slot("unreserved")))), [code::SLOT_AT_RISK]);
-        assert_eq!(codes(of_slot("s", true, Some(&slot("reserved")))), [""; 0]);
+        assert_eq!(codes(slot_finding("s", true, None)), [code::SLOT_MISSING]);
+        assert_eq!(codes(slot_finding("s", false, None)), [""; 0]);
+        assert_eq!(codes(slot_finding("s", true, Some(&slot("lost")))), [code::SLOT_LOST]);
+        assert_eq!(codes(slot_finding("s", true, Some(&slot("unreserved")))), [code::SLOT_AT_RISK]);
+        assert_eq!(codes(slot_finding("s", true, Some(&slot("reserved")))), [""; 0]);
     }
 
     #[test]
     fn exhausted_wal_senders_and_unlimited_retention_are_reported() {
-        let room = WalSenders { senders: 10, senders_used: 3 };
-        assert_eq!(codes(of_room(&room, None)), [""; 0]);
-        let full = WalSenders { senders_used: 10, ..room };
-        assert_eq!(codes(of_room(&full, None)), [code::SENDERS_FULL]);
+        let usage = WalSenders { senders: 10, senders_used: 3 };
+        assert_eq!(codes(senders_finding(&usage, None)), [""; 0]);
+        let full = WalSenders { senders_used: 10, ..usage };
+        assert_eq!(codes(senders_finding(&full, None)), [code::SENDERS_FULL]);
         let read = Slot { active_pid: Some(1), ..slot("reserved") };
-        assert_eq!(codes(of_room(&full, Some(&read))), [""; 0]);
-        assert_eq!(codes(of_limit(&WalRetention::default())), [code::WAL_UNLIMITED]);
+        assert_eq!(codes(senders_finding(&full, Some(&read))), [""; 0]);
+        assert_eq!(
+            codes(unlimited_retention_finding(&WalRetention::default())),
+            [code::WAL_UNLIMITED]
+        );
         let bounded = WalRetention { limit: Some(1), ..WalRetention::default() };
-        assert_eq!(codes(of_limit(&bounded)), [""; 0]);
+        assert_eq!(codes(unlimited_retention_finding(&bounded)), [""; 0]);
     }
 }

@@ -23,11 +23,11 @@ use tokio::time::{Instant, timeout};
 use crate::catalog::Catalog;
 use crate::error::code;
 use crate::preflight;
-use crate::preflight::plan::{Plan, plan};
+use crate::preflight::plan::{PublicationPlan, plan};
 use crate::preflight::retained_wal::{SlotLocation, WalRetention};
 use crate::settings::Settings;
 use crate::snapshot::Background;
-use crate::tracking::compare::{Files, Survey};
+use crate::tracking::compare::{KnownTables, Survey};
 
 /// The timeout of one periodic check of the server.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
@@ -38,7 +38,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state that the background checks share with the task.
 #[derive(Debug, Default)]
-struct Shared {
+struct MonitorState {
     /// The requests to update the names of renamed tables in the include list.
     renamed: Warnings,
     /// The current findings that need no action.
@@ -47,7 +47,8 @@ struct Shared {
     /// The slot's WAL retention; `None` if the slot does not exist.
     holding: Option<WalRetention>,
     /// The time at which the slot's retained WAL rose above the warning threshold.
-    above: Option<Instant>,
+    above_threshold: Option<Instant>,
+    /// The error that must stop the task, if a check has found one.
     trouble: Option<ConnectorError>,
     /// The current warnings for the task's status. Each has an error code, the problem and its
     /// remedy.
@@ -58,7 +59,7 @@ struct Shared {
     failure: Option<String>,
     /// The stored table state that the next catalog check needs. Set when the task is ready for
     /// that check.
-    files: Option<Files>,
+    files: Option<KnownTables>,
     survey: Option<Box<Survey>>,
     /// Whether the task has requested a new catalog check since the last one began.
     is_outdated: bool,
@@ -66,7 +67,7 @@ struct Shared {
     barriers: u64,
 }
 
-impl Shared {
+impl MonitorState {
     /// Replaces the current warnings with `findings`, and logs the ones that are new.
     /// A new note becomes an event.
     fn warn(&mut self, mut findings: Vec<Finding>) {
@@ -78,17 +79,17 @@ impl Shared {
 
         let mut warnings = Vec::new();
         for finding in findings {
-            let sentence = sentence(&finding);
-            if !self.warnings.contains(&sentence) {
+            let warning_text = warning_text(&finding);
+            if !self.warnings.contains(&warning_text) {
                 tracing::warn!(code = %finding.code, remedy = finding.remedy, "{}", finding.what);
             }
-            warnings.push(sentence);
+            warnings.push(warning_text);
         }
         self.warnings = warnings;
     }
 }
 
-fn sentence(finding: &Finding) -> String {
+fn warning_text(finding: &Finding) -> String {
     format!("{}: {}. Do: {}", finding.code, finding.what, finding.remedy)
 }
 
@@ -97,7 +98,7 @@ fn sentence(finding: &Finding) -> String {
 #[derive(Debug)]
 pub(crate) struct Watch {
     settings: Arc<Settings>,
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<MonitorState>>,
     wake: Arc<Notify>,
     /// Notified when a check has left a survey.
     surveyed: Arc<Notify>,
@@ -114,7 +115,7 @@ impl Watch {
         store: Arc<dyn TaskStore>,
         findings: Vec<Finding>,
     ) -> Self {
-        let shared = Arc::<Mutex<Shared>>::default();
+        let shared = Arc::<Mutex<MonitorState>>::default();
         let wake = Arc::new(Notify::new());
         shared.lock().warn(findings);
         let settings = Arc::clone(settings);
@@ -156,7 +157,7 @@ impl Watch {
     ///
     /// `files` has each table's last known data file, which the check uses to detect rewritten
     /// tables.
-    pub(crate) fn compared(&self, files: Files) {
+    pub(crate) fn compared(&self, files: KnownTables) {
         let mut shared = self.shared.lock();
         shared.files = Some(files);
         if shared.is_outdated {
@@ -165,7 +166,7 @@ impl Watch {
     }
 
     /// Requests an immediate catalog check, instead of waiting for the check interval.
-    pub(crate) fn hurry(&self) {
+    pub(crate) fn request_survey(&self) {
         self.shared.lock().is_outdated = true;
         self.wake.notify_one();
     }
@@ -201,7 +202,7 @@ impl Watch {
         let shared = self.shared.lock();
         let failure =
             shared.failure.iter().map(|it| format!("the last check of the tables failed: {it}"));
-        let stall = shared.stall.iter().map(sentence);
+        let stall = shared.stall.iter().map(warning_text);
         stall
             .chain(shared.warnings.iter().cloned())
             .chain(shared.renamed.texts())
@@ -212,8 +213,12 @@ impl Watch {
     /// Returns the report of the WAL that the slot retains.
     pub(crate) fn hold(&self) -> Option<Hold> {
         let shared = self.shared.lock();
-        let above = shared.above.map(|since| since.elapsed().as_secs());
-        Some(shared.holding.as_ref()?.hold(self.settings.place(), self.settings.wal_warn, above))
+        let above_threshold = shared.above_threshold.map(|since| since.elapsed().as_secs());
+        Some(shared.holding.as_ref()?.hold(
+            self.settings.place(),
+            self.settings.wal_warn,
+            above_threshold,
+        ))
     }
 
     /// Returns the bytes between the confirmed position and the end of the server's WAL.
@@ -235,7 +240,7 @@ async fn connect_and_check(
     settings: &Settings,
     store: &dyn TaskStore,
     keeper: &SessionKeeper,
-    shared: &Mutex<Shared>,
+    shared: &Mutex<MonitorState>,
 ) -> Result<(), ConnectorError> {
     let mut login = settings.login.clone();
     login.user = store.current_secret("database.user").await.unwrap_or(login.user);
@@ -254,16 +259,19 @@ async fn connect_and_check(
 async fn check(
     settings: &Settings,
     catalog: &Catalog,
-    shared: &Mutex<Shared>,
+    shared: &Mutex<MonitorState>,
 ) -> Result<(), ConnectorError> {
-    let holding = catalog.holding(&settings.slot).await?;
+    let holding = catalog.wal_retention(&settings.slot).await?;
     let capacity = catalog.capacity().await?;
     let (files, barriers) = {
         let mut shared = shared.lock();
         shared.stall = preflight::stall(settings, &capacity);
-        let is_above = holding.as_ref().is_some_and(|holding| holding.presses(settings.wal_warn));
-        shared.above = is_above.then(|| shared.above.unwrap_or_else(Instant::now));
+        let is_above =
+            holding.as_ref().is_some_and(|holding| holding.needs_warning(settings.wal_warn));
+        shared.above_threshold =
+            is_above.then(|| shared.above_threshold.unwrap_or_else(Instant::now));
         shared.holding = holding;
+        // This check satisfies a request only if it reads the tables, which needs `files`.
         shared.is_outdated &= shared.files.is_none();
         (shared.files.clone(), shared.barriers)
     };
@@ -292,7 +300,7 @@ async fn check(
 
     let mut findings = preflight::server_warnings(settings, &capacity);
     findings.extend(preflight::warnings(settings, &inventory));
-    let has_unpublished = matches!(plan(settings, &inventory, false), Ok(Plan::Add(_)));
+    let has_unpublished = matches!(plan(settings, &inventory, false), Ok(PublicationPlan::Add(_)));
     if settings.announces_defaults() {
         survey::add_missing_values(catalog, &mut inventory, &files).await?;
     }

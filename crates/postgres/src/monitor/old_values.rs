@@ -14,7 +14,7 @@ use crate::settings::Settings;
 pub(crate) async fn report(settings: &Settings) -> Result<Value, ConnectorError> {
     let catalog = Catalog::connect(&settings.login).await?;
     let (inventory, _) = catalog.inventory(settings, None).await?;
-    let tables = inventory.outputs().filter_map(|output| of_table(&inventory, output));
+    let tables = inventory.outputs().filter_map(|output| missing_old_values(&inventory, output));
     Ok(json!(tables.collect::<Vec<_>>()))
 }
 
@@ -24,7 +24,9 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
     let (inventory, _) = catalog.inventory(settings, None).await?;
     let oids: Vec<_> = inventory.captured().map(|table| table.oid).collect();
     let mut found = SourceCatalog::default();
-    found.old_values.extend(inventory.captured().filter_map(|table| of_table(&inventory, table)));
+    found
+        .old_values
+        .extend(inventory.captured().filter_map(|table| missing_old_values(&inventory, table)));
     for (oid, mut column) in catalog.compared_columns(&oids).await? {
         let Some(table) = inventory.tables.get(&oid) else { continue };
         let name = column.described.name.as_str();
@@ -44,7 +46,9 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
     Ok(json!(found))
 }
 
-fn of_table(inventory: &Inventory, output: &Table) -> Option<OldValues> {
+/// Returns a report if the table or one of its partitions lacks `REPLICA IDENTITY FULL`. The report has
+/// the SQL that sets it, unless that would make the application's updates fail.
+fn missing_old_values(inventory: &Inventory, output: &Table) -> Option<OldValues> {
     let mut tables = vec![output];
     if output.partitioned {
         // Partitions do not inherit the replica identity.

@@ -24,7 +24,7 @@ pub(crate) async fn check(
     delivered: &[DeliveredTable],
     inventory: &Inventory,
 ) -> Result<(), ConnectorError> {
-    let newer = Box::pin(settled(settings, catalog, delivered, inventory)).await?;
+    let newer = Box::pin(read_stable_inventory(settings, catalog, delivered, inventory)).await?;
     let inventory = newer.as_ref().unwrap_or(inventory);
     let Some(dropped) = DroppedTables::find(delivered, inventory) else { return Ok(()) };
 
@@ -48,7 +48,7 @@ pub(crate) async fn check(
 
 /// Reads the catalog again until its tables stop changing, because a script first drops all tables and
 /// then creates them. Returns `None` if no table is missing from `inventory`.
-async fn settled(
+async fn read_stable_inventory(
     settings: &Settings,
     catalog: &Catalog,
     delivered: &[DeliveredTable],

@@ -12,11 +12,11 @@ use crate::error::code;
 use crate::inventory::{Attribute, Inventory, Table};
 use crate::name::quoted;
 use crate::offset::xid::precedes;
-use crate::preflight::plan::{self, Plan};
+use crate::preflight::plan::{self, PublicationPlan};
 use crate::preflight::withdrawal;
-use crate::schema::partition::Place;
+use crate::schema::partition::PartitionLink;
 use crate::settings::Settings;
-use crate::tracking::compare::{Files, KnownFile, Survey};
+use crate::tracking::compare::{KnownFile, KnownTables, Survey};
 
 /// Runs the SQL statements that create the publication or add tables to it.
 ///
@@ -25,10 +25,10 @@ use crate::tracking::compare::{Files, KnownFile, Survey};
 pub(crate) async fn publish(
     settings: &Settings,
     catalog: &Catalog,
-    plan: &Plan,
+    plan: &PublicationPlan,
     inventory: &Inventory,
 ) -> Result<(), ConnectorError> {
-    let creates = matches!(plan, Plan::Create(_) | Plan::CreateForAll);
+    let creates = matches!(plan, PublicationPlan::Create(_) | PublicationPlan::CreateForAll);
     let mut claim = creates.then(|| ownership::claim_statement(settings));
     for statement in plan.statements(settings, inventory) {
         tracing::info!(statement, "changing the publication");
@@ -38,7 +38,7 @@ pub(crate) async fn publish(
         catalog.statement(&doing, &format!("{statement}{claim}")).await.map_err(|mut error| {
             if error.code == code::PRIVILEGE {
                 let role = match plan {
-                    Plan::CreateForAll => "a superuser",
+                    PublicationPlan::CreateForAll => "a superuser",
                     _ => "the owner of the publication and its tables",
                 };
                 error.remedy = format!("as {role}: {statement}; then {RESTART}");
@@ -47,7 +47,7 @@ pub(crate) async fn publish(
         })?;
     }
 
-    if *plan == Plan::CreateForAll {
+    if *plan == PublicationPlan::CreateForAll {
         tracing::warn!(
             "publication {} also covers future tables: UPDATE and DELETE will fail on any table that has no \
              replica identity or, from PostgreSQL 18, whose replica identity has an unpublished generated \
@@ -67,7 +67,7 @@ pub(crate) async fn withdraw(
     settings: &Settings,
     catalog: &Catalog,
     found: (Inventory, QueryPoint),
-    files: &Files,
+    files: &KnownTables,
 ) -> Result<(Inventory, QueryPoint), ConnectorError> {
     let due = withdrawal::due(settings, &found.0, &files.identified);
     if due.is_empty() {
@@ -101,14 +101,15 @@ pub(crate) async fn widen(
     settings: &Settings,
     catalog: &Catalog,
     (mut inventory, point): (Inventory, QueryPoint),
-    files: &Files,
+    files: &KnownTables,
 ) -> Result<(Inventory, QueryPoint), ConnectorError> {
     files.recall(&mut inventory, settings);
     let siblings = withdrawal::siblings(settings, &inventory, &files.identified);
     let mut oids = match plan::plan(settings, &inventory, false) {
-        Ok(Plan::Add(oids)) => oids,
+        Ok(PublicationPlan::Add(oids)) => oids,
         _ => Vec::new(),
     };
+    // Form the union without duplicates.
     oids.retain(|oid| !siblings.contains(oid));
     oids.extend(siblings);
     if oids.is_empty() {
@@ -117,14 +118,17 @@ pub(crate) async fn widen(
 
     // The wait for a lock blocks other DDL and VACUUM, so it is kept short.
     catalog.statement("setting the lock timeout", "SET lock_timeout = 1000").await?;
-    if publish(settings, catalog, &Plan::Add(oids.clone()), &inventory).await.is_err() {
-        let (now, _) = catalog.inventory(settings, None).await?;
+    if publish(settings, catalog, &PublicationPlan::Add(oids.clone()), &inventory).await.is_err() {
+        // One table may have failed the whole statement, so each is retried separately.
+        let (current, _) = catalog.inventory(settings, None).await?;
         for oid in oids
             .into_iter()
-            .filter(|oid| now.tables.get(oid).is_some_and(|it| it.published.is_none()))
+            .filter(|oid| current.tables.get(oid).is_some_and(|it| it.published.is_none()))
         {
-            if let Err(error) = publish(settings, catalog, &Plan::Add(vec![oid]), &now).await {
-                let name = now.tables.get(&oid).map(|table| table.name.to_string());
+            if let Err(error) =
+                publish(settings, catalog, &PublicationPlan::Add(vec![oid]), &current).await
+            {
+                let name = current.tables.get(&oid).map(|table| table.name.to_string());
                 tracing::warn!(
                     code = error.code,
                     table = name,
@@ -151,12 +155,12 @@ pub(crate) async fn widen(
 pub(crate) async fn empty_tables(
     catalog: &Catalog,
     inventory: &Inventory,
-    files: &Files,
+    files: &KnownTables,
 ) -> Result<HashSet<u32>, ConnectorError> {
     let is_new = |table: &&Table| {
-        let now =
+        let current_file =
             KnownFile { file: table.storage.file, attached_by: table.parent.map(|(_, xid)| xid) };
-        !table.partitioned && files.by_table.get(&table.oid) != Some(&now)
+        !table.partitioned && files.by_table.get(&table.oid) != Some(&current_file)
     };
     let oids: Vec<u32> = inventory.captured().filter(is_new).map(|table| table.oid).collect();
     Ok(catalog.empty_tables(&oids).await?.into_iter().collect())
@@ -169,7 +173,7 @@ pub(crate) async fn empty_tables(
 pub(crate) async fn add_missing_values(
     catalog: &Catalog,
     inventory: &mut Inventory,
-    files: &Files,
+    files: &KnownTables,
 ) -> Result<(), ConnectorError> {
     let is_recent =
         |it: &Attribute| it.has_missing_value && !precedes(it.version, files.horizon.xmin);
@@ -191,12 +195,13 @@ pub(crate) async fn survey(
     catalog: &Catalog,
     inventory: Inventory,
     mut point: QueryPoint,
-    files: &Files,
+    files: &KnownTables,
 ) -> Result<Survey, ConnectorError> {
     let empty = empty_tables(catalog, &inventory, files).await?;
     let mut preserved = HashSet::new();
     let mut attached = HashMap::new();
     for table in inventory.captured().filter(|it| it.is_logged && !empty.contains(&it.oid)) {
+        // A known file number of 0 is not compared.
         let has_new_file = files
             .by_table
             .get(&table.oid)
@@ -208,7 +213,7 @@ pub(crate) async fn survey(
         let is_new = files.by_table.get(&table.oid).is_none_or(|known| known.file == 0);
         if is_new && table.parent.is_some() && !table.partitioned && !table.creation.is_in_place {
             // Through a parent, only bounds keep the probe from scanning the other partitions.
-            let has_bounds = inventory.places(table).iter().all(Place::is_selectable);
+            let has_bounds = inventory.places(table).iter().all(PartitionLink::is_selectable);
             let mut levels = inventory.lineage(table).take(if has_bounds { usize::MAX } else { 1 });
             let Some(readable) = levels.find(|it| it.readable && !it.hides_rows) else { continue };
             let rows = catalog.rows_since_attachment(table, readable).await?;

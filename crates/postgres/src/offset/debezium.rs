@@ -38,21 +38,21 @@ const FIELDS: &[&str] = &[
 ];
 
 /// The prefix of Debezium's per-table offset fields.
-const OF_TABLES: &str = "transaction_data_collection_order_";
+const TABLE_FIELD_PREFIX: &str = "transaction_data_collection_order_";
 
 /// Returns the valid field names of a Debezium offset.
 pub(crate) fn fields(offset: &SourceOffset) -> Vec<&str> {
     let of_tables =
-        offset.0.keys().map(String::as_str).filter(|field| field.starts_with(OF_TABLES));
+        offset.0.keys().map(String::as_str).filter(|field| field.starts_with(TABLE_FIELD_PREFIX));
     FIELDS.iter().copied().chain(of_tables).collect()
 }
 
 /// Returns true if Debezium wrote the offset. Its LSNs are numbers, whereas Highwater writes
 /// strings and a version field.
-pub(crate) fn is_debeziums(offset: &SourceOffset) -> bool {
+pub(crate) fn is_debezium_offset(offset: &SourceOffset) -> bool {
     let numbers = ["lsn", "lsn_proc", "lsn_commit"];
-    let ours = offset.0.contains_key("v") || offset.text("lsn").is_some();
-    !ours && numbers.iter().any(|field| offset.number(field).is_some())
+    let is_highwater_offset = offset.0.contains_key("v") || offset.text("lsn").is_some();
+    !is_highwater_offset && numbers.iter().any(|field| offset.number(field).is_some())
 }
 
 /// Returns the LSN before which every transaction was delivered.
@@ -61,8 +61,8 @@ pub(crate) fn is_debeziums(offset: &SourceOffset) -> bool {
 /// When Debezium's snapshot is unfinished, or the offset has no LSN.
 pub(crate) fn position(offset: &SourceOffset) -> Result<Lsn, &'static str> {
     let flag = |field: &str| offset.0.get(field).and_then(serde_json::Value::as_bool) == Some(true);
-    let reading = offset.0.get("snapshot").is_some_and(|snapshot| !snapshot.is_null());
-    if reading && !flag("snapshot_completed") && !flag("last_snapshot_record") {
+    let is_in_snapshot = offset.0.get("snapshot").is_some_and(|snapshot| !snapshot.is_null());
+    if is_in_snapshot && !flag("snapshot_completed") && !flag("last_snapshot_record") {
         return Err("Debezium's snapshot was not finished");
     }
     ["lsn_commit", "lsn_proc", "lsn"]
@@ -87,7 +87,7 @@ mod tests {
             r#"{"transaction_id":null,"lsn_proc":30,"lsn_commit":20,"messageType":"INSERT","lsn":30,
             "txId":7,"ts_usec":1}"#,
         );
-        assert!(is_debeziums(&given));
+        assert!(is_debezium_offset(&given));
         assert_eq!(position(&given), Ok(Lsn(20)));
         assert_eq!(position(&offset(r#"{"lsn":9,"snapshot":null}"#)), Ok(Lsn(9)));
         let done = offset(r#"{"lsn":9,"snapshot":"INITIAL","snapshot_completed":true}"#);
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn highwater_offsets_are_not_taken_for_debezium_offsets() {
-        assert!(!is_debeziums(&offset(r#"{"v":1,"lsn":"0/10"}"#)));
-        assert!(!is_debeziums(&offset(r#"{"v":1,"lsn":17}"#)));
+        assert!(!is_debezium_offset(&offset(r#"{"v":1,"lsn":"0/10"}"#)));
+        assert!(!is_debezium_offset(&offset(r#"{"v":1,"lsn":17}"#)));
     }
 }

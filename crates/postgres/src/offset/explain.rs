@@ -9,25 +9,25 @@ impl StoredOffset {
     /// Returns sentences that say what was delivered, what will be delivered, and which slot the
     /// offset belongs to.
     pub(crate) fn explain(&self) -> Vec<String> {
-        let mut said = match self.state {
+        let mut sentences = match self.state {
             State::Intent => {
                 vec![
                     "The next start creates the replication slot; nothing has been read yet."
                         .to_owned(),
                 ]
             }
-            State::Snapshot => vec![UNFINISHED.to_owned(), self.safe()],
+            State::Snapshot => vec![UNFINISHED.to_owned(), self.explain_position()],
             State::SnapshotOnly => vec![UNFINISHED.to_owned()],
             State::Complete => {
                 vec!["The snapshot is complete, and no changes are read.".to_owned()]
             }
-            State::Streaming => vec![self.safe()],
+            State::Streaming => vec![self.explain_position()],
         };
-        said.extend(self.owner());
-        said
+        sentences.extend(self.explain_slot());
+        sentences
     }
 
-    fn safe(&self) -> String {
+    fn explain_position(&self) -> String {
         let whole = format!(
             "Every transaction whose commit record starts before LSN {} has been delivered, and all later \
              ones will be delivered",
@@ -43,7 +43,7 @@ impl StoredOffset {
         }
     }
 
-    fn owner(&self) -> Option<String> {
+    fn explain_slot(&self) -> Option<String> {
         let slot = self.slot.as_ref()?;
         let database = self.database.as_ref().map(|name| format!(" of database {name}"));
         let server =

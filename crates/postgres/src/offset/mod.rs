@@ -211,8 +211,8 @@ impl StoredOffset {
     /// # Errors
     /// When a field or the format version is invalid.
     pub(crate) fn read(offset: &SourceOffset) -> Result<Self, OffsetError> {
-        if debezium::is_debeziums(offset) {
-            return Self::taken_over(offset);
+        if debezium::is_debezium_offset(offset) {
+            return Self::from_debezium(offset);
         }
 
         match offset.number("v") {
@@ -220,12 +220,12 @@ impl StoredOffset {
             Some(other) => return Err(OffsetError::Version(other)),
         }
 
-        let state = state(offset)?;
+        let state = read_state(offset)?;
         let text = |field: &str| offset.text(field).map(str::to_owned);
         let position = match (lsn(offset, "lsn")?, state) {
             (Some(lsn), _) => lsn,
             (None, State::Intent) => Lsn::default(),
-            (None, _) => return Err(wrong(offset, "lsn", "it must be an LSN such as 0/1A2B3C8")),
+            (None, _) => return Err(invalid(offset, "lsn", "it must be an LSN such as 0/1A2B3C8")),
         };
         Ok(Self {
             state,
@@ -235,26 +235,26 @@ impl StoredOffset {
             database: text("database"),
             is_standby: offset.0.get("standby") == Some(&Value::Bool(true)),
             publication: text("publication"),
-            tables: tables(offset)?,
+            tables: read_state_mark(offset)?,
             lsn: position,
             witness: offset.text("witness").and_then(|text| Witness::read(text, position)),
-            partial: partial(offset)?,
-            snapshot: snapshot(offset)?,
-            rest: rest(offset),
+            partial: read_partial(offset)?,
+            snapshot: read_snapshot(offset)?,
+            rest: unknown_fields(offset),
         })
     }
 
     /// Converts an offset that Debezium wrote. The result has only an LSN, because Debezium does
     /// not store the server's identity.
-    fn taken_over(offset: &SourceOffset) -> Result<Self, OffsetError> {
-        let lsn = debezium::position(offset).map_err(|why| wrong(offset, "lsn", why))?;
+    fn from_debezium(offset: &SourceOffset) -> Result<Self, OffsetError> {
+        let lsn = debezium::position(offset).map_err(|why| invalid(offset, "lsn", why))?;
         Ok(Self { lsn, ..Self::default() })
     }
 
     /// Serializes the offset for storage.
     pub(crate) fn write(&self) -> SourceOffset {
-        let mut offset = self.fixed();
-        finish(&mut offset, (self.lsn, self.partial), self.witness);
+        let mut offset = self.constant_fields();
+        set_position_fields(&mut offset, (self.lsn, self.partial), self.witness);
         if self.state == State::Intent {
             offset.0.shift_remove("lsn");
         }
@@ -285,7 +285,7 @@ impl StoredOffset {
 
     /// Serializes the offset fields that stay the same from one record to the next, such as the
     /// slot name.
-    fn fixed(&self) -> SourceOffset {
+    fn constant_fields(&self) -> SourceOffset {
         let mut offset = SourceOffset(self.rest.clone());
         offset.set("v", if self.tables.is_some() || self.state.is_slotless() { 2 } else { 1 });
         offset.set("state", self.state.name());
@@ -316,7 +316,12 @@ impl StoredOffset {
     }
 }
 
-fn finish(offset: &mut SourceOffset, (lsn, partial): Reached, witness: Option<Witness>) {
+/// Sets the offset fields that change from one record to the next.
+fn set_position_fields(
+    offset: &mut SourceOffset,
+    (lsn, partial): Reached,
+    witness: Option<Witness>,
+) {
     offset.set("lsn", lsn.to_string());
     if let Some(text) = witness.and_then(|witness| witness.write(lsn)) {
         offset.set("witness", text);
@@ -327,19 +332,19 @@ fn finish(offset: &mut SourceOffset, (lsn, partial): Reached, witness: Option<Wi
     }
 }
 
-fn wrong(offset: &SourceOffset, field: &'static str, right: &'static str) -> OffsetError {
+fn invalid(offset: &SourceOffset, field: &'static str, right: &'static str) -> OffsetError {
     let value = offset.0.get(field).map_or_else(|| "absent".to_owned(), Value::to_string);
     OffsetError::Field { field, value, right }
 }
 
-fn state(offset: &SourceOffset) -> Result<State, OffsetError> {
+fn read_state(offset: &SourceOffset) -> Result<State, OffsetError> {
     match offset.0.get("state").map(Value::as_str) {
         None | Some(Some("streaming")) => Ok(State::Streaming),
         Some(Some("snapshot")) => Ok(State::Snapshot),
         Some(Some("intent")) => Ok(State::Intent),
         Some(Some("snapshot_only")) => Ok(State::SnapshotOnly),
         Some(Some("complete")) => Ok(State::Complete),
-        Some(_) => Err(wrong(
+        Some(_) => Err(invalid(
             offset,
             "state",
             "it must be intent, snapshot, streaming, snapshot_only or complete",
@@ -354,39 +359,45 @@ fn lsn(offset: &SourceOffset, field: &'static str) -> Result<Option<Lsn>, Offset
             .as_str()
             .and_then(|text| text.parse().ok())
             .map(Some)
-            .ok_or_else(|| wrong(offset, field, "it must be an LSN such as 0/1A2B3C8")),
+            .ok_or_else(|| invalid(offset, field, "it must be an LSN such as 0/1A2B3C8")),
     }
 }
 
-fn partial(offset: &SourceOffset) -> Result<Option<Partial>, OffsetError> {
+fn read_partial(offset: &SourceOffset) -> Result<Option<Partial>, OffsetError> {
     let Some(commit_lsn) = lsn(offset, "commit_lsn")? else { return Ok(None) };
     let event_index = offset
         .number("event_index")
         .and_then(|index| u64::try_from(index).ok())
         .ok_or_else(|| {
-            wrong(offset, "event_index", "it must be a non-negative integer when commit_lsn is set")
+            invalid(
+                offset,
+                "event_index",
+                "it must be a non-negative integer when commit_lsn is set",
+            )
         })?;
     Ok(Some(Partial { commit_lsn, event_index }))
 }
 
-fn rest(offset: &SourceOffset) -> Map<String, Value> {
+fn unknown_fields(offset: &SourceOffset) -> Map<String, Value> {
     let unknown = offset.0.iter().filter(|(field, _)| !FIELDS.contains(&field.as_str()));
     unknown.map(|(field, value)| (field.clone(), value.clone())).collect()
 }
 
-fn tables(offset: &SourceOffset) -> Result<Option<StateMark>, OffsetError> {
+fn read_state_mark(offset: &SourceOffset) -> Result<Option<StateMark>, OffsetError> {
     let Some(text) = offset.text("tables") else { return Ok(None) };
     let right = "it must be the unmodified text that the connector wrote";
-    StateMark::read(text).map(Some).ok_or_else(|| wrong(offset, "tables", right))
+    StateMark::read(text).map(Some).ok_or_else(|| invalid(offset, "tables", right))
 }
 
-fn snapshot(offset: &SourceOffset) -> Result<Vec<TableProgress>, OffsetError> {
+fn read_snapshot(offset: &SourceOffset) -> Result<Vec<TableProgress>, OffsetError> {
     let Some(text) = offset.text("snapshot") else { return Ok(Vec::new()) };
     serde_json::from_str::<Map<String, Value>>(text)
         .ok()
-        .and_then(|tables| tables.iter().map(|(name, value)| table(name, value)).collect())
+        .and_then(|tables| {
+            tables.iter().map(|(name, value)| read_table_progress(name, value)).collect()
+        })
         .ok_or_else(|| {
-            wrong(
+            invalid(
                 offset,
                 "snapshot",
                 "it must be the unmodified JSON text that the connector wrote",
@@ -394,7 +405,7 @@ fn snapshot(offset: &SourceOffset) -> Result<Vec<TableProgress>, OffsetError> {
         })
 }
 
-fn table(name: &str, value: &Value) -> Option<TableProgress> {
+fn read_table_progress(name: &str, value: &Value) -> Option<TableProgress> {
     let point = match value.get("point") {
         None | Some(Value::Null) => None,
         Some(point) => Some(point.as_str()?.parse().ok()?),
@@ -423,7 +434,7 @@ impl Positions {
     /// Creates a position factory that takes its constant fields, such as the slot name, from
     /// `offset`.
     pub(crate) fn new(offset: &StoredOffset) -> Self {
-        Self(Arc::new(offset.fixed()))
+        Self(Arc::new(offset.constant_fields()))
     }
 
     /// Returns the source position for `lsn`. `partial` is set if the position is in the middle of
@@ -453,7 +464,7 @@ pub(crate) type Reached = (Lsn, Option<Partial>);
 impl Position for PgPosition {
     fn offset(&self) -> SourceOffset {
         let mut offset = (*self.base).clone();
-        finish(&mut offset, (self.lsn, self.partial), self.witness);
+        set_position_fields(&mut offset, (self.lsn, self.partial), self.witness);
         offset
     }
 }

@@ -27,13 +27,13 @@ impl Witness {
     }
 
     pub(super) fn read(text: &str, position: Lsn) -> Option<Self> {
-        let [own, server_start, lsn, time] = text.split(':').collect::<Vec<_>>()[..] else {
+        let [written_for, server_start, lsn, time] = text.split(':').collect::<Vec<_>>()[..] else {
             return None;
         };
         let time = if time.is_empty() { None } else { Some(time.parse().ok()?) };
         let witness =
             Self { server_start: server_start.parse().ok()?, lsn: lsn.parse().ok()?, time };
-        (own.parse() == Ok(position)).then_some(witness)
+        (written_for.parse() == Ok(position)).then_some(witness)
     }
 }
 
@@ -57,6 +57,7 @@ impl Comparison {
         until: Lsn,
     ) -> Option<Self> {
         let from = witness.lsn.max(confirmed);
+        // The server sends the witness again only if the slot has not been confirmed past it.
         let expected = witness.time.filter(|_| witness.lsn >= confirmed);
         let expected = expected.map(|time| (witness.lsn, time));
         (witness.server_start != server_start && from < until).then_some(Self {

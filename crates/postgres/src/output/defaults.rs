@@ -95,8 +95,9 @@ impl Delivery {
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         for (name, columns) in self.tracker.take_defaults(survey) {
-            let is_spared = survey.readers_apply_defaults && self.tracker.jobs.job(&name).is_none();
-            if !is_spared {
+            let needs_no_snapshot =
+                survey.readers_apply_defaults && self.tracker.jobs.job(&name).is_none();
+            if !needs_no_snapshot {
                 continue;
             }
             let Some(description) = self.newest(&name) else { continue };

@@ -21,7 +21,7 @@ use crate::schema::table_schema::Table;
 use crate::tracking::{Notice, Tracker};
 
 /// The maximum number of messages about recently changed tables that the task's status shows.
-const NOTICES: usize = 10;
+const MAX_NOTICES: usize = 10;
 
 /// The position and time that the records of a snapshot carry.
 #[derive(Clone, Debug)]
@@ -132,7 +132,7 @@ impl Delivery {
                     .push_back(format!("{text}; a restart of the connector ends this warning"));
             }
         }
-        self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
+        self.notices.drain(..self.notices.len().saturating_sub(MAX_NOTICES));
     }
 
     /// Appends the record for a snapshot row. Skips the row if an interrupted run of the snapshot

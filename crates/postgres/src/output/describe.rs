@@ -21,7 +21,7 @@ use crate::name::{TableName, rule_names};
 use crate::offset::xid::{Commit, Visibility};
 use crate::schema::column_type::has_same_text;
 use crate::schema::identity::{column_id, dropped_ids, root_of, unproven_id};
-use crate::schema::table_schema::{CatalogColumn, Definition, Table, TableFacts, restricting};
+use crate::schema::table_schema::{CatalogColumn, Table, TableDefinition, TableFacts, restricting};
 
 const HIDDEN_COLUMNS: &str = "hidden columns";
 
@@ -79,18 +79,18 @@ impl SchemaMoments {
     /// Returns true if the stored schema of table `oid` is newer than the snapshot of a catalog
     /// query. The query's result must then not replace it.
     pub(crate) fn is_after(&self, oid: u32, query: &Visibility) -> bool {
-        self.moments.get(&oid).is_some_and(|moment| !moment.is_in(query))
+        self.moments.get(&oid).is_some_and(|moment| !moment.is_visible_to(query))
     }
 
     /// Stops tracking the schema updates that are visible in `check`, the transaction snapshot of a
     /// catalog check.
     pub(super) fn forget(&mut self, check: &Visibility) {
-        self.moments.retain(|_, moment| !moment.is_in(check));
+        self.moments.retain(|_, moment| !moment.is_visible_to(check));
     }
 }
 
 impl SchemaMoment {
-    fn is_in(&self, query: &Visibility) -> bool {
+    fn is_visible_to(&self, query: &Visibility) -> bool {
         match self {
             Self::Commit(commit) => query.sees(*commit),
             Self::Query(other) => query.includes(other),
@@ -173,7 +173,7 @@ impl Delivery {
         pair_by_name_across_trees(&mut resolved);
 
         let doubt = revealed.first().map(|column| revealed_cause(column));
-        let doubt = doubt.or_else(|| doubt_about(&resolved));
+        let doubt = doubt.or_else(|| snapshot_reason(&resolved));
         self.warn_about_columns(oid, &warnings);
         VersionWithRules { resolved, rules, doubt }
     }
@@ -243,7 +243,7 @@ impl Delivery {
         let VersionWithRules { resolved, rules, doubt } =
             self.resolve(TableObservation { oid: *oid, name, observed, origins, facts }, at);
         let description = &resolved.description;
-        let table = self.output.table(Definition {
+        let table = self.output.table(TableDefinition {
             name,
             description,
             relation: None,
@@ -307,7 +307,7 @@ impl Delivery {
 /// has not reached.
 fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[CatalogColumn]) {
     let ObservedColumns { columns, identity, .. } = observed;
-    let described = |name: &str| {
+    let observed_name = |name: &str| {
         let column = catalog.iter().find(|column| !column.is_dropped && column.name == name)?;
         let id = column_id(root, column.root_number?);
         columns
@@ -324,7 +324,7 @@ fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[C
             | Bounds::Default { columns } => columns.as_mut_slice(),
         };
         for name in names {
-            if let Some(earlier) = described(name) {
+            if let Some(earlier) = observed_name(name) {
                 *name = earlier;
             }
         }
@@ -360,7 +360,7 @@ fn pair_by_name_across_trees(resolved: &mut Resolved) {
 ///
 /// That is the case if a column's new type may change its values, or if it is unknown whether a
 /// column was renamed or replaced.
-fn doubt_about(resolved: &Resolved) -> Option<String> {
+fn snapshot_reason(resolved: &Resolved) -> Option<String> {
     let before = resolved.before.as_ref()?;
     let type_oid = |description: &TableDescription, id: &Option<String>| {
         let column = description.columns.iter().find(|column| column.id == *id)?;

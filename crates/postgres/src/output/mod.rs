@@ -31,7 +31,7 @@ use highwater_connector::{
 use crate::error::{code, unreadable};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
-use crate::schema::table_schema::{Definition, Table, TableFacts};
+use crate::schema::table_schema::{Table, TableDefinition, TableFacts};
 use crate::settings::{RECORD_LIMIT, Settings};
 use row::{Image, RowError};
 
@@ -161,7 +161,10 @@ impl Output {
     ///
     /// # Errors
     /// When the table's topic name is unusable, or Debezium's format for a key column is unknown.
-    pub(crate) fn table(&mut self, definition: Definition<'_>) -> Result<Table, ConnectorError> {
+    pub(crate) fn table(
+        &mut self,
+        definition: TableDefinition<'_>,
+    ) -> Result<Table, ConnectorError> {
         let topic = self.topic(definition.name)?;
         Table::new(definition, &self.settings, &self.database, topic)
     }
@@ -175,7 +178,7 @@ impl Output {
         description: &TableDescription,
     ) -> Result<Table, ConnectorError> {
         let name = description.table.parse().map_err(|error| unreadable(format!("{error}")))?;
-        self.table(Definition {
+        self.table(TableDefinition {
             name: &name,
             description: &TableDescription { version: description.version, ..Default::default() },
             relation: None,
@@ -219,6 +222,7 @@ impl Output {
         };
         let failure = match op.map(|op| self.shared.encode(&Change { op, ..change }, &mut position))
         {
+            // The outer result is that of decoding the row, and the inner one that of encoding its records.
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(Rejected::TooLarge(size))) => RowError::TooLarge(size, None),
             Ok(Err(Rejected::Value(error))) | Err(error) => error,

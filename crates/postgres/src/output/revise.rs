@@ -21,9 +21,9 @@ use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::schema::identity::{dropped_ids, root_of};
-use crate::schema::table_schema::{Definition, TableFacts};
+use crate::schema::table_schema::{TableDefinition, TableFacts};
 use crate::tracking::Notice;
-use crate::tracking::checked::{CheckedColumns, number_released};
+use crate::tracking::checked::{CheckedColumns, assign_legacy_ids};
 use crate::tracking::state::TableState;
 
 /// The order in which consumers receive the schema changes that one catalog check found.
@@ -103,6 +103,7 @@ impl Delivery {
         for before in self.output.shared.history.current() {
             let Some(oid) = prefix.oid(before.identity.id.as_deref()) else { continue };
             let table = inventory.tables.get(&oid);
+            // The table is postponed if its schema, or its root's, is newer than this catalog data.
             let root = table.filter(|table| self.has_columns(inventory, table));
             let mut tree = [oid].into_iter().chain(root.map(|table| inventory.root(table).oid));
             if tree.any(|oid| self.described.is_after(oid, &inventory.visibility)) {
@@ -112,6 +113,7 @@ impl Delivery {
 
             let parent =
                 before.identity.parents.first().and_then(|it| prefix.oid(it.id.as_deref()));
+            // The outer `Option` says whether the table exists, and the inner one is its present parent.
             let order = match table.map(|table| table.parent.map(|(parent, _)| parent)) {
                 None if parent.is_none() => SchemaChangeOrder::Drop,
                 Some(now) if now == parent || parent.is_none() => SchemaChangeOrder::Alteration,
@@ -154,6 +156,7 @@ impl Delivery {
         new.retain(|table| {
             self.output.shared.history.by_id(&self.tracker.table_id(table.oid)).is_none()
         });
+        // Parents come before their partitions.
         new.sort_by_key(|table| inventory.lineage(table).count());
 
         // Without a snapshot, a copy that is already filled would take a table's first schema change
@@ -192,9 +195,10 @@ impl Delivery {
         for (oid, state) in outputs {
             // The newest description can begin after the stored position.
             let history = &self.output.shared.history;
-            let released =
+            // A description without an id is from release 0.2.0.
+            let legacy =
                 history.newest(&state.name.to_string()).filter(|it| it.identity.id.is_none());
-            let newest = history.by_id(&self.tracker.table_id(oid)).or(released);
+            let newest = history.by_id(&self.tracker.table_id(oid)).or(legacy);
             let after_newest = newest.as_ref().map(|it| (&*it.from_position, it.from_index + 1));
             let at = after_newest.unwrap_or_default().max((&*position, self.index));
 
@@ -212,7 +216,7 @@ impl Delivery {
             let mut origins: Vec<ColumnName> = before.columns.iter().map(origin).collect();
             let mut identity = before.identity.clone();
             if identity.id.is_none() {
-                let unproven = number_released(&mut origins, oid, &state, inventory, at);
+                let unproven = assign_legacy_ids(&mut origins, oid, &state, inventory, at);
                 if let Some(column) = unproven {
                     self.tracker.note_doubt(oid, None, unproven_cause(&column));
                 }
@@ -234,7 +238,8 @@ impl Delivery {
             let mut shape = TableObservation { oid, name: &name, observed, origins, facts };
             let followed = self.follow(&mut shape, at);
 
-            // The new description would forget the rule, so the doubt must be stored before it.
+            // A new description would no longer show that the column was hidden, so the need for a snapshot is
+            // stored first.
             if let Some(column) = followed.revealed.first() {
                 self.tracker.note_doubt(oid, None, revealed_cause(column));
             } else if stored.is_some()
@@ -385,7 +390,7 @@ impl Delivery {
     /// was stored.
     ///
     /// Returns false if the other table's schema is newer than the catalog data in `inventory`.
-    fn has_lent_name(&self, inventory: &Inventory, before: &TableDescription) -> bool {
+    fn was_name_reused(&self, inventory: &Inventory, before: &TableDescription) -> bool {
         let prefix = &self.tracker.header().id_prefix;
         let holder = self.output.shared.history.newest(&before.table);
         let other = holder.filter(|holder| holder.identity.id != before.identity.id);
@@ -393,6 +398,7 @@ impl Delivery {
         oid.is_some_and(|oid| !self.described.is_after(oid, &inventory.visibility))
     }
 
+    /// Adds a schema version from the catalog's columns, unless `before` already matches them.
     fn describe_checked(
         &mut self,
         revision: &mut Revision<'_>,
@@ -403,9 +409,9 @@ impl Delivery {
         let name = &table.name;
         let checked = CheckedColumns::of(inventory, table);
         let parents = self.parents(inventory, table);
-        let has_returned = before.is_some_and(|before| self.has_lent_name(inventory, before));
+        let was_reused = before.is_some_and(|before| self.was_name_reused(inventory, before));
         let is_current = |before: &TableDescription| {
-            !has_returned
+            !was_reused
                 && before.table == name.to_string()
                 && before.identity.parents == parents
                 && checked.equal(before)
@@ -438,8 +444,13 @@ impl Delivery {
         let description = &*version.resolved.description;
         let rules = &version.rules;
         if let values @ [_, ..] = revision.inventory.missing_values_of(oid)
-            && let Ok(table) =
-                self.output.table(Definition { name, description, relation: None, facts, rules })
+            && let Ok(table) = self.output.table(TableDefinition {
+                name,
+                description,
+                relation: None,
+                facts,
+                rules,
+            })
             && let Some(header) =
                 self.announce_defaults(oid, &version.resolved, &table, values, revision.stamp.lsn)
         {
@@ -451,10 +462,11 @@ impl Delivery {
         {
             self.tracker.note_doubt(oid, None, cause);
         }
-        self.keep(revision, oid, version.resolved);
+        self.push_version(revision, oid, version.resolved);
     }
 
-    fn keep(&mut self, revision: &mut Revision<'_>, oid: u32, resolved: Resolved) {
+    /// Adds a resolved version to the revision, if it is new or has a change to announce.
+    fn push_version(&mut self, revision: &mut Revision<'_>, oid: u32, resolved: Resolved) {
         if resolved.fresh || resolved.change.is_some() {
             // A table's next description must begin after this one.
             self.index += 1;
@@ -515,6 +527,7 @@ impl Delivery {
     }
 
     fn describe_drop(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
+        // This clears the table's warning.
         self.warn_about_columns(oid, &[]);
         if !self.reports_removals() {
             return;
@@ -522,7 +535,7 @@ impl Delivery {
         let id = before.identity.id.as_deref();
         let at = (&*revision.position, self.index);
         if let Some(resolved) = self.output.shared.history.drop_table(&before.table, id, at) {
-            self.keep(revision, oid, resolved);
+            self.push_version(revision, oid, resolved);
         }
     }
 
@@ -572,7 +585,7 @@ impl Delivery {
             change.actions.retain(is_about_table);
             !is_change || change.actions.is_empty()
         });
-        self.keep(revision, oid, resolved);
+        self.push_version(revision, oid, resolved);
     }
 
     /// Stores a first schema version for each detached or dropped partition that has none.
@@ -586,6 +599,7 @@ impl Delivery {
 
         let inventory = revision.inventory;
         let prefix = &self.tracker.header().id_prefix;
+        // True for a partition without a description that has left a root which still exists.
         let has_left = |(oid, old): &(u32, &TableState)| {
             if old.first_seen.is_some() || old.is_partitioned {
                 return false;

@@ -57,16 +57,16 @@ impl<'a> Image<'a> {
     /// Wraps the old row of an UPDATE or DELETE. Fails if the number of values does not match the
     /// table.
     pub(crate) fn before(table: &'a Table, old: &'a OldTuple) -> Result<Self, RowError> {
-        Self { table, old: Some(old), new: None }.counted(old.tuple())
+        Self { table, old: Some(old), new: None }.check_length(old.tuple())
     }
 
     /// Wraps a new row, or a row read by a snapshot. Fails if the number of values does not match
     /// the table.
     pub(crate) fn after(table: &'a Table, new: &'a Tuple) -> Result<Self, RowError> {
-        Self { table, old: None, new: Some(new) }.counted(new)
+        Self { table, old: None, new: Some(new) }.check_length(new)
     }
 
-    fn counted(self, tuple: &Tuple) -> Result<Self, RowError> {
+    fn check_length(self, tuple: &Tuple) -> Result<Self, RowError> {
         let expected = self.table.schema.columns().len();
         let found = tuple.0.len();
         if expected == found { Ok(self) } else { Err(RowError::Count { expected, found }) }
@@ -81,8 +81,10 @@ impl<'a> Image<'a> {
         let old = self.old?;
         old.tuple().0.get(index).filter(|cell| match (cell, old) {
             (pgoutput::Cell::Unchanged, _) => false,
+            // Under a root's name, a partition without `REPLICA IDENTITY FULL` also fills its old rows with NULL.
             (pgoutput::Cell::Null, OldTuple::Full(_)) => !self.table.has_narrow_partition,
             (_, OldTuple::Full(_)) => true,
+            // The old row has only the replica identity.
             _ => self.table.is_identity(index),
         })
     }
@@ -90,7 +92,8 @@ impl<'a> Image<'a> {
     /// Returns the value of the column at `index`, or `None` if the server did not send that
     /// column.
     #[inline]
-    fn sent(&self, index: usize) -> Option<&'a pgoutput::Cell> {
+    fn sent_cell(&self, index: usize) -> Option<&'a pgoutput::Cell> {
+        // The old row may have a value that the new one omits as unchanged.
         match self.new.and_then(|new| new.0.get(index)) {
             new @ (None | Some(pgoutput::Cell::Unchanged)) => self.old_cell(index).or(new),
             new => new,
@@ -98,20 +101,20 @@ impl<'a> Image<'a> {
     }
 
     pub(crate) fn is_null(&self, index: usize) -> bool {
-        self.sent(index) == Some(&pgoutput::Cell::Null)
+        self.sent_cell(index) == Some(&pgoutput::Cell::Null)
     }
 
     /// Returns true if a column value is missing because the server omitted an unchanged TOASTed
     /// value.
     pub(crate) fn has_unchanged(&self) -> bool {
         let count = self.table.schema.columns().len();
-        (0..count).any(|index| self.sent(index) == Some(&pgoutput::Cell::Unchanged))
+        (0..count).any(|index| self.sent_cell(index) == Some(&pgoutput::Cell::Unchanged))
     }
 
     /// Returns the row's key values as text. Returns `None` if the table has no key, or if a key
     /// value is missing from the row.
     pub(crate) fn key(&self) -> Option<Key> {
-        let cell = |(index, column): (usize, &ColumnSchema)| match self.sent(index)? {
+        let cell = |(index, column): (usize, &ColumnSchema)| match self.sent_cell(index)? {
             pgoutput::Cell::Text(text) => {
                 Some((column.name.clone(), str::from_utf8(text).ok()?.to_owned()))
             }
@@ -130,7 +133,7 @@ impl<'a> Image<'a> {
     ///
     /// Invalid UTF-8 is replaced. Excluded and masked columns are left out.
     pub(crate) fn lossy(&self) -> Bytes {
-        let cell = |(index, column): (usize, &ColumnSchema)| match self.sent(index)? {
+        let cell = |(index, column): (usize, &ColumnSchema)| match self.sent_cell(index)? {
             pgoutput::Cell::Text(text) => {
                 Some((column.name.clone(), String::from_utf8_lossy(text).into()))
             }
@@ -154,7 +157,7 @@ impl Row for Image<'_> {
     // A call would return the large `Result` through memory for every value.
     #[inline(always)]
     fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, RowError> {
-        match self.sent(index) {
+        match self.sent_cell(index) {
             None => Ok(Cell::Absent),
             Some(pgoutput::Cell::Unchanged) => Ok(Cell::Unchanged),
             Some(pgoutput::Cell::Null) => Ok(Cell::Null),

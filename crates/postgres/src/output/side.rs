@@ -45,6 +45,7 @@ impl Output {
             let topic = format!("{}.message", self.settings.prefix).into();
             TableSchema::new([&self.database, "", ""], topic, 0, Vec::new(), Key::None)
         });
+        // The operation is a placeholder, because a message has none.
         let op = Op::<Image<'_>>::Truncate;
         let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
         self.shared

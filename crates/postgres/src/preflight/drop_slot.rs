@@ -17,11 +17,11 @@ pub(crate) fn check(
     stored: Option<&StoredOffset>,
     server: &Server,
 ) -> Result<(), ConnectorError> {
-    let whose = match stored {
+    let other_owner = match stored {
         None => Some("no offset is stored, so the slot may belong to another client".to_owned()),
         Some(stored) => other_slot(name, stored, server),
     };
-    let why = whose.or_else(|| match slot {
+    let why = other_owner.or_else(|| match slot {
         Slot { plugin, .. } if plugin.as_deref() != Some("pgoutput") => {
             Some(format!("its plugin is {}", plugin.as_deref().unwrap_or("none")))
         }

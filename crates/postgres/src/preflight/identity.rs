@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use highwater_connector::{ConnectorError, Finding, Severity};
 
-use super::plan::Plan;
+use super::plan::PublicationPlan;
 use super::refusal;
 use crate::error::code;
 use crate::inventory::{Attribute, Inventory, Table};
@@ -23,7 +23,7 @@ pub(crate) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 /// The reason that a table's replica identity would make UPDATE and DELETE fail once the table is
 /// published.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Defect {
+pub(super) enum IdentityDefect {
     Missing,
     VirtualColumn,
     StoredColumn,
@@ -31,7 +31,10 @@ pub(super) enum Defect {
 
 /// Returns the generated columns in a table's replica identity. From PostgreSQL 18 on, UPDATE and
 /// DELETE fail unless these are published.
-fn generated<'a>(inventory: &Inventory, table: &'a Table) -> impl Iterator<Item = &'a Attribute> {
+fn generated_identity_columns<'a>(
+    inventory: &Inventory,
+    table: &'a Table,
+) -> impl Iterator<Item = &'a Attribute> {
     let is_restricted = inventory.version >= 180_000 && !table.partitioned;
     table.columns.iter().filter(move |column| {
         is_restricted
@@ -43,11 +46,11 @@ fn generated<'a>(inventory: &Inventory, table: &'a Table) -> impl Iterator<Item 
 
 /// Returns true if the replica identity includes a stored generated column.
 pub(super) fn has_stored_identity(inventory: &Inventory, table: &Table) -> bool {
-    generated(inventory, table).any(|column| column.is_stored_generated)
+    generated_identity_columns(inventory, table).any(|column| column.is_stored_generated)
 }
 
 /// Returns the reason that publishing a table makes its UPDATE and DELETE fail.
-pub(super) fn defect(inventory: &Inventory, table: &Table) -> Option<Defect> {
+pub(super) fn defect(inventory: &Inventory, table: &Table) -> Option<IdentityDefect> {
     // A new publication gets the option for stored columns if one of its tables needs it.
     let is_unpublished =
         |column| inventory.publication.is_some() && !inventory.publishes(table, column);
@@ -55,11 +58,13 @@ pub(super) fn defect(inventory: &Inventory, table: &Table) -> Option<Defect> {
         // PostgreSQL checks the partition that holds the row.
         None
     } else if table.identity != ReplicaIdentity::Full && table.identity_columns.is_empty() {
-        Some(Defect::Missing)
-    } else if generated(inventory, table).any(|column| column.is_virtual) {
-        Some(Defect::VirtualColumn)
+        Some(IdentityDefect::Missing)
+    } else if generated_identity_columns(inventory, table).any(|column| column.is_virtual) {
+        Some(IdentityDefect::VirtualColumn)
     } else {
-        generated(inventory, table).any(is_unpublished).then_some(Defect::StoredColumn)
+        generated_identity_columns(inventory, table)
+            .any(is_unpublished)
+            .then_some(IdentityDefect::StoredColumn)
     }
 }
 
@@ -67,17 +72,17 @@ pub(super) fn defect(inventory: &Inventory, table: &Table) -> Option<Defect> {
 /// publish.
 pub(crate) fn problems(
     settings: &Settings,
-    plan: &Plan,
+    plan: &PublicationPlan,
     inventory: &Inventory,
 ) -> Vec<ConnectorError> {
     let added = plan.added(inventory).into_iter();
     let defects: Vec<_> =
         added.filter_map(|table| Some((table, defect(inventory, table)?))).collect();
-    let filter = match plan {
-        Plan::CreateForAll => "set publication.autocreate.mode=filtered and ",
+    let mode_step = match plan {
+        PublicationPlan::CreateForAll => "set publication.autocreate.mode=filtered and ",
         _ => "",
     };
-    let problem = |kind: Defect| {
+    let problem = |kind: IdentityDefect| {
         let (cause, remedy) = explain(settings, kind, &defects);
         let what = format!(
             "publishing would make the application's UPDATE and DELETE statements fail: {cause}"
@@ -85,7 +90,7 @@ pub(crate) fn problems(
         let problem = refusal(
             code::REPLICA_IDENTITY,
             what,
-            format!("{remedy}; or {filter}exclude the table from capture"),
+            format!("{remedy}; or {mode_step}exclude the table from capture"),
         );
         let tables = || defects.iter().filter(|(_, other)| *other == kind).map(|(table, _)| table);
         // With a generated column, FULL is not enough.
@@ -95,14 +100,14 @@ pub(crate) fn problems(
         let full =
             |table: &&Table| format!("ALTER TABLE {} REPLICA IDENTITY FULL", table.name.sql());
         match kind {
-            Defect::Missing if inventory.version < 180_000 || tables().all(is_plain) => {
+            IdentityDefect::Missing if inventory.version < 180_000 || tables().all(is_plain) => {
                 problem.fixed_by(tables().map(full))
             }
-            Defect::StoredColumn => problem.fixed_by([remedy]),
+            IdentityDefect::StoredColumn => problem.fixed_by([remedy]),
             _ => problem,
         }
     };
-    let kinds: BTreeSet<Defect> = defects.iter().map(|(_, defect)| *defect).collect();
+    let kinds: BTreeSet<IdentityDefect> = defects.iter().map(|(_, defect)| *defect).collect();
     kinds.into_iter().map(problem).collect()
 }
 
@@ -115,7 +120,7 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     let published = inventory.tables.values().filter(|table| table.published.is_some());
     let defects: Vec<_> =
         published.filter_map(|table| Some((table, defect(inventory, table)?))).collect();
-    let warning = |defect: Defect| {
+    let warning = |defect: IdentityDefect| {
         let (cause, remedy) = explain(settings, defect, &defects);
         Finding::new(
             Severity::Warning,
@@ -125,15 +130,15 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
             remedy,
         )
     };
-    let kinds: BTreeSet<Defect> = defects.iter().map(|(_, defect)| *defect).collect();
+    let kinds: BTreeSet<IdentityDefect> = defects.iter().map(|(_, defect)| *defect).collect();
     kinds.into_iter().map(warning).collect()
 }
 
 /// Returns the cause and the remedy for the tables that have `defect`.
 pub(super) fn explain(
     settings: &Settings,
-    defect: Defect,
-    defects: &[(&Table, Defect)],
+    defect: IdentityDefect,
+    defects: &[(&Table, IdentityDefect)],
 ) -> (String, String) {
     let tables = || defects.iter().filter(|(_, other)| *other == defect).map(|(table, _)| *table);
     let names = list(tables().map(|table| &table.name));
@@ -144,7 +149,7 @@ pub(super) fn explain(
     };
     let use_key = format!("add a primary key if there is none, then {}", set_identity("DEFAULT"));
     match defect {
-        Defect::Missing => (
+        IdentityDefect::Missing => (
             format!("{names} has no primary key and no other replica identity"),
             if tables().all(|table| table.columns.iter().all(|it| !it.is_virtual)) {
                 format!("add a primary key; or {}", set_identity("FULL"))
@@ -152,14 +157,14 @@ pub(super) fn explain(
                 use_key
             },
         ),
-        Defect::VirtualColumn => (
+        IdentityDefect::VirtualColumn => (
             format!(
                 "{names} has REPLICA IDENTITY FULL and a virtual generated column, which PostgreSQL \
                  cannot publish"
             ),
             use_key,
         ),
-        Defect::StoredColumn => (
+        IdentityDefect::StoredColumn => (
             format!(
                 "the replica identity of {names} includes a stored generated column, which the \
                  publication leaves out"

@@ -124,7 +124,11 @@ pub(super) fn has_stored_column(settings: &Settings, inventory: &Inventory, tabl
 
 /// Returns the `ALTER PUBLICATION` statement that publishes a generated column. Returns `None` for
 /// a virtual column, or before PostgreSQL 18.
-fn publish(settings: &Settings, inventory: &Inventory, column: &Attribute) -> Option<String> {
+fn publish_statement(
+    settings: &Settings,
+    inventory: &Inventory,
+    column: &Attribute,
+) -> Option<String> {
     let name = quoted(&settings.publication);
     (inventory.version >= 180_000 && column.is_stored_generated)
         .then(|| format!("ALTER PUBLICATION {name} SET ({PUBLISH_GENERATED})"))
@@ -152,7 +156,7 @@ pub(super) fn unpublished_key(
                     column.name, table.name
                 ),
                 "consumers must match whole rows, and a compacted topic rejects the records",
-                publish(settings, inventory, column).unwrap_or_else(choose),
+                publish_statement(settings, inventory, column).unwrap_or_else(choose),
             )
         })
     };
@@ -180,7 +184,7 @@ pub(super) fn unpublished_choice(
                 column.name, table.name
             ),
             "the records have the table's own key instead, if it has one",
-            publish(settings, inventory, column).unwrap_or_else(replace),
+            publish_statement(settings, inventory, column).unwrap_or_else(replace),
         ))
     };
     inventory.outputs().filter_map(finding).take(10)
@@ -194,6 +198,8 @@ fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTree
         let name = table.name.plain();
         table.columns.iter().map(|column| format!("{name}.{}", column.name)).collect::<Vec<_>>()
     };
+    // A key pattern may name a delivered table or its ancestors. An exclusion or a mask may also name a
+    // partition or an inheritance parent.
     let mut keyed = BTreeMap::new();
     let mut restricted = BTreeMap::new();
     for table in inventory.captured().filter(|_| rules.has_patterns()) {
@@ -211,7 +217,7 @@ fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTree
 }
 
 /// Reports table names and patterns in the snapshot settings that match no captured table.
-pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
+pub(super) fn snapshot_rule_warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let rules = &settings.options.snapshot;
     let outputs = inventory.outputs().filter(|_| rules.key().is_some());
     let names: Vec<String> =
@@ -233,13 +239,13 @@ pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> V
 
 /// Returns warnings about column patterns that match nothing, `message.key.columns` that the
 /// replica identity lacks, and a missing signal table.
-pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
+pub(super) fn column_rule_warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let lacks_key = |table: &&Table| {
         let is_sent = |column: &Attribute| table.identity_columns.contains(&column.name);
         table.identity != ReplicaIdentity::Full
             && !chosen_key(settings, inventory, table).into_iter().all(is_sent)
     };
-    let of_key =
+    let key_warnings =
         inventory.outputs().filter(lacks_key).filter(|_| !settings.skipped.delete).take(10).map(
             |table| {
                 Finding::new(
@@ -266,7 +272,7 @@ pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec
     });
     let is_missing =
         |_: &&String| !inventory.outputs().any(|it| settings.is_signal_table(&it.name));
-    let of_signals = settings.options.signal_table.as_ref().filter(is_missing).map(|name| {
+    let signal_warning = settings.options.signal_table.as_ref().filter(is_missing).map(|name| {
         Finding::new(
             Severity::Warning,
             code::TABLE,
@@ -275,7 +281,7 @@ pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec
             "create the table and add it to the publication, or correct signal.data.collection",
         )
     });
-    of_key.chain(unmatched).chain(of_signals).collect()
+    key_warnings.chain(unmatched).chain(signal_warning).collect()
 }
 
 /// Reports tables that have no record key because their primary key is deferrable.

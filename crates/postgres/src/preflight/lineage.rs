@@ -61,7 +61,9 @@ fn roots<'a>(filter: &Filter, inventory: &'a Inventory) -> BTreeMap<&'a TableNam
 /// When some, but not all, partitions of such a table are excluded.
 pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
     match roots(&settings.filter, inventory).into_iter().find(|(_, it)| it.has_others) {
-        Some((root, partitions)) => Err(inseparable(root, &list(partitions.excluded))),
+        Some((root, partitions)) => {
+            Err(inseparable_partition_error(root, &list(partitions.excluded)))
+        }
         None => Ok(()),
     }
 }
@@ -84,7 +86,7 @@ pub(crate) fn check_new_partition<'a>(
     if is_excluded(filter, root, name, ancestors)
         && siblings.any(|(name, ancestors)| !is_excluded(filter, root, name, &ancestors))
     {
-        return Err(inseparable(root, &name.to_string()));
+        return Err(inseparable_partition_error(root, &name.to_string()));
     }
     Ok(())
 }
@@ -96,7 +98,7 @@ fn explain(root: &TableName, excluded: &str) -> String {
     )
 }
 
-fn inseparable(root: &TableName, excluded: &str) -> ConnectorError {
+fn inseparable_partition_error(root: &TableName, excluded: &str) -> ConnectorError {
     ConnectorError::stop(
         code::CONFIG,
         ErrorKind::Configuration,

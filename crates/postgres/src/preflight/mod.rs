@@ -32,7 +32,7 @@ use crate::pgoutput::ReplicaIdentity;
 use crate::settings::filter::EXTENSION_TABLES;
 use crate::settings::{Settings, Skipped};
 pub(crate) use keys::hidden_keys;
-use plan::Plan;
+use plan::PublicationPlan;
 use service::Service;
 
 /// The server's settings and free slots.
@@ -167,6 +167,7 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
     let warning = |what, reason, remedy| {
         Finding::new(Severity::Warning, code::FAILOVER, what, reason, remedy)
     };
+
     let feedback = (capacity.in_recovery && !capacity.has_standby_feedback).then(|| {
         let steps = match capacity.service {
             Some(service) => service.set("hot_standby_feedback", "on"),
@@ -184,14 +185,19 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
             format!("on the standby: {steps}"),
         )
     });
-    let overtaking = (settings.failover && !capacity.waits_for_standbys).then(|| {
+
+    let standby_lag = (settings.failover && !capacity.waits_for_standbys).then(|| {
         warning(
             "slot.failover is set, and synchronized_standby_slots is empty",
             "the connector can get ahead of the standby, and must then start over after a promotion",
             "list the standby's physical slot in synchronized_standby_slots; SELECT pg_reload_conf()",
         )
     });
-    feedback.into_iter().chain(overtaking).chain(slot_risks::warnings(settings, capacity)).collect()
+    feedback
+        .into_iter()
+        .chain(standby_lag)
+        .chain(slot_risks::warnings(settings, capacity))
+        .collect()
 }
 
 /// Returns a warning if the server holds changes back, so that silence does not mean an idle source.
@@ -228,7 +234,7 @@ pub(crate) fn check(
     settings: &Settings,
     inventory: &Inventory,
     is_first: bool,
-) -> Result<Plan, ConnectorError> {
+) -> Result<PublicationPlan, ConnectorError> {
     let (plan, problems) = table_problems(settings, inventory, is_first);
     problems.into_iter().next().map_or(Ok(plan), Err)
 }
@@ -239,12 +245,12 @@ pub(crate) fn table_problems(
     settings: &Settings,
     inventory: &Inventory,
     is_first: bool,
-) -> (Plan, Vec<ConnectorError>) {
+) -> (PublicationPlan, Vec<ConnectorError>) {
     let mut problems =
         Vec::from_iter(check_matches(settings, inventory).err().filter(|_| is_first));
     let plan = plan::plan(settings, inventory, is_first).unwrap_or_else(|problem| {
         problems.push(problem);
-        Plan::Keep
+        PublicationPlan::Keep
     });
     let is_streamed = settings.snapshot.streams();
     if is_streamed && inventory.publication.is_some() {
@@ -252,6 +258,7 @@ pub(crate) fn table_problems(
         problems.extend(check_column_lists(settings, inventory).err());
     }
 
+    // The remaining checks see the publication as it will be after the plan has run.
     let published = plan.applied(settings, inventory);
     problems.extend(lineage::check(settings, &published).err());
     if is_first {
@@ -286,8 +293,8 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     findings.extend(keys::deferrable(inventory));
     findings.extend(keys::unpublished_key(settings, inventory));
     findings.extend(keys::unpublished_choice(settings, inventory));
-    findings.extend(keys::of_column_rules(settings, inventory));
-    findings.extend(keys::of_snapshot_rules(settings, inventory));
+    findings.extend(keys::column_rule_warnings(settings, inventory));
+    findings.extend(keys::snapshot_rule_warnings(settings, inventory));
     findings
 }
 
@@ -305,6 +312,7 @@ pub(crate) fn extension_note(settings: &Settings) -> Option<Finding> {
     Some(note.about(EXTENSION_TABLES))
 }
 
+/// Checks that each item of `table.include.list` matches a table, and that a logged table is captured.
 fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
     let unmatched = unpublished::unmatched(settings, inventory);
     if !unmatched.is_empty() {
@@ -355,13 +363,13 @@ pub(crate) fn check_publication(
     let publication =
         inventory.publication.as_ref().ok_or_else(|| publication_gone(settings, "dropped"))?;
     let name = quoted(&settings.publication);
-    let then = if is_first { String::new() } else { then_restart() };
+    let restart_step = if is_first { String::new() } else { then_restart() };
     let omitted = omitted_operations(publication, settings.skipped);
     if !omitted.is_empty() {
         let sql =
             format!("ALTER PUBLICATION {name} SET (publish = 'insert, update, delete, truncate')");
         let what = format!("publication {name} does not publish {}", omitted.join(", "));
-        return Err(refusal(code::PUBLISH, what, format!("{sql}{then}")).fixed_by([sql]));
+        return Err(refusal(code::PUBLISH, what, format!("{sql}{restart_step}")).fixed_by([sql]));
     }
 
     let has_filter = |table: &&Table| table.published.as_ref().is_some_and(|it| it.has_row_filter);
@@ -377,7 +385,7 @@ pub(crate) fn check_publication(
             "publication {name} has a row filter on {}, so rows that do not match are never sent",
             list(filtered.iter().copied())
         ),
-        republish(settings, &filtered) + &then,
+        republish(settings, &filtered) + &restart_step,
     )
     .fixed_by([republish(settings, &filtered)]))
 }
@@ -397,14 +405,15 @@ fn omitted_operations(publication: &Publication, skipped: Skipped) -> Vec<&str> 
 ///
 /// With `REPLICA IDENTITY FULL`, any column list makes those statements fail.
 fn check_column_lists(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
-    let breaks = |table: &&Table| {
+    let breaks_updates = |table: &&Table| {
         let Some(listed) = table.published.as_ref().and_then(|it| it.columns.as_ref()) else {
             return false;
         };
         let is_unlisted = |column: &String| listed.iter().all(|(_, name)| name != column);
         table.identity == ReplicaIdentity::Full || table.identity_columns.iter().any(is_unlisted)
     };
-    let names: Vec<&TableName> = inventory.outputs().filter(breaks).map(|it| &it.name).collect();
+    let names: Vec<&TableName> =
+        inventory.outputs().filter(breaks_updates).map(|it| &it.name).collect();
     if names.is_empty() {
         return Ok(());
     }
@@ -422,16 +431,19 @@ fn check_column_lists(settings: &Settings, inventory: &Inventory) -> Result<(), 
 }
 
 fn check_readable(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
-    let closed: Vec<&TableName> =
+    let unreadable: Vec<&TableName> =
         inventory.outputs().filter(|it| !it.readable).map(|it| &it.name).collect();
-    if closed.is_empty() {
+    if unreadable.is_empty() {
         return Ok(());
     }
     let user = &settings.login.user;
-    let sql = format!("GRANT SELECT ON {} TO {}", sql_list(&closed), quoted(user));
+    let sql = format!("GRANT SELECT ON {} TO {}", sql_list(&unreadable), quoted(user));
     Err(refusal(
         code::PRIVILEGE,
-        format!("user {user} does not have permission to read {}", list(closed.iter().copied())),
+        format!(
+            "user {user} does not have permission to read {}",
+            list(unreadable.iter().copied())
+        ),
         &sql,
     )
     .fixed_by([sql]))

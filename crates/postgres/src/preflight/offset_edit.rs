@@ -5,10 +5,10 @@
 use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 
 use crate::error::begin_again;
-use crate::offset::debezium::{self, is_debeziums};
+use crate::offset::debezium::{self, is_debezium_offset};
 use crate::offset::lsn::Lsn;
 use crate::offset::{self, State, StoredOffset};
-use crate::preflight::start_decision::{Server, Slot, same_history, usable};
+use crate::preflight::start_decision::{Server, Slot, check_same_history, check_usable};
 
 /// The cause and the remedy of a rejected edit.
 type EditRejection = (String, String);
@@ -17,26 +17,27 @@ type EditRejection = (String, String);
 ///
 /// This function does not move the slot. The slot advances only after the task has restarted at the
 /// new position and stored an offset.
-pub(crate) fn judge(
+pub(crate) fn decide_offset_change(
     change: &OffsetChange,
     slot_name: &str,
     slot: Option<&Slot>,
     server: &Server,
 ) -> OffsetDecision {
-    match checked(change, slot_name, slot, server) {
+    match validate_edit(change, slot_name, slot, server) {
         Ok(offset) => OffsetDecision::Accepted(offset.map(|offset| offset.write())),
         Err((what, remedy)) => OffsetDecision::Refused { what, remedy },
     }
 }
 
-fn checked(
+/// Returns the offset to store, or `None` if the operator is deleting the offset.
+fn validate_edit(
     change: &OffsetChange,
     slot_name: &str,
     slot: Option<&Slot>,
     server: &Server,
 ) -> Result<Option<StoredOffset>, EditRejection> {
     let Some(wanted) = &change.wanted else { return Ok(None) };
-    known_fields(wanted, change.current.as_ref())?;
+    check_known_fields(wanted, change.current.as_ref())?;
     let wanted = StoredOffset::read(wanted).map_err(|error| {
         (error.to_string(), "specify lsn=X/X, such as lsn=0/1A2B3C8".to_owned())
     })?;
@@ -48,11 +49,11 @@ fn checked(
             begin_again(None),
         )
     })?;
-    usable(slot_name, slot, server).map_err(|error| (error.what, error.remedy))?;
-    same_history(&wanted, slot, server).map_err(|error| (error.what, error.remedy))?;
-    let wanted = settled(wanted, current.as_ref())?;
-    within(wanted.lsn, slot_name, slot, server)?;
-    forward(wanted.lsn, current.as_ref(), slot, change.allow_skip)?;
+    check_usable(slot_name, slot, server).map_err(|error| (error.what, error.remedy))?;
+    check_same_history(&wanted, slot, server).map_err(|error| (error.what, error.remedy))?;
+    let wanted = offset_after_edit(wanted, current.as_ref())?;
+    check_in_range(wanted.lsn, slot_name, slot, server)?;
+    check_skip(wanted.lsn, current.as_ref(), slot, change.allow_skip)?;
     Ok(Some(StoredOffset {
         slot: Some(slot_name.to_owned()),
         system_id: Some(server.system_id.clone()),
@@ -64,12 +65,12 @@ fn checked(
 
 /// Rejects an edited offset that has unknown fields. Otherwise a misspelled field name would be
 /// accepted, and the position would not move.
-fn known_fields(
+fn check_known_fields(
     wanted: &SourceOffset,
     current: Option<&SourceOffset>,
 ) -> Result<(), EditRejection> {
     let known =
-        if is_debeziums(wanted) { debezium::fields(wanted) } else { offset::FIELDS.to_vec() };
+        if is_debezium_offset(wanted) { debezium::fields(wanted) } else { offset::FIELDS.to_vec() };
     match wanted.stray_field(&known, current) {
         None => Ok(()),
         Some(stray) => Err((stray, "specify lsn=X/X, such as lsn=0/1A2B3C8".to_owned())),
@@ -81,11 +82,11 @@ fn known_fields(
 ///
 /// The operator may change `lsn`, and may remove `publication` or the position within a
 /// transaction. Other changes are rejected or ignored.
-fn settled(
+fn offset_after_edit(
     mut wanted: StoredOffset,
     current: Option<&StoredOffset>,
 ) -> Result<StoredOffset, EditRejection> {
-    let only = |what: &str| (what.to_owned(), "specify only lsn=X/X".to_owned());
+    let reject = |what: &str| (what.to_owned(), "specify only lsn=X/X".to_owned());
     let unfinished = current
         .is_some_and(|current| matches!(current.state, State::Snapshot | State::SnapshotOnly));
     // The remedy for a lost state topic changes nothing else.
@@ -102,19 +103,19 @@ fn settled(
     }
 
     if wanted.state != State::Streaming {
-        return Err(only("state can only be streaming"));
+        return Err(reject("state can only be streaming"));
     }
     if wanted.partial.is_some() && wanted.partial != current.and_then(|current| current.partial) {
-        return Err(only("commit_lsn and event_index cannot be set"));
+        return Err(reject("commit_lsn and event_index cannot be set"));
     }
     // The stored values describe the transaction after the stored lsn, and no other.
     if current.is_some_and(|current| current.lsn != wanted.lsn) {
         wanted.partial = None;
     }
 
-    let known = current.map(|current| current.snapshot.as_slice()).unwrap_or_default();
-    if !wanted.snapshot.is_empty() && wanted.snapshot != known {
-        return Err(only("snapshot cannot be set"));
+    let stored_points = current.map(|current| current.snapshot.as_slice()).unwrap_or_default();
+    if !wanted.snapshot.is_empty() && wanted.snapshot != stored_points {
+        return Err(reject("snapshot cannot be set"));
     }
 
     let published = current.and_then(|current| current.publication.as_ref());
@@ -122,15 +123,21 @@ fn settled(
     wanted.tables = current.and_then(|current| current.tables);
     wanted.is_standby = current.is_some_and(|current| current.is_standby);
     if wanted.publication.is_some() && wanted.publication.as_ref() != published {
-        return Err(only("publication can be removed but not set"));
+        return Err(reject("publication can be removed but not set"));
     }
 
     // The snapshot points still identify the changes that the snapshot already contains.
-    wanted.snapshot = known.to_vec();
+    wanted.snapshot = stored_points.to_vec();
     Ok(wanted)
 }
 
-fn within(lsn: Lsn, slot_name: &str, slot: &Slot, server: &Server) -> Result<(), EditRejection> {
+/// Checks that `lsn` is between the slot's confirmed position and the end of the server's WAL.
+fn check_in_range(
+    lsn: Lsn,
+    slot_name: &str,
+    slot: &Slot,
+    server: &Server,
+) -> Result<(), EditRejection> {
     if lsn > server.wal_end {
         return Err((
             format!("{lsn} is after the end of the server's WAL at {}", server.wal_end),
@@ -151,7 +158,8 @@ fn within(lsn: Lsn, slot_name: &str, slot: &Slot, server: &Server) -> Result<(),
     }
 }
 
-fn forward(
+/// Rejects a move forward, which skips transactions, unless the operator has allowed it.
+fn check_skip(
     lsn: Lsn,
     current: Option<&StoredOffset>,
     slot: &Slot,
@@ -210,7 +218,7 @@ mod tests {
             wanted: Some(serde_json::from_str(wanted).unwrap()),
             allow_skip,
         };
-        match judge(&change, "s", Some(&slot()), &server()) {
+        match decide_offset_change(&change, "s", Some(&slot()), &server()) {
             OffsetDecision::Accepted(offset) => Ok(offset.unwrap()),
             OffsetDecision::Refused { what, .. } => Err(what),
         }
@@ -300,14 +308,17 @@ mod tests {
     #[test]
     fn removing_is_always_accepted() {
         let change = OffsetChange { current: None, wanted: None, allow_skip: false };
-        assert_eq!(judge(&change, "s", None, &server()), OffsetDecision::Accepted(None));
+        assert_eq!(
+            decide_offset_change(&change, "s", None, &server()),
+            OffsetDecision::Accepted(None)
+        );
     }
 
     #[test]
     fn without_a_slot_nothing_can_be_set() {
         let wanted = Some(serde_json::from_str(r#"{"lsn":"0/600"}"#).unwrap());
         let change = OffsetChange { current: None, wanted, allow_skip: true };
-        let verdict = judge(&change, "s", None, &server());
+        let verdict = decide_offset_change(&change, "s", None, &server());
         assert!(matches!(verdict, OffsetDecision::Refused { .. }));
     }
 }

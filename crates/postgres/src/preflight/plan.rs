@@ -13,11 +13,11 @@ use crate::settings::{Autocreate, Settings};
 /// The maximum number of tables in one `CREATE PUBLICATION` or `ALTER PUBLICATION` statement.
 ///
 /// The statement locks each table, and all sessions share the server's limited number of locks.
-const BATCH: usize = 200;
+const TABLES_PER_STATEMENT: usize = 200;
 
 /// The change to make to the publication.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Plan {
+pub(crate) enum PublicationPlan {
     Keep,
     /// Create the publication `FOR ALL TABLES`.
     CreateForAll,
@@ -36,7 +36,7 @@ pub(crate) fn plan(
     settings: &Settings,
     inventory: &Inventory,
     is_first: bool,
-) -> Result<Plan, ConnectorError> {
+) -> Result<PublicationPlan, ConnectorError> {
     // A partition is published through the topmost captured table above it.
     let is_top = |table: &&Table| inventory.lineage(table).skip(1).all(|it| !it.is_captured);
     // The partitions of a table without a key may have no replica identity, so the table is not
@@ -58,9 +58,9 @@ pub(crate) fn plan(
                 if is_first { HashSet::new() } else { unpublished::blocked(settings, inventory) };
             let added: Vec<u32> =
                 missing.map(|it| it.oid).filter(|oid| !blocked.contains(oid)).collect();
-            Ok(if added.is_empty() { Plan::Keep } else { Plan::Add(added) })
+            Ok(if added.is_empty() { PublicationPlan::Keep } else { PublicationPlan::Add(added) })
         }
-        (_, Some(_)) => Ok(Plan::Keep),
+        (_, Some(_)) => Ok(PublicationPlan::Keep),
         (_, None) if !is_first => Err(publication_gone(settings, "dropped")),
         (Autocreate::Disabled, None) => {
             let what = format!(
@@ -69,22 +69,22 @@ pub(crate) fn plan(
             );
             // Publishing a table without a replica identity would make its UPDATE and DELETE fail.
             let tables = missing.filter(is_safe).map(|it| it.oid).collect();
-            let sql = Plan::Create(tables).statements(settings, inventory);
+            let sql = PublicationPlan::Create(tables).statements(settings, inventory);
             Err(publication_needed(what, sql.join("; ")).fixed_by(sql))
         }
-        (Autocreate::AllTables, None) => Ok(Plan::CreateForAll),
+        (Autocreate::AllTables, None) => Ok(PublicationPlan::CreateForAll),
         (Autocreate::AllIfSafe, None)
-            if Plan::CreateForAll.added(inventory).iter().all(is_safe) =>
+            if PublicationPlan::CreateForAll.added(inventory).iter().all(is_safe) =>
         {
-            Ok(Plan::CreateForAll)
+            Ok(PublicationPlan::CreateForAll)
         }
         (Autocreate::Filtered | Autocreate::AllIfSafe, None) => {
-            Ok(Plan::Create(missing.map(|it| it.oid).collect()))
+            Ok(PublicationPlan::Create(missing.map(|it| it.oid).collect()))
         }
     }
 }
 
-impl Plan {
+impl PublicationPlan {
     /// Returns the statements to run, each in its own transaction.
     pub(crate) fn statements(&self, settings: &Settings, inventory: &Inventory) -> Vec<String> {
         let name = quoted(&settings.publication);
@@ -111,7 +111,7 @@ impl Plan {
                 vec![format!("CREATE PUBLICATION {name}{with}")]
             }
             Self::Create(oids) | Self::Add(oids) => {
-                oids.chunks(BATCH).enumerate().map(statement).collect()
+                oids.chunks(TABLES_PER_STATEMENT).enumerate().map(statement).collect()
             }
         }
     }
@@ -149,6 +149,7 @@ impl Plan {
         Inventory { version: inventory.version, is_standby: inventory.is_standby, ..applied }
     }
 
+    /// Returns true if a new publication must publish stored generated columns.
     fn needs_generated(&self, settings: &Settings, inventory: &Inventory) -> bool {
         if settings.wants_generated && inventory.version >= 180_000 {
             return true;

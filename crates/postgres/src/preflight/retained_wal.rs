@@ -55,10 +55,10 @@ impl WalRetention {
     ///
     /// That is the case if the slot is or will soon be invalidated. It is also the case if the slot
     /// retains more than `warn` bytes, or more than half of `max_slot_wal_keep_size`.
-    pub(crate) fn presses(&self, warn: u64) -> bool {
+    pub(crate) fn needs_warning(&self, warn: u64) -> bool {
         let bound = self.limit.map_or(warn, |limit| (limit / 2).min(warn));
-        let given_up = self.is_lost() || self.wal_status.as_deref() == Some("unreserved");
-        given_up || self.held.is_some_and(|held| held > bound)
+        let is_lost_or_at_risk = self.is_lost() || self.wal_status.as_deref() == Some("unreserved");
+        is_lost_or_at_risk || self.held.is_some_and(|held| held > bound)
     }
 
     /// Returns the retention report for operators. `above_since` is the number of seconds that the
@@ -69,9 +69,9 @@ impl WalRetention {
         warn: u64,
         above_since: Option<u64>,
     ) -> Hold {
-        let pressing = self.presses(warn);
+        let pressing = self.needs_warning(warn);
         Hold {
-            says: self.says(place, above_since.filter(|_| pressing)),
+            says: self.describe(place, above_since.filter(|_| pressing)),
             remedy: self.remedy(place),
             by_hand: format!("if the slot is no longer needed: {}", drop_statement(place.slot)),
             pressing,
@@ -79,7 +79,7 @@ impl WalRetention {
         }
     }
 
-    fn says(&self, place: SlotLocation<'_>, above_since: Option<u64>) -> String {
+    fn describe(&self, place: SlotLocation<'_>, above_since: Option<u64>) -> String {
         if self.is_lost() {
             let (cause, prevention) = invalidation(self.invalidation.as_deref());
             return format!("{place} was invalidated: {cause}; to prevent this, {prevention}");
@@ -196,11 +196,11 @@ mod tests {
 
     #[test]
     fn slot_is_at_risk_above_half_its_limit_or_when_invalidated() {
-        assert!(holding(6, Some(10)).presses(GB));
-        assert!(!holding(5, Some(10)).presses(GB));
+        assert!(holding(6, Some(10)).needs_warning(GB));
+        assert!(!holding(5, Some(10)).needs_warning(GB));
         for status in ["unreserved", "lost"] {
             let holding = WalRetention { wal_status: Some(status.to_owned()), ..holding(0, None) };
-            assert!(holding.presses(GB), "{status}");
+            assert!(holding.needs_warning(GB), "{status}");
         }
     }
 

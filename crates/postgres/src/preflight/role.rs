@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use highwater_connector::ConnectorError;
 use highwater_connector::remedy::AS_ADMINISTRATOR;
 
-use super::plan::Plan;
+use super::plan::PublicationPlan;
 use super::refusal;
 use crate::error::code;
 use crate::inventory::Inventory;
@@ -36,7 +36,7 @@ pub(crate) fn problems(
     settings: &Settings,
     role: &Role,
     inventory: &Inventory,
-    plan: &Plan,
+    plan: &PublicationPlan,
 ) -> Vec<ConnectorError> {
     let name = &settings.login.user;
     let user = quoted(&settings.login.user);
@@ -71,11 +71,11 @@ pub(crate) fn problems(
         oids.iter().filter_map(|oid| inventory.tables.get(oid)).all(|it| it.is_owned)
     };
     let needed = match plan {
-        Plan::CreateForAll if !role.is_administrator => Some("a superuser"),
-        Plan::Create(oids) if !role.can_create || !owns(oids) => {
+        PublicationPlan::CreateForAll if !role.is_administrator => Some("a superuser"),
+        PublicationPlan::Create(oids) if !role.can_create || !owns(oids) => {
             Some("CREATE on the database and ownership of the tables")
         }
-        Plan::Add(oids)
+        PublicationPlan::Add(oids)
             if !owns(oids) || inventory.publication.as_ref().is_some_and(|it| !it.is_owned) =>
         {
             Some("ownership of the publication and the tables")

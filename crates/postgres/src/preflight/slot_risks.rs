@@ -1,4 +1,4 @@
-//! Warns beforehand of a slot that a failover or a short outage would cost.
+//! Warns if a failover or a short outage of the connector would lose the replication slot.
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{Finding, Severity};
@@ -9,8 +9,8 @@ use crate::error::code;
 use crate::settings::Settings;
 
 /// A smaller `max_slot_wal_keep_size` can be used up by one bulk statement.
-const LEAST_MEGABYTES: i64 = 1_024;
-const LEAST_IDLE_SECONDS: i64 = 86_400;
+const MIN_MEGABYTES: i64 = 1_024;
+const MIN_IDLE_SECONDS: i64 = 86_400;
 
 const UPGRADE_REMEDY: &str = "upgrade to PostgreSQL 17 for failover slots, or let the extension \
                               pg_failover_slots or the cluster manager copy the slot";
@@ -23,6 +23,7 @@ pub(super) fn warnings(settings: &Settings, capacity: &Capacity) -> Vec<Finding>
     failover.into_iter().chain(retention(capacity)).collect()
 }
 
+/// Returns a finding if a standby that may be promoted would not have the slot.
 fn failover(capacity: &Capacity) -> Option<Finding> {
     // The other services do not fail over to the read replicas that the server lists.
     let promotes_standby = matches!(capacity.service, None | Some(Service::Azure));
@@ -44,20 +45,21 @@ fn failover(capacity: &Capacity) -> Option<Finding> {
     Some(Finding::new(Severity::Warning, code::FAILOVER, what, reason, remedy))
 }
 
+/// Returns warnings about server limits that are low enough to invalidate the slot in a short outage.
 fn retention(capacity: &Capacity) -> Vec<Finding> {
-    let warning = |name: &str, found: String, wanted: &str, in_units: &str| {
+    let warning = |name: &str, found: String, wanted: &str, in_base_units: &str| {
         let remedy = match capacity.service {
-            Some(service) => service.set(name, in_units),
+            Some(service) => service.set(name, in_base_units),
             None => format!("ALTER SYSTEM SET {name} = '{wanted}'; SELECT pg_reload_conf()"),
         };
         let reason = "a short outage of the connector invalidates the slot, and all tables must be copied again";
         let what = format!("{name} is only {found}");
         Finding::new(Severity::Warning, code::RETENTION_SHORT, what, reason, remedy)
     };
-    let size = capacity.slot_limit_mb.filter(|limit| *limit < LEAST_MEGABYTES);
+    let size = capacity.slot_limit_mb.filter(|limit| *limit < MIN_MEGABYTES);
     let size =
         size.map(|it| warning("max_slot_wal_keep_size", format!("{it} MB"), "50GB", "51200"));
-    let idle = capacity.slot_idle_seconds.filter(|limit| *limit < LEAST_IDLE_SECONDS);
+    let idle = capacity.slot_idle_seconds.filter(|limit| *limit < MIN_IDLE_SECONDS);
     let idle =
         idle.map(|it| warning("idle_replication_slot_timeout", format!("{it} s"), "7d", "604800"));
     size.into_iter().chain(idle).collect()
@@ -88,8 +90,8 @@ mod tests {
     #[test]
     fn short_retention_gets_the_services_own_remedy() {
         let ample = Capacity {
-            slot_limit_mb: Some(LEAST_MEGABYTES),
-            slot_idle_seconds: Some(LEAST_IDLE_SECONDS),
+            slot_limit_mb: Some(MIN_MEGABYTES),
+            slot_idle_seconds: Some(MIN_IDLE_SECONDS),
             ..Capacity::default()
         };
         assert!(retention(&ample).is_empty() && retention(&Capacity::default()).is_empty());

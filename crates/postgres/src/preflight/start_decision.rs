@@ -8,7 +8,7 @@ use highwater_connector::remedy::{OffsetEdit, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::standard_literal;
 
-use super::timeline::{TimelineAncestry, TimelineSwitch, descent};
+use super::timeline::{TimelineAncestry, TimelineSwitch, timeline_ancestry};
 use crate::error::{begin_again, code};
 use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
@@ -111,14 +111,16 @@ pub(crate) fn decide(situation: &StartInputs<'_>) -> Result<Action, ConnectorErr
     match (situation.stored, situation.slot) {
         (None, None) => Ok(Action::Begin),
         (None, Some(slot)) => adopt(situation, slot),
-        (Some(stored), slot) if stored.state == State::Intent => intent(situation, stored, slot),
-        (Some(stored), None) => Err(missing(situation, stored)),
+        (Some(stored), slot) if stored.state == State::Intent => {
+            decide_after_intent(situation, stored, slot)
+        }
+        (Some(stored), None) => Err(slot_missing_error(situation, stored)),
         (Some(stored), Some(slot)) => {
-            compatible(situation.slot_name, slot, situation.server)?;
+            check_compatible(situation.slot_name, slot, situation.server)?;
             // A restore can leave an invalidated slot too, and must not be taken for a mere outage.
             let resumed = resume(stored, slot, situation);
             if resumed.as_ref().err().is_none_or(|error| error.code == code::BEHIND) {
-                usable(situation.slot_name, slot, situation.server)?;
+                check_usable(situation.slot_name, slot, situation.server)?;
             }
             resumed
         }
@@ -129,7 +131,7 @@ pub(crate) fn decide(situation: &StartInputs<'_>) -> Result<Action, ConnectorErr
 ///
 /// Such a slot cannot send the last transaction again. So the history is intact only if the server,
 /// which started at `server_start`, has not restarted, or if the slot remembers the stored position.
-pub(crate) fn unproven(
+pub(crate) fn flag_possible_restore(
     error: ConnectorError,
     situation: &StartInputs<'_>,
     server_start: i64,
@@ -161,13 +163,15 @@ pub(crate) fn decide_or_replace(situation: &StartInputs<'_>) -> Result<Action, C
         Err(error) => error,
         action => return action,
     };
-    let is_ours = situation.stored.is_some_and(|stored| {
+    let is_own_slot = situation.stored.is_some_and(|stored| {
         stored.system_id.as_deref() == Some(&situation.server.system_id)
             && stored.slot.as_deref() == Some(situation.slot_name)
     });
     let action = match situation.slot {
         None => Action::Begin,
-        Some(slot) if is_ours && slot.active_pid.is_none() && REPLACEABLE.contains(&error.code) => {
+        Some(slot)
+            if is_own_slot && slot.active_pid.is_none() && REPLACEABLE.contains(&error.code) =>
+        {
             Action::DropAndBegin
         }
         Some(_) => return Err(error),
@@ -180,38 +184,40 @@ pub(crate) fn decide_or_replace(situation: &StartInputs<'_>) -> Result<Action, C
 ///
 /// The stored offset then has the state `intent`. The slot may or may not exist, but nothing was
 /// read from it.
-fn intent(
+fn decide_after_intent(
     situation: &StartInputs<'_>,
     stored: &StoredOffset,
     slot: Option<&Slot>,
 ) -> Result<Action, ConnectorError> {
-    let ours = stored.system_id.as_deref().is_none_or(|id| id == situation.server.system_id)
+    let is_own_slot = stored.system_id.as_deref().is_none_or(|id| id == situation.server.system_id)
         && stored.slot.as_deref().is_none_or(|name| name == situation.slot_name)
         && stored.database.as_deref().is_none_or(|name| name == situation.server.database);
     match slot {
         None => Ok(Action::Begin),
         // Another program may have taken the name after the intent was stored.
-        Some(slot) if ours => {
-            compatible(situation.slot_name, slot, situation.server)?;
-            // Our own slot is active only while it is being created, when it has no position yet.
+        Some(slot) if is_own_slot => {
+            check_compatible(situation.slot_name, slot, situation.server)?;
+            // The connector's own slot is active only while it is being created, when it has no position yet.
             let reader = slot.active_pid.filter(|_| slot.confirmed_flush.is_some());
-            reader.map_or(Ok(Action::DropAndBegin), |pid| Err(in_use(situation.slot_name, pid)))
+            reader
+                .map_or(Ok(Action::DropAndBegin), |pid| Err(in_use_error(situation.slot_name, pid)))
         }
         // The intent was for another server, database or name, so it does not cover this slot.
         Some(slot) => adopt(situation, slot),
     }
 }
 
+/// Applies `slot.adopt` to a slot that exists without a stored offset.
 fn adopt(situation: &StartInputs<'_>, slot: &Slot) -> Result<Action, ConnectorError> {
     let name = situation.slot_name;
     match situation.adopt {
         Adopt::Resnapshot => {
-            compatible(name, slot, situation.server)?;
+            check_compatible(name, slot, situation.server)?;
             // A retry would drop the slot as soon as its reader reconnects.
-            slot.active_pid.map_or(Ok(Action::DropAndBegin), |pid| Err(in_use(name, pid)))
+            slot.active_pid.map_or(Ok(Action::DropAndBegin), |pid| Err(in_use_error(name, pid)))
         }
         Adopt::Stream => {
-            usable(name, slot, situation.server)?;
+            check_usable(name, slot, situation.server)?;
             slot.confirmed_flush.map(Action::Adopt).ok_or_else(|| {
                 refusal(
                     code::SLOT_LOST,
@@ -220,7 +226,7 @@ fn adopt(situation: &StartInputs<'_>, slot: &Slot) -> Result<Action, ConnectorEr
                 )
             })
         }
-        Adopt::No if compatible(name, slot, situation.server).is_err() => Err(refusal(
+        Adopt::No if check_compatible(name, slot, situation.server).is_err() => Err(refusal(
             code::SLOT_FOREIGN,
             format!("slot {name} exists and belongs to another database, plugin or standby"),
             "choose another slot.name",
@@ -235,7 +241,7 @@ pub(crate) fn slot_without_offset(name: &str, slot: &Slot) -> ConnectorError {
         code::SLOT_FOREIGN,
         format!(
             "slot {name} exists at {} but no offset is stored, so the slot may belong to another client",
-            shown(slot.confirmed_flush)
+            lsn_text(slot.confirmed_flush)
         ),
         format!(
             "choose another slot.name; or set slot.adopt=stream to resume from that position, or \
@@ -246,7 +252,7 @@ pub(crate) fn slot_without_offset(name: &str, slot: &Slot) -> ConnectorError {
     )
 }
 
-fn in_use(name: &str, pid: i32) -> ConnectorError {
+fn in_use_error(name: &str, pid: i32) -> ConnectorError {
     refusal(
         code::SLOT_FOREIGN,
         format!("slot {name} is in use by server process {pid}, so it was not dropped"),
@@ -258,7 +264,7 @@ fn in_use(name: &str, pid: i32) -> ConnectorError {
 
 /// Checks that the slot is a `pgoutput` slot of the connector's database. Other slots are never
 /// read or dropped.
-fn compatible(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
+fn check_compatible(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
     if slot.plugin.as_deref() != Some("pgoutput") {
         let plugin = slot.plugin.as_deref().unwrap_or("none (physical slot)");
         return Err(refusal(
@@ -280,24 +286,24 @@ fn compatible(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorE
 }
 
 /// Checks that the slot can be read.
-pub(crate) fn usable(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
-    compatible(name, slot, server)?;
+pub(crate) fn check_usable(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
+    check_compatible(name, slot, server)?;
     let is_lost = slot.wal_status.as_deref() == Some("lost") || slot.restart_lsn.is_none();
     if is_lost || slot.invalidation.is_some() {
         let (cause, prevention) = invalidation(slot.invalidation.as_deref());
         return Err(refusal(
             code::SLOT_LOST,
-            format!("slot {name} was invalidated at {}: {cause}", shown(slot.confirmed_flush)),
+            format!("slot {name} was invalidated at {}: {cause}", lsn_text(slot.confirmed_flush)),
             format!("{}; to prevent this, {prevention}", resnapshot(name)),
         ));
     }
     Ok(())
 }
 
-fn missing(situation: &StartInputs<'_>, stored: &StoredOffset) -> ConnectorError {
+fn slot_missing_error(situation: &StartInputs<'_>, stored: &StoredOffset) -> ConnectorError {
     let name = situation.slot_name;
     let server = situation.server;
-    if let Err(error) = same_server(stored, server) {
+    if let Err(error) = check_same_server(stored, server) {
         return error;
     }
 
@@ -326,7 +332,7 @@ fn resume(
     situation: &StartInputs<'_>,
 ) -> Result<Action, ConnectorError> {
     let server = situation.server;
-    same_history(stored, slot, server)?;
+    check_same_history(stored, slot, server)?;
     let furthest = stored.partial.map_or(stored.lsn, |partial| partial.commit_lsn.max(stored.lsn));
     if furthest > server.wal_end {
         return Err(refusal(
@@ -341,7 +347,7 @@ fn resume(
     }
 
     if let Some(confirmed) = slot.confirmed_flush.filter(|confirmed| stored.lsn < *confirmed) {
-        return Err(behind(situation.slot_name, stored.lsn, confirmed));
+        return Err(behind_slot_error(situation.slot_name, stored.lsn, confirmed));
     }
 
     let identity = StoredOffset {
@@ -356,7 +362,7 @@ fn resume(
 
 /// Returns the error for a stored position before the slot's confirmed position. PostgreSQL would
 /// silently start at the confirmed position, and skip the changes in between.
-fn behind(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
+fn behind_slot_error(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
     refusal(
         code::BEHIND,
         format!(
@@ -375,7 +381,7 @@ fn behind(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
     )
 }
 
-fn same_server(stored: &StoredOffset, server: &Server) -> Result<(), ConnectorError> {
+fn check_same_server(stored: &StoredOffset, server: &Server) -> Result<(), ConnectorError> {
     if let Some(id) = stored.system_id.as_deref().filter(|id| *id != server.system_id) {
         return Err(refusal(
             code::OTHER_SERVER,
@@ -390,15 +396,15 @@ fn same_server(stored: &StoredOffset, server: &Server) -> Result<(), ConnectorEr
 }
 
 /// Checks that a stored offset belongs to this server and its timeline history.
-pub(crate) fn same_history(
+pub(crate) fn check_same_history(
     stored: &StoredOffset,
     slot: &Slot,
     server: &Server,
 ) -> Result<(), ConnectorError> {
-    same_server(stored, server)?;
+    check_same_server(stored, server)?;
     let Some(timeline) = stored.timeline else { return Ok(()) };
     let furthest = stored.partial.map_or(stored.lsn, |partial| partial.commit_lsn.max(stored.lsn));
-    let why = match descent(timeline, furthest, server.timeline, &server.history) {
+    let why = match timeline_ancestry(timeline, furthest, server.timeline, &server.history) {
         TimelineAncestry::Same => return Ok(()),
         // A standby's own slot exists nowhere else, so the position was read across this switch.
         TimelineAncestry::ForkedAt(_) if stored.is_standby && !slot.is_synced => return Ok(()),
@@ -420,7 +426,7 @@ fn resnapshot(slot: &str) -> String {
     begin_again(Some(slot))
 }
 
-fn shown(lsn: Option<Lsn>) -> String {
+fn lsn_text(lsn: Option<Lsn>) -> String {
     lsn.map_or_else(|| "an unknown position".to_owned(), |lsn| lsn.to_string())
 }
 

@@ -53,7 +53,7 @@ fn plan_of(
     tables: &[Table],
     members: Option<&[u32]>,
     is_first: bool,
-) -> Result<Plan, &'static str> {
+) -> Result<PublicationPlan, &'static str> {
     let inventory = inventory(pairs, tables, members.map(Publication::sample));
     check(&settings(pairs), &inventory, is_first).map_err(|refusal| refusal.code)
 }
@@ -63,21 +63,21 @@ fn publication_is_created_for_the_captured_tables() {
     let tables = [table(1, "a"), table(2, "b")];
     assert_eq!(
         plan_of(&[("table.include.list", "public.a")], &tables, None, true),
-        Ok(Plan::Create(vec![1]))
+        Ok(PublicationPlan::Create(vec![1]))
     );
     let all = plan_of(&[("publication.autocreate.mode", "all_tables")], &tables, None, true);
-    assert_eq!(all, Ok(Plan::CreateForAll));
+    assert_eq!(all, Ok(PublicationPlan::CreateForAll));
 }
 
 #[test]
 fn only_unpublished_tables_are_added() {
     let tables = [table(1, "a"), table(2, "b")];
-    assert_eq!(plan_of(&[], &tables, Some(&[1]), false), Ok(Plan::Add(vec![2])));
-    assert_eq!(plan_of(&[], &tables, Some(&[1, 2]), false), Ok(Plan::Keep));
+    assert_eq!(plan_of(&[], &tables, Some(&[1]), false), Ok(PublicationPlan::Add(vec![2])));
+    assert_eq!(plan_of(&[], &tables, Some(&[1, 2]), false), Ok(PublicationPlan::Keep));
     let all = Publication { all_tables: true, ..Publication::sample(&[]) };
     assert_eq!(
         check(&settings(&[]), &inventory(&[], &tables, Some(all)), false).unwrap(),
-        Plan::Keep
+        PublicationPlan::Keep
     );
 }
 
@@ -85,26 +85,26 @@ fn only_unpublished_tables_are_added() {
 fn partitions_are_published_through_their_root() {
     let root = Table { partitioned: true, ..bare(1, "r") };
     let tables = [root.clone(), Table { parent: Some((1, 1)), ..table(2, "leaf") }];
-    assert_eq!(plan_of(&[], &tables, None, true), Ok(Plan::Create(vec![1])));
+    assert_eq!(plan_of(&[], &tables, None, true), Ok(PublicationPlan::Create(vec![1])));
     let leaf_alone = [("table.include.list", "public.leaf")];
-    assert_eq!(plan_of(&leaf_alone, &tables, None, true), Ok(Plan::Create(vec![2])));
-    assert_eq!(plan_of(&[], &tables, Some(&[1]), false), Ok(Plan::Keep));
-    assert_eq!(plan_of(&leaf_alone, &tables, Some(&[1]), false), Ok(Plan::Keep));
+    assert_eq!(plan_of(&leaf_alone, &tables, None, true), Ok(PublicationPlan::Create(vec![2])));
+    assert_eq!(plan_of(&[], &tables, Some(&[1]), false), Ok(PublicationPlan::Keep));
+    assert_eq!(plan_of(&leaf_alone, &tables, Some(&[1]), false), Ok(PublicationPlan::Keep));
     // With only the leaf in it, future partitions would be missed.
-    assert_eq!(plan_of(&[], &tables, Some(&[2]), false), Ok(Plan::Add(vec![1])));
+    assert_eq!(plan_of(&[], &tables, Some(&[2]), false), Ok(PublicationPlan::Add(vec![1])));
     // A leaf without identity breaks the application although its root is named.
     let tables = [root, Table { parent: Some((1, 1)), ..bare(2, "leaf") }];
     assert_eq!(plan_of(&[], &tables, None, true), Err(code::REPLICA_IDENTITY));
-    assert_eq!(plan_of(&[], &tables, Some(&[]), false), Ok(Plan::Keep));
+    assert_eq!(plan_of(&[], &tables, Some(&[]), false), Ok(PublicationPlan::Keep));
 }
 
 #[test]
 fn only_tables_that_are_added_need_an_identity() {
     let tables = [table(1, "a"), bare(2, "bare")];
     assert_eq!(plan_of(&[], &tables, None, true), Err(code::REPLICA_IDENTITY));
-    assert_eq!(plan_of(&[], &tables, Some(&[1, 2]), true), Ok(Plan::Keep));
+    assert_eq!(plan_of(&[], &tables, Some(&[1, 2]), true), Ok(PublicationPlan::Keep));
     // After the first start, such a table does not block the others.
-    assert_eq!(plan_of(&[], &tables, Some(&[]), false), Ok(Plan::Add(vec![1])));
+    assert_eq!(plan_of(&[], &tables, Some(&[]), false), Ok(PublicationPlan::Add(vec![1])));
     // A publication for all tables also covers the tables that are not captured.
     let pairs = [("publication.autocreate.mode", "all_tables"), ("table.include.list", "public.a")];
     assert_eq!(plan_of(&pairs, &tables, None, true), Err(code::REPLICA_IDENTITY));
@@ -123,7 +123,7 @@ fn generated_columns_of_an_identity_must_be_published() {
         assert_eq!(plan_of(&[], &tables, Some(&[]), true), Err(code::REPLICA_IDENTITY));
         let with_option = Publication { generated: true, ..Publication::sample(&[]) };
         let plan = check(&settings(&[]), &inventory(&[], &tables, Some(with_option)), true);
-        assert_eq!(plan.unwrap(), Plan::Add(vec![1]));
+        assert_eq!(plan.unwrap(), PublicationPlan::Add(vec![1]));
     }
 
     assert!(
@@ -163,7 +163,7 @@ fn column_list_must_include_the_replica_identity() {
             inventory(&[], &[table], Some(Publication { members, ..Publication::sample(&[]) }));
         check(&settings(&[]), &inventory, true).map_err(|refusal| refusal.code)
     };
-    assert_eq!(checked(table(1, "a"), &[(1, "id")]), Ok(Plan::Keep));
+    assert_eq!(checked(table(1, "a"), &[(1, "id")]), Ok(PublicationPlan::Keep));
     assert_eq!(checked(table(1, "a"), &[(2, "v")]), Err(code::COLUMN_LIST));
     assert_eq!(checked(full(1, "a"), &[(1, "id")]), Err(code::COLUMN_LIST));
 }
@@ -223,17 +223,18 @@ fn statements_quote_names_and_batch_tables() {
     let tables: Vec<Table> = (1..=201)
         .map(|oid| Table { name: TableName::new("My.S", "t"), ..table(oid, "") })
         .collect();
-    let statements =
-        |plan: Plan| plan.statements(&settings(&pairs), &inventory(&pairs, &tables, None));
+    let statements = |plan: PublicationPlan| {
+        plan.statements(&settings(&pairs), &inventory(&pairs, &tables, None))
+    };
     assert_eq!(
-        statements(Plan::Create(vec![1])),
+        statements(PublicationPlan::Create(vec![1])),
         [
             r#"CREATE PUBLICATION "my ""pub""" FOR TABLE ONLY "My.S"."t" WITH (publish_via_partition_root = true)"#
         ]
     );
     assert_eq!(
-        statements(Plan::Create((1..=201).collect()))[1],
+        statements(PublicationPlan::Create((1..=201).collect()))[1],
         r#"ALTER PUBLICATION "my ""pub""" ADD TABLE ONLY "My.S"."t""#
     );
-    assert!(statements(Plan::Keep).is_empty());
+    assert!(statements(PublicationPlan::Keep).is_empty());
 }

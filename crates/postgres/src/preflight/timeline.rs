@@ -39,7 +39,7 @@ pub(crate) enum TimelineAncestry {
 
 /// Checks whether a WAL position on `timeline` is part of the history of a server whose timeline is
 /// `current`.
-pub(crate) fn descent(
+pub(crate) fn timeline_ancestry(
     timeline: u32,
     position: Lsn,
     current: u32,
@@ -72,9 +72,12 @@ mod tests {
             TimelineSwitch { timeline: 1, at: Lsn(100) },
             TimelineSwitch { timeline: 2, at: Lsn(200) },
         ];
-        assert_eq!(descent(3, Lsn(900), 3, &history), TimelineAncestry::Same);
-        assert_eq!(descent(1, Lsn(100), 3, &history), TimelineAncestry::Same);
-        assert_eq!(descent(1, Lsn(101), 3, &history), TimelineAncestry::ForkedAt(Lsn(100)));
-        assert_eq!(descent(4, Lsn(1), 3, &history), TimelineAncestry::Stranger);
+        assert_eq!(timeline_ancestry(3, Lsn(900), 3, &history), TimelineAncestry::Same);
+        assert_eq!(timeline_ancestry(1, Lsn(100), 3, &history), TimelineAncestry::Same);
+        assert_eq!(
+            timeline_ancestry(1, Lsn(101), 3, &history),
+            TimelineAncestry::ForkedAt(Lsn(100))
+        );
+        assert_eq!(timeline_ancestry(4, Lsn(1), 3, &history), TimelineAncestry::Stranger);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use highwater_connector::{Finding, Severity};
 
-use super::identity::{self, Defect};
+use super::identity::{self, IdentityDefect};
 use super::sql_list;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
@@ -16,7 +16,7 @@ use crate::settings::{Autocreate, Settings};
 
 /// The reason that the connector does not publish a table.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Obstacle {
+enum PublishObstacle {
     Unlogged,
     /// The table is a partition whose changes are published under the name of its partitioned
     /// table, and that table is not captured.
@@ -24,13 +24,14 @@ enum Obstacle {
     /// The connector does not alter the publication, because of its settings or because the server
     /// is a standby.
     Administered,
-    Identity(Defect),
+    Identity(IdentityDefect),
     NotOwned,
     Unreadable,
 }
 
-fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option<Obstacle> {
+fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option<PublishObstacle> {
     let publication = inventory.publication.as_ref()?;
+    // `top` is the topmost captured table at or above this one. A snapshot would read `queried`.
     let top = inventory.lineage(table).filter(|it| it.is_captured).last()?;
     let queried = if publication.via_root { top } else { table };
     let defect = identity::defect(inventory, table);
@@ -39,15 +40,15 @@ fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option
         // An excluded partition is published with its parent, so its replica identity counts too.
         () if !table.is_captured => {
             let is_added = table.published.is_none() && table.is_logged && settings.adds_tables();
-            Obstacle::Identity(defect.filter(|_| is_added)?)
+            PublishObstacle::Identity(defect.filter(|_| is_added)?)
         }
-        () if !table.is_logged => Obstacle::Unlogged,
-        () if table.published.is_some() => Obstacle::Renamed,
-        () if !settings.adds_tables() || inventory.is_standby => Obstacle::Administered,
-        () if defect.is_some() => Obstacle::Identity(defect?),
-        () if !top.is_owned || !publication.is_owned => Obstacle::NotOwned,
+        () if !table.is_logged => PublishObstacle::Unlogged,
+        () if table.published.is_some() => PublishObstacle::Renamed,
+        () if !settings.adds_tables() || inventory.is_standby => PublishObstacle::Administered,
+        () if defect.is_some() => PublishObstacle::Identity(defect?),
+        () if !top.is_owned || !publication.is_owned => PublishObstacle::NotOwned,
         () if settings.snapshot.reads_data() && (!queried.readable || queried.hides_rows) => {
-            Obstacle::Unreadable
+            PublishObstacle::Unreadable
         }
         () => return None,
     })
@@ -60,7 +61,7 @@ fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option
 /// `LOGGED`.
 pub(crate) fn blocked(settings: &Settings, inventory: &Inventory) -> HashSet<u32> {
     let is_blocked = |table: &&Table| {
-        obstacle(settings, inventory, table).is_some_and(|it| it != Obstacle::Unlogged)
+        obstacle(settings, inventory, table).is_some_and(|it| it != PublishObstacle::Unlogged)
     };
     let tables = inventory.below_captured().filter(is_blocked);
     tables.flat_map(|table| inventory.lineage(table)).map(|table| table.oid).collect()
@@ -77,11 +78,11 @@ pub(super) fn unmatched<'a>(settings: &'a Settings, inventory: &Inventory) -> Ve
 /// Returns warnings about captured tables that are not published, grouped by cause. Also warns
 /// about include and exclude list entries that match no table.
 pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
-    let mut groups: BTreeMap<Obstacle, Vec<&Table>> = BTreeMap::new();
+    let mut groups: BTreeMap<PublishObstacle, Vec<&Table>> = BTreeMap::new();
     for table in inventory.below_captured() {
         // Without an include list, an administrator's publication defines what is captured.
-        let is_asked_for = |obstacle: &Obstacle| {
-            *obstacle != Obstacle::Administered
+        let is_asked_for = |obstacle: &PublishObstacle| {
+            *obstacle != PublishObstacle::Administered
                 || settings.filter.is_explicit()
                 || settings.autocreate == Autocreate::Filtered
         };
@@ -104,21 +105,23 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     }
 
     let tables: Vec<&TableName> = inventory.tables.values().map(|table| &table.name).collect();
-    findings.extend(settings.filter.ineffective(&tables).into_iter().map(|(key, item)| {
-        Finding::new(
-            Severity::Warning,
-            code::TABLE,
-            format!("{key} contains {item}, which matches no table"),
-            "the item has no effect, so a table that it was meant to exclude is delivered",
-            format!(
-                "correct the item, or remove it from {key}; a table is written as schema.table"
-            ),
-        )
-    }));
+    findings.extend(settings.filter.unmatched_filter_items(&tables).into_iter().map(
+        |(key, item)| {
+            Finding::new(
+                Severity::Warning,
+                code::TABLE,
+                format!("{key} contains {item}, which matches no table"),
+                "the item has no effect, so a table that it was meant to exclude is delivered",
+                format!(
+                    "correct the item, or remove it from {key}; a table is written as schema.table"
+                ),
+            )
+        },
+    ));
     findings
 }
 
-fn warning(settings: &Settings, obstacle: Obstacle, tables: &[&Table]) -> Finding {
+fn warning(settings: &Settings, obstacle: PublishObstacle, tables: &[&Table]) -> Finding {
     let name = quoted(&settings.publication);
     let user = quoted(&settings.login.user);
     let named: &[&TableName] = &tables.iter().take(10).map(|it| &it.name).collect::<Vec<_>>();
@@ -131,28 +134,28 @@ fn warning(settings: &Settings, obstacle: Obstacle, tables: &[&Table]) -> Findin
             .join("; ")
     };
     let (cause, remedy) = match obstacle {
-        Obstacle::Unlogged => {
+        PublishObstacle::Unlogged => {
             ("is unlogged, so its changes are not in the WAL".to_owned(), each("SET LOGGED"))
         }
-        Obstacle::Renamed => (
+        PublishObstacle::Renamed => (
             "is published under the name of its partitioned table, which is not captured"
                 .to_owned(),
             "add the partitioned table to table.include.list".to_owned(),
         ),
-        Obstacle::Administered => (format!("is not in publication {name}"), add),
-        Obstacle::Identity(defect) => {
+        PublishObstacle::Administered => (format!("is not in publication {name}"), add),
+        PublishObstacle::Identity(defect) => {
             let defects: Vec<_> = tables.iter().take(10).map(|it| (*it, defect)).collect();
             let (cause, remedy) = identity::explain(settings, defect, &defects);
             (format!("would reject UPDATE and DELETE once published, because {cause}"), remedy)
         }
-        Obstacle::NotOwned => (
+        PublishObstacle::NotOwned => (
             format!(
                 "is not in publication {name}, and user {user} does not own both the table and the \
                  publication"
             ),
             format!("as the owner: {add}"),
         ),
-        Obstacle::Unreadable => (
+        PublishObstacle::Unreadable => (
             format!("cannot be read in full by user {user}"),
             format!(
                 "GRANT SELECT ON {} TO {user}; with row-level security also ALTER ROLE {user} BYPASSRLS",

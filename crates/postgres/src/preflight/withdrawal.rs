@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::identity::{Defect, defect};
+use super::identity::{IdentityDefect, defect};
 use super::unpublished;
 use crate::inventory::{Inventory, Table};
 use crate::settings::Settings;
@@ -19,7 +19,7 @@ pub(crate) fn applies(settings: &Settings, inventory: &Inventory, table: &Table)
     inventory.publication.as_ref().is_some_and(|it| it.is_created && it.is_owned)
         && settings.adds_tables()
         && !inventory.is_standby
-        && defect(inventory, table) == Some(Defect::Missing)
+        && defect(inventory, table) == Some(IdentityDefect::Missing)
 }
 
 /// Returns the publication's members to remove, in order. `identified` has the OIDs of the tables that
@@ -29,14 +29,16 @@ pub(crate) fn due<'a>(
     inventory: &'a Inventory,
     identified: &HashSet<u32>,
 ) -> Vec<&'a Table> {
-    let others: HashSet<u32> = if is_via_root(inventory) {
+    // When published via the root, a whole partition tree leaves. Otherwise a parent leaves once all
+    // its partitions that have an identity are members by name.
+    let leaving_oids: HashSet<u32> = if is_via_root(inventory) {
         let roots = leaving(settings, inventory, identified);
         let is_root = |table: &Table| roots.iter().any(|root| root.oid == table.oid);
         let trees = inventory.tables.values().filter(|it| inventory.lineage(it).any(is_root));
         trees.map(|table| table.oid).collect()
     } else {
         let is_replaced = |parent: &&Table| {
-            sound_partitions(inventory, parent).all(|it| is_member(inventory, it))
+            partitions_with_identity(inventory, parent).all(|it| is_member(inventory, it))
         };
         parents(settings, inventory, |_| true)
             .into_iter()
@@ -45,7 +47,7 @@ pub(crate) fn due<'a>(
             .collect()
     };
     let mut due: Vec<_> = inventory.tables.values().filter(|it| is_member(inventory, it)).collect();
-    due.retain(|table| others.contains(&table.oid) || applies(settings, inventory, table));
+    due.retain(|table| leaving_oids.contains(&table.oid) || applies(settings, inventory, table));
     // A member that outlasts its root would be published under its own name.
     due.sort_by_key(|table| Reverse(inventory.lineage(table).count()));
     due
@@ -78,7 +80,7 @@ pub(crate) fn siblings(
     let mut leaving = leaving(settings, inventory, identified);
     let has_left = |parent: &&Table| {
         parent.published.is_none()
-            && sound_partitions(inventory, parent).any(|it| is_member(inventory, it))
+            && partitions_with_identity(inventory, parent).any(|it| is_member(inventory, it))
     };
     leaving.extend(parents(settings, inventory, |_| true).into_iter().filter(has_left));
     if leaving.is_empty() {
@@ -86,7 +88,8 @@ pub(crate) fn siblings(
     }
 
     let blocked = unpublished::blocked(settings, inventory);
-    let partitions = leaving.into_iter().flat_map(|parent| sound_partitions(inventory, parent));
+    let partitions =
+        leaving.into_iter().flat_map(|parent| partitions_with_identity(inventory, parent));
     let missing = partitions.filter(|it| !is_member(inventory, it) && !blocked.contains(&it.oid));
     Vec::from_iter(missing.map(|table| table.oid).collect::<BTreeSet<_>>())
 }
@@ -99,27 +102,27 @@ fn is_member(inventory: &Inventory, table: &Table) -> bool {
     inventory.publication.as_ref().is_some_and(|it| it.members.contains_key(&table.oid))
 }
 
-/// Returns the partitioned tables above the partitions that lack an identity and that `counts` selects.
+/// Returns the partitioned tables above the partitions that lack an identity and that `is_selected` accepts.
 pub(crate) fn parents<'a>(
     settings: &Settings,
     inventory: &'a Inventory,
-    counts: impl Fn(&Table) -> bool,
+    is_selected: impl Fn(&Table) -> bool,
 ) -> Vec<&'a Table> {
     let tables =
-        inventory.tables.values().filter(|it| applies(settings, inventory, it) && counts(it));
+        inventory.tables.values().filter(|it| applies(settings, inventory, it) && is_selected(it));
     let parents = tables.flat_map(|table| inventory.lineage(table).skip(1));
     parents.map(|it| (it.oid, it)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 /// Returns the captured partitions below `parent` that have a replica identity.
-fn sound_partitions<'a>(
+fn partitions_with_identity<'a>(
     inventory: &'a Inventory,
     parent: &'a Table,
 ) -> impl Iterator<Item = &'a Table> {
     inventory.captured().filter(move |table| {
         !table.partitioned
             && table.is_logged
-            && defect(inventory, table) != Some(Defect::Missing)
+            && defect(inventory, table) != Some(IdentityDefect::Missing)
             && inventory.lineage(table).any(|it| it.oid == parent.oid)
     })
 }

@@ -14,20 +14,22 @@ use super::column_type::ColumnFacts;
 pub(super) fn default_text(facts: &ColumnFacts) -> Option<String> {
     let expression = facts.default.as_deref()?;
     let kind = facts.logical_type();
-    let constant = match kind {
+    let call_default = match kind {
         T::Boolean => "false",
+        // 26 is the type `oid`.
         T::Int16 | T::Int32 | T::Int64 if facts.oid != 26 => "0",
         T::Float32 | T::Float64 | T::Decimal { .. } => "0.0",
         T::Date => "1970-01-01",
         T::Time { .. } => "00:00:00",
         T::Timestamp { .. } => "1970-01-01 00:00:00",
         T::ZonedTimestamp { .. } => "1970-01-01 00:00:00+00",
+        // text, bpchar, varchar and xml
         T::Text | T::Xml if matches!(facts.oid, 25 | 1042 | 1043 | 142) => "",
         T::Json => "{}",
         T::Uuid => "00000000-0000-0000-0000-000000000000",
         _ => return None,
     };
-    let text = if is_call(expression) { constant.into() } else { literal(expression) };
+    let text = if is_call(expression) { call_default.into() } else { literal(expression) };
     match kind {
         T::Text | T::Xml | T::Json | T::Uuid => Some(text.into_owned()),
         _ if expression.starts_with("NULL::") => None,
@@ -49,9 +51,9 @@ fn is_call(expression: &str) -> bool {
 /// Returns the unescaped contents of the first string literal, or the whole expression if it has no
 /// quote.
 fn literal(expression: &str) -> Cow<'_, str> {
-    let Some((_, behind)) = expression.split_once('\'') else { return expression.into() };
+    let Some((_, after_quote)) = expression.split_once('\'') else { return expression.into() };
     // A doubled quote yields an empty piece between its two halves.
-    let mut pieces = behind.split('\'').peekable();
+    let mut pieces = after_quote.split('\'').peekable();
     let mut text = pieces.next().unwrap_or_default().to_owned();
     while pieces.next_if_eq(&"").is_some() {
         let Some(piece) = pieces.next() else { break };

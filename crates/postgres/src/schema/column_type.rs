@@ -53,6 +53,7 @@ impl ColumnFacts {
             17 => T::Binary,
             MONEY if self.money_scale == 2 => T::Money,
             MONEY => T::Decimal { precision: 19, scale: self.money_scale },
+            // `numeric`. Its modifier is 4 more than the packed precision and scale, or -1 without them.
             1700 if modifier < 4 => T::VariableDecimal,
             // The scale is a signed number of eleven bits (numeric.c).
             1700 => T::Decimal {
@@ -65,6 +66,7 @@ impl ColumnFacts {
             1266 => T::ZonedTime,
             1184 => T::ZonedTimestamp { precision },
             1186 => T::Interval,
+            // `bit` (1560) and `bit varying` (1562). The modifier is the number of bits.
             1560 if modifier <= 1 => T::Bit,
             1562 if modifier == 1 => T::Bit,
             1560 | 1562 => T::Bits(if modifier < 0 { i32::MAX } else { modifier }),
@@ -109,6 +111,7 @@ impl ColumnFacts {
 
     /// Returns the declared length of a `char` or `varchar` column.
     pub(crate) fn length(&self) -> Option<usize> {
+        // The modifier includes a header of 4 bytes.
         usize::try_from(self.modifier - 4).ok().filter(|_| matches!(self.oid, 1042 | 1043))
     }
 
@@ -116,7 +119,7 @@ impl ColumnFacts {
     /// has since been dropped or has changed type.
     ///
     /// `current` is the column of the same name in the current catalog, if any.
-    pub(crate) fn described(column: &Column, current: Option<&Self>) -> Self {
+    pub(crate) fn from_stored(column: &Column, current: Option<&Self>) -> Self {
         let (oid, modifier) = column.type_id.split_once(':').unwrap_or_default();
         Self {
             type_id: column.type_id.clone(),
@@ -136,7 +139,7 @@ impl ColumnFacts {
 /// See rule R1 in `docs/reference/invariants.md`.
 pub(crate) fn source_text_type(column: &Column) -> LogicalType {
     use LogicalType as T;
-    match (&*column.json_type, ColumnFacts::described(column, None).logical_type()) {
+    match (&*column.json_type, ColumnFacts::from_stored(column, None).logical_type()) {
         ("boolean", _) => T::Boolean,
         ("number", exact @ (T::Int16 | T::Int32 | T::Int64 | T::Float32)) => exact,
         ("number", _) => T::Float64,

@@ -13,7 +13,7 @@ use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::{At, new_id};
 use highwater_connector::{Parent, TableDescription};
 
-use super::partition::Place;
+use super::partition::PartitionLink;
 use crate::name::TableName;
 
 /// The suffix added to the id of a column that was reported as dropped, but then appears in a
@@ -30,7 +30,8 @@ impl IdPrefix {
         Self(new_id(&[system_id, database]).chars().take(8).collect())
     }
 
-    /// Returns the prefix for a database whose history has broken `breaks` times.
+    /// Returns the prefix for a database whose table ids have been replaced `breaks` times; see
+    /// `tracking::renewal`.
     pub(crate) fn after(breaks: u32, system_id: &str, database: &str) -> Self {
         match breaks {
             0 => Self::new(system_id, database),
@@ -57,8 +58,8 @@ impl IdPrefix {
     }
 
     /// Converts a partition's ancestors and bounds to the list of parents in its stored schema.
-    pub(crate) fn parents(&self, ancestors: &[TableName], places: &[Place]) -> Vec<Parent> {
-        let parent = |(name, place): (&TableName, &Place)| Parent {
+    pub(crate) fn parents(&self, ancestors: &[TableName], places: &[PartitionLink]) -> Vec<Parent> {
+        let parent = |(name, place): (&TableName, &PartitionLink)| Parent {
             table: name.to_string(),
             id: Some(self.table_id(place.parent)),
             bounds: place.bounds.clone(),
@@ -111,17 +112,17 @@ pub(crate) fn dropped_ids(
     previous: Option<&TableDescription>,
     columns: &[ColumnName],
 ) -> Vec<String> {
-    let mut found: Vec<String> = dropped.iter().map(|number| column_id(root, *number)).collect();
+    let mut result: Vec<String> = dropped.iter().map(|number| column_id(root, *number)).collect();
     if let Some(previous) = previous {
         let has_ended = |id: &&String| match number_in(root, id) {
             Some(number) => id.ends_with(RETURNED) && dropped.contains(&number),
             // A hidden column may live on under its proved id, and must then stay hidden.
             None => id.contains('?') && !is_hidden(previous, id),
         };
-        found.extend(ids(previous).filter(has_ended).cloned());
+        result.extend(ids(previous).filter(has_ended).cloned());
         let may_remain = |id: &String| columns.iter().any(|column| column.may_be.contains(id));
-        found.retain(|id| !is_hidden(previous, id) || !may_remain(id));
+        result.retain(|id| !is_hidden(previous, id) || !may_remain(id));
     }
-    found.retain(|id| columns.iter().all(|column| column.id.as_ref() != Some(id)));
-    found
+    result.retain(|id| columns.iter().all(|column| column.id.as_ref() != Some(id)));
+    result
 }

@@ -11,24 +11,25 @@ pub(crate) struct EnumType {
 }
 
 impl EnumType {
-    /// Passes each label in the text of a value to `take`.
-    pub(crate) fn labels(self, text: &str, mut take: impl FnMut(&str)) {
+    /// Passes each label in the text of a value to `on_label`.
+    pub(crate) fn labels(self, text: &str, mut on_label: impl FnMut(&str)) {
         if !self.is_array {
-            return take(text);
+            return on_label(text);
         }
 
         // Explicit dimensions precede the first brace, as in `[0:1]={a,b}`.
         let mut characters = text.chars().skip_while(|character| *character != '{');
         let mut label = String::new();
-        let mut is_open = false;
-        let mut is_quoted = false;
+        let mut is_in_quotes = false;
+        let mut was_quoted = false;
         while let Some(character) = characters.next() {
             match character {
                 '\\' => label.extend(characters.next()),
-                '"' => (is_open, is_quoted) = (!is_open, true),
-                '{' | '}' | ',' if !is_open => {
-                    if std::mem::take(&mut is_quoted) || !["", "NULL"].contains(&&*label) {
-                        take(&label);
+                '"' => (is_in_quotes, was_quoted) = (!is_in_quotes, true),
+                '{' | '}' | ',' if !is_in_quotes => {
+                    // An empty or `NULL` item is a label only if it was quoted.
+                    if std::mem::take(&mut was_quoted) || !["", "NULL"].contains(&&*label) {
+                        on_label(&label);
                     }
                     label.clear();
                 }

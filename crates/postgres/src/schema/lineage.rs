@@ -61,6 +61,7 @@ impl Family {
     /// columns may have changed.
     pub(crate) fn fits(&self, columns: &HashSet<&String>) -> bool {
         let shared = self.columns.iter().filter(|name| columns.contains(name)).count();
+        // The table has all of the parent's columns, or they share more than half of the longer list.
         shared > 0 && shared == self.columns.len()
             || 2 * shared > self.columns.len().max(columns.len())
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// A partition's parent table, and its bounds within that parent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Place {
+pub(crate) struct PartitionLink {
     /// The OID of the partitioned table.
     pub(crate) parent: u32,
     /// The partition's bounds, if they can be delivered to consumers.
@@ -19,7 +19,7 @@ pub(crate) struct Place {
     pub(crate) is_default: bool,
 }
 
-impl Place {
+impl PartitionLink {
     /// Parses a partition's `FOR VALUES` clause. `key` has the names of the parent's partition key
     /// columns.
     ///
@@ -36,12 +36,12 @@ impl Place {
 }
 
 /// A constant or a keyword in a `FOR VALUES` clause.
-enum Item {
+enum BoundItem {
     Quoted(String),
     Bare(String),
 }
 
-impl Item {
+impl BoundItem {
     /// Returns the partition bound in the text format that row values use.
     fn text(self) -> String {
         match self {
@@ -81,18 +81,18 @@ fn bounds(clause: &str, key: Vec<String>) -> Option<Bounds> {
     }
 
     if let Some(list) = clause.strip_prefix("FOR VALUES IN (") {
-        let values = items(list)?.0.into_iter().map(Item::value).collect();
+        let values = items(list)?.0.into_iter().map(BoundItem::value).collect();
         return Some(Bounds::List { column, values });
     }
 
     let (from, rest) = items(clause.strip_prefix("FOR VALUES FROM (")?)?;
     let (to, _) = items(rest.strip_prefix(" TO (")?)?;
-    let [from, to] = [from, to].map(|limits| limits.into_iter().map(Item::limit).collect());
+    let [from, to] = [from, to].map(|limits| limits.into_iter().map(BoundItem::limit).collect());
     Some(Bounds::Range { columns: key, from, to })
 }
 
 /// Parses a list up to its closing parenthesis. Returns its items and the text after it.
-fn items(mut text: &str) -> Option<(Vec<Item>, &str)> {
+fn items(mut text: &str) -> Option<(Vec<BoundItem>, &str)> {
     let mut found = Vec::new();
     loop {
         let mut quoted: Vec<&str> = Vec::new();
@@ -105,8 +105,8 @@ fn items(mut text: &str) -> Option<(Vec<Item>, &str)> {
 
         let (word, rest) = text.split_at(text.find([',', ')'])?);
         found.push(match (quoted.is_empty(), word) {
-            (true, word) => Item::Bare(word.to_owned()),
-            (false, "") => Item::Quoted(quoted.join("'")),
+            (true, word) => BoundItem::Bare(word.to_owned()),
+            (false, "") => BoundItem::Quoted(quoted.join("'")),
             (false, _) => return None,
         });
         match rest.strip_prefix(", ") {
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     fn parsed(clause: &str, key: &[&str]) -> Option<Bounds> {
-        Place::new(1, clause, key.iter().map(|name| (*name).to_owned()).collect()).bounds
+        PartitionLink::new(1, clause, key.iter().map(|name| (*name).to_owned()).collect()).bounds
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn other_partitions_cannot_be_selected_by_value() {
         for clause in ["DEFAULT", "FOR VALUES WITH (modulus 2, remainder 0)"] {
-            let place = Place::new(1, clause, vec!["k".to_owned()]);
+            let place = PartitionLink::new(1, clause, vec!["k".to_owned()]);
             assert!(place.bounds.is_some() && !place.is_selectable(), "{clause}");
         }
         assert_eq!(parsed("FOR VALUES IN ('a", &["k"]), None);

@@ -63,7 +63,7 @@ pub(crate) struct RelationFacts {
 ///
 /// `REPLICA IDENTITY FULL` flags every column and `NOTHING` flags none, so the result is false for
 /// both.
-pub(crate) const fn flags_key(relation: &Relation) -> bool {
+pub(crate) const fn has_key_flags(relation: &Relation) -> bool {
     matches!(relation.identity, ReplicaIdentity::Default | ReplicaIdentity::Index)
 }
 
@@ -74,24 +74,24 @@ pub(crate) fn lacks_generated_key(relation: &Relation, facts: &RelationFacts) ->
             && relation.columns.iter().all(|it| it.name != *name)
     };
     // Other flags belong to an earlier key.
-    let is_current = !flags_key(relation)
+    let is_current = !has_key_flags(relation)
         || relation.columns.iter().all(|it| !it.key || facts.key.contains(&it.name));
     is_current && facts.key.iter().any(is_left_out)
 }
 
 /// Returns the columns of a Relation message. `key` names the key columns to use if the message's
-/// own flags do not identify a key.
+/// own flags do not identify a key. `domains` has the JSON type of each domain, by its OID.
 pub(crate) fn observed(
     relation: &Relation,
     facts: &RelationFacts,
     key: Option<&[String]>,
     domains: &HashMap<u32, &'static str>,
 ) -> ObservedColumns {
-    let has = |name: &String| relation.columns.iter().any(|it| it.name == *name);
-    let key = key.filter(|key| key.iter().all(has));
+    let is_in_message = |name: &String| relation.columns.iter().any(|it| it.name == *name);
+    let key = key.filter(|key| key.iter().all(is_in_message));
     let column = |column: &RelationColumn| {
         let RelationColumn { type_oid, type_modifier, .. } = *column;
-        let is_key = match flags_key(relation) {
+        let is_key = match has_key_flags(relation) {
             true => column.key,
             false => key.is_some_and(|key| key.contains(&column.name)),
         };
@@ -108,7 +108,7 @@ pub(crate) fn observed(
     };
     ObservedColumns {
         columns: relation.columns.iter().map(column).collect(),
-        keys_certain: flags_key(relation) || key.is_some(),
+        keys_certain: has_key_flags(relation) || key.is_some(),
         ..ObservedColumns::default()
     }
 }

@@ -12,7 +12,7 @@ use highwater_connector::{Column, ConnectorError, ErrorKind, TableDescription};
 use super::column_default::default_text;
 use super::column_type::{ColumnFacts, MONEY, source_text_type};
 use super::labels::EnumType;
-use super::partition::Place;
+use super::partition::PartitionLink;
 use crate::error::{code, hidden_key};
 use crate::name::{TableName, rule_names};
 use crate::pgoutput::{Relation, ReplicaIdentity};
@@ -28,9 +28,10 @@ pub(crate) struct TableFacts {
     /// The names of the primary key columns, in index order. Without a primary key, the columns of
     /// the unique index whose name sorts first.
     pub(crate) key: Vec<String>,
-    /// The same columns and key for the table's description, in every value format.
-    pub(crate) noted_columns: HashMap<String, ColumnFacts>,
-    pub(crate) noted_key: Vec<String>,
+    /// The same as `columns` and `key`, but filled in for every value format, because the table's
+    /// description needs them.
+    pub(crate) description_columns: HashMap<String, ColumnFacts>,
+    pub(crate) description_key: Vec<String>,
     /// Whether a key column is missing from the publication. If so, records have no key, because
     /// the remaining key columns do not identify a row.
     pub(crate) lacks_key: bool,
@@ -40,7 +41,7 @@ pub(crate) struct TableFacts {
     /// dropped columns of the topmost partitioned table.
     pub(crate) dropped: Vec<i16>,
     /// The table's parent and partition bounds at each level of its partition tree, nearest first.
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<PartitionLink>,
     pub(crate) lineage: Lineage,
 }
 
@@ -79,9 +80,11 @@ impl TableFacts {
         types.lacks_defaults = self.attributes.is_empty();
         let mut schemas = Vec::new();
         for column in columns {
-            let known =
-                self.noted_columns.get(&column.name).filter(|it| it.type_id == column.type_id);
-            let facts = known.cloned().unwrap_or_else(|| ColumnFacts::described(column, None));
+            let known = self
+                .description_columns
+                .get(&column.name)
+                .filter(|it| it.type_id == column.type_id);
+            let facts = known.cloned().unwrap_or_else(|| ColumnFacts::from_stored(column, None));
             if let Some(base) = domain_base(&facts) {
                 types.add_domain(&column.source_type, base);
             } else if !facts.labels.is_empty() && facts.element.is_none() {
@@ -93,8 +96,10 @@ impl TableFacts {
             schemas.push(ColumnSchema { default: default_text(&facts), ..schema });
         }
 
-        let key =
-            self.noted_key.iter().filter_map(|name| columns.iter().position(|it| it.name == *name));
+        let key = self
+            .description_key
+            .iter()
+            .filter_map(|name| columns.iter().position(|it| it.name == *name));
         types.add_schemas(columns, &schemas, &key.collect::<Vec<_>>());
         types
     }
@@ -151,7 +156,7 @@ pub(crate) struct Table {
 
 /// Everything that a [`Table`] is built from.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Definition<'a> {
+pub(crate) struct TableDefinition<'a> {
     pub(crate) name: &'a TableName,
     pub(crate) description: &'a TableDescription,
     /// The table's Relation message from the replication stream. `None` when the table is read by a
@@ -169,12 +174,12 @@ impl Table {
     /// When a key column is excluded or masked, or when Debezium's format for a key column's type
     /// is unknown.
     pub(crate) fn new(
-        definition: Definition<'_>,
+        definition: TableDefinition<'_>,
         settings: &Settings,
         database: &str,
         topic: Arc<str>,
     ) -> Result<Self, ConnectorError> {
-        let Definition { name, description, relation, facts, rules } = definition;
+        let TableDefinition { name, description, relation, facts, rules } = definition;
         let name = name.clone();
         let modes = settings.modes.as_ref();
         let names = rule_names(&name, &facts.lineage.ancestors);
@@ -183,18 +188,20 @@ impl Table {
         let related = restricting(rules, &facts.lineage, &column_names);
         let column = |described: &Column| {
             let mut column = match modes {
-                Some(_) => typed(&name, described, facts, settings.types),
+                Some(_) => debezium_column(&name, described, facts, settings.types),
                 None => ColumnSchema::new(&described.name, source_text_type(described), true),
             };
             rules.apply_any(&names, &related, &mut column, column_facts(described, facts).length());
             rules.types.apply(&names, &mut column, || column_facts(described, facts).declared());
             column
         };
+
         let described = &description.columns;
-        let flagged = || (0..described.len()).filter(|at| described[*at].key).collect();
+        let flagged_key = || (0..described.len()).filter(|at| described[*at].key).collect();
+        // Debezium's formats order the key as its index does. Otherwise it is in column order.
         let mut row_key: Vec<usize> = modes
             .and_then(|_| catalog_key(described, &facts.key, relation))
-            .unwrap_or_else(flagged);
+            .unwrap_or_else(flagged_key);
         row_key.retain(|_| !facts.lacks_key);
         let key = chosen_key(rules, &names, described, facts).unwrap_or(row_key.clone());
         let schema = TableSchema::new(
@@ -204,6 +211,7 @@ impl Table {
             described.iter().map(column).collect(),
             if key.is_empty() { Key::None } else { Key::Columns(key.clone()) },
         );
+
         let is_uncovered = |it: &ColumnSchema| modes.is_some_and(|m| !m.covers(&it.logical_type));
         if let Some((at, _)) = schema.key_columns().find(|(_, column)| is_uncovered(column)) {
             return Err(unsupported_key(&name, &described[at], facts));
@@ -322,29 +330,32 @@ fn domain_base(facts: &ColumnFacts) -> Option<String> {
     })
 }
 
+/// Returns the catalog's facts about a column, or the stored ones if the catalog no longer matches.
 fn column_facts(column: &Column, facts: &TableFacts) -> ColumnFacts {
     match facts.columns.get(&column.name) {
         Some(facts) if facts.type_id == column.type_id => facts.clone(),
         // The catalog already describes a later version of the column.
-        current => ColumnFacts::described(column, current),
+        current => ColumnFacts::from_stored(column, current),
     }
 }
 
-fn typed(
+/// Builds a column's schema in Debezium's value formats.
+fn debezium_column(
     table: &TableName,
     column: &Column,
-    all: &TableFacts,
+    table_facts: &TableFacts,
     types: Option<TypeModes>,
 ) -> ColumnSchema {
-    let facts = column_facts(column, all);
-    let mut typed = ColumnSchema::new(&column.name, facts.logical_type(), facts.optional);
-    typed.default = default_text(&facts);
+    let facts = column_facts(column, table_facts);
+    let mut schema = ColumnSchema::new(&column.name, facts.logical_type(), facts.optional);
+    schema.default = default_text(&facts);
     // A type that the catalog no longer has for this column stays text, so that its values are kept.
-    let is_current = all.columns.get(&column.name).is_some_and(|it| it.type_id == column.type_id);
-    let Some(types) = types.filter(|_| is_current) else { return typed };
+    let is_current =
+        table_facts.columns.get(&column.name).is_some_and(|it| it.type_id == column.type_id);
+    let Some(types) = types.filter(|_| is_current) else { return schema };
     match facts.extended_type(types) {
-        Some(kind) => typed.logical_type = kind,
-        None if types.includes_unknown => typed.logical_type = LogicalType::Opaque,
+        Some(kind) => schema.logical_type = kind,
+        None if types.includes_unknown => schema.logical_type = LogicalType::Opaque,
         None => {
             tracing::warn!(
                 "column {} of {table} is left out, because type {} has no Debezium format; to deliver it, \
@@ -352,10 +363,10 @@ fn typed(
                 column.name,
                 facts.type_name
             );
-            typed.is_excluded = true;
+            schema.is_excluded = true;
         }
     }
-    typed
+    schema
 }
 
 /// Returns the key columns in the order of the key's index in the catalog.

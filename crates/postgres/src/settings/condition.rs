@@ -12,25 +12,26 @@ use crate::name::quoted;
 pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
     check_condition(condition)?;
     let mut quote = None;
-    let mut before = ' ';
-    for letter in condition.chars() {
-        match (quote, letter) {
+    let mut previous = ' ';
+    for character in condition.chars() {
+        match (quote, character) {
             (_, '\0') => return Err("contains a NUL character"),
-            (Some(open), _) => quote = Some(open).filter(|open| *open != letter),
-            (None, '\'') if before.eq_ignore_ascii_case(&'e') => {
+            (Some(open), _) => quote = Some(open).filter(|open| *open != character),
+            (None, '\'') if previous.eq_ignore_ascii_case(&'e') => {
                 return Err("contains a literal of the form E'...'");
             }
             (None, '$') => return Err("contains a dollar sign outside quotes"),
-            (None, '\'' | '"') => quote = Some(letter),
+            (None, '\'' | '"') => quote = Some(character),
             _ => {}
         }
-        before = letter;
+        previous = character;
     }
     Ok(())
 }
 
 /// Returns true if a condition has the identifier `name` outside its literals.
 pub(crate) fn mentions(condition: &str, name: &str) -> bool {
+    // Every second piece is inside a literal.
     condition.split('\'').step_by(2).any(|text| {
         let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
         text.contains(&quoted(name)) || words.any(|word| word.eq_ignore_ascii_case(name))

@@ -33,7 +33,7 @@ pub(crate) struct Filter {
     schemas: NameFilter,
     tables: NameFilter,
     /// The name of the signal table, which is captured regardless of the include and exclude lists.
-    extra: Option<String>,
+    signal_table_name: Option<String>,
     /// Whether PostGIS's `spatial_ref_sys` counts as a system table, as in Debezium.
     ignores_postgis: bool,
     /// The tables of extensions as of the last catalog query. `None` if they are captured.
@@ -63,8 +63,8 @@ impl Filter {
     /// Returns this filter adjusted for `options`. The signal table is always captured, and
     /// `debezium.defaults` makes `spatial_ref_sys` a system table.
     pub(crate) fn with(self, options: &Options) -> Self {
-        let extra = options.signal_table.as_ref().map(|name| name.replace('"', ""));
-        Self { extra, ignores_postgis: options.has_defaults, ..self }
+        let signal_table_name = options.signal_table.as_ref().map(|name| name.replace('"', ""));
+        Self { signal_table_name, ignores_postgis: options.has_defaults, ..self }
     }
 
     /// Returns this filter, which follows renamed tables if `config` is that of a pipeline.
@@ -140,8 +140,8 @@ impl Filter {
             && !self.is_work_table(name, |_| false)
     }
 
-    pub(crate) fn is_extra(&self, name: &TableName) -> bool {
-        self.extra.as_ref().is_some_and(|extra| extra.eq_ignore_ascii_case(&name.plain()))
+    pub(crate) fn is_signal_table_name(&self, name: &TableName) -> bool {
+        self.signal_table_name.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&name.plain()))
     }
 
     /// Returns true if the include and exclude lists select this table name. The table's parents
@@ -155,24 +155,25 @@ impl Filter {
         let plain = name.plain();
         let is_listed = self.tables.accepts(&plain) || self.listed.is_renamed(&plain);
 
-        !system && self.schemas.accepts(schema) && is_listed || self.is_extra(name)
+        !system && self.schemas.accepts(schema) && is_listed || self.is_signal_table_name(name)
     }
 
     /// Returns true if an exclude list names a table or its schema.
     pub(crate) fn excludes(&self, name: &TableName) -> bool {
         (self.schemas.exclude.matches(&name.schema) || self.tables.exclude.matches(&name.plain()))
-            && !self.is_extra(name)
+            && !self.is_signal_table_name(name)
     }
 
     /// Returns true if `table.exclude.list` contains the table's literal name. A literal exclusion
     /// still applies after the table is renamed; a pattern such as `.*_staging` does not.
     pub(crate) fn excludes_exactly(&self, name: &TableName) -> bool {
-        self.tables.exclude.spells_out(&name.plain(), &name.table) && !self.is_extra(name)
+        self.tables.exclude.spells_out(&name.plain(), &name.table)
+            && !self.is_signal_table_name(name)
     }
 
     /// Returns true if the configuration asks for a table by its exact name.
     fn spells_out(&self, name: &TableName) -> bool {
-        self.is_extra(name)
+        self.is_signal_table_name(name)
             || self.tables.include.spells_out(&name.plain(), &name.table) && self.selects(name)
     }
 
@@ -213,17 +214,20 @@ impl Filter {
 
     /// Returns true if an include list selects the captured schemas or tables.
     pub(crate) const fn is_explicit(&self) -> bool {
-        self.includes() || !self.schemas.include.is_empty()
+        self.has_table_include_list() || !self.schemas.include.is_empty()
     }
 
     /// Returns true if `table.include.list` is set.
-    pub(crate) const fn includes(&self) -> bool {
+    pub(crate) const fn has_table_include_list(&self) -> bool {
         !self.tables.include.is_empty()
     }
 
     /// Returns the items of `table.exclude.list` and the schema lists that match none of `tables`,
     /// each with its configuration key.
-    pub(crate) fn ineffective(&self, tables: &[&TableName]) -> Vec<(&'static str, &str)> {
+    pub(crate) fn unmatched_filter_items(
+        &self,
+        tables: &[&TableName],
+    ) -> Vec<(&'static str, &str)> {
         let names: Vec<String> = tables.iter().map(|table| table.plain()).collect();
         let schemas: Vec<String> = tables.iter().map(|table| table.schema.clone()).collect();
         let lists = [

@@ -123,7 +123,7 @@ pub(crate) struct Settings {
     pub(crate) fingerprint: String,
     /// Whether a gap record precedes the snapshots after a start over.
     pub(crate) reports_gaps: bool,
-    /// Whether a person decides after the restore of a dump, as in a pipeline by default.
+    /// Whether the task stops after the restore of a dump, so that an operator decides how to go on.
     pub(crate) stops_at_restore: bool,
     /// Whether an interrupted first snapshot must not replace any change.
     pub(crate) needs_events: bool,
@@ -136,6 +136,7 @@ pub(crate) struct Settings {
     pub(crate) status_interval: Duration,
     /// Time between two periodic checks of the server.
     pub(crate) watch_interval: Duration,
+    /// Whether a DDL record carries the constant default of a new column.
     pub(crate) applies_defaults: bool,
     /// The retained WAL, in bytes, above which the status warns.
     pub(crate) wal_warn: u64,
@@ -157,16 +158,16 @@ impl Settings {
     /// # Errors
     /// When a value is invalid or conflicts with another.
     pub(crate) fn new(config: &Config) -> Result<Self, ConnectorError> {
-        let of_key = |problem: Problem| DIALECT.wrong_key(&problem);
-        let config = &debezium::with_driver_keys(config).map_err(of_key)?;
+        let key_error = |problem: Problem| DIALECT.wrong_key(&problem);
+        let config = &debezium::with_driver_keys(config).map_err(key_error)?;
         check(config)?;
         let text = |name: &str| config.text(name).to_owned();
         let source =
-            SourceSettings::new(config, DIALECT.options(config).map_err(of_key)?, &DIALECT)?;
+            SourceSettings::new(config, DIALECT.options(config).map_err(key_error)?, &DIALECT)?;
         Ok(Self {
-            types: TypeModes::read(config).map_err(of_key)?,
+            types: TypeModes::read(config).map_err(key_error)?,
             heartbeat_query: config.given("heartbeat.action.query").map(str::to_owned),
-            messages: debezium::messages(config).map_err(of_key)?,
+            messages: debezium::messages(config).map_err(key_error)?,
             login: login(config)?,
             state_topic_id: None,
             slot: text("slot.name"),
@@ -240,7 +241,7 @@ impl Settings {
     /// Returns true if `name` is the signal table, whose inserted rows are commands to the
     /// connector.
     pub(crate) fn is_signal_table(&self, name: &TableName) -> bool {
-        self.filter.is_extra(name)
+        self.filter.is_signal_table_name(name)
     }
 
     /// Returns the configured SQL condition that filters a table's rows in automatic snapshots. The
@@ -262,7 +263,7 @@ impl Settings {
 /// Returns a hash of the settings that affect which of a transaction's changes are delivered, such
 /// as the table include list.
 pub(crate) fn fingerprint(config: &Config) -> String {
-    const COUNTED: [&str; 6] = [
+    const HASHED_KEYS: [&str; 6] = [
         "database.dbname",
         "publication.name",
         "table.include.list",
@@ -275,15 +276,15 @@ pub(crate) fn fingerprint(config: &Config) -> String {
         hash.update(value.len().to_le_bytes());
         hash.update(value);
     };
-    COUNTED.iter().for_each(|name| add(config.text(name)));
+    HASHED_KEYS.iter().for_each(|name| add(config.text(name)));
     // Per-table topics have no DDL events, so events are numbered differently.
     if is_per_table(config) {
         add("table");
     }
 
-    let further =
+    let optional_keys =
         ["signal.data.collection", "message.prefix.include.list", "message.prefix.exclude.list"];
-    for key in further.into_iter().filter(|key| config.given(key).is_some()) {
+    for key in optional_keys.into_iter().filter(|key| config.given(key).is_some()) {
         add(&format!("{key}={}", config.text(key)));
     }
 
@@ -306,7 +307,7 @@ fn login(config: &Config) -> Result<Login, ConnectorError> {
     let text = |name: &str| config.text(name).to_owned();
     let timeouts = ["database.connect.timeout.ms", "database.answer.timeout.ms"];
     let [connect, answer] = timeouts.map(|name| config.millis(name));
-    let mut login = Login::new(&text, connect, answer).map_err(wrong)?;
+    let mut login = Login::new(&text, connect, answer).map_err(config_error)?;
     // Of several hosts, the one that has the slot comes first. A standby cannot read a synced slot.
     login.hosts.prefer(format!(
         "EXISTS (SELECT FROM pg_catalog.pg_replication_slots s WHERE slot_name::text = {}
@@ -333,14 +334,17 @@ fn filter(config: &Config) -> Result<Filter, ConnectorError> {
         &excluded.join(","),
     )
     .map_err(|error| {
-        wrong(format!("a table or schema list contains an invalid regular expression: {error}"))
+        config_error(format!(
+            "a table or schema list contains an invalid regular expression: {error}"
+        ))
     })
 }
 
+/// Checks the values and combinations that the key definitions cannot express.
 fn check(config: &Config) -> Result<(), ConnectorError> {
     let host = config.text("database.hostname");
     if !host.starts_with('/') && (host.contains("://") || host.contains(['@', '='])) {
-        return Err(wrong(
+        return Err(config_error(
             "database.hostname must be only a host name; put the other parts of the URL in database.port, \
              database.user, database.password and database.dbname, or use highwater capture URL --print"
                 .to_owned(),
@@ -350,12 +354,12 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
     for kind in ["table", "schema"] {
         let lists = ["include", "exclude"].map(|list| format!("{kind}.{list}.list"));
         if lists.iter().all(|list| !config.text(list).trim().is_empty()) {
-            return Err(wrong(format!("{} and {} cannot both be set", lists[0], lists[1])));
+            return Err(config_error(format!("{} and {} cannot both be set", lists[0], lists[1])));
         }
     }
 
     if config.text("snapshot.read.order") == "page" && is_per_table(config) {
-        return Err(wrong(
+        return Err(config_error(
             "snapshot.read.order=page needs topic.routing=trail, because only a trail tells its \
              readers that an interrupted table starts again"
                 .to_owned(),
@@ -365,17 +369,17 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
     let slot = config.text("slot.name");
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     if slot.is_empty() || slot.len() > 63 || !slot.bytes().all(fits) {
-        return Err(wrong(format!(
+        return Err(config_error(format!(
             "slot.name {slot:?} must consist of 1 to 63 lower-case letters, digits and '_'"
         )));
     }
     if !(1..=63).contains(&config.text("publication.name").len()) {
-        return Err(wrong("publication.name must be 1 to 63 bytes long".to_owned()));
+        return Err(config_error("publication.name must be 1 to 63 bytes long".to_owned()));
     }
     login(config).map(drop)
 }
 
-fn wrong(what: String) -> ConnectorError {
+fn config_error(what: String) -> ConnectorError {
     DIALECT.wrong_config(what)
 }
 

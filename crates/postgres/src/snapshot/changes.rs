@@ -34,6 +34,7 @@ pub(crate) struct ChangeLog {
     running_at_start: Vec<u32>,
     /// The id of the newest transaction that was evicted from `recent`.
     forgotten: Option<u32>,
+    /// The table whose changes are buffered.
     table: Option<TableName>,
     changes: Vec<(Commit, Arc<Table>, Message)>,
     bytes: usize,
@@ -71,6 +72,7 @@ impl ChangeLog {
     pub(crate) fn note_commit(&mut self, xid: u32) {
         if self.recent.len() >= RECENT_COMMITS {
             let oldest = self.recent.pop_front();
+            // Commit order is not id order, so the greater id is kept.
             self.forgotten = oldest
                 .filter(|xid| self.forgotten.is_none_or(|it| precedes(it, *xid)))
                 .or(self.forgotten);
@@ -174,6 +176,7 @@ impl ChangeLog {
             // The server sends the old key if it changed, or if part of it is TOASTed.
             let Some(old_key) = old.or(new).and_then(key) else { continue };
             let Some(row) = index.get(&old_key).and_then(|at| rows.get_mut(*at)) else { continue };
+            // A DELETE leaves `None`. An UPDATE keeps the chunk's values of unchanged TOASTed columns.
             let merged = row.take().zip(new).map(|(row, new)| {
                 let cells = row.0.into_iter().zip(&new.0);
                 Tuple(

@@ -34,7 +34,7 @@ pub(super) enum Rows {
 
 /// The parameters of the query for one snapshot chunk.
 #[derive(Clone, Debug)]
-pub(super) struct Query {
+pub(super) struct ChunkQuery {
     /// The table under whose name the rows are delivered. It determines their columns and key.
     pub(super) output: Target,
     /// The table to query: `output` or one of its partitions.
@@ -42,12 +42,13 @@ pub(super) struct Query {
     /// An SQL condition, from the operator's request or the configuration, that filters the rows.
     pub(super) condition: Option<String>,
     pub(super) rows: Rows,
+    /// Whether to fill in [`Chunk::writers`].
     pub(super) lists_writers: bool,
     /// The transaction snapshot and WAL position at which the previous chunk was read.
     pub(super) previous: Option<QueryPoint>,
 }
 
-impl Query {
+impl ChunkQuery {
     /// Returns the operator's condition as an SQL expression.
     pub(super) fn condition(&self) -> String {
         format!("({})", self.condition.as_deref().unwrap_or("true"))
@@ -57,20 +58,24 @@ impl Query {
 /// The rows that one snapshot query returned. They are not delivered until the replication stream
 /// reaches the WAL position at which they were read.
 pub(super) struct Chunk {
-    pub(super) query: Query,
+    pub(super) query: ChunkQuery,
     pub(super) point: QueryPoint,
     pub(super) layout: Layout,
     /// The transactions that had written to the table before the query began.
     pub(super) writers: Vec<u32>,
+    /// The rows. One becomes `None` if a streamed change deletes it or changes its key.
     pub(super) rows: Vec<Option<Tuple>>,
-    pub(super) end: End,
+    pub(super) end: ChunkEnd,
+    /// The connection, for the next query.
     pub(super) catalog: Option<Catalog>,
 }
 
 /// The reason that reading a snapshot chunk stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum End {
+pub(super) enum ChunkEnd {
+    /// The chunk reaches the end of the table.
     Table,
+    /// The chunk ends at this key, and more rows may follow.
     Key(Key),
     /// The chunk reached its size limit.
     Full,
@@ -81,13 +86,13 @@ pub(super) enum End {
 pub(super) async fn read(
     settings: Arc<Settings>,
     catalog: Option<Catalog>,
-    query: Query,
+    query: ChunkQuery,
 ) -> Result<Chunk, ConnectorError> {
     let catalog = match catalog.filter(Catalog::is_open) {
         Some(catalog) => catalog,
         None => Catalog::connect(&settings.login).await?,
     };
-    let Query { output, source, .. } = &query;
+    let ChunkQuery { output, source, .. } = &query;
     let writers = if query.lists_writers { catalog.writers(source.oid).await? } else { Vec::new() };
     let mut point = catalog.open_current(source).await?;
     let layout = catalog.layout(output, settings.modes.is_some()).await?;
@@ -96,7 +101,7 @@ pub(super) async fn read(
     }
 
     let mut condition = query.condition();
-    let mut end = End::Table;
+    let mut end = ChunkEnd::Table;
     match (&query.rows, &layout.order) {
         (Rows::After(after, count), Some(order))
             if after.as_ref().is_none_or(|key| order.fits(key)) =>
@@ -105,7 +110,7 @@ pub(super) async fn read(
             let through = catalog.chunk_end(source, order, &rest, *count).await?;
             condition =
                 format!("{condition} AND {}", order.range(after.as_ref(), through.as_ref()));
-            end = through.map_or(End::Table, End::Key);
+            end = through.map_or(ChunkEnd::Table, ChunkEnd::Key);
         }
         (Rows::Keys(keys), Some(order)) => condition = order.any_of(keys),
         (Rows::After(..) | Rows::Keys(_), _) => {
@@ -121,7 +126,7 @@ pub(super) async fn read(
     let mut copy = catalog.copy(source, statement).await?;
     while let Some(line) = catalog.next_row(&mut copy).await? {
         if bytes >= CHUNK_BYTES && matches!(query.rows, Rows::After(..)) {
-            end = End::Full;
+            end = ChunkEnd::Full;
             break;
         }
         bytes += line.len() + layout.columns.len() * size_of::<crate::pgoutput::Cell>();
@@ -129,8 +134,9 @@ pub(super) async fn read(
     }
 
     // Closing the connection is the only way to abandon a COPY.
-    let catalog = if end == End::Full { Catalog::connect(&settings.login).await? } else { catalog };
-    if query.rows != Rows::All && end != End::Full {
+    let catalog =
+        if end == ChunkEnd::Full { Catalog::connect(&settings.login).await? } else { catalog };
+    if query.rows != Rows::All && end != ChunkEnd::Full {
         catalog.end().await?;
     }
 

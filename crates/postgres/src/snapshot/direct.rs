@@ -36,7 +36,7 @@ const COPY_BATCH_BYTES: usize = 2 << 20;
 /// negligible, and a fast sink could wait for a slow one in an open transaction for minutes.
 const BRIEF_READ: Duration = Duration::from_secs(10);
 
-/// Returns the reason that no table of this source can be copied directly.
+/// Returns the reason, if any, that no table of this source can be copied directly.
 pub(super) fn obstacle(settings: &Settings, catalog: &Catalog) -> Option<&'static str> {
     if settings.is_per_table {
         Some("it needs topic.routing=trail")
@@ -61,7 +61,7 @@ pub(super) struct Candidate {
     pub(super) spare: SpareConnections<Catalog>,
 }
 
-/// A table whose offers are published. It has no connection, lock or timeout until it starts.
+/// A table that has been offered to the sinks. It has no connection, lock or timeout until it starts.
 pub(super) struct Announcement {
     invitation: Invitation,
     read: DirectRead,
@@ -137,7 +137,7 @@ impl Candidate {
 
 /// The reason that a read ended before the table's last row.
 enum ReadFailure {
-    /// The rows must take the trail, for this reason.
+    /// The rows must be delivered through the trail instead, for this reason.
     NeedsTrail(String),
     Source(ConnectorError),
 }
@@ -162,6 +162,7 @@ impl DirectRead {
         connections: usize,
         is_read: Option<oneshot::Sender<()>>,
     ) -> Result<DirectReport, ConnectorError> {
+        // `demand` is `None` if no sink wants the rows.
         let (demand, fanout) = invitation.gather().await;
         let read = async {
             match demand {
@@ -188,7 +189,7 @@ impl DirectRead {
         let began = Instant::now();
         let mut readers = JoinSet::new();
         for _ in 0..connections {
-            // A connection limit that the trail's one reader would meet must not stop the snapshot.
+            // A refused connection must not stop the snapshot, because a read through the trail needs fewer.
             let catalog = match readers::connect(&self.settings, &self.spare).await {
                 Ok(catalog) => catalog,
                 Err(error) if readers.is_empty() => {
@@ -235,7 +236,7 @@ impl DirectRead {
             let opened = readers::open(settings, &catalog, target, exported).await;
             let condition = format!("{} AND {range}", opened.map_err(ReadFailure::Source)?);
             let read = self.read_range(&catalog, &condition, &mut batch);
-            pages::yielding(settings, target, read)
+            pages::yield_to_ddl(settings, target, read)
                 .await
                 .map_err(ReadFailure::Source)?
                 .map_err(|unsuitable| ReadFailure::NeedsTrail(unsuitable.to_string()))?;

@@ -44,7 +44,7 @@ use crate::tracking::state::{Snapshots, TableState};
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 
 /// The number of times that a table is offered to a sink which is interrupted.
-const OFFERS: u32 = 3;
+const MAX_OFFERS: u32 = 3;
 
 /// The properties of an initial snapshot that determine which markers surround a table's rows.
 ///
@@ -93,7 +93,7 @@ pub(crate) struct FirstReader {
     /// The names of the tables in this snapshot, formatted for snapshot notifications.
     names: String,
     has_begun: bool,
-    current: Option<Current>,
+    current: Option<CurrentTable>,
     begun: Instant,
     /// The number of rows read from all tables since the task started.
     read: u64,
@@ -103,7 +103,9 @@ pub(crate) struct FirstReader {
 /// A table that is being offered to the sinks.
 struct Direct {
     candidate: Box<Candidate>,
+    /// Tells the planner of the copy's success. If dropped, the table is read through the trail.
     is_copied: oneshot::Sender<bool>,
+    /// The number of offers made so far.
     offers: u32,
 }
 
@@ -114,10 +116,13 @@ enum ReadEvent {
     Outcome(DirectReport),
 }
 
-struct Current {
+/// The table that is being read through the trail.
+struct CurrentTable {
     table: Table,
     layout: Arc<Layout>,
+    /// The current chunk's rows, its end, and the mark for its last row.
     chunk: Option<(mpsc::Receiver<Batch>, Through, SnapshotMark)>,
+    /// The rows that are received but not yet delivered, in `COPY` text format.
     lines: VecDeque<Bytes>,
     rows: u64,
     is_resumed: bool,
@@ -144,11 +149,11 @@ pub(crate) fn lost_with_slot(name: &TableName) -> String {
 /// The table definitions in `inventory` must come from the same exported snapshot in which the rows
 /// will be read.
 fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key>)> {
-    let now: HashMap<&TableName, _> =
+    let by_name: HashMap<&TableName, _> =
         inventory.outputs().map(|table| (&table.name, table)).collect();
     let mut tables = Vec::new();
     for name in pending(tracker) {
-        let table = now
+        let table = by_name
             .get(&name)
             .filter(|table| tracker.table(table.oid).is_some_and(|it| it.name == name));
         let Some(table) = table else {
@@ -167,6 +172,7 @@ fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key
                     .get(&oid)
                     .is_some_and(|it| old.can_resume_on(&TableState::of(inventory, it)))
         };
+        // The table starts again if it has changed, or if consumers need every change.
         after.take_if(|_| tracker.keeps_all_changes() || !tracker.tables().all(is_unchanged));
         if after.is_none() && tracker.restart_first(&name) == Restart::AsJob {
             continue;
@@ -252,7 +258,7 @@ impl FirstReader {
         self.waiting.is_empty()
     }
 
-    /// Appends snapshot records to `items` until it has about `most` records, `deadline` passes, or
+    /// Appends snapshot records to `items` until it has about `max_items` records, `deadline` passes, or
     /// the snapshot ends.
     ///
     /// # Errors
@@ -261,28 +267,28 @@ impl FirstReader {
         &mut self,
         delivery: &mut Delivery,
         store: &dyn TaskStore,
-        most: usize,
+        max_items: usize,
         deadline: Instant,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let ended = || connection("a snapshot reader ended early");
-        while items.len() < most && !self.is_finished() && !delivery.must_store {
+        let reader_ended = || connection("a snapshot reader ended early");
+        while items.len() < max_items && !self.is_finished() && !delivery.must_store {
             if let Some(current) = &mut self.current
                 && let Some((rows, through, end)) = &mut current.chunk
             {
                 // The newest line waits until it is known whether it is the chunk's last.
                 if current.lines.len() > 1 {
-                    self.row(SnapshotMark::True, delivery, items)?;
+                    self.append_row(SnapshotMark::True, delivery, items)?;
                     continue;
                 }
 
                 let Ok(batch) = timeout_at(deadline, rows.recv()).await else { break };
-                match batch.ok_or_else(ended)?? {
+                match batch.ok_or_else(reader_ended)?? {
                     Some(lines) => current.lines.extend(lines),
                     None => {
                         let through = through.clone();
                         let end = *end;
-                        self.row(end, delivery, items)?;
+                        self.append_row(end, delivery, items)?;
                         self.end_chunk(through, delivery, items)?;
                     }
                 }
@@ -290,7 +296,7 @@ impl FirstReader {
             }
 
             let Ok(event) = timeout_at(deadline, self.next_event()).await else { break };
-            let piece = match event.ok_or_else(ended)?? {
+            let piece = match event.ok_or_else(reader_ended)?? {
                 ReadEvent::Piece(piece) => piece,
                 ReadEvent::Outcome(report) => {
                     self.conclude(report, delivery, items)?;
@@ -303,14 +309,14 @@ impl FirstReader {
                 (Piece::Chunk { rows, through, end }, Some(current)) => {
                     current.chunk = Some((rows, through, end))
                 }
-                (Piece::Chunk { .. }, None) => return Err(ended()),
+                (Piece::Chunk { .. }, None) => return Err(reader_ended()),
                 (Piece::Direct { candidate, is_read, is_copied }, _) => {
                     let direct = Direct { candidate, is_copied, offers: 1 };
                     self.offer(direct, Some(is_read), delivery, items)?;
                     self.start_transfer();
                 }
                 (Piece::Table { target, layout, is_resumed }, _) => {
-                    self.begin(&target, layout, is_resumed, delivery, store, items).await?;
+                    self.begin_table(&target, layout, is_resumed, delivery, store, items).await?;
                 }
             }
         }
@@ -342,7 +348,7 @@ impl FirstReader {
     ///
     /// `mark` is the record's `source.snapshot` value. The first row of a table may be marked as
     /// such instead.
-    fn row(
+    fn append_row(
         &mut self,
         mark: SnapshotMark,
         delivery: &mut Delivery,
@@ -399,6 +405,7 @@ impl FirstReader {
         }
     }
 
+    /// Handles the end of a direct copy. The table is finished, offered again, or left to the trail.
     fn conclude(
         &mut self,
         report: DirectReport,
@@ -420,14 +427,14 @@ impl FirstReader {
 
                 self.read += rows;
                 self.end_table(name, rows, delivery);
-                self.reach(name, Through::Table, delivery);
+                self.record_progress(name, Through::Table, delivery);
                 delivery.tracker.jobs.queue_missed_copy(name, &missed);
                 // A restart before this is stored would send the table through the trail again.
                 delivery.checkpoint(items);
                 let _ = direct.is_copied.send(true);
                 return Ok(());
             }
-            DirectOutcome::Interrupted if direct.offers < OFFERS => {
+            DirectOutcome::Interrupted if direct.offers < MAX_OFFERS => {
                 let again = Direct { offers: direct.offers + 1, ..direct };
                 return self.offer(again, None, delivery, items);
             }
@@ -455,7 +462,8 @@ impl FirstReader {
         }
     }
 
-    async fn begin(
+    /// Starts a table that is read through the trail, and appends the records that precede its rows.
+    async fn begin_table(
         &mut self,
         target: &Target,
         layout: Arc<Layout>,
@@ -507,7 +515,7 @@ impl FirstReader {
             delivery.checkpoint(items);
         }
 
-        self.current = Some(Current {
+        self.current = Some(CurrentTable {
             table,
             layout,
             chunk: None,
@@ -537,7 +545,7 @@ impl FirstReader {
             self.end_table(&current.table.name, current.rows, delivery);
         }
 
-        self.reach(&current.table.name, through, delivery);
+        self.record_progress(&current.table.name, through, delivery);
         delivery.flush(items);
         current.chunk = None;
         self.current = Some(current).filter(|_| !is_last);
@@ -558,7 +566,7 @@ impl FirstReader {
     }
 
     /// Records the progress of a table, and the end of the snapshot after its last table.
-    fn reach(&self, name: &TableName, through: Through, delivery: &mut Delivery) {
+    fn record_progress(&self, name: &TableName, through: Through, delivery: &mut Delivery) {
         let index = delivery.index;
         let reach = |it: &mut Snapshots| match through {
             Through::Key(key) => {
@@ -578,7 +586,7 @@ impl FirstReader {
     pub(crate) fn activity(&self) -> String {
         let done = self.tables.saturating_sub(self.waiting.len());
         let between = || format!("snapshot: {done} of {} tables read", self.tables);
-        self.progress().map_or_else(between, |progress| progress.says())
+        self.progress().map_or_else(between, |progress| progress.describe_progress())
     }
 
     /// Returns the snapshot's progress as name-value pairs for the task's status.
@@ -592,7 +600,7 @@ impl FirstReader {
                 let rows = transfer.rows.load(Ordering::Relaxed);
                 (&candidate.target.name, rows, self.read + rows)
             }
-            (None, Some(Current { table, rows, .. })) => (&table.name, *rows, self.read),
+            (None, Some(CurrentTable { table, rows, .. })) => (&table.name, *rows, self.read),
             (None, None) => return None,
         };
         Some(Progress {

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::changes::ChangeLog;
-use super::chunk::{self, Chunk, End, Query, Rows};
+use super::chunk::{self, Chunk, ChunkEnd, ChunkQuery, Rows};
 use super::readers::{self, Batch};
 use super::{Background, copy_text, recovery};
 use crate::catalog::Catalog;
@@ -65,26 +65,31 @@ pub(crate) struct StepContext<'a> {
     pub(crate) items: &'a mut Vec<SourceItem>,
 }
 
-enum Step {
+enum JobStep {
     /// The job is pausing. It reads its next chunk at this time.
     Pausing(Instant),
+    /// A chunk's query is running.
     Reading(Background<Result<Chunk, ConnectorError>>),
+    /// The chunk is read, and waits for the stream to reach its position.
     Due(Box<Chunk>),
+    /// A table without a sortable key is being read in one query.
     Copying(Box<(Table, SnapshotStamp)>, mpsc::Receiver<Batch>, Background<()>),
     /// All rows are delivered. The next step scans the table's topic for keys that no longer exist
     /// in the table.
     Sweep(Box<Table>, (Lsn, Generation)),
+    /// Tombstones are being written for the keys that the scan finds.
     Deleting(Box<Table>, mpsc::Receiver<Vanished>, Background<()>),
 }
 
-struct Active {
+/// The snapshot job that is running.
+struct ActiveJob {
     name: TableName,
     /// A copy of the running job without its progress. If it differs from the stored job, the job
     /// was cancelled or replaced.
     identity: Job,
     /// The request, if the job is for one destination.
     repair: Option<Repair>,
-    step: Step,
+    step: JobStep,
     started: Instant,
     /// Whether the table has no key that an index can sort, so that it cannot be read in chunks.
     is_unordered: bool,
@@ -102,6 +107,7 @@ struct Active {
     chunk_rows: usize,
     /// The number of rows copied so far from a table that is read in a single query.
     copied: u64,
+    /// The transaction snapshot and WAL position at which the previous chunk was read.
     previous: Option<QueryPoint>,
     /// The reason that the snapshot job is not making progress, if any.
     obstacle: Option<String>,
@@ -112,12 +118,13 @@ struct Active {
 /// Runs the queued incremental snapshot jobs, one at a time.
 pub(crate) struct Incremental {
     settings: Arc<Settings>,
-    active: Option<Active>,
+    active: Option<ActiveJob>,
     connection: Option<Catalog>,
     /// The LSN at which this task started streaming.
     started: Lsn,
 }
 
+/// Returns a copy of `job` without its progress, for comparison with the stored job.
 fn identity(job: &Job) -> Job {
     let mut identity = job.clone();
     restart(&mut identity);
@@ -164,7 +171,8 @@ impl Incremental {
         self.active.is_some()
     }
 
-    /// Returns true once if the table may have been dropped or attached. Only a check ends its job.
+    /// Returns and clears the job's request for a catalog check. If its table was dropped or attached
+    /// as a partition, only such a check ends the job.
     pub(crate) fn take_survey_request(&mut self) -> bool {
         self.active.as_mut().is_some_and(|active| std::mem::take(&mut active.wants_survey))
     }
@@ -173,7 +181,7 @@ impl Incremental {
     /// be delivered. Returns `None` if no chunk is waiting.
     pub(crate) fn barrier(&self) -> Option<Lsn> {
         match &self.active.as_ref()?.step {
-            Step::Due(chunk) => Some(chunk.point.barrier),
+            JobStep::Due(chunk) => Some(chunk.point.barrier),
             _ => None,
         }
     }
@@ -182,9 +190,9 @@ impl Incremental {
     /// query, or while tombstones are written for deleted keys.
     pub(crate) fn holds_stream(&self) -> bool {
         self.active.as_ref().is_some_and(|active| match active.step {
-            Step::Reading(_) => active.is_unordered,
-            Step::Copying(..) | Step::Sweep(..) | Step::Deleting(..) => true,
-            Step::Pausing(_) | Step::Due(_) => false,
+            JobStep::Reading(_) => active.is_unordered,
+            JobStep::Copying(..) | JobStep::Sweep(..) | JobStep::Deleting(..) => true,
+            JobStep::Pausing(_) | JobStep::Due(_) => false,
         })
     }
 
@@ -198,10 +206,10 @@ impl Incremental {
     /// again.
     pub(crate) fn reread(&mut self, name: &TableName) {
         let is_pending =
-            |active: &&mut Active| matches!(active.step, Step::Reading(_) | Step::Due(_));
+            |active: &&mut ActiveJob| matches!(active.step, JobStep::Reading(_) | JobStep::Due(_));
         if let Some(active) = self.active.as_mut().filter(|it| it.name == *name).filter(is_pending)
         {
-            active.step = Step::Pausing(Instant::now());
+            active.step = JobStep::Pausing(Instant::now());
         }
     }
 
@@ -210,11 +218,14 @@ impl Incremental {
     /// # Errors
     /// When a row cannot be delivered, or when the snapshot of a table that changed without row
     /// events fails.
-    pub(crate) async fn step(&mut self, turn: &mut StepContext<'_>) -> Result<(), ConnectorError> {
-        let tracker = &turn.delivery.tracker;
+    pub(crate) async fn step(
+        &mut self,
+        context: &mut StepContext<'_>,
+    ) -> Result<(), ConnectorError> {
+        let tracker = &context.delivery.tracker;
         if tracker.header().is_paused && !self.holds_stream() {
             (self.active, self.connection) = (None, None);
-            turn.changes.follow(None);
+            context.changes.follow(None);
             return Ok(());
         }
 
@@ -224,45 +235,49 @@ impl Incremental {
             .filter(|it| tracker.jobs.job(&it.name).map(identity).as_ref() == Some(&it.identity));
         let Some(mut active) = (match current {
             Some(active) => Some(active),
-            None => self.activate(turn).await?,
+            None => self.activate(context).await?,
         }) else {
             self.connection = None;
-            turn.changes.follow(None);
+            context.changes.follow(None);
             return Ok(());
         };
 
-        let step = std::mem::replace(&mut active.step, Step::Pausing(Instant::now()));
-        let first_item = turn.items.len();
+        let step = std::mem::replace(&mut active.step, JobStep::Pausing(Instant::now()));
+        let first_item = context.items.len();
         active.step = match step {
-            Step::Pausing(until) if Instant::now() < until => step,
-            Step::Pausing(_)
-                if !active.identity.is_baseline() && turn.store.must_pace_snapshot().await =>
+            JobStep::Pausing(until) if Instant::now() < until => step,
+            JobStep::Pausing(_)
+                if !active.identity.is_baseline() && context.store.must_pace_snapshot().await =>
             {
                 active.obstacle = Some("waiting for the sinks to apply earlier rows".to_owned());
-                Step::Pausing(Instant::now() + PACING_PAUSE)
+                JobStep::Pausing(Instant::now() + PACING_PAUSE)
             }
-            Step::Pausing(_) => self.start_read(&mut active, turn)?,
-            Step::Reading(mut read) => match (&mut read.0).now_or_never() {
-                None => Step::Reading(read),
-                Some(Ok(Ok(chunk))) => self.offer(&mut active, Box::new(chunk), turn)?,
-                Some(Ok(Err(error))) => fail(&mut active, error, turn)?,
+            JobStep::Pausing(_) => self.start_read(&mut active, context)?,
+            JobStep::Reading(mut read) => match (&mut read.0).now_or_never() {
+                None => JobStep::Reading(read),
+                Some(Ok(Ok(chunk))) => {
+                    self.deliver_when_due(&mut active, Box::new(chunk), context)?
+                }
+                Some(Ok(Err(error))) => handle_error(&mut active, error, context)?,
                 Some(Err(_)) => return Err(connection("a snapshot reader ended early")),
             },
-            Step::Due(chunk) => self.offer(&mut active, chunk, turn)?,
-            Step::Copying(version, rows, work) => {
-                self.copy(&mut active, version, (rows, work), turn)?
+            JobStep::Due(chunk) => self.deliver_when_due(&mut active, chunk, context)?,
+            JobStep::Copying(version, rows, work) => {
+                self.continue_copy(&mut active, version, (rows, work), context)?
             }
-            Step::Sweep(table, began) => {
+            JobStep::Sweep(table, began) => {
                 let (sender, keys) = mpsc::channel(4);
-                let topics = &turn.delivery.output.shared.topics;
+                let topics = &context.delivery.output.shared.topics;
                 let search = Search::new(&table.schema, topics, began.0.sortable(), began.1);
-                let work = Background::spawn(search.run(Arc::clone(turn.store), sender));
-                Step::Deleting(table, keys, work)
+                let work = Background::spawn(search.run(Arc::clone(context.store), sender));
+                JobStep::Deleting(table, keys, work)
             }
-            Step::Deleting(table, keys, work) => delete(&active, table, (keys, work), turn)?,
+            JobStep::Deleting(table, keys, work) => {
+                write_tombstones(&active, table, (keys, work), context)?
+            }
         };
         if let Some(repair) = &active.repair {
-            for item in &mut turn.items[first_item..] {
+            for item in &mut context.items[first_item..] {
                 if let SourceItem::Record(record) = item {
                     repair.address(record);
                 }
@@ -270,15 +285,18 @@ impl Incremental {
         }
 
         // An ended job must not be mistaken for an equal one that follows it.
-        let job = turn.delivery.tracker.jobs.job(&active.name);
+        let job = context.delivery.tracker.jobs.job(&active.name);
         self.active = Some(active).filter(|it| job.map(identity).as_ref() == Some(&it.identity));
         Ok(())
     }
 
     /// Selects the snapshot job to run: the one already in progress, or else the first in the
     /// queue.
-    async fn activate(&self, turn: &mut StepContext<'_>) -> Result<Option<Active>, ConnectorError> {
-        let delivery = &mut *turn.delivery;
+    async fn activate(
+        &self,
+        context: &mut StepContext<'_>,
+    ) -> Result<Option<ActiveJob>, ConnectorError> {
+        let delivery = &mut *context.delivery;
         let next = delivery.tracker.jobs.waiting().next();
         let Some((name, mut job)) = next.map(|(name, job)| (name.clone(), job.clone())) else {
             return Ok(None);
@@ -294,13 +312,13 @@ impl Incremental {
             {
                 restart(&mut job);
                 delivery.tracker.jobs.change_job(&name, restart);
-                delivery.flush(turn.items);
+                delivery.flush(context.items);
             }
             Some(_) if !job.cursor.is_read => {
                 let topic = delivery.output.topic(&name)?;
                 recovery::load_delivered(
                     delivery,
-                    turn.store.as_ref(),
+                    context.store.as_ref(),
                     &topic,
                     job.cursor.index,
                     self.started,
@@ -310,12 +328,12 @@ impl Incremental {
             _ => {}
         }
 
-        turn.changes.follow(Some(&name));
-        Ok(Some(Active {
+        context.changes.follow(Some(&name));
+        Ok(Some(ActiveJob {
             name,
             identity: identity(&job),
             repair: Repair::of_job(&job),
-            step: Step::Pausing(Instant::now()),
+            step: JobStep::Pausing(Instant::now()),
             started: Instant::now(),
             is_unordered: false,
             is_verified: false,
@@ -328,12 +346,13 @@ impl Incremental {
         }))
     }
 
+    /// Starts the query for the job's next chunk, or ends the job if nothing is left to read.
     fn start_read(
         &mut self,
-        active: &mut Active,
-        turn: &mut StepContext<'_>,
-    ) -> Result<Step, ConnectorError> {
-        let tracker = &turn.delivery.tracker;
+        active: &mut ActiveJob,
+        context: &mut StepContext<'_>,
+    ) -> Result<JobStep, ConnectorError> {
+        let tracker = &context.delivery.tracker;
         let job = tracker.jobs.job(&active.name).cloned().unwrap_or_default();
         let output = tracker
             .tables()
@@ -353,19 +372,19 @@ impl Incremental {
                 Scope::Whole | Scope::Where(_)
                     if !is_read && active.started.elapsed() < TABLE_WAIT =>
                 {
-                    Ok(Step::Pausing(Instant::now() + RETRY_PAUSE))
+                    Ok(JobStep::Pausing(Instant::now() + RETRY_PAUSE))
                 }
                 Scope::Whole | Scope::Where(_) if !is_read => {
                     let failure = format!("{} is not captured", active.name);
-                    turn.delivery.tracker.end_job(&active.name, Ending::Failed, Some(failure));
-                    turn.delivery.checkpoint(turn.items);
-                    Ok(Step::Pausing(Instant::now()))
+                    context.delivery.tracker.end_job(&active.name, Ending::Failed, Some(failure));
+                    context.delivery.checkpoint(context.items);
+                    Ok(JobStep::Pausing(Instant::now()))
                 }
-                _ => self.finish(active, &job, turn),
+                _ => self.finish(active, &job, context),
             };
         };
 
-        let query = Query {
+        let query = ChunkQuery {
             output: super::target(tracker, output.0, output.1),
             source: super::target(tracker, source.0, source.1),
             condition: match &job.cursor.scope {
@@ -384,7 +403,7 @@ impl Incremental {
             previous: active.previous.clone(),
         };
         let read = chunk::read(Arc::clone(&self.settings), self.connection.take(), query);
-        Ok(Step::Reading(Background::spawn(read)))
+        Ok(JobStep::Reading(Background::spawn(read)))
     }
 
     /// Delivers a snapshot chunk if the stream has reached the WAL position at which the chunk was
@@ -392,36 +411,36 @@ impl Incremental {
     ///
     /// The chunk's rows are first updated with the changes that were streamed since the read. If
     /// that is not possible, the chunk is read again.
-    fn offer(
+    fn deliver_when_due(
         &mut self,
-        active: &mut Active,
+        active: &mut ActiveJob,
         mut chunk: Box<Chunk>,
-        turn: &mut StepContext<'_>,
-    ) -> Result<Step, ConnectorError> {
+        context: &mut StepContext<'_>,
+    ) -> Result<JobStep, ConnectorError> {
         let is_whole = chunk.query.rows == Rows::All;
         if !is_whole {
             self.connection = chunk.catalog.take().or(self.connection.take());
         }
 
-        turn.changes.forget_seen(&chunk.point.visibility);
-        if turn.passed < chunk.point.barrier {
-            return Ok(Step::Due(chunk));
+        context.changes.forget_seen(&chunk.point.visibility);
+        if context.passed < chunk.point.barrier {
+            return Ok(JobStep::Due(chunk));
         }
 
         active.previous = Some(chunk.point.clone());
-        if is_newly_attached(&chunk, &turn.delivery.tracker) {
+        if is_newly_attached(&chunk, &context.delivery.tracker) {
             active.wants_survey = true;
-            return Ok(Step::Pausing(Instant::now() + ERROR_PAUSE));
+            return Ok(JobStep::Pausing(Instant::now() + ERROR_PAUSE));
         }
 
-        active.obstacle =
-            obstacle(active, &chunk, turn.changes).or_else(|| outdated(&chunk, turn.delivery));
+        active.obstacle = reread_reason(active, &chunk, context.changes)
+            .or_else(|| altered_reason(&chunk, context.delivery));
         if active.obstacle.is_some() {
-            return Ok(Step::Pausing(Instant::now() + RETRY_PAUSE));
+            return Ok(JobStep::Pausing(Instant::now() + RETRY_PAUSE));
         }
         if chunk.layout.order.is_none() && !is_whole {
             active.is_unordered = true;
-            return Ok(Step::Pausing(Instant::now()));
+            return Ok(JobStep::Pausing(Instant::now()));
         }
 
         let mark = if active.identity.repairs() && active.identity.request.is_none() {
@@ -429,11 +448,12 @@ impl Incremental {
         } else {
             SnapshotMark::Incremental
         };
-        let mut stamp = SnapshotStamp::new(turn.passed, chunk.point.time_us, mark);
+        let mut stamp = SnapshotStamp::new(context.passed, chunk.point.time_us, mark);
         if active.identity.cursor.is_repeat.is_none() && active.identity.cursor.begun.is_none() {
             let is_repeat =
-                Some(turn.delivery.output.shared.history.knows(&active.name.to_string()));
-            turn.delivery
+                Some(context.delivery.output.shared.history.knows(&active.name.to_string()));
+            context
+                .delivery
                 .tracker
                 .jobs
                 .change_job(&active.name, |job| job.cursor.is_repeat = is_repeat);
@@ -441,68 +461,69 @@ impl Incremental {
         }
 
         let replaces = active.identity.repairs() && active.identity.cursor.begun.is_none();
-        let table = describe(&chunk, &stamp, replaces, turn)?;
+        let table = describe(&chunk, &stamp, replaces, context)?;
         // Every consumer needs the schema change that the description may have written.
         if active.identity.is_baseline() {
             stamp.mark = SnapshotMark::Baseline;
         }
 
         match chunk.query.rows {
-            Rows::Probe => begin(active, &table, &stamp, turn)?,
+            Rows::Probe => begin(active, &table, &stamp, context)?,
             Rows::All => {
-                begin(active, &table, &stamp, turn)?;
-                return Ok(start_copy(active, *chunk, (table, stamp), turn));
+                begin(active, &table, &stamp, context)?;
+                return Ok(start_copy(active, *chunk, (table, stamp), context));
             }
-            _ => deliver(active, *chunk, &table, &stamp, turn)?,
+            _ => deliver(active, *chunk, &table, &stamp, context)?,
         }
-        turn.delivery.checkpoint(turn.items);
-        Ok(Step::Pausing(Instant::now()))
+        context.delivery.checkpoint(context.items);
+        Ok(JobStep::Pausing(Instant::now()))
     }
 
-    fn copy(
+    /// Delivers the next batch of a table that is read in one query.
+    fn continue_copy(
         &self,
-        active: &mut Active,
+        active: &mut ActiveJob,
         version: Box<(Table, SnapshotStamp)>,
         (mut rows, work): (mpsc::Receiver<Batch>, Background<()>),
-        turn: &mut StepContext<'_>,
-    ) -> Result<Step, ConnectorError> {
+        context: &mut StepContext<'_>,
+    ) -> Result<JobStep, ConnectorError> {
         let (table, stamp) = &*version;
         match rows.try_recv() {
             Err(mpsc::error::TryRecvError::Empty) => {}
             Err(_) => return Err(connection("a snapshot reader ended early")),
-            Ok(Err(error)) => return fail(active, error, turn),
+            Ok(Err(error)) => return handle_error(active, error, context),
             Ok(Ok(Some(lines))) => {
                 for line in lines {
                     let row = copy_text::row(&line, table.schema.columns().len());
-                    turn.delivery.row(table, row.as_ref(), stamp, turn.items)?;
+                    context.delivery.row(table, row.as_ref(), stamp, context.items)?;
                     active.copied += 1;
                 }
             }
             Ok(Ok(None)) => {
                 let copied = std::mem::take(&mut active.copied);
-                turn.delivery.tracker.jobs.change_job(&active.name, |job| {
+                context.delivery.tracker.jobs.change_job(&active.name, |job| {
                     (job.cursor.is_read, job.rows) = (true, copied);
                     job.cursor.repair.clear();
                 });
-                turn.delivery.checkpoint(turn.items);
+                context.delivery.checkpoint(context.items);
                 active.is_unordered = false;
-                return Ok(Step::Pausing(Instant::now()));
+                return Ok(JobStep::Pausing(Instant::now()));
             }
         }
-        Ok(Step::Copying(version, rows, work))
+        Ok(JobStep::Copying(version, rows, work))
     }
 
     /// Ends a snapshot job, and tells consumers to remove rows that no longer exist. Called when
     /// all rows are delivered, or when the job's table is gone.
     fn finish(
         &self,
-        active: &Active,
+        active: &ActiveJob,
         job: &Job,
-        turn: &mut StepContext<'_>,
-    ) -> Result<Step, ConnectorError> {
-        let delivery = &mut *turn.delivery;
+        context: &mut StepContext<'_>,
+    ) -> Result<JobStep, ConnectorError> {
+        let delivery = &mut *context.delivery;
         let mark = if job.is_baseline() { SnapshotMark::Baseline } else { SnapshotMark::True };
-        let stamp = SnapshotStamp::new(turn.passed, now_us(), mark);
+        let stamp = SnapshotStamp::new(context.passed, now_us(), mark);
         let description = delivery.newest(&active.name);
         let has_key =
             description.as_ref().is_some_and(|table| table.key_columns().next().is_some());
@@ -520,10 +541,11 @@ impl Incremental {
         // Emptying a name that a partitioned table has taken would remove its partitions' rows.
         let description = description.filter(|table| !delivery.describes_merged_root(table));
         let Some(description) = description.filter(|_| cleanup != Cleanup::Nothing) else {
-            return Ok(complete(active, turn));
+            return Ok(complete(active, context));
         };
 
         let table = delivery.output.bare_table(&description)?;
+
         let id = description.identity.id.as_deref().filter(|_| job.cursor.scope == Scope::Empty);
         let holder = id.and_then(|id| delivery.output.shared.history.by_id(id));
         if let Some(holder) = holder.filter(|holder| holder.table == description.table) {
@@ -533,26 +555,26 @@ impl Incremental {
         let reason = read_reason(job);
         if !job.cursor.is_read {
             let begin = before_first_row(&self.settings, read);
-            delivery.clean_up(&table, begin, reason, &stamp, turn.items)?;
+            delivery.clean_up(&table, begin, reason, &stamp, context.items)?;
         }
 
-        delivery.clean_up(&table, cleanup, reason, &stamp, turn.items)?;
+        delivery.clean_up(&table, cleanup, reason, &stamp, context.items)?;
         let has_merged = job.cursor.has_merged && job.rows > 0 && cleanup == Cleanup::EndMark;
-        if let Some(SourceItem::Record(end)) = turn.items.last_mut().filter(|_| has_merged) {
+        if let Some(SourceItem::Record(end)) = context.items.last_mut().filter(|_| has_merged) {
             end.headers.push((MERGED_HEADER, "1".into()));
         }
         if cleanup != Cleanup::Tombstones {
-            return Ok(complete(active, turn));
+            return Ok(complete(active, context));
         }
 
         let began = job
             .cursor
             .begun
             .filter(|_| job.cursor.is_read)
-            .unwrap_or((turn.passed, delivery.output.generation()));
+            .unwrap_or((context.passed, delivery.output.generation()));
         // The search must not start before the log has everything that was written so far.
-        turn.delivery.checkpoint(turn.items);
-        Ok(Step::Sweep(Box::new(table), began))
+        context.delivery.checkpoint(context.items);
+        Ok(JobStep::Sweep(Box::new(table), began))
     }
 
     /// Returns a phrase for the task's status, such as `snapshot of public.orders: 1,000 rows`.
@@ -568,8 +590,8 @@ impl Incremental {
 
         let rows = grouped(delivery.tracker.jobs.job(&active.name)?.rows + active.copied);
         let state = match (&active.obstacle, &active.step) {
-            (_, Step::Deleting(..)) => ", changes wait while tombstones are written".to_owned(),
-            (_, Step::Copying(..)) => {
+            (_, JobStep::Deleting(..)) => ", changes wait while tombstones are written".to_owned(),
+            (_, JobStep::Copying(..)) => {
                 ", changes wait because the table has no sortable key".to_owned()
             }
             (Some(obstacle), _) => format!(", {obstacle}"),
@@ -598,13 +620,13 @@ impl Incremental {
 /// Starts a background `COPY` of a whole table, in the transaction that `chunk` left open. Used for
 /// a table without a sortable key.
 fn start_copy(
-    active: &mut Active,
+    active: &mut ActiveJob,
     chunk: Chunk,
     version: (Table, SnapshotStamp),
-    turn: &mut StepContext<'_>,
-) -> Step {
+    context: &mut StepContext<'_>,
+) -> JobStep {
     active.copied = 0;
-    turn.delivery.checkpoint(turn.items);
+    context.delivery.checkpoint(context.items);
     let (sender, rows) = mpsc::channel(4);
     let work = Background::spawn(async move {
         let Chunk { query, layout, catalog: Some(catalog), .. } = chunk else { return };
@@ -615,12 +637,12 @@ fn start_copy(
         };
         let _ = sender.send(copy.await.map(|()| None)).await;
     });
-    Step::Copying(Box::new(version), rows, work)
+    JobStep::Copying(Box::new(version), rows, work)
 }
 
 /// Returns the reason that a snapshot chunk cannot be delivered and must be read again, or `None`
 /// if it can be delivered.
-fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Option<String> {
+fn reread_reason(active: &mut ActiveJob, chunk: &Chunk, changes: &mut ChangeLog) -> Option<String> {
     if changes.take_overflow() {
         active.is_verified = false;
         return Some("reading a chunk again after a large transaction".to_owned());
@@ -661,7 +683,7 @@ fn is_newly_attached(chunk: &Chunk, tracker: &Tracker) -> bool {
 
 /// Returns the reason to read a snapshot chunk again if its table was altered during the read. In
 /// that case the stream has already delivered the newer schema.
-fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
+fn altered_reason(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
     let oid = chunk.query.output.oid;
     let visibility = &chunk.point.visibility;
     let newest = delivery.output.shared.history.by_id(&delivery.tracker.table_id(oid))?;
@@ -677,111 +699,116 @@ fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
         .then(|| "reading again because the table was altered during the read".to_owned())
 }
 
+/// Describes the chunk's table, and remembers the query's snapshot if that appended records.
 fn describe(
     chunk: &Chunk,
     stamp: &SnapshotStamp,
     replaces: bool,
-    turn: &mut StepContext<'_>,
+    context: &mut StepContext<'_>,
 ) -> Result<Table, ConnectorError> {
-    let Chunk { query: Query { output, .. }, layout, point, .. } = chunk;
-    let from = turn.items.len();
-    let table = turn.delivery.describe(output, layout, stamp, replaces, turn.items)?;
-    if turn.items.len() > from {
+    let Chunk { query: ChunkQuery { output, .. }, layout, point, .. } = chunk;
+    let from = context.items.len();
+    let table = context.delivery.describe(output, layout, stamp, replaces, context.items)?;
+    if context.items.len() > from {
         let moment = SchemaMoment::Query(point.visibility.clone());
-        turn.delivery.described.note(output.oid, layout.facts.root(output.oid), &moment);
+        context.delivery.described.note(output.oid, layout.facts.root(output.oid), &moment);
     }
     Ok(table)
 }
 
+/// Appends the records that precede the job's first row, and records that the job has begun.
 fn begin(
-    active: &mut Active,
+    active: &mut ActiveJob,
     table: &Table,
     stamp: &SnapshotStamp,
-    turn: &mut StepContext<'_>,
+    context: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
     let has_key = table.schema.key_columns().next().is_some();
-    let read = table_read(turn.delivery, &active.name, &active.identity, has_key);
-    let cleanup = before_first_row(&turn.delivery.output.settings, read);
+    let read = table_read(context.delivery, &active.name, &active.identity, has_key);
+    let cleanup = before_first_row(&context.delivery.output.settings, read);
     let reason = read_reason(&active.identity);
-    turn.delivery.clean_up(table, cleanup, reason, stamp, turn.items)?;
+    context.delivery.clean_up(table, cleanup, reason, stamp, context.items)?;
     if let Some(repair) = &active.repair {
-        turn.delivery.removals(table, repair, stamp, turn.items)?;
+        context.delivery.removals(table, repair, stamp, context.items)?;
     }
 
-    let begun = Some((turn.passed, turn.delivery.output.generation()));
-    let index = turn.delivery.index;
-    turn.delivery
+    let begun = Some((context.passed, context.delivery.output.generation()));
+    let index = context.delivery.index;
+    context
+        .delivery
         .tracker
         .jobs
         .change_job(&active.name, |job| (job.cursor.begun, job.cursor.index) = (begun, index));
     // The mark makes consumers discard the earlier changes, so the next chunk must see all of them.
-    turn.changes.follow(Some(&active.name));
+    context.changes.follow(Some(&active.name));
     (active.identity.cursor.begun, active.is_verified) = (begun, false);
     Ok(())
 }
 
+/// Applies the streamed changes to a chunk, delivers its rows, and advances the job's cursor.
 fn deliver(
-    active: &mut Active,
+    active: &mut ActiveJob,
     mut chunk: Chunk,
     table: &Table,
     stamp: &SnapshotStamp,
-    turn: &mut StepContext<'_>,
+    context: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
-    if chunk.end == End::Full {
+    if chunk.end == ChunkEnd::Full {
         active.chunk_rows = chunk.rows.len();
         let last =
             chunk.rows.iter().rev().flatten().find_map(|row| Image::after(table, row).ok()?.key());
-        chunk.end = End::Key(last.ok_or_else(|| connection("a chunk has no readable key"))?);
+        chunk.end = ChunkEnd::Key(last.ok_or_else(|| connection("a chunk has no readable key"))?);
     }
 
-    turn.changes.apply(table, &mut chunk.rows);
+    context.changes.apply(table, &mut chunk.rows);
     let rows = chunk.rows.iter().flatten();
-    rows.clone().try_for_each(|row| turn.delivery.row(table, Ok(row), stamp, turn.items))?;
+    rows.clone().try_for_each(|row| context.delivery.row(table, Ok(row), stamp, context.items))?;
     let count = rows.count() as u64;
-    let index = turn.delivery.index;
+    let index = context.delivery.index;
     if count > 0 {
-        turn.delivery.tracker.jobs.notify_progress(&active.name);
+        context.delivery.tracker.jobs.notify_progress(&active.name);
     }
 
-    turn.delivery.tracker.jobs.change_job(&active.name, |job| {
+    context.delivery.tracker.jobs.change_job(&active.name, |job| {
         (job.rows, job.cursor.index) = (job.rows + count, index);
         match (&chunk.query.rows, chunk.end) {
             // A row that arrived after the query is not repaired yet.
             (Rows::Keys(keys), _) => job
                 .cursor
                 .repair
-                .retain(|key| !keys.contains(key) || turn.changes.moved_to(table, key)),
-            (_, End::Key(key)) => job.cursor.after = Some(key),
+                .retain(|key| !keys.contains(key) || context.changes.moved_to(table, key)),
+            (_, ChunkEnd::Key(key)) => job.cursor.after = Some(key),
             _ => (job.cursor.after, job.cursor.is_read) = (None, true),
         }
     });
     Ok(())
 }
 
-fn delete(
-    active: &Active,
+/// Writes tombstones for the next batch of keys that no longer exist in the table.
+fn write_tombstones(
+    active: &ActiveJob,
     table: Box<Table>,
     (mut keys, work): (mpsc::Receiver<Vanished>, Background<()>),
-    turn: &mut StepContext<'_>,
-) -> Result<Step, ConnectorError> {
-    let stamp = SnapshotStamp::new(turn.passed, now_us(), SnapshotMark::True);
+    context: &mut StepContext<'_>,
+) -> Result<JobStep, ConnectorError> {
+    let stamp = SnapshotStamp::new(context.passed, now_us(), SnapshotMark::True);
     match keys.try_recv() {
         Err(mpsc::error::TryRecvError::Empty) => {}
         Err(_) => return Err(connection("the search for deleted keys ended early")),
         Ok(found) => match found? {
-            None => return Ok(complete(active, turn)),
-            Some(keys) => keys
-                .into_iter()
-                .try_for_each(|key| turn.delivery.tombstone(&table, key, &stamp, turn.items))?,
+            None => return Ok(complete(active, context)),
+            Some(keys) => keys.into_iter().try_for_each(|key| {
+                context.delivery.tombstone(&table, key, &stamp, context.items)
+            })?,
         },
     }
-    Ok(Step::Deleting(table, keys, work))
+    Ok(JobStep::Deleting(table, keys, work))
 }
 
-fn complete(active: &Active, turn: &mut StepContext<'_>) -> Step {
-    turn.delivery.tracker.end_job(&active.name, Ending::Completed, None);
-    turn.delivery.checkpoint(turn.items);
-    Step::Pausing(Instant::now())
+fn complete(active: &ActiveJob, context: &mut StepContext<'_>) -> JobStep {
+    context.delivery.tracker.end_job(&active.name, Ending::Completed, None);
+    context.delivery.checkpoint(context.items);
+    JobStep::Pausing(Instant::now())
 }
 
 /// Handles an error in a snapshot job. A transient error is retried.
@@ -791,14 +818,15 @@ fn complete(active: &Active, turn: &mut StepContext<'_>) -> Step {
 /// events, the task stops.
 ///
 /// See rule R7 in `docs/reference/invariants.md`.
-fn fail(
-    active: &mut Active,
+fn handle_error(
+    active: &mut ActiveJob,
     error: ConnectorError,
-    turn: &mut StepContext<'_>,
-) -> Result<Step, ConnectorError> {
+    context: &mut StepContext<'_>,
+) -> Result<JobStep, ConnectorError> {
     if error.retry == Retry::Backoff {
+        // The table's key has changed, so the keys in the cursor are no longer valid.
         if error.code == code::KEY {
-            turn.delivery.tracker.jobs.change_job(&active.name, |job| {
+            context.delivery.tracker.jobs.change_job(&active.name, |job| {
                 restart(job);
                 job.cursor.scope = if job.cursor.scope == Scope::Repair {
                     Scope::Whole
@@ -806,7 +834,7 @@ fn fail(
                     job.cursor.scope.clone()
                 };
             });
-            turn.delivery.checkpoint(turn.items);
+            context.delivery.checkpoint(context.items);
         }
 
         let obstacle = Some(format!("retrying after: {}", error.what));
@@ -820,7 +848,7 @@ fn fail(
             );
         }
         (active.obstacle, active.previous) = (obstacle, None);
-        return Ok(Step::Pausing(Instant::now() + ERROR_PAUSE));
+        return Ok(JobStep::Pausing(Instant::now() + ERROR_PAUSE));
     }
 
     if !active.identity.is_optional() {
@@ -828,13 +856,13 @@ fn fail(
     }
 
     tracing::warn!(code = error.code, "the snapshot of {} failed: {}", active.name, error.what);
-    turn.delivery.tracker.end_job(
+    context.delivery.tracker.end_job(
         &active.name,
         Ending::Failed,
         Some(format!("{}: {}", error.code, error.what)),
     );
-    turn.delivery.checkpoint(turn.items);
-    Ok(Step::Pausing(Instant::now()))
+    context.delivery.checkpoint(context.items);
+    Ok(JobStep::Pausing(Instant::now()))
 }
 
 #[cfg(test)]

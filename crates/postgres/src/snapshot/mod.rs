@@ -2,7 +2,7 @@
 //!
 //! - `first` runs the initial snapshot, before changes are streamed. `readers` reads its chunks in
 //!   parallel, and `pages` splits a table that is read in page order instead. `direct` sends a
-//!   table to the sinks instead of the trail, and `offered` orders those that they decline.
+//!   table to the sinks instead of the trail, and `offered` collects the tables that they decline.
 //! - `incremental` runs snapshots while changes are streamed. `chunk` reads one chunk, and
 //!   `changes` applies concurrent changes to its rows.
 //! - `recovery` finds the rows that an interrupted snapshot wrote after the stored offset.

@@ -12,14 +12,14 @@ impl<T> OfferedTables<T> {
         Self(VecDeque::new())
     }
 
-    /// Adds a table. It must take the trail unless the returned sender gets true.
+    /// Adds a table. It must be read through the trail unless true is sent on the returned sender.
     pub(super) fn push(&mut self, table: T) -> oneshot::Sender<bool> {
         let (is_copied, outcome) = oneshot::channel();
         self.0.push_back((table, outcome));
         is_copied
     }
 
-    /// Waits until at most `open` tables remain, and returns those that must take the trail.
+    /// Waits until at most `open` tables remain, and returns those that must be read through the trail.
     ///
     /// If there is such a table, it waits for all others too. The table's readers would otherwise
     /// hold their connections and locks during another table's copy.

@@ -43,7 +43,7 @@ pub(super) fn ranges(pages: u64) -> impl ExactSizeIterator<Item = String> {
 /// Runs `read`, which holds a lock on the table. Fails if DDL waits for that lock for too long,
 /// because every later query of the table waits behind the DDL. The caller must then close the
 /// read's connection.
-pub(super) async fn yielding<T>(
+pub(super) async fn yield_to_ddl<T>(
     settings: &Settings,
     target: &Target,
     read: impl Future<Output = Result<T, ConnectorError>>,

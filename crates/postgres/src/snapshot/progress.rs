@@ -51,7 +51,7 @@ impl Progress {
     }
 
     /// Returns the progress as one sentence.
-    pub(crate) fn says(&self) -> String {
+    pub(crate) fn describe_progress(&self) -> String {
         let Self { table, number, tables, rows, estimate, .. } = self;
         let of = match self.percent() {
             Some(percent) => format!(" of about {} rows ({percent} %)", grouped(*estimate)),
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn report_has_the_percentage_and_the_remaining_time() {
         assert_eq!(
-            progress().says(),
+            progress().describe_progress(),
             "snapshot of public.orders: 120,000 of about 400,000 rows (30 %), table 2 of 5, about \
              40 s left"
         );
@@ -116,7 +116,11 @@ mod tests {
     #[test]
     fn an_old_snapshot_reports_its_age() {
         let old = Progress { elapsed: Duration::from_hours(1), ..progress() };
-        assert!(old.says().contains("; it has held back VACUUM for "), "{}", old.says());
+        assert!(
+            old.describe_progress().contains("; it has held back VACUUM for "),
+            "{}",
+            old.describe_progress()
+        );
         assert!(old.facts().contains(&("snapshot_age_seconds", "3600".to_owned())));
     }
 
@@ -124,7 +128,7 @@ mod tests {
     fn unknown_totals_and_times_are_omitted() {
         let unknown = Progress { estimate: 0, ..progress() };
         assert_eq!(
-            unknown.says(),
+            unknown.describe_progress(),
             "snapshot of public.orders: 120,000 rows (total unknown), table 2 of 5"
         );
         for early in [
@@ -132,10 +136,14 @@ mod tests {
             Progress { elapsed: Duration::from_millis(50), ..progress() },
             Progress { read: 0, ..progress() },
         ] {
-            assert!(early.says().ends_with("table 2 of 5"), "{}", early.says());
+            assert!(
+                early.describe_progress().ends_with("table 2 of 5"),
+                "{}",
+                early.describe_progress()
+            );
         }
         // The table has more rows than the statistics estimate.
         let more = Progress { rows: 900_000, ..progress() };
-        assert!(more.says().contains("(99 %)"));
+        assert!(more.describe_progress().contains("(99 %)"));
     }
 }

@@ -31,7 +31,7 @@ const BATCH_BYTES: usize = 256 * 1024;
 const WAITING_BATCHES: usize = 16;
 
 /// The number of tables whose layouts are read together.
-const LAYOUTS: usize = 200;
+const LAYOUTS_PER_QUERY: usize = 200;
 
 /// The least space that a row takes in a page: its header and its line pointer.
 const MIN_ROW_BYTES: u64 = 28;
@@ -68,6 +68,7 @@ pub(super) enum Through {
 
 pub(super) type Pieces = mpsc::Receiver<Result<Piece, ConnectorError>>;
 
+/// The background task that splits tables into chunks and starts a reader for each chunk.
 struct Planner {
     settings: Arc<Settings>,
     exported: Arc<str>,
@@ -110,7 +111,7 @@ pub(super) fn spawn(
         offered: OfferedTables::new(),
     };
     let work = Background::spawn(async move {
-        if let Err(error) = planner.tables(tables).await {
+        if let Err(error) = planner.read_tables(tables).await {
             // The error restarts the task, which would discard a table that is nearly copied.
             planner.offered.settle(0).await;
             let _ = planner.pieces.send(Err(error)).await;
@@ -143,36 +144,39 @@ pub(super) async fn open(
     if settings.snapshot_condition(&target.name, &target.ancestors).is_some() {
         catalog.use_search_path(target).await?;
     }
-    Ok(selection(settings, target))
+    Ok(row_condition(settings, target))
 }
 
-fn selection(settings: &Settings, target: &Target) -> String {
+fn row_condition(settings: &Settings, target: &Target) -> String {
     let condition = settings.snapshot_condition(&target.name, &target.ancestors);
     condition.map_or_else(|| "true".to_owned(), |condition| format!("({condition})"))
 }
 
 impl Planner {
-    async fn tables(&mut self, tables: Vec<(Target, Option<Key>)>) -> Result<(), ConnectorError> {
+    async fn read_tables(
+        &mut self,
+        tables: Vec<(Target, Option<Key>)>,
+    ) -> Result<(), ConnectorError> {
         // Debezium's consumers recognise the end of a snapshot by the mark of its last row.
-        let mut last = None;
+        let mut last_with_rows = None;
         for (target, _) in tables.iter().rev().filter(|_| self.settings.marks_snapshot_rows()) {
             if self.has_rows(target, "true").await? {
-                last = Some(target.oid);
+                last_with_rows = Some(target.oid);
                 break;
             }
         }
 
-        for tables in tables.chunks(LAYOUTS) {
+        for tables in tables.chunks(LAYOUTS_PER_QUERY) {
             let targets: Vec<_> = tables.iter().map(|(target, _)| target).collect();
             let has_modes = self.settings.modes.is_some();
             let layouts = self.catalog.layouts(&self.exported, &targets, has_modes).await?;
             for ((target, after), layout) in tables.iter().cloned().zip(layouts) {
-                let end = match last {
+                let end = match last_with_rows {
                     None => SnapshotMark::True,
                     Some(oid) if oid == target.oid => SnapshotMark::Last,
                     Some(_) => SnapshotMark::LastOfTable,
                 };
-                self.table(Arc::new(target), layout, after, end).await?;
+                self.read_table(Arc::new(target), layout, after, end).await?;
             }
         }
         self.settle_offers(0).await
@@ -188,7 +192,7 @@ impl Planner {
         self.catalog.end().await.map(|()| found)
     }
 
-    async fn table(
+    async fn read_table(
         &mut self,
         target: Arc<Target>,
         layout: Layout,
@@ -201,13 +205,14 @@ impl Planner {
 
         let Some(candidate) = self.candidate(&table).await? else {
             self.settle_offers(0).await?;
-            return self.through_trail(table).await;
+            return self.read_through_trail(table).await;
         };
 
         let (is_read, read) = oneshot::channel();
         let is_copied = self.offered.push(table);
         self.send(Piece::Direct { candidate: Box::new(candidate), is_read, is_copied }).await;
 
+        // After a short read, the next table is offered while the sinks still finish this one.
         let may_overlap = read.await.is_ok();
         self.settle_offers(usize::from(may_overlap)).await
     }
@@ -215,12 +220,12 @@ impl Planner {
     /// Waits until at most `open` offers lack an outcome, and reads the tables that were declined.
     async fn settle_offers(&mut self, open: usize) -> Result<(), ConnectorError> {
         for table in self.offered.settle(open).await {
-            self.through_trail(table).await?;
+            self.read_through_trail(table).await?;
         }
         Ok(())
     }
 
-    async fn through_trail(&mut self, table: PlannedTable) -> Result<(), ConnectorError> {
+    async fn read_through_trail(&mut self, table: PlannedTable) -> Result<(), ConnectorError> {
         let PlannedTable { target, mut layout, size, after, end } = table;
         if after.is_none() && self.prefers_pages(&target, &layout, size).await? {
             layout.order = None;
@@ -228,9 +233,9 @@ impl Planner {
 
         let layout = Arc::new(layout);
         match layout.order {
-            Some(_) => self.by_key(&target, &layout, size, after, end).await,
+            Some(_) => self.read_by_key(&target, &layout, size, after, end).await,
             None => {
-                self.by_page(&target, &layout, size, end).await;
+                self.read_by_page(&target, &layout, size, end).await;
                 Ok(())
             }
         }
@@ -275,7 +280,7 @@ impl Planner {
         }
     }
 
-    async fn by_page(
+    async fn read_by_page(
         &mut self,
         target: &Arc<Target>,
         layout: &Arc<Layout>,
@@ -292,7 +297,7 @@ impl Planner {
         }
     }
 
-    async fn by_key(
+    async fn read_by_key(
         &mut self,
         target: &Arc<Target>,
         layout: &Arc<Layout>,
@@ -300,6 +305,7 @@ impl Planner {
         mut after: Option<Key>,
         end: SnapshotMark,
     ) -> Result<(), ConnectorError> {
+        // A table that is too small to fill a chunk needs no query for the chunk's end.
         let mut last = match size.heap_bytes / MIN_ROW_BYTES < self.settings.chunk_rows as u64 {
             true => None,
             false => self.chunk_end(target, layout, after.as_ref()).await?,
@@ -346,12 +352,14 @@ impl Planner {
         Ok(through.filter(|_| !is_last))
     }
 
+    /// Starts a task that copies the rows that match `condition`, and returns their queue.
     async fn start_reader(
         &mut self,
         target: &Arc<Target>,
         layout: &Arc<Layout>,
         condition: String,
     ) -> mpsc::Receiver<Batch> {
+        // Reuse the connection of a finished reader. At the limit of readers, wait for one.
         let finished = match self.readers.len() < self.settings.snapshot_threads {
             true => self.readers.try_join_next(),
             false => self.readers.join_next().await,
@@ -369,7 +377,7 @@ impl Planner {
                     Some(catalog) => catalog,
                     None => connect(&settings, &spare).await?,
                 };
-                let condition = selection(&settings, &target) + " AND " + &condition;
+                let condition = row_condition(&settings, &target) + " AND " + &condition;
                 // Both share a round trip, because the server resolves names only when a `COPY` runs.
                 // The statement goes first, so that a syntax error aborts no transaction.
                 let (statement, opened) = futures_util::future::join(
@@ -378,7 +386,7 @@ impl Planner {
                 )
                 .await;
                 let rows = copy(&catalog, &target, opened.and(statement)?, &sender);
-                pages::yielding(&settings, &target, rows).await.map(|()| catalog)
+                pages::yield_to_ddl(&settings, &target, rows).await.map(|()| catalog)
             };
             let (end, catalog) =
                 read.await.map_or_else(|error| (Err(error), None), |it| (Ok(None), Some(it)));

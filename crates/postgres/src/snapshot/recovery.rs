@@ -25,7 +25,7 @@ use crate::schema::key_order::Key;
 
 /// The maximum number of already delivered keys that are remembered when a snapshot resumes. Any
 /// further rows are delivered twice.
-const DELIVERED_KEYS: usize = 1_000_000;
+const MAX_DELIVERED_KEYS: usize = 1_000_000;
 
 /// The last record in the connector's change topic (the trail), parsed if a snapshot wrote it.
 struct LastRecord {
@@ -53,6 +53,7 @@ struct Source {
 }
 
 impl LastRecord {
+    /// Returns `None` for a record that has a lane, which is a streamed change.
     fn of(record: &LoggedRecord) -> Option<Self> {
         let hw = record.hw.clone().filter(|hw| hw.lane.is_none())?;
         let Envelope { op, source, code } =
@@ -73,8 +74,8 @@ struct TrailEnd {
 }
 
 impl TrailEnd {
-    /// Takes the next older record.
-    fn take(&mut self, record: LoggedRecord, stored_index: u64) -> ControlFlow<()> {
+    /// Examines the next older record. Stops the search at the first that is not an announcement.
+    fn visit(&mut self, record: LoggedRecord, stored_index: u64) -> ControlFlow<()> {
         let parsed = LastRecord::of(&record).filter(|it| it.hw.index >= stored_index);
         self.newest.get_or_insert(record);
         if parsed.as_ref().is_some_and(|it| it.is_announcement) {
@@ -123,10 +124,10 @@ pub(crate) async fn catch_up_with_trail(
     let point = tracker.header().point;
     let has_job = tracker.jobs.waiting().any(|(_, job)| job.cursor.begun.is_some());
     let stored_index = delivery.index;
-    let mut found = TrailEnd::default();
-    store.read_newest_first(trail, &mut |record| found.take(record, stored_index)).await?;
+    let mut search = TrailEnd::default();
+    store.read_newest_first(trail, &mut |record| search.visit(record, stored_index)).await?;
 
-    let TrailEnd { newest, last_read } = found;
+    let TrailEnd { newest, last_read } = search;
     let hw = newest.as_ref().and_then(|record| record.hw.clone());
     // A record outside a transaction follows all commits below its position, and no event at it. The
     // first snapshot's position is ahead of the stream.
@@ -162,8 +163,8 @@ pub(crate) async fn catch_up_with_trail(
 }
 
 /// Advances the initial snapshot's progress to `last`, the last row or mark that it wrote. Tables
-/// take the trail in name order, and only after the outcomes of all offers are stored. So all tables
-/// with earlier names are marked as complete.
+/// go through the trail in name order, and only after the outcomes of all offers are stored. So all
+/// tables with earlier names are marked as complete.
 fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
     let index = delivery.index;
     for name in pending(&delivery.tracker).iter().take_while(|name| **name <= last.table) {
@@ -180,6 +181,7 @@ fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
     }
 }
 
+/// Advances the incremental snapshot job that wrote `last`, or ends it if that was its end mark.
 fn continue_job(delivery: &mut Delivery, last: LastRecord, stored_index: u64) {
     let tracker = &mut delivery.tracker;
     let index = delivery.index;
@@ -216,18 +218,19 @@ pub(super) async fn load_delivered(
     let Delivery { output, index, .. } = delivery;
     let generation = output.generation();
     let started = started.sortable();
-    // Otherwise the rows after the stored offset are delivered again, unless they were in a transaction.
+    // Without row keys, the rows after the stored offset are delivered again, unless they were written in
+    // a transaction.
     let has_row_keys = output.settings.options.has_row_keys();
     let delivered = &mut output.shared.delivered;
     delivered.clear();
-    let mut take = |record: LoggedRecord| {
+    let mut visit = |record: LoggedRecord| {
         if record.hw.as_ref().is_some_and(|hw| hw.lane.is_some() && hw.position >= started) {
             return ControlFlow::Continue(());
         }
         let is_recent =
             |hw: &Hw| hw.lane.is_none() && hw.generation == generation && hw.index >= from;
         match (record.hw.filter(is_recent), record.key, record.value) {
-            (Some(hw), Some(key), Some(_)) if delivered.len() < DELIVERED_KEYS => {
+            (Some(hw), Some(key), Some(_)) if delivered.len() < MAX_DELIVERED_KEYS => {
                 *index = (*index).max(hw.index + 1);
                 // A copy, so that the whole fetch is not kept alive.
                 delivered.extend(has_row_keys.then(|| bytes::Bytes::copy_from_slice(&key)));
@@ -236,7 +239,7 @@ pub(super) async fn load_delivered(
             _ => ControlFlow::Break(()),
         }
     };
-    store.read_newest_first(topic, &mut take).await
+    store.read_newest_first(topic, &mut visit).await
 }
 
 #[cfg(test)]

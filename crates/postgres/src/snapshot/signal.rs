@@ -42,7 +42,11 @@ impl CapturedTables<TableName> for Captured<'_> {
 pub(crate) fn take_request(Delivery { tracker, output, .. }: &mut Delivery, record: &OwnRecord) {
     tracker.header_mut().next_signal = record.offset + 1;
     let value = record.value.as_deref().unwrap_or_default();
-    tracker.obey(Command::of_request(value, &output.settings, &Captured { tracker, filter: None }));
+    tracker.apply_command(Command::of_request(
+        value,
+        &output.settings,
+        &Captured { tracker, filter: None },
+    ));
 }
 
 /// Applies a signal from the Debezium signal topic. Several connectors may share that topic, so the
@@ -52,7 +56,7 @@ pub(crate) fn take_record(delivery: &mut Delivery, record: &OwnRecord) {
         *next = record.offset + 1;
     }
     if record.key.as_deref() == Some(delivery.output.settings.prefix.as_bytes()) {
-        take(delivery, Signal::of_record(record.value.as_deref().unwrap_or_default()));
+        apply_signal(delivery, Signal::of_record(record.value.as_deref().unwrap_or_default()));
     }
 }
 
@@ -62,11 +66,11 @@ pub(crate) fn take_row(delivery: &mut Delivery, row: &Tuple) {
         Some(Cell::Text(text)) => String::from_utf8_lossy(text),
         _ => "".into(),
     });
-    take(delivery, Signal::of_row(&id, &kind, &data));
+    apply_signal(delivery, Signal::of_row(&id, &kind, &data));
 }
 
-fn take(Delivery { tracker, output, .. }: &mut Delivery, signal: Signal) {
+fn apply_signal(Delivery { tracker, output, .. }: &mut Delivery, signal: Signal) {
     let tables = Captured { tracker, filter: Some(&output.settings.filter) };
     let command = Command::of_signal(signal, &output.settings, &tables);
-    tracker.obey(command);
+    tracker.apply_command(command);
 }

@@ -76,6 +76,7 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
     Ok(Server { system_id, timeline, wal_end, database, history })
 }
 
+/// Reads a timeline's history file. The result is empty if the server lacks the file or refuses it.
 async fn history(
     session: &mut Session,
     timeline: u32,

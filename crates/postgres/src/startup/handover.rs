@@ -63,8 +63,8 @@ fn match_tables(
 
         ids.pair(prefix.table_id(table.oid), id);
         for parent in &known.identity.parents {
-            if let Some((own, id)) = tables.get(&parent.table).zip(parent.id.as_ref()) {
-                ids.pair(prefix.table_id(own.oid), id);
+            if let Some((local_parent, id)) = tables.get(&parent.table).zip(parent.id.as_ref()) {
+                ids.pair(prefix.table_id(local_parent.oid), id);
             }
         }
         matched.push(match_columns(ids, inventory, table, &known));
@@ -86,20 +86,22 @@ fn match_columns(
     known: &TableDescription,
 ) -> TableDescription {
     let root = inventory.root(table).oid;
-    let named = |name: &str| table.columns.iter().find(|column| column.name == name);
+    let column_named = |name: &str| table.columns.iter().find(|column| column.name == name);
 
     let delivered = known.columns.iter().map(|column| (&column.name, &column.id));
     let hidden = known.identity.hidden.iter().filter(|column| column.position.is_some());
     for (name, id) in delivered.chain(hidden.map(|column| (&column.name, &column.id))) {
-        if let Some((own, id)) = named(name).zip(id.as_ref()) {
-            ids.pair(column_id(root, inventory.number_in_root(table, own)), id);
+        if let Some((local_column, id)) = column_named(name).zip(id.as_ref()) {
+            ids.pair(column_id(root, inventory.number_in_root(table, local_column)), id);
         }
     }
 
     let mut next = known.clone();
     for column in &mut next.columns {
-        if let Some(own) = named(&column.name).filter(|own| own.type_name == column.source_type) {
-            column.type_id = type_id(own.type_oid, own.type_modifier);
+        if let Some(local_column) = column_named(&column.name)
+            .filter(|local_column| local_column.type_name == column.source_type)
+        {
+            column.type_id = type_id(local_column.type_oid, local_column.type_modifier);
         }
     }
     next

@@ -2,7 +2,7 @@
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
-use super::{Starter, released};
+use super::{Starter, wait_for_release};
 use crate::changes::reread;
 use crate::client::replication_connection::Session;
 use crate::error::{begin_again, code};
@@ -47,7 +47,7 @@ impl Starter<'_> {
         let is_raw = self.connections.catalog.is_raw();
         let is_unchanged =
             reread::is_unchanged(settings, session, is_raw, confirmed, comparison).await?;
-        released(&self.connections.catalog, &settings.slot).await?;
+        wait_for_release(&self.connections.catalog, &settings.slot).await?;
         self.connections.session = Session::connect(&settings.login).await?;
         if is_unchanged || self.has_other_publication(stored).await? {
             return Ok((self, action));
@@ -69,9 +69,11 @@ impl Starter<'_> {
         Err(ConnectorError::stop(code::REWOUND, ErrorKind::Position, what, remedy))
     }
 
-    /// Another publication sends other rows, and has an error of its own.
+    /// Returns true if the publication's OID differs from the stored one. A recreated publication sends
+    /// other rows, which says nothing about the WAL; a later check reports it.
     async fn has_other_publication(&self, stored: &StoredOffset) -> Result<bool, ConnectorError> {
         let (inventory, _) = self.connections.catalog.inventory(self.settings, None).await?;
+        // The OID is the first field of the publication's `row`.
         let oid = |row: &String| row.split(':').next().map(str::to_owned);
         Ok(inventory.publication.and_then(|it| oid(&it.row))
             != stored.publication.as_ref().and_then(oid))

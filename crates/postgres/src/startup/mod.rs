@@ -26,7 +26,7 @@ use highwater_connector::{
     ConnectorError, ErrorKind, Finding, Generation, SourceItem, Start, TaskStore,
 };
 
-use crate::changes::stream::{Opening, Protocol};
+use crate::changes::stream::{Protocol, StreamStartup};
 use crate::error::{begin_again, code};
 use crate::inventory::Inventory;
 use crate::monitor::{restore, survey};
@@ -38,22 +38,22 @@ use crate::output::Output;
 use crate::output::delivery::Delivery;
 use crate::output::revise::Revision;
 use crate::preflight::start_decision::{
-    Action, Slot, StartInputs, decide, decide_or_replace, unproven,
+    Action, Slot, StartInputs, decide, decide_or_replace, flag_possible_restore,
 };
-use crate::preflight::{self, Capacity, plan::Plan};
+use crate::preflight::{self, Capacity, plan::PublicationPlan};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::first::{self, Exported, FirstReader};
 use crate::snapshot::recovery;
 use crate::tracking::Tracker;
 use crate::tracking::job::Job;
 pub(crate) use connections::Connections;
-use slot::{Export, Purpose};
-pub(crate) use slot::{drop_slot, released};
-pub(crate) use stored::{forms_unstated, read};
+use slot::{Export, SlotPurpose};
+pub(crate) use slot::{drop_slot, wait_for_release};
+pub(crate) use stored::{formats_unstated_error, read};
 
 /// The result of a task's startup: everything needed to run the initial snapshot and then stream
 /// changes.
-pub(crate) struct Opened {
+pub(crate) struct StartedTask {
     /// The record builder and the table state. The table state must be stored before any other
     /// record is written.
     pub(crate) delivery: Delivery,
@@ -63,10 +63,11 @@ pub(crate) struct Opened {
     pub(crate) temporary: Option<String>,
     /// The records for the table schemas that were updated during startup.
     pub(crate) items: Vec<SourceItem>,
-    pub(crate) opening: Opening,
+    pub(crate) opening: StreamStartup,
     pub(crate) findings: Vec<Finding>,
 }
 
+/// The connections and the state that the steps of startup share.
 struct Starter<'a> {
     settings: &'a Arc<Settings>,
     store: &'a dyn TaskStore,
@@ -90,10 +91,10 @@ pub(crate) async fn open(
     settings: &Arc<Settings>,
     start: Start,
     store: &dyn TaskStore,
-) -> Result<Option<Opened>, ConnectorError> {
+) -> Result<Option<StartedTask>, ConnectorError> {
     let stored = start.offset.as_ref().map(|offset| read(offset, settings)).transpose()?;
-    let is_once = settings.snapshot == SnapshotMode::InitialOnly;
-    match stored.as_ref().map(|it| it.state).filter(|_| is_once) {
+    let is_snapshot_only = settings.snapshot == SnapshotMode::InitialOnly;
+    match stored.as_ref().map(|it| it.state).filter(|_| is_snapshot_only) {
         Some(State::Complete) => return Ok(None),
         Some(State::SnapshotOnly) | None => {}
         Some(_) => {
@@ -142,6 +143,7 @@ pub(crate) async fn open(
         survey::publish(settings, &starter.connections.catalog, &plan, &inventory).await?;
     }
 
+    // The flag is still set if the snapshot that replaces lost changes was interrupted.
     let was_interrupted = stored.as_ref().is_some_and(StoredOffset::has_lost_changes);
     // With `snapshot.mode=always`, every start replaces the slot.
     let is_recovery = is_first
@@ -153,7 +155,8 @@ pub(crate) async fn open(
         || was_interrupted
         || is_first && settings.follows_loss
         || is_first && has_delivered && settings.reports_gaps && settings.handover.is_none();
-    let mut offset = starter.act(action, slot.as_ref(), replaces).await?;
+    let mut offset = starter.carry_out(action, slot.as_ref(), replaces).await?;
+    // The witness lets the next start check that the server still has the delivered transactions.
     if !offset.state.is_slotless() {
         let server_start = starter.capacity.started_us;
         let known = offset.witness.filter(|_| offset.publication.is_some());
@@ -188,6 +191,7 @@ pub(crate) async fn open(
 }
 
 impl Starter<'_> {
+    /// Reads the slot, and decides whether the task resumes, adopts the slot or starts over.
     async fn decide(
         &self,
         stored: Option<&StoredOffset>,
@@ -203,11 +207,11 @@ impl Starter<'_> {
         }
 
         let catalog = &self.connections.catalog;
-        let mut slot = released(catalog, &settings.slot).await?;
+        let mut slot = wait_for_release(catalog, &settings.slot).await?;
         if slot.as_ref().is_some_and(|slot| slot.active_pid.is_some())
             && Box::pin(dead_session::end(settings, catalog)).await
         {
-            slot = released(catalog, &settings.slot).await?;
+            slot = wait_for_release(catalog, &settings.slot).await?;
         }
 
         let stored = stored.filter(|it| !it.state.is_slotless());
@@ -229,9 +233,9 @@ impl Starter<'_> {
         let action = match settings.snapshot {
             SnapshotMode::WhenNeeded | SnapshotMode::Always => decide_or_replace(&situation)?,
             _ => decide(&situation)
-                .map_err(|it| unproven(it, &situation, self.capacity.started_us))?,
+                .map_err(|it| flag_possible_restore(it, &situation, self.capacity.started_us))?,
         };
-        slot::busy(&settings.slot, slot.as_ref())?;
+        slot::check_not_in_use(&settings.slot, slot.as_ref())?;
         Ok((action, slot))
     }
 
@@ -255,7 +259,7 @@ impl Starter<'_> {
     /// needed. Returns the offset from which the task starts.
     ///
     /// `replaces` is true if the connector is starting over after it has already delivered records.
-    async fn act(
+    async fn carry_out(
         &mut self,
         action: Action,
         slot: Option<&Slot>,
@@ -281,9 +285,9 @@ impl Starter<'_> {
                     drop_slot(&self.connections.catalog, name).await?;
                 }
 
-                let is_once = settings.snapshot == SnapshotMode::InitialOnly;
+                let is_snapshot_only = settings.snapshot == SnapshotMode::InitialOnly;
                 let first = self.offset(
-                    if is_once { State::SnapshotOnly } else { State::Intent },
+                    if is_snapshot_only { State::SnapshotOnly } else { State::Intent },
                     Lsn::default(),
                 );
                 match replaces {
@@ -291,7 +295,7 @@ impl Starter<'_> {
                     false => self.store.store(&first.write()).await?,
                 }
 
-                if is_once {
+                if is_snapshot_only {
                     return Ok(first);
                 }
 
@@ -299,7 +303,7 @@ impl Starter<'_> {
                     &mut self.connections,
                     settings,
                     name,
-                    Purpose::Stream,
+                    SlotPurpose::Stream,
                     self.store,
                 )
                 .await?;
@@ -321,7 +325,7 @@ impl Starter<'_> {
         &mut self,
         delivery: &mut Delivery,
         inventory: &mut Inventory,
-        plan: &Plan,
+        plan: &PublicationPlan,
         is_first: bool,
     ) -> Result<HashSet<TableName>, ConnectorError> {
         let settings = self.settings;
@@ -384,7 +388,7 @@ impl Starter<'_> {
         mut delivery: Delivery,
         mut inventory: Inventory,
         joining: &HashSet<TableName>,
-    ) -> Result<Opened, ConnectorError> {
+    ) -> Result<StartedTask, ConnectorError> {
         let settings = self.settings;
         let Delivery { tracker, output, index, .. } = &mut delivery;
         let is_new_state = !tracker.has_baseline();
@@ -392,15 +396,23 @@ impl Starter<'_> {
         let is_resumed = self.export.is_none();
         let mut temporary = None;
         let mut time_us = 0;
-        let is_read = tracker.offset.state != State::Streaming
+
+        let needs_snapshot = tracker.offset.state != State::Streaming
             || !joining.is_empty()
             || !first::pending(tracker).is_empty();
-        if is_read && is_resumed {
+        // Only a new slot exports a snapshot, so a restart needs a temporary one.
+        if needs_snapshot && is_resumed {
             preflight::check_server(settings, &self.capacity, 1)?;
             let name = temporary.insert(format!("hw_{:016x}", rand::random::<u64>()));
             self.export = Some(
-                slot::create(&mut self.connections, settings, name, Purpose::Snapshot, self.store)
-                    .await?,
+                slot::create(
+                    &mut self.connections,
+                    settings,
+                    name,
+                    SlotPurpose::Snapshot,
+                    self.store,
+                )
+                .await?,
             );
         }
 
@@ -416,7 +428,7 @@ impl Starter<'_> {
                 tracker.migrate(&inventory, &empty, |name| {
                     output.shared.history.knows(&name.to_string())
                 });
-                sweep_replaced(settings, tracker, &inventory, &output.shared.history);
+                queue_cleanup_jobs(settings, tracker, &inventory, &output.shared.history);
             }
 
             tracker.join(&inventory, joining, &empty);
@@ -439,9 +451,9 @@ impl Starter<'_> {
         let is_streaming = catalog.version() >= 140_000 && settings.spill_limit > 0;
         let has_messages = catalog.version() >= 140_000 && settings.messages.is_some();
         let protocol = Protocol { is_streaming, is_raw: catalog.is_raw(), has_messages };
-        let opening = Opening { session, protocol, running: catalog.running_xids().await? };
+        let opening = StreamStartup { session, protocol, running: catalog.running_xids().await? };
         let mut reader = None;
-        if let Some((name, point)) = self.export.filter(|_| is_read) {
+        if let Some((name, point)) = self.export.filter(|_| needs_snapshot) {
             let was_interrupted = is_resumed && tracker.offset.state == State::Snapshot;
             if tracker.offset.state == State::Streaming {
                 tracker.offset.state = State::Snapshot;
@@ -462,7 +474,7 @@ impl Starter<'_> {
                 first::finish(tracker);
             }
         }
-        Ok(Opened { delivery, first: reader, temporary, items, opening, findings })
+        Ok(StartedTask { delivery, first: reader, temporary, items, opening, findings })
     }
 }
 
@@ -522,7 +534,7 @@ fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> 
 
 /// Queues snapshot jobs that remove stale data from consumers after the connector starts over. The
 /// jobs clear tables that no longer exist, and write tombstones for deleted keys.
-fn sweep_replaced(
+fn queue_cleanup_jobs(
     settings: &Settings,
     tracker: &mut Tracker,
     inventory: &Inventory,

@@ -9,14 +9,14 @@ use highwater_connector::{
 };
 
 use crate::error::{begin_again, drop_statement};
-use crate::offset::debezium::is_debeziums;
+use crate::offset::debezium::is_debezium_offset;
 use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
 use crate::preflight::drop_slot;
 use crate::preflight::offset_edit;
 use crate::preflight::start_decision::{Server, Slot};
 use crate::settings::{Adopt, Settings, SnapshotMode};
-use crate::startup::{Connections, forms_unstated};
+use crate::startup::{Connections, formats_unstated_error};
 
 /// Parses an offset. Returns `None` if it is invalid, or if it was stored before the slot was
 /// created and so has no LSN.
@@ -33,6 +33,7 @@ pub(crate) fn position_text(offset: &SourceOffset) -> Option<String> {
     })
 }
 
+/// Orders two offsets. Returns `None` if one has no position, or if they belong to different servers.
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     let left = positioned(left)?;
     let right = positioned(right)?;
@@ -49,20 +50,21 @@ pub(crate) async fn plan(
     let Connections { catalog, server, .. } = Connections::open(settings).await?;
     let slot = catalog.slot(&settings.slot).await?;
     let stored = current.and_then(positioned);
-    let at = |lsn: Lsn| {
+    let offset_at = |lsn: Lsn| {
         let base = stored.clone().unwrap_or_default();
         StoredOffset { lsn, partial: None, ..base }.write()
     };
+    // `wanted` is the new offset, and `base` is the offset against which the change is validated.
     let (base, wanted) = match target {
         MoveTarget::Delete | MoveTarget::Snapshot => {
             let stored = current.and_then(|it| StoredOffset::read(it).ok());
             let owner = stored.as_ref().filter(|_| *target == MoveTarget::Snapshot);
             return Ok(start_over(settings, owner, slot.as_ref(), &server));
         }
-        MoveTarget::Time(_) => return Err(no_time(settings, slot.as_ref())),
+        MoveTarget::Time(_) => return Err(time_target_error(settings, slot.as_ref())),
         MoveTarget::Position(text) => {
             let invalid = |_| MoveTarget::invalid(text, "an LSN such as 0/1A2B3C8");
-            (current, at(text.parse().map_err(invalid)?))
+            (current, offset_at(text.parse().map_err(invalid)?))
         }
         MoveTarget::Offset(offset) => (current, offset.clone()),
         MoveTarget::Previous { offset, is_intact } => match positioned(offset) {
@@ -73,19 +75,26 @@ pub(crate) async fn plan(
                 return Err(MoveTarget::refused(what, begin_again(None)));
             }
             // The state topic has moved on, so only the position is restored.
-            Some(earlier) if !is_intact => (current, at(earlier.lsn)),
+            Some(earlier) if !is_intact => (current, offset_at(earlier.lsn)),
             _ => (Some(offset), offset.clone()),
         },
     };
-    if is_debeziums(&wanted) && settings.modes.is_none() {
-        return Err(forms_unstated(&wanted));
+    if is_debezium_offset(&wanted) && settings.modes.is_none() {
+        return Err(formats_unstated_error(&wanted));
     }
     let change = OffsetChange { current: base.cloned(), wanted: Some(wanted), allow_skip: true };
-    moved(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server), stored.as_ref())
+    plan_move(
+        offset_edit::decide_offset_change(&change, &settings.slot, slot.as_ref(), &server),
+        stored.as_ref(),
+    )
 }
 
-fn moved(verdict: OffsetDecision, from: Option<&StoredOffset>) -> Result<MovePlan, ConnectorError> {
-    let mut plan = MovePlan::new(verdict.accepted()?);
+/// Builds the plan for an accepted move, with the changes that it skips or delivers again.
+fn plan_move(
+    decision: OffsetDecision,
+    from: Option<&StoredOffset>,
+) -> Result<MovePlan, ConnectorError> {
+    let mut plan = MovePlan::new(decision.accepted()?);
     let Some(to) = plan.offset.as_ref().and_then(positioned) else { return Ok(plan) };
     match from.map(|from| to.lsn.0.saturating_sub(from.lsn.0)) {
         Some(0) => plan.skipped = RecordCount::Exact(0),
@@ -105,6 +114,7 @@ fn moved(verdict: OffsetDecision, from: Option<&StoredOffset>) -> Result<MovePla
     Ok(plan)
 }
 
+/// Returns a filter that finds the records in the log which are delivered again after a move to `to`.
 fn redelivery(to: &StoredOffset) -> RedeliveryFilter {
     let first = to.lsn.sortable();
     let partial = to.partial.map(|it| (it.commit_lsn.sortable(), it.event_index));
@@ -144,8 +154,8 @@ fn start_over(
     let idle = Slot { active_pid: None, ..slot.clone() };
     let is_own = owner.is_some_and(|it| it.slot.is_some() && !it.state.is_slotless())
         && drop_slot::check(name, &idle, owner, server).is_ok();
-    let is_once = settings.snapshot == SnapshotMode::InitialOnly;
-    let effect = if is_own && !is_once {
+    let is_snapshot_only = settings.snapshot == SnapshotMode::InitialOnly;
+    let effect = if is_own && !is_snapshot_only {
         let intent = StoredOffset {
             state: State::Intent,
             slot: Some(name.clone()),
@@ -160,7 +170,7 @@ fn start_over(
         let drop =
             format!("If no other client uses it, run in the database: {}", drop_statement(name));
         match settings.adopt {
-            _ if is_once => format!("Slot {name} keeps retaining WAL. {drop}"),
+            _ if is_snapshot_only => format!("Slot {name} keeps retaining WAL. {drop}"),
             Adopt::Resnapshot => format!("The next start replaces slot {name} (slot.adopt)."),
             Adopt::Stream => format!(
                 "The next start resumes from slot {name} without a snapshot (slot.adopt), unless the \
@@ -173,7 +183,7 @@ fn start_over(
     plan
 }
 
-fn no_time(settings: &Settings, slot: Option<&Slot>) -> ConnectorError {
+fn time_target_error(settings: &Settings, slot: Option<&Slot>) -> ConnectorError {
     let name = &settings.slot;
     let what = "PostgreSQL cannot convert a time to an LSN";
     match slot.and_then(|slot| slot.confirmed_flush) {

@@ -28,7 +28,7 @@ pub(super) type Export = (String, Lsn);
 
 /// The purpose of a new slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Purpose {
+pub(super) enum SlotPurpose {
     /// The connector's own slot, which exports a snapshot.
     Stream,
     /// A temporary slot that only exports a snapshot.
@@ -40,7 +40,7 @@ pub(super) async fn create(
     connections: &mut Connections,
     settings: &Settings,
     name: &str,
-    purpose: Purpose,
+    purpose: SlotPurpose,
     store: &dyn TaskStore,
 ) -> Result<Export, ConnectorError> {
     let Connections { session, catalog, .. } = connections;
@@ -48,17 +48,17 @@ pub(super) async fn create(
     // The server waits for each open transaction as for a lock.
     session.query(&format!("SET lock_timeout = {}", limit.as_millis())).await?;
     let kind = match purpose {
-        Purpose::Snapshot => "TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT",
-        Purpose::Stream if settings.failover => {
+        SlotPurpose::Snapshot => "TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT",
+        SlotPurpose::Stream if settings.failover => {
             "LOGICAL pgoutput (SNAPSHOT 'export', FAILOVER true)"
         }
-        Purpose::Stream => "LOGICAL pgoutput EXPORT_SNAPSHOT",
+        SlotPurpose::Stream => "LOGICAL pgoutput EXPORT_SNAPSHOT",
     };
     let sql = format!("CREATE_REPLICATION_SLOT {} {kind}", quoted(name));
     tracing::info!(slot = name, "creating the slot; open transactions must end first");
 
-    let own = session.query("SELECT pg_backend_pid()").await?;
-    let pid = own.first().and_then(|row| row.first()?.as_deref()?.parse().ok());
+    let pid_rows = session.query("SELECT pg_backend_pid()").await?;
+    let pid = pid_rows.first().and_then(|row| row.first()?.as_deref()?.parse().ok());
     let mut pending = PendingSlot { settings, pid };
     let answer = tokio::select! {
         answer = timeout(limit * 2 + Duration::from_secs(30), session.query_unbounded(&sql)) => answer,
@@ -70,19 +70,20 @@ pub(super) async fn create(
 
     store.report_start("Opening the source");
     match answer {
-        Ok(Ok(rows)) => return created(&rows),
+        Ok(Ok(rows)) => return parse_export(&rows),
         Ok(Err(QueryError::Refused(error))) if error.sqlstate == sqlstate::LOCK_NOT_AVAILABLE => {}
         Ok(Err(error)) => return Err(error.into()),
         Err(_) => {}
     }
 
-    let cause = obstacles(catalog).await;
+    let cause = describe_blockers(catalog).await;
     let what =
         format!("slot {name} could not be created within {} s because of {cause}", limit.as_secs());
     Err(ConnectorError::again(code::SLOT_WAITS, ErrorKind::Source, what))
 }
 
-async fn obstacles(catalog: &Catalog) -> String {
+/// Describes the transactions that the creation of a slot may be waiting for.
+async fn describe_blockers(catalog: &Catalog) -> String {
     let open = catalog.open_transactions().await.unwrap_or_default();
     if open.is_empty() {
         return "open transactions, or an idle primary: run SELECT pg_log_standby_snapshot() there"
@@ -94,7 +95,7 @@ async fn obstacles(catalog: &Catalog) -> String {
 async fn report_waiting(catalog: &Catalog, name: &str, store: &dyn TaskStore) -> Infallible {
     loop {
         tokio::time::sleep(REPORT_INTERVAL).await;
-        let cause = obstacles(catalog).await;
+        let cause = describe_blockers(catalog).await;
         store.report_start(&format!("Creating slot {name}, which waits for {cause}"));
     }
 }
@@ -131,7 +132,7 @@ pub(crate) async fn drop_slot(catalog: &Catalog, slot: &str) -> Result<(), Conne
 }
 
 /// Returns the slot, after waiting up to five seconds for it to become inactive.
-pub(crate) async fn released(
+pub(crate) async fn wait_for_release(
     catalog: &Catalog,
     name: &str,
 ) -> Result<Option<Slot>, ConnectorError> {
@@ -146,7 +147,8 @@ pub(crate) async fn released(
     Ok(slot)
 }
 
-pub(super) fn busy(name: &str, slot: Option<&Slot>) -> Result<(), ConnectorError> {
+/// Returns a retriable error if a server process is reading the slot.
+pub(super) fn check_not_in_use(name: &str, slot: Option<&Slot>) -> Result<(), ConnectorError> {
     match slot.and_then(|slot| slot.active_pid) {
         None => Ok(()),
         Some(pid) => Err(ConnectorError::again(
@@ -161,7 +163,7 @@ pub(super) fn busy(name: &str, slot: Option<&Slot>) -> Result<(), ConnectorError
 
 /// Parses the result of `CREATE_REPLICATION_SLOT`: `slot_name`, `consistent_point`,
 /// `snapshot_name`, `output_plugin`.
-fn created(rows: &[TextRow]) -> Result<Export, ConnectorError> {
+fn parse_export(rows: &[TextRow]) -> Result<Export, ConnectorError> {
     let row = rows.first().map(Vec::as_slice).unwrap_or_default();
     let point = row.get(1).and_then(Option::as_deref).and_then(|point| point.parse().ok());
     let point = point

@@ -7,7 +7,7 @@ use highwater_connector::{ConnectorError, ErrorKind, SourceOffset, TaskStore};
 
 use crate::error::{begin_again, code};
 use crate::offset::StoredOffset;
-use crate::offset::debezium::is_debeziums;
+use crate::offset::debezium::is_debezium_offset;
 use crate::settings::{Settings, signals_topic, state_topic};
 use crate::tracking::{StoredRecords, Tracker};
 
@@ -20,8 +20,8 @@ pub(crate) fn read(
     offset: &SourceOffset,
     settings: &Settings,
 ) -> Result<StoredOffset, ConnectorError> {
-    if is_debeziums(offset) && settings.modes.is_none() {
-        return Err(forms_unstated(offset));
+    if is_debezium_offset(offset) && settings.modes.is_none() {
+        return Err(formats_unstated_error(offset));
     }
     StoredOffset::read(offset).map_err(|error| {
         ConnectorError::stop(
@@ -38,7 +38,7 @@ pub(crate) fn read(
 ///
 /// Keys in a different format would go to different partitions, so compaction would not replace the
 /// records that Debezium wrote.
-pub(crate) fn forms_unstated(offset: &SourceOffset) -> ConnectorError {
+pub(crate) fn formats_unstated_error(offset: &SourceOffset) -> ConnectorError {
     ConnectorError::stop(
         code::FORMS,
         ErrorKind::Configuration,

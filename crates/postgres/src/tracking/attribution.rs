@@ -15,12 +15,12 @@ use crate::name::TableName;
 use crate::offset::xid::{Commit, precedes};
 use crate::pgoutput::Relation;
 use crate::schema::lineage::{Family, Lineage};
-use crate::schema::partition::Place;
+use crate::schema::partition::PartitionLink;
 use crate::schema::relation::RelationFacts;
 
 /// The maximum number of `TRUNCATE` commits that are remembered per table between catalog checks.
 /// If one is forgotten, the table may get an unnecessary snapshot.
-const MARKS: usize = 64;
+const MAX_TRUNCATIONS: usize = 64;
 
 /// The table whose rows the stream is about to send.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct SentRows<'a> {
     /// The table's own name.
     pub(crate) name: &'a TableName,
     /// The table's parent and partition bounds at each level of its partition tree.
-    pub(crate) places: &'a [Place],
+    pub(crate) places: &'a [PartitionLink],
     /// The OID of the table whose name appears in the records: this table, or a partitioned table
     /// above it.
     pub(crate) output_oid: u32,
@@ -57,6 +57,7 @@ impl Tracker {
             return true;
         }
 
+        // `first_seen` is set for a table that only the stream has shown, and no catalog check yet.
         let state = self.tables.get(&relation.oid);
         if let Some(state) = state.filter(|it| it.first_seen.is_none()) {
             return filter.captures(name, &state.ancestor_names());
@@ -109,8 +110,8 @@ impl Tracker {
         }
 
         let published = self.possible_families(relation, facts).filter(|(_, it)| it.is_published);
-        let namesakes = self.namesakes(relation, facts);
-        let possible = published.map(|(parent, _)| parent).chain(&namesakes);
+        let parents_guessed_by_name = self.parents_guessed_by_name(relation, facts);
+        let possible = published.map(|(parent, _)| parent).chain(&parents_guessed_by_name);
         let Some(parent) = filter.excluded_parent(name, possible) else { return false };
         tracing::warn!(
             code = code::TABLE_CHANGED,
@@ -151,7 +152,11 @@ impl Tracker {
     ///
     /// The guess is made only for a table that no catalog check has seen. Its parent may also have
     /// been created and dropped between two checks, in which case the name is the only evidence.
-    fn namesakes(&self, relation: &Relation, facts: &RelationFacts) -> Vec<TableName> {
+    fn parents_guessed_by_name(
+        &self,
+        relation: &Relation,
+        facts: &RelationFacts,
+    ) -> Vec<TableName> {
         if facts.exists || self.tables.get(&relation.oid).is_some_and(|it| it.first_seen.is_none())
         {
             return Vec::new();
@@ -179,7 +184,7 @@ impl Tracker {
         lineage
             .related
             .extend(self.possible_families(relation, facts).map(|(name, _)| name.clone()));
-        lineage.related.extend(self.namesakes(relation, facts));
+        lineage.related.extend(self.parents_guessed_by_name(relation, facts));
 
         let name = TableName::new(&*relation.schema, &*relation.table);
         lineage.related.extend(self.names_before_rename(relation.oid, &name, &facts.table.lineage));
@@ -216,11 +221,11 @@ impl Tracker {
         let mut compared = self.tables().filter(|(_, it)| it.first_seen.is_none());
         let is_recent = compared.all(|(oid, _)| oid < relation.oid);
         let fits = |parent: &&TableState| {
-            let own: HashSet<&String> = parent.columns.iter().map(|it| &it.name).collect();
-            (is_recent && own.is_subset(&names) || names.is_subset(&own))
+            let parent_names: HashSet<&String> = parent.columns.iter().map(|it| &it.name).collect();
+            (is_recent && parent_names.is_subset(&names) || names.is_subset(&parent_names))
                 && self.settings.filter.captures(&parent.name, &parent.ancestor_names())
         };
-        // Under its root, a partition's rows have the root's name.
+        // A parent with an output is no candidate, because its partitions' rows carry the parent's name.
         let parents = self.tables.values().filter(|it| it.is_partitioned && it.output.is_none());
         parents.filter(fits).map(|parent| &parent.name).next()
     }
@@ -231,7 +236,8 @@ impl Tracker {
         let SentRows { oid, output, is_captured, commit, .. } = *rows;
         let published_as = Some(rows.output_oid).filter(|output| *output != oid);
         let Some(mut state) = self.tables.get(&oid).cloned() else {
-            let without_bounds = |place: &Place| Place { bounds: None, ..place.clone() };
+            let without_bounds =
+                |place: &PartitionLink| PartitionLink { bounds: None, ..place.clone() };
             let state = TableState {
                 name: rows.name.clone(),
                 output: Some(output.clone()),
@@ -245,23 +251,28 @@ impl Tracker {
             return is_captured;
         };
 
-        let is_other = state.output.as_ref() != Some(output);
+        // The rows have another name than the stored one. If the rename is followed, no snapshot is needed.
+        let has_other_name = state.output.as_ref() != Some(output);
         let is_followed = is_captured
             && state.published_as == published_as
             && self.can_follow(&state, output, commit.lsn);
         if !is_captured || state.published_as != published_as || self.settings.is_per_table {
             state.delivered_names.retain(|other| other != output);
-        } else if is_other && !is_followed && state.other_names.iter().all(|(it, _)| it != output) {
+        } else if has_other_name
+            && !is_followed
+            && state.other_names.iter().all(|(it, _)| it != output)
+        {
             state.delivered_names.push(output.clone());
         }
 
-        if is_other && !is_followed && !state.other_names.contains(&(output.clone(), commit)) {
+        if has_other_name && !is_followed && !state.other_names.contains(&(output.clone(), commit))
+        {
             // The latest mark of a name is kept until a comparison has seen all that preceded it.
             state.other_names.retain(|(other, _)| other != output);
             state.other_names.push((output.clone(), commit));
         }
 
-        if is_other
+        if has_other_name
             && is_followed
             && !self.settings.filter.captures(output, &state.ancestor_names())
         {
@@ -271,7 +282,7 @@ impl Tracker {
         state.is_empty = false;
         self.written.insert(oid, commit);
         self.set_table(oid, Some(state));
-        is_other
+        has_other_name
     }
 
     /// Records a streamed `TRUNCATE` of the table `oid`.
@@ -291,7 +302,10 @@ impl Tracker {
         for oid in oids {
             let is_new = |it: &&TableState| !it.is_guarded && !it.truncations.contains(&commit);
             let Some(mut state) = self.tables.get(&oid).filter(is_new).cloned() else { continue };
-            state.truncations.drain(..(state.truncations.len() + 1).saturating_sub(MARKS));
+            // Drop the oldest commits to make room.
+            state
+                .truncations
+                .drain(..(state.truncations.len() + 1).saturating_sub(MAX_TRUNCATIONS));
             state.truncations.push(commit);
             self.set_table(oid, Some(state));
         }

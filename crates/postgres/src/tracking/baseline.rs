@@ -72,10 +72,15 @@ impl Tracker {
             self.change_snapshots(&table.table, |it| it.first = Some(first.unwrap_or_default()));
         }
         let Some(listed) = listed else { return };
+        // The entry with the empty name is the publication's own catalog row.
         self.offset.publication = listed.get("").cloned();
         self.compare_listed_rows(inventory, &listed, is_described);
     }
 
+    /// Compares the publication's members with the catalog rows that a version 1 offset lists.
+    ///
+    /// A table that is neither listed nor described is removed from the state, so that it counts as new.
+    /// A table that is published only through unlisted rows is marked as [`INTERRUPTED`].
     fn compare_listed_rows(
         &mut self,
         inventory: &Inventory,

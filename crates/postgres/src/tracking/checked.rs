@@ -93,15 +93,15 @@ impl CheckedColumns {
             };
             (column.name.clone(), facts)
         };
-        let noted = |attribute: &Attribute| {
+        let with_type_id = |attribute: &Attribute| {
             let (name, facts) = column(attribute);
             let type_id = self.columns.iter().find(|it| it.name == name)?.type_id.clone();
             Some((name, ColumnFacts { type_id, ..facts }))
         };
 
         TableFacts {
-            noted_columns: table.columns.iter().filter_map(noted).collect(),
-            noted_key: table.key.clone(),
+            description_columns: table.columns.iter().filter_map(with_type_id).collect(),
+            description_key: table.key.clone(),
             columns: table.columns.iter().filter(|_| has_modes).map(column).collect(),
             key: table.key.clone(),
             lacks_key: self.columns.iter().all(|column| !column.key),
@@ -115,7 +115,7 @@ impl CheckedColumns {
 /// The ids are derived from the column numbers in `state`, which may be older or newer than the
 /// schema. If a column's number cannot be found and the column may have been renamed, its name is
 /// returned.
-pub(crate) fn number_released(
+pub(crate) fn assign_legacy_ids(
     columns: &mut [ColumnName],
     oid: u32,
     state: &TableState,
@@ -130,6 +130,7 @@ pub(crate) fn number_released(
         column.map(|column| column.number)
     };
     let is_current = columns.iter().map(|it| &it.name).eq(state.columns.iter().map(|it| &it.name));
+    // Look up each column's number by its former name, then in the state, then in the catalog.
     let mut numbers: Vec<Option<i16>> =
         columns.iter().map(|column| former(&column.name).filter(|_| !is_current)).collect();
     let in_catalog = |name: &str| live.iter().find(|it| it.name == name).map(|it| it.number);
@@ -140,6 +141,7 @@ pub(crate) fn number_released(
         }
     }
 
+    // Columns never change their order, so some matches are wrong. Keep those at the same position.
     if !numbers.iter().flatten().is_sorted() {
         let is_in_place = |(index, number): (usize, &Option<i16>)| {
             number.filter(|number| state.columns.get(index).is_some_and(|it| it.number == *number))

@@ -63,7 +63,7 @@ pub(crate) struct Survey {
 /// The stored table state that a catalog check needs in order to select the captured tables and to
 /// detect rewritten ones.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Files {
+pub(crate) struct KnownTables {
     pub(crate) horizon: Horizon,
     pub(crate) by_table: HashMap<u32, KnownFile>,
     /// The OIDs of the tables that have had a replica identity.
@@ -84,7 +84,7 @@ pub(crate) struct KnownFile {
 /// A change to a table's contents that the replication stream did not report as row events, such as
 /// a rewrite or a dropped partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Drift {
+pub(crate) struct TableDrift {
     pub(crate) name: TableName,
     pub(crate) scope: Scope,
     /// A sentence that names the table and the cause.
@@ -112,7 +112,7 @@ pub(crate) enum DriftKind {
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
     pub(super) tables: BTreeMap<u32, TableState>,
-    pub(crate) drifts: Vec<Drift>,
+    pub(crate) drifts: Vec<TableDrift>,
     /// The tables for which the stream may have omitted changes, each with the cause.
     pub(crate) omissions: BTreeMap<TableName, String>,
     /// The tables that may have been written to before they were published.
@@ -135,13 +135,13 @@ pub(super) struct Comparer<'a> {
 }
 
 impl Tracker {
-    pub(crate) fn files(&self) -> Files {
+    pub(crate) fn files(&self) -> KnownTables {
         let known = |state: &TableState| KnownFile {
             file: state.file,
             attached_by: state.ancestors.first().map(|(_, xid)| *xid),
         };
         let by_table = self.tables().map(|(oid, state)| (oid, known(state))).collect();
-        Files {
+        KnownTables {
             horizon: self.horizon.unwrap_or_default(),
             by_table,
             identified: self
@@ -191,12 +191,12 @@ impl Tracker {
                 .collect(),
             result: Comparison::default(),
         };
-        comparer.publication();
-        inventory.captured().try_for_each(|table| comparer.table(table))?;
+        comparer.compare_publication();
+        inventory.captured().try_for_each(|table| comparer.compare_table(table))?;
         let is_gone = |oid: &u32| inventory.tables.get(oid).is_none_or(|table| !table.is_captured);
         self.tables()
             .filter(|(oid, _)| is_gone(oid))
-            .try_for_each(|(oid, old)| comparer.gone(oid, old))?;
+            .try_for_each(|(oid, old)| comparer.compare_gone(oid, old))?;
         comparer.refill_vacated_bounds();
         let changed = comparer
             .result
@@ -224,7 +224,7 @@ impl Comparer<'_> {
     /// check, because the server may have omitted changes in the meantime.
     ///
     /// A change of only the publication's owner is ignored.
-    fn publication(&mut self) {
+    fn compare_publication(&mut self) {
         let inventory = &self.survey.inventory;
         let old = &self.tracker.header.publication;
         let new = PublicationState::of(inventory);
@@ -266,7 +266,8 @@ impl Comparer<'_> {
             && PublicationState::of(inventory) == PublicationState { via_root, ..old.clone() }
     }
 
-    fn table(&mut self, table: &Table) -> Result<(), ConnectorError> {
+    /// Compares one captured table with its stored state, and adds its new state to the result.
+    fn compare_table(&mut self, table: &Table) -> Result<(), ConnectorError> {
         let Survey { inventory, empty, .. } = self.survey;
         let stored = self.tracker.tables.get(&table.oid);
         let old = stored.filter(|it| it.first_seen.is_none());
@@ -280,10 +281,10 @@ impl Comparer<'_> {
         let mut doubt = None;
         if let Some(stored) = stored {
             self.carry_over(stored, &mut new)?;
-            doubt = self.doubted(stored, &mut new);
+            doubt = self.pending_doubt(stored, &mut new);
         }
 
-        let is_paused = |old: &&TableState| {
+        let has_lost_output = |old: &&TableState| {
             new.output.is_none()
                 && old.output.is_some()
                 && (&old.name, &old.ancestors) == (&new.name, &new.ancestors)
@@ -297,32 +298,35 @@ impl Comparer<'_> {
                 && withdrawal::applies(&self.tracker.settings, inventory, table);
             table.published.is_none() && (has_left_with_root || has_left_alone)
         };
+
+        // The cases: withdrawn for lack of a replica identity; no longer published; delivered under the
+        // same name or a followed rename; now published via its root; new, or under another name.
         if let Some(old) = old.filter(is_withdrawn) {
-            // Consumers hear of a rename when the table is published again.
+            // A rename is reported only when the table is published again.
             new.name.clone_from(&old.name);
             new.ancestors.clone_from(&old.ancestors);
             new.output.clone_from(&old.output);
             new.published_as = old.published_as;
             if old.is_output() {
-                self.withdrawn(table, old);
+                self.report_withdrawn(table, old);
             }
-        } else if let Some(old) = old.filter(is_paused).filter(|_| !table.partitioned) {
+        } else if let Some(old) = old.filter(has_lost_output).filter(|_| !table.partitioned) {
             // The empty paths make it differ when it is published again.
             if !old.paths.is_empty() && table.is_logged {
-                self.unpublished(table, format!("{} is no longer published", table.name))?;
+                self.report_unpublished(table, format!("{} is no longer published", table.name))?;
             }
             new.output.clone_from(&old.output);
         } else if let Some(old) =
             old.filter(|old| old.output == new.output || self.is_followed(table))
         {
             if let Some((name, cause)) =
-                new.output.as_ref().zip(self.changed(table, old, &new).or(doubt))
+                new.output.as_ref().zip(self.change_cause(table, old, &new).or(doubt))
             {
                 let reason = format!("{} {cause}", table.name);
                 if [UNPUBLISHED, MAYBE_UNLOGGED].contains(&&*cause) {
                     self.result.omissions.insert(name.clone(), reason.clone());
                 }
-                self.lose(name, reason, DriftKind::Changed)?;
+                self.report_stale_name(name, reason, DriftKind::Changed)?;
             }
         } else if let Some(old) = old
             && new.is_under_root()
@@ -330,15 +334,17 @@ impl Comparer<'_> {
             && self.has_switched_names()
         {
             // An empty snapshot of the partition would remove its rows from the root's copy.
-            if let Some((root, cause)) = new.output.as_ref().zip(self.changed(table, old, &new)) {
+            if let Some((root, cause)) =
+                new.output.as_ref().zip(self.change_cause(table, old, &new))
+            {
                 self.report_whole(root, format!("{} {cause}", table.name), DriftKind::Changed);
             }
         } else {
             if let Some(stored) = stored.filter(|it| it.output != new.output) {
-                self.leave(stored, Some(&new))?;
+                self.report_departure(stored, Some(&new))?;
             }
             let is_new = stored.is_none_or(|it| it.first_seen.is_some() && it.output == new.output);
-            self.gain(table, is_new, &new, doubt);
+            self.report_added(table, is_new, &new, doubt);
         }
         self.result.tables.insert(table.oid, new);
         Ok(())
@@ -382,12 +388,12 @@ impl Comparer<'_> {
                     "changes of {} were temporarily published under the name {other}",
                     new.name
                 );
-                self.lose(other, reason.clone(), DriftKind::Removed)?;
+                self.report_stale_name(other, reason.clone(), DriftKind::Removed)?;
                 if let Some(output) = &new.output {
                     if !is_delivered {
                         self.result.omissions.insert(output.clone(), reason.clone());
                     }
-                    self.lose(output, reason, DriftKind::Changed)?;
+                    self.report_stale_name(output, reason, DriftKind::Changed)?;
                 }
             }
         }
@@ -396,7 +402,7 @@ impl Comparer<'_> {
 
     /// Compares a table's `old` and `new` state, and returns the reason that its rows may have
     /// changed without row events. Returns `None` if nothing indicates such a change.
-    fn changed(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
+    fn change_cause(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
         let is_merged = new.is_under_root() || self.tracker.settings.follows_ids;
         let is_moved = is_merged && !old.has_same_attachments(new);
         let is_renamed_key =
@@ -416,7 +422,7 @@ impl Comparer<'_> {
                 return self
                     .changed_column(table, old, new)
                     .or_else(|| self.altered_composite(new).filter(|_| !new.is_empty))
-                    .or_else(|| self.rewritten(table, old, new));
+                    .or_else(|| self.rewrite_cause(table, old, new));
             }
         };
         Some(cause.to_owned())
@@ -427,15 +433,22 @@ impl Comparer<'_> {
     ///
     /// Reports nothing if consumers already have all its rows, as for a new table that was streamed
     /// from its creation.
-    fn gain(&mut self, table: &Table, is_new: bool, new: &TableState, doubt: Option<String>) {
+    fn report_added(
+        &mut self,
+        table: &Table,
+        is_new: bool,
+        new: &TableState,
+        doubt: Option<String>,
+    ) {
         let inventory = &self.survey.inventory;
         let Some(output) = inventory.output_of(table) else { return };
-        let is_spare = match new.is_under_root() {
+        // An empty partition has no rows to read, and neither has an intermediate partitioned table.
+        let has_no_rows = match new.is_under_root() {
             true => new.is_empty || table.partitioned,
             false => new.is_empty && table.parent.is_some() && !self.known.contains(&table.name),
         };
         let is_streamed = is_new && self.is_covered_since_creation(table);
-        // An old table that the operator has just selected owes no earlier changes.
+        // An old table that the operator has just selected has no earlier changes that consumers should have.
         let was_unpublished = match self.tracker.checked(table.oid) {
             Some(old) => old.paths.iter().all(|path| !new.paths.contains(path)),
             None => !is_streamed && !self.tracker.precedes_check(table.creation.xid),
@@ -450,7 +463,7 @@ impl Comparer<'_> {
 
         let cause =
             doubt.or_else(|| self.changed_since_creation(table, new).filter(|_| !new.is_empty));
-        if is_spare || is_streamed && cause.is_none() {
+        if has_no_rows || is_streamed && cause.is_none() {
             return;
         }
 
@@ -494,7 +507,8 @@ impl Comparer<'_> {
     /// under that name. Where possible, only the partition is read again.
     pub(super) fn report_table(&mut self, table: &Table, reason: String, kind: DriftKind) {
         let Some(output) = self.survey.inventory.output_of(table) else { return };
-        // Without a key, rows that were streamed since the attachment would be delivered twice.
+        // A partition is read alone only if there is a key. Without one, rows that were streamed since the
+        // attachment would be delivered twice.
         let is_alone = output.oid != table.oid
             && !table.partitioned
             && !output.key.is_empty()
@@ -540,6 +554,7 @@ impl Comparer<'_> {
         let then = self.tracker.horizon.unwrap_or_default();
         let now = self.survey.inventory.visibility.horizon;
         let is_old = |path: &String| {
+            // A path is `*` or starts with `oid:xmin`, where `xmin` is the transaction that wrote the entry.
             let version = path.split([':', '/']).nth(1).and_then(|it| it.parse::<u32>().ok());
             version.is_none_or(|xid| precedes(xid, then.xmin) || !precedes(xid, now.xmax))
         };
@@ -548,11 +563,12 @@ impl Comparer<'_> {
 
     /// Reports the changes for a table that is in the stored state but is no longer captured, for
     /// example because it was dropped or detached.
-    fn gone(&mut self, oid: u32, old: &TableState) -> Result<(), ConnectorError> {
+    fn compare_gone(&mut self, oid: u32, old: &TableState) -> Result<(), ConnectorError> {
         let visibility = &self.survey.inventory.visibility;
-        let mut marks =
+        // The stream has shown the table in a transaction that this check cannot see, so a later one decides.
+        let mut commits =
             old.first_seen.iter().chain(old.other_names.iter().map(|(_, commit)| commit));
-        if marks.any(|commit| !visibility.sees(*commit)) {
+        if commits.any(|commit| !visibility.sees(*commit)) {
             self.result.tables.insert(oid, old.clone());
             return Ok(());
         }
@@ -566,7 +582,7 @@ impl Comparer<'_> {
         }
 
         for (other, _) in &old.other_names {
-            self.lose(
+            self.report_stale_name(
                 other,
                 format!("{other} was dropped, renamed or detached"),
                 DriftKind::Removed,
@@ -577,10 +593,10 @@ impl Comparer<'_> {
         if let Some(name) = &old.followed_to
             && now.is_some()
         {
-            self.lose(name, format!("{name} {DISPLACED}"), DriftKind::Removed)?;
+            self.report_stale_name(name, format!("{name} {DISPLACED}"), DriftKind::Removed)?;
         }
 
-        self.leave(
+        self.report_departure(
             old,
             self.survey
                 .inventory
@@ -593,7 +609,11 @@ impl Comparer<'_> {
 
     /// Reports that consumers may have stale rows under the name that a table's records used to
     /// carry. Called when the table was dropped, renamed, attached or detached.
-    fn leave(&mut self, old: &TableState, new: Option<&TableState>) -> Result<(), ConnectorError> {
+    fn report_departure(
+        &mut self,
+        old: &TableState,
+        new: Option<&TableState>,
+    ) -> Result<(), ConnectorError> {
         let Some(output) = &old.output else { return Ok(()) };
         let is_partition =
             !old.ancestors.is_empty() || new.is_some_and(|it| !it.ancestors.is_empty());
@@ -617,7 +637,7 @@ impl Comparer<'_> {
             !old.ancestors.is_empty() || !self.tracker.settings.filter.captures(&old.name, &[]);
         let is_partition = had_parent && new.is_none_or(|new| new.name == old.name);
         let kind = if is_partition { DriftKind::Changed } else { DriftKind::Removed };
-        self.lose(output, format!("{} {cause}", old.name), kind)
+        self.report_stale_name(output, format!("{} {cause}", old.name), kind)
     }
 
     /// Reports that consumers may have rows under the table name `name` that no longer exist in the
@@ -625,7 +645,7 @@ impl Comparer<'_> {
     ///
     /// If a captured table is still delivered under that name, it is reported as changed. Otherwise
     /// the name is reported as empty, with the given `kind`.
-    fn lose(
+    fn report_stale_name(
         &mut self,
         name: &TableName,
         reason: String,
@@ -646,7 +666,7 @@ impl Comparer<'_> {
             Some((table, None))
                 if !table.partitioned && !self.tracker.tables.contains_key(&table.oid) =>
             {
-                self.unpublished(
+                self.report_unpublished(
                     table,
                     format!("{reason}, and {name} is now another table, which is not published"),
                 )?;
@@ -658,7 +678,7 @@ impl Comparer<'_> {
     }
 
     /// Reports a withdrawn table as stale, and again if a snapshot has cleared that mark.
-    fn withdrawn(&mut self, table: &Table, old: &TableState) {
+    fn report_withdrawn(&mut self, table: &Table, old: &TableState) {
         let jobs = self.tracker.jobs.tables().get(&old.name);
         if old.paths.is_empty() && jobs.is_some_and(|it| it.stale_reason().is_some()) {
             return;
@@ -678,7 +698,7 @@ impl Comparer<'_> {
     /// Fails if a captured table is missing from the publication and the connector cannot add it.
     ///
     /// With `table.change.handling.mode=warn`, reports the table as changed instead of failing.
-    fn unpublished(&mut self, table: &Table, what: String) -> Result<(), ConnectorError> {
+    fn report_unpublished(&mut self, table: &Table, what: String) -> Result<(), ConnectorError> {
         let settings = &self.tracker.settings;
         if !self.blocked.contains(&table.oid) {
             return Ok(());
@@ -688,7 +708,7 @@ impl Comparer<'_> {
             return Ok(());
         }
 
-        let leave_out = match settings.filter.includes() {
+        let leave_out = match settings.filter.has_table_include_list() {
             true => "remove it from table.include.list",
             false => "add it to table.exclude.list",
         };
@@ -702,6 +722,6 @@ impl Comparer<'_> {
     }
 
     fn report(&mut self, name: &TableName, scope: Scope, reason: String, kind: DriftKind) {
-        self.result.drifts.push(Drift { name: name.clone(), scope, reason, kind });
+        self.result.drifts.push(TableDrift { name: name.clone(), scope, reason, kind });
     }
 }

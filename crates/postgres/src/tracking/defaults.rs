@@ -31,7 +31,7 @@ impl Tracker {
         self.checked(oid).is_none_or(|state| number > state.last_column)
     }
 
-    /// Forgets the defaults that a catalog check has judged. Returns the delivered columns among them,
+    /// Forgets the defaults that a catalog check has seen. Returns the delivered columns among them,
     /// by table.
     pub(crate) fn take_defaults(
         &mut self,
@@ -41,6 +41,7 @@ impl Tracker {
         self.defaults.retain(|(oid, number), announced| {
             let table = survey.inventory.tables.get(oid);
             let Some(table) = table.filter(|table| table.last_column >= *number) else {
+                // The check has not seen the column, so the default is kept while its table is tracked.
                 return self.tables.contains_key(oid);
             };
             let column = table.columns.iter().find(|column| column.number == *number);

@@ -29,6 +29,7 @@ pub(crate) enum Entry {
 impl journal::Entry for Entry {
     type Id = EntryId;
 
+    /// Returns the entry's id, and false if the record deletes the entry.
     fn id(&self) -> (EntryId, bool) {
         match self {
             Self::Header(_) => (EntryId::Header, true),

@@ -14,7 +14,7 @@ use super::numbering::{Presence, Slot, candidates};
 use super::state::TableState;
 use crate::pgoutput::Relation;
 use crate::schema::identity::{RETURNED, column_id, ids, number_in, unproven_id};
-use crate::schema::relation::{RelationFacts, flags_key};
+use crate::schema::relation::{RelationFacts, has_key_flags};
 use crate::schema::table_schema::CatalogColumn;
 
 /// The ids of a Relation message's columns.
@@ -65,18 +65,19 @@ enum Assumption {
 }
 
 impl Evidence<'_> {
+    /// Returns the column ids under the strictest assumption that allows a match.
     pub(crate) fn identify(&self) -> Identified {
         let assumptions =
             [Assumption::SamePublication, Assumption::AnyPublication, Assumption::AnyTime];
-        let found = assumptions.into_iter().find_map(|assumption| self.candidates(assumption));
-        let Some(found) = found.filter(|_| !self.catalog().is_empty()) else {
+        let matches = assumptions.into_iter().find_map(|assumption| self.candidates(assumption));
+        let Some(matches) = matches.filter(|_| !self.catalog().is_empty()) else {
             return self.without_catalog();
         };
 
         let mut columns = Vec::new();
         let mut unproven = None;
         let mut highest = 0;
-        for (column, slots) in self.relation.columns.iter().zip(found) {
+        for (column, slots) in self.relation.columns.iter().zip(matches) {
             let possible: Vec<&CatalogColumn> =
                 slots.into_iter().map(|slot| &self.catalog()[slot]).collect();
             let numbers = possible.iter().filter_map(|possible| self.root_number(possible));
@@ -119,7 +120,7 @@ impl Evidence<'_> {
 
     fn is_key(&self, name: &str) -> bool {
         let is_flagged = self.relation.columns.iter().any(|it| it.key && it.name == name);
-        match flags_key(self.relation) {
+        match has_key_flags(self.relation) {
             true => is_flagged,
             false => self.facts.key.iter().any(|key| key == name),
         }
@@ -144,6 +145,8 @@ impl Evidence<'_> {
         sources.filter_map(|source| Some(column_id(self.root, self.root_number(source)?))).collect()
     }
 
+    /// Returns, for each column of the message, the indexes of the catalog columns that it may be. Returns
+    /// `None` if there is no match under `assumption`.
     fn candidates(&self, assumption: Assumption) -> Option<Vec<Vec<usize>>> {
         let checked = self.checked.filter(|_| assumption != Assumption::AnyTime);
         let previous = self.previous.filter(|_| self.is_previous_proved);
@@ -161,8 +164,10 @@ impl Evidence<'_> {
         };
         let last_described = last_number(&|column| is_described(column) == Some(true));
         let last_checked = checked.map_or(0, |state| state.last_column);
+
         let slots = self.catalog().iter().map(|column| {
             let stored = checked.and_then(|state| state.column(column.number));
+            // The column's number was already taken, yet the last check or the last description lacks it.
             let was_absent = stored.is_none() && column.number <= last_checked
                 || is_described(column) == Some(false) && column.number < last_described;
             let is_unchanged = stored.is_some_and(|stored| stored.version == column.version)
@@ -183,11 +188,14 @@ impl Evidence<'_> {
                 presence,
             }
         });
+
+        // The columns up to this number are known to be older than the message.
         let added = last_number(&|column| column.is_original).max(last_described).max(last_checked);
         let slots: Vec<Slot<'_>> = slots.collect();
         candidates(&self.relation.columns, &slots, usize::from(added.unsigned_abs()))
     }
 
+    /// Returns the id for a known column number. The id of a column reported as dropped is not reused.
     fn proved_id(&self, number: i16) -> String {
         let id = column_id(self.root, number);
         match self.previous.is_some_and(|it| it.identity.dropped_columns.contains(&id)) {
@@ -214,6 +222,7 @@ impl Evidence<'_> {
                 return id;
             }
         }
+        // Only a temporary id contains `?`.
         let repeated = earlier.filter(|id| id.contains('?') && !self.has_column_rules);
         repeated.unwrap_or_else(|| unproven_id(self.root, name, self.at))
     }
@@ -227,11 +236,15 @@ impl Evidence<'_> {
     fn without_catalog(&self) -> Identified {
         let before = self.previous.map_or(&[][..], |previous| &previous.columns);
         let now = &self.relation.columns;
-        let same = before.iter().zip(now).take_while(|(old, new)| old.name == new.name).count();
-        let changed: Vec<String> = before[same..].iter().filter_map(|it| it.id.clone()).collect();
+        let common_prefix =
+            before.iter().zip(now).take_while(|(old, new)| old.name == new.name).count();
+        let changed: Vec<String> =
+            before[common_prefix..].iter().filter_map(|it| it.id.clone()).collect();
         // Drops move a hidden column to the left, and a rename can give it the name of a dropped one.
         let hidden = self.previous.iter().flat_map(|previous| &previous.identity.hidden);
-        let last_moved = hidden.filter_map(|it| it.position).filter(|at| *at >= same).max();
+        let last_moved =
+            hidden.filter_map(|it| it.position).filter(|at| *at >= common_prefix).max();
+
         let column = |(index, name): (usize, &String)| {
             let may_be_hidden = last_moved.is_some_and(|last| index <= last) && !self.is_key(name);
             let earlier = match before.len() == now.len() {
@@ -246,7 +259,7 @@ impl Evidence<'_> {
                 }
                 (None, _) => unproven_id(self.root, name, self.at),
             };
-            let is_certain = index < same && !may_be_hidden || self.is_key(name);
+            let is_certain = index < common_prefix && !may_be_hidden || self.is_key(name);
             ColumnName {
                 id: Some(id),
                 name: name.clone(),
@@ -257,10 +270,12 @@ impl Evidence<'_> {
         };
         let columns: Vec<ColumnName> =
             now.iter().map(|it| &it.name).enumerate().map(column).collect();
+
         let is_unproven = self.facts.is_being_altered || self.facts.exists;
         // A dropped partition takes no column of its root with it.
         let are_dropped = !is_unproven && self.root == self.relation.oid;
-        let first_changed = now.get(same).or(now.last().filter(|_| before.len() > same));
+        let first_changed =
+            now.get(common_prefix).or(now.last().filter(|_| before.len() > common_prefix));
         Identified {
             columns,
             dropped: changed

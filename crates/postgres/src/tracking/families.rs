@@ -9,7 +9,7 @@
 use std::collections::HashSet;
 
 use super::Tracker;
-use super::compare::Files;
+use super::compare::KnownTables;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
@@ -17,12 +17,13 @@ use crate::offset::xid::precedes;
 use crate::schema::lineage::{Families, Family, Lineage, listed_names};
 use crate::settings::Settings;
 
+/// Returns true if the table is excluded, or if one of `columns` is excluded or masked.
 fn is_restricted(settings: &Settings, name: &TableName, columns: &[String]) -> bool {
     settings.filter.excludes(name)
         || settings.options.columns.restricts(&name.plain(), columns.iter().map(String::as_str))
 }
 
-impl Files {
+impl KnownTables {
     /// Sets `inventory.families`: the children of each parent table that is excluded, or that has
     /// excluded or masked columns.
     ///
@@ -41,6 +42,7 @@ impl Files {
             }
         }
 
+        // A table that is excluded by name is its own family's member, so it stays excluded after a rename.
         for table in tables().filter(|table| settings.filter.excludes_exactly(&table.name)) {
             families.0.entry(table.name.clone()).or_default().members.insert(table.oid);
         }
@@ -62,6 +64,7 @@ impl Files {
         }
 
         for table in tables() {
+            // A table joins its parent's family, and each family of which that parent is a member.
             for parent in inventory.parents(table) {
                 for (name, family) in &mut families.0 {
                     if *name == parent.name || family.members.contains(&parent.oid) {
@@ -78,6 +81,7 @@ impl Files {
     fn may_be_detached(&self, table: &Table) -> bool {
         let is_known =
             self.by_table.get(&table.oid).is_some_and(|known| known.file != 0 || table.partitioned);
+        // Detaching alters every column, so all columns of such a table have changed since the last check.
         !self.by_table.is_empty()
             && !is_known
             && table.is_captured

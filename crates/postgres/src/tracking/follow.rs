@@ -13,7 +13,7 @@ use crate::inventory::Table;
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::Commit;
-use crate::schema::partition::Place;
+use crate::schema::partition::PartitionLink;
 
 const OVERLAPS: &str = "may have rows within the bounds of a removed partition";
 
@@ -89,6 +89,8 @@ impl Comparer<'_> {
             return false;
         }
 
+        // For a table with its own name, a `ddl` record is enough if it is still published, or if a
+        // followed rename has taken its name.
         let Some(root) = old.published_as else {
             let holder = old.output.as_ref().and_then(|name| self.named.get(name));
             return !old.is_under_root()
@@ -102,7 +104,7 @@ impl Comparer<'_> {
         let has_bounds = old.first_seen.is_none()
             && old.other_names.is_empty()
             && !settings.skipped.delete
-            && old.places.iter().all(Place::is_selectable);
+            && old.places.iter().all(PartitionLink::is_selectable);
         let has_stayed = new.is_some_and(|new| new.has_same_attachments(old));
         if !has_bounds && !has_stayed {
             let reason = format!("{} was dropped or detached", old.name);

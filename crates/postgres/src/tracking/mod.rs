@@ -73,6 +73,7 @@ pub(crate) struct Tracker {
     /// The offsets attached to new records reflect a change to this field only after the next call
     /// to [`Self::flush`].
     pub(crate) offset: StoredOffset,
+    /// The range of transaction ids at the last catalog check. `None` until the baseline is taken.
     horizon: Option<Horizon>,
     header: Header,
     tables: BTreeMap<u32, TableState>,
@@ -82,6 +83,7 @@ pub(crate) struct Tracker {
     families: Families,
     /// The queued and running incremental snapshot jobs of each table.
     pub(crate) jobs: Jobs<TableName, JobCursor>,
+    /// The entries that the next flush must write.
     changed: BTreeSet<EntryId>,
     /// For each table OID, the last streamed transaction that contained both a Relation message and
     /// a row change for the table.
@@ -113,15 +115,15 @@ impl Tracker {
             entries,
         });
         let (journal, entries) = Journal::open(records, mark);
-        let is_whole = offset.tables.is_none_or(|mark| mark.entries == journal.mark().entries);
+        let is_complete = offset.tables.is_none_or(|mark| mark.entries == journal.mark().entries);
         let topic = state_topic(&settings.prefix);
-        if !is_whole && offset.publication.is_some() {
+        if !is_complete && offset.publication.is_some() {
             return Err(state_lost(&topic));
         }
 
         let mut tracker = Self {
             settings: Arc::clone(settings),
-            horizon: offset.tables.filter(|_| is_whole).map(|mark| mark.horizon),
+            horizon: offset.tables.filter(|_| is_complete).map(|mark| mark.horizon),
             header: Header::default(),
             tables: BTreeMap::new(),
             snapshots: BTreeMap::new(),

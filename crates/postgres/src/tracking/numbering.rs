@@ -62,6 +62,8 @@ pub(super) fn candidates(
         }
     }
 
+    // Forward pass. A slot is reached if the earlier columns fit the slots before it. It is possible for
+    // a column if it is reached, the column fits it, and the later columns fit the slots after it.
     let mut found: Vec<Vec<usize>> = Vec::with_capacity(columns.len());
     for (index, column) in columns.iter().enumerate() {
         let mut possible = Vec::new();

@@ -13,7 +13,7 @@ use crate::inventory::Inventory;
 use crate::offset::State;
 use crate::schema::identity::{IdPrefix, ids, number_in, root_of};
 
-/// The number of broken histories that the ids of one database can tell apart.
+/// The number of restores (breaks in a database's history) that the table ids can tell apart.
 const MAX_BREAKS: u32 = 256;
 
 impl Tracker {
@@ -41,12 +41,14 @@ impl Tracker {
                 .iter()
                 .filter_map(move |it| Some((prefix.oid(it.identity.id.as_deref())?, it)))
         };
+        // The highest count whose prefix occurs in the descriptions is the number of breaks so far.
         let is_used = |breaks: &u32| tables_of(prefix(*breaks)).next().is_some();
         let breaks = (0..MAX_BREAKS).rfind(is_used).unwrap_or(0);
         // While the connector streams, the catalog is ahead of the descriptions.
         let is_at_start = is_first || offset.state == State::Snapshot;
         let was_promoted = offset.timeline.is_some_and(|timeline| timeline > 1);
         let point = Some(offset.lsn.sortable()).filter(|_| !offset.state.is_slotless());
+        // A description from after the offset's position belongs to a history that the server has lost.
         let is_lost =
             |it: &TableDescription| point.as_ref().is_some_and(|at| it.from_position > *at);
         // Without a snapshot, new ids would leave every copy incomplete after `pg_upgrade`.
@@ -63,17 +65,17 @@ impl Tracker {
         let is_broken = is_at_start
             && tables_of(prefix(breaks))
                 .any(|(oid, it)| is_lost(it) || contradicts(inventory, oid, it, was_promoted));
-        let needs_ids = tables_of(prefix(breaks))
+        let needs_old_ids = tables_of(prefix(breaks))
             .any(|(oid, it)| hides_by_id_alone(history, inventory, oid, it));
-        if is_broken && !needs_ids {
+        if is_broken && !needs_old_ids {
             tracing::warn!("the database may have been restored, so its tables get new ids");
         }
 
-        let prefix = prefix(breaks + u32::from(is_broken && !needs_ids));
+        let prefix = prefix(breaks + u32::from(is_broken && !needs_old_ids));
         self.header_mut().id_prefix = prefix;
         let text = "the database may have been restored, but its tables keep their ids, which a renamed \
                     hidden column depends on; compare the copies with highwater verify";
-        (is_broken && needs_ids).then(|| Notice::Warning(text.to_owned()))
+        (is_broken && needs_old_ids).then(|| Notice::Warning(text.to_owned()))
     }
 }
 
@@ -136,9 +138,11 @@ fn contradicts(
     let Some(root) = inventory.tables.get(&root_of(known).unwrap_or(oid)) else {
         return known.identity.is_dropped;
     };
+
     let number = |id: &String| number_in(root.oid, id);
     let dropped = || known.identity.dropped_columns.iter().filter_map(number);
     let is_delivered = |column| ids(known).filter_map(number).any(|own| own == column);
+    // The catalog is older if a dropped table or column exists again, or a described number is not yet used.
     let exists = |column| root.columns.iter().any(|it| it.number == column);
     known.identity.is_dropped
         || dropped().any(|column| exists(column) && !is_delivered(column))

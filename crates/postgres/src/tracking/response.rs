@@ -8,7 +8,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::DISCARDS;
 
 use super::Tracker;
-use super::compare::{Comparison, Drift, DriftKind, Survey};
+use super::compare::{Comparison, DriftKind, Survey, TableDrift};
 use super::job::{Job, JobCursor, Scope};
 use super::state::{PublicationState, Snapshots};
 use crate::error::code;
@@ -18,7 +18,7 @@ use crate::settings::ChangeHandling;
 
 /// The maximum number of individual rows that a snapshot job re-reads to supply missing TOASTed
 /// values. Above this limit, the whole table is read again.
-const REPAIRS: usize = 100;
+const MAX_REPAIRS: usize = 100;
 
 /// A sentence about a table change.
 #[derive(Debug)]
@@ -80,12 +80,13 @@ impl Tracker {
             false => DriftKind::Changed,
         };
         let reason = format!("{name} no longer exists");
-        let drift = Drift { name, scope: Scope::Empty, reason, kind };
+        let drift = TableDrift { name, scope: Scope::Empty, reason, kind };
         if let Some(Notice::Handled(text)) = self.respond(&drift, false) {
             tracing::info!("{text}");
         }
     }
 
+    /// Removes the snapshot state and jobs of names that no table uses, unless they still have work pending.
     pub(super) fn forget_unused_names(&mut self) {
         let used: HashSet<&TableName> =
             self.tables.values().filter_map(|it| it.output.as_ref()).collect();
@@ -103,10 +104,11 @@ impl Tracker {
         }
     }
 
-    fn respond(&mut self, drift: &Drift, has_merged: bool) -> Option<Notice> {
-        let Drift { name, scope, reason, kind } = drift;
+    /// Queues a snapshot for a table change, or marks the table as stale. Returns the status message.
+    fn respond(&mut self, drift: &TableDrift, has_merged: bool) -> Option<Notice> {
+        let TableDrift { name, scope, reason, kind } = drift;
         let settings = &self.settings;
-        let is_read = match kind {
+        let takes_snapshot = match kind {
             DriftKind::Added | DriftKind::Unreadable if !settings.snapshot.reads_data() => {
                 tracing::info!(
                     "{reason}; its existing rows are not read under snapshot.mode=no_data"
@@ -123,7 +125,7 @@ impl Tracker {
             _ if self.snapshot_condition(name).is_some() => false,
             _ => settings.on_table_change == ChangeHandling::Snapshot,
         };
-        let response = match (scope, is_read) {
+        let response = match (scope, takes_snapshot) {
             (Scope::Empty, false) => format!("consumers keep the rows of {name}"),
             (_, false) => format!(
                 "consumers' copies are stale until you take a snapshot, {DISCARDS}: {snapshot}",
@@ -136,7 +138,7 @@ impl Tracker {
         let is_kept_on_purpose =
             settings.skipped.delete || settings.is_per_table && *kind == DriftKind::Removed;
         let cursor = JobCursor { has_merged, ..JobCursor::new(scope.clone()) };
-        match (is_read, scope) {
+        match (takes_snapshot, scope) {
             (true, _) => self
                 .jobs
                 .queue(name, Job { reason: Some(reason.clone()), cursor, ..Job::default() }),
@@ -147,7 +149,7 @@ impl Tracker {
         }
 
         let text = format!("{reason}; {response}");
-        if is_read || *scope == Scope::Empty && is_kept_on_purpose {
+        if takes_snapshot || *scope == Scope::Empty && is_kept_on_purpose {
             return Some(Notice::Handled(format!("{text} ({})", code::TABLE_CHANGED)));
         }
 
@@ -166,7 +168,7 @@ impl Tracker {
 
     /// Applies an operator's request or a signal to the snapshot jobs, for example to start, cancel
     /// or pause a snapshot.
-    pub(crate) fn obey(&mut self, command: Command<TableName>) {
+    pub(crate) fn apply_command(&mut self, command: Command<TableName>) {
         self.jobs.apply(command);
         if self.jobs.is_paused != self.header.is_paused {
             self.header_mut().is_paused = self.jobs.is_paused;
@@ -186,7 +188,7 @@ impl Tracker {
     ///
     /// That happens when an UPDATE changes a row's key before a snapshot has delivered the row.
     pub(crate) fn repair(&mut self, name: &TableName, key: Key) {
-        if self.jobs.job(name).is_some_and(|job| job.cursor.repair.len() >= REPAIRS)
+        if self.jobs.job(name).is_some_and(|job| job.cursor.repair.len() >= MAX_REPAIRS)
             && self.jobs.fail_baseline(name, "too many keys changed while it was read")
         {
             return;
@@ -198,7 +200,7 @@ impl Tracker {
                 table.jobs.push_back(Job { cursor, ..Job::default() });
             }
             let Some(Job { cursor, .. }) = table.jobs.front_mut() else { return };
-            if cursor.repair.len() >= REPAIRS {
+            if cursor.repair.len() >= MAX_REPAIRS {
                 table.queue(Job::default());
             } else if !cursor.repair.contains(&key) {
                 cursor.repair.push(key);

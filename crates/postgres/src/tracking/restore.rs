@@ -131,6 +131,7 @@ impl DeliveredTable {
             return None;
         }
 
+        // Any two user-defined types count as equal, because a restore changes their OIDs.
         let is_kept = |(name, type_oid): &(String, u32)| {
             column(name)
                 .is_some_and(|it| it.type_oid.min(FIRST_USER_OID) == FIRST_USER_OID.min(*type_oid))

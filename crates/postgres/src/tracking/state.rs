@@ -12,7 +12,7 @@ use crate::pgoutput::ReplicaIdentity;
 use crate::schema::identity::IdPrefix;
 use crate::schema::key_order::{Key, KeyOrder};
 use crate::schema::lineage::Family;
-use crate::schema::partition::Place;
+use crate::schema::partition::PartitionLink;
 use crate::settings::filter::Filter;
 
 /// The connector-wide part of the stored state, as opposed to the per-table entries.
@@ -145,11 +145,13 @@ pub(crate) struct TableState {
     /// Whether the publication lists this table by name. If so, the stream cannot miss changes
     /// unnoticed: PostgreSQL rejects `SET UNLOGGED` on the table, and sends every `TRUNCATE`.
     pub(crate) is_guarded: bool,
+    /// The file number of the table's data file, which a rewrite changes.
     pub(crate) file: u32,
     pub(crate) toast: u32,
     /// Whether the table is known to have been empty ever since its data file was created.
     pub(crate) is_empty: bool,
     pub(crate) columns: Vec<ColumnState>,
+    /// The highest column number that the table has used, including dropped columns.
     pub(crate) last_column: i16,
     /// The numbers of the key's columns, in ascending order.
     pub(crate) key: Vec<i16>,
@@ -171,7 +173,7 @@ pub(crate) struct TableState {
     /// The table's parent and partition bounds at each level of `ancestors`. Highwater 0.2.0 did
     /// not store them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<PartitionLink>,
     /// For a partition that is published under a parent's name, the OID of that parent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) published_as: Option<u32>,

@@ -61,7 +61,7 @@ impl Comparer<'_> {
     ///
     /// `VACUUM FULL`, `CLUSTER`, a move to another tablespace and a streamed `TRUNCATE` need no
     /// snapshot.
-    pub(super) fn rewritten(
+    pub(super) fn rewrite_cause(
         &self,
         table: &Table,
         old: &TableState,
@@ -96,7 +96,7 @@ impl Comparer<'_> {
     ///
     /// A reason from a transaction that this catalog check cannot see yet is copied to `new`, for
     /// the next check.
-    pub(super) fn doubted(&self, old: &TableState, new: &mut TableState) -> Option<String> {
+    pub(super) fn pending_doubt(&self, old: &TableState, new: &mut TableState) -> Option<String> {
         let visibility = &self.survey.inventory.visibility;
         let (due, later) =
             old.used_labels.iter().cloned().partition(|it| visibility.sees(it.commit));
@@ -141,10 +141,11 @@ impl Comparer<'_> {
     /// The table needs one if it was rewritten, got a column with a default, or uses a composite
     /// type that was altered.
     pub(super) fn changed_since_creation(&self, table: &Table, new: &TableState) -> Option<String> {
-        let is_owed =
+        let lacks_values =
             |number| new.column(number).is_some() && !self.has_delivered_default(table, number);
-        match table.columns.iter().find(|it| it.has_missing_value && is_owed(it.number)) {
+        match table.columns.iter().find(|it| it.has_missing_value && lacks_values(it.number)) {
             Some(column) => Some(format!("changed: column {} was added with values", column.name)),
+            // A table's file number equals its OID until its first rewrite.
             None if table.partitioned || table.storage.file == table.oid => {
                 self.altered_composite(new)
             }

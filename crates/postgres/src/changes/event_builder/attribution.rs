@@ -64,7 +64,9 @@ impl EventBuilder {
             });
         }
 
+        // A partition is narrow if its old rows lack columns, because its replica identity is not FULL.
         let is_narrow = partition.is_some_and(|it| it.relation.identity != ReplicaIdentity::Full);
+        // The first snapshot matters only while the stream has not passed its last range.
         let first = tracker.snapshots(&known.name).and_then(|it| it.first.as_ref());
         let first = first
             .filter(|first| first.ranges.last().is_some_and(|it| commit.lsn < it.point))

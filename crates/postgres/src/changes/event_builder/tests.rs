@@ -258,19 +258,19 @@ fn changes_before_the_snapshot_point_are_skipped() {
 fn idle_position_waits_for_commits_and_stored_records() {
     let mut engine = engine(&offset(10));
     let nothing = (Lsn(10), None);
-    assert!(engine.idle(nothing).is_none(), "nothing new");
+    assert!(engine.idle_position(nothing).is_none(), "nothing new");
     engine.reached(Lsn(15)).unwrap();
-    assert_eq!(reached(engine.idle(nothing)), (Lsn(15), None));
+    assert_eq!(reached(engine.idle_position(nothing)), (Lsn(15), None));
     let _ = run(&mut engine, &[begin(20), relation(1, 0), insert(1, 1, 0)]).unwrap();
     engine.reached(Lsn(99)).unwrap();
-    assert!(engine.idle(nothing).is_none(), "inside a transaction");
+    assert!(engine.idle_position(nothing).is_none(), "inside a transaction");
     let _ = run(&mut engine, &[commit(20, 25)]).unwrap();
     engine.reached(Lsn(30)).unwrap();
-    assert!(engine.idle(nothing).is_none(), "a record is not stored");
-    assert_eq!(reached(engine.idle((Lsn(25), None))), (Lsn(30), None));
+    assert!(engine.idle_position(nothing).is_none(), "a record is not stored");
+    assert_eq!(reached(engine.idle_position((Lsn(25), None))), (Lsn(30), None));
     // The idle position also covers a transaction without captured events.
     let _ = run(&mut engine, &[begin(40), commit(40, 45)]).unwrap();
-    assert_eq!(reached(engine.idle((Lsn(30), None))), (Lsn(45), None));
+    assert_eq!(reached(engine.idle_position((Lsn(30), None))), (Lsn(45), None));
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn oversized_row_fails_only_in_a_captured_table() {
         wire.extend(b"N\0\x02t\0\0\0\x0242t");
         let mut engine = engine(&offset(10));
         let _ = run(&mut engine, &[begin(20), relation(table, 1)]).unwrap();
-        engine.cut(Bytes::from(wire), 99_999, &mut Vec::new())
+        engine.apply_oversized(Bytes::from(wire), 99_999, &mut Vec::new())
     };
     let error = cut(1).unwrap_err();
     assert_eq!(error.code, code::TOO_LARGE);
@@ -338,7 +338,7 @@ fn a_skipped_row_has_no_key_if_a_transform_may_mask_it() {
         engine.delivery.output.shared.is_tolerant = true;
         let mut items = run(&mut engine, &[begin(20), relation(1, 1)]).unwrap();
         let wire = Bytes::from_static(b"I\0\0\0\x01N\0\x02t\0\0\0\x0242t");
-        engine.cut(wire, 99_999, &mut items).unwrap();
+        engine.apply_oversized(wire, 99_999, &mut items).unwrap();
         assert_eq!(engine.delivery.output.shared.skipped[0].key.is_some(), has_key);
         items.extend(run(&mut engine, &[commit(20, 21)]).unwrap());
         let gap = records(items).into_iter().rfind(|record| record.hw.is_some()).unwrap();

@@ -17,13 +17,13 @@ use crate::output::delivery::Delivery;
 use crate::output::describe::{SchemaMoment, TableObservation, VersionWithRules, unproven_cause};
 use crate::pgoutput::{Cell, Relation, ReplicaIdentity, Tuple};
 use crate::schema::identity::{dropped_ids, root_of};
-use crate::schema::relation::{flags_key, lacks_generated_key, observed};
-use crate::schema::table_schema::{Definition, Table, TableFacts};
+use crate::schema::relation::{has_key_flags, lacks_generated_key, observed};
+use crate::schema::table_schema::{Table, TableDefinition, TableFacts};
 use crate::tracking::evidence::Evidence;
 use crate::tracking::state::{TableState, UsedLabel};
 
 /// The stored schema versions of a table that are relevant to one change event.
-struct Stored {
+struct StoredVersions {
     /// The table schema that consumers last received before this change event.
     previous: Option<Arc<TableDescription>>,
     /// The schema version that starts at this change event, if the task stored one before a
@@ -31,7 +31,7 @@ struct Stored {
     begun: Option<Arc<TableDescription>>,
     /// Whether Highwater 0.2.0 stored a schema version that starts at this change event. That
     /// release stored no table or column ids.
-    is_released: bool,
+    has_legacy_version: bool,
     /// Whether this change event was already delivered before a restart.
     ///
     /// If so, the table's stored schema is used instead of the current catalog. A different schema
@@ -60,10 +60,12 @@ impl EventBuilder {
         let KnownRelation { relation, name, facts, .. } = known;
         // A table that cannot have its topic must leave no description, which a restart would trust.
         delivery.output.topic(name)?;
-        let stored = Stored::find(delivery, known, at, open.index < open.skip);
+        let stored = StoredVersions::find(delivery, known, at, open.index < open.skip);
+
         let Key { columns: key, pending: key_pending } = key(delivery, known, &stored, commit);
         let mut table_facts = facts.table.clone();
-        table_facts.key = key.clone().filter(|_| !flags_key(relation)).unwrap_or(table_facts.key);
+        table_facts.key =
+            key.clone().filter(|_| !has_key_flags(relation)).unwrap_or(table_facts.key);
         table_facts.lineage = known.lineage.clone();
         table_facts.lacks_key = match facts.exists {
             true => lacks_generated_key(relation, facts),
@@ -73,7 +75,7 @@ impl EventBuilder {
         let (shape, unproven) = identify(delivery, known, &stored, columns, &table_facts, at);
         let VersionWithRules { resolved, rules, doubt } = delivery.resolve(shape, at);
         let description = &resolved.description;
-        let definition = Definition {
+        let definition = TableDefinition {
             name,
             description,
             relation: Some(relation),
@@ -83,8 +85,11 @@ impl EventBuilder {
         let mut table = delivery.output.table(definition)?;
         table.has_narrow_partition = known.has_narrow_partition;
         table.enums = table.enum_columns(relation, &facts.enums);
+
+        // A doubt is the reason that a column's identity is unproven. It triggers a survey of the catalog.
         let doubt = doubt.or(unproven.map(|column| unproven_cause(&column)));
-        // Consumers that keep partitions together apply a guess about a dropped one to all of them.
+        // The columns of a dropped partition are only a guess. Consumers that store partitions together
+        // would apply that guess to all of them.
         let root = root_of(description).unwrap_or(oid);
         if !facts.exists && root != oid && resolved.change.is_some() && resolved.before.is_some() {
             delivery.tracker.doubt_partitions(root, commit);
@@ -98,7 +103,7 @@ impl EventBuilder {
         }
 
         let change = resolved.change.as_ref().filter(|change| {
-            delivery.is_announced(oid, change) && stored.is_event(relation, change)
+            delivery.is_announced(oid, change) && stored.needs_ddl_event(relation, change)
         });
         let values = &facts.missing_values;
         let defaults = change.filter(|_| !values.is_empty()).and_then(|_| {
@@ -106,7 +111,7 @@ impl EventBuilder {
         });
         let position = partial(open.commit_lsn, open.index.max(open.skip));
         if resolved.fresh {
-            // The held record goes first, or the description's position would cover it unwritten.
+            // The held record goes first. Otherwise the description's position would cover an unwritten record.
             self.release(out);
             self.open.iter_mut().for_each(|open| open.has_records = true);
             let position = self.delivery.tracker.position((self.floor(), position));
@@ -148,12 +153,13 @@ impl EventBuilder {
     }
 }
 
-impl Stored {
+impl StoredVersions {
     fn find(delivery: &Delivery, known: &KnownRelation, at: At<'_>, is_covered: bool) -> Self {
         let history = &delivery.output.shared.history;
         let id = delivery.tracker.table_id(known.relation.oid);
-        let here: Vec<_> = history.beginning(&known.name.to_string(), at).collect();
-        let begun = here.iter().rfind(|stored| stored.identity.id.as_ref() == Some(&id));
+        let versions_at_event: Vec<_> = history.beginning(&known.name.to_string(), at).collect();
+        let begun =
+            versions_at_event.iter().rfind(|stored| stored.identity.id.as_ref() == Some(&id));
         let is_before_end = delivery
             .trail_end
             .as_ref()
@@ -163,7 +169,7 @@ impl Stored {
         Self {
             previous: delivery.previous(known.relation.oid, &known.name, at),
             begun: begun.map(|stored| Arc::clone(stored)),
-            is_released: here.iter().any(|stored| stored.identity.id.is_none()),
+            has_legacy_version: versions_at_event.iter().any(|stored| stored.identity.id.is_none()),
             is_replayed: is_covered || is_before_end || has_later,
         }
     }
@@ -184,7 +190,7 @@ impl Stored {
 
     /// Returns true if a schema change must be emitted as a `ddl` event. Such an event is numbered
     /// together with the row events of its transaction.
-    fn is_event(&self, relation: &Relation, change: &SchemaChange) -> bool {
+    fn needs_ddl_event(&self, relation: &Relation, change: &SchemaChange) -> bool {
         let previous = self.previous.as_ref().filter(|previous| previous.table == change.table);
         let has_same_columns = previous.is_some_and(|previous| {
             let [old, new] = [&previous.columns, &change.columns]
@@ -192,14 +198,14 @@ impl Stored {
             old.eq(new)
         });
         // A key from the current catalog may differ after a restart, so it must not produce an event.
-        let is_catalog_key = !flags_key(relation)
+        let is_catalog_key = !has_key_flags(relation)
             && matches!(
                 change.actions[..],
                 [highwater_cdc::schema::SchemaAction::KeyChanged { .. }]
             );
-        match self.is_released {
+        match self.has_legacy_version {
             // Release 0.2.0 announced only changed columns and keys.
-            true => previous.is_some() && (flags_key(relation) || !has_same_columns),
+            true => previous.is_some() && (has_key_flags(relation) || !has_same_columns),
             false => !is_catalog_key && (self.begun.is_some() || !self.is_replayed),
         }
     }
@@ -218,7 +224,7 @@ struct Key {
 ///
 /// Under `REPLICA IDENTITY FULL` the key is taken from the current catalog. If the key was changed
 /// after this transaction, the previous key is used instead.
-fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Commit) -> Key {
+fn key(delivery: &Delivery, known: &KnownRelation, stored: &StoredVersions, commit: Commit) -> Key {
     let KnownRelation { relation, facts, .. } = known;
     let has_new_key = delivery.tracker.checked(relation.oid).is_some_and(|state| {
         let mut key = state.key_names();
@@ -226,7 +232,7 @@ fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Comm
     });
     let pending = facts
         .key_version
-        .filter(|xid| !flags_key(relation) && has_new_key && precedes(commit.xid, *xid));
+        .filter(|xid| !has_key_flags(relation) && has_new_key && precedes(commit.xid, *xid));
     let is_usable = facts.exists
         && facts.key.iter().all(|key| relation.columns.iter().any(|column| column.name == *key));
     let old_key =
@@ -242,7 +248,7 @@ fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Comm
 ///
 /// The parents' names come from the previous schema version. The stream does not report the rename
 /// of a parent, and the cached catalog data may be out of date.
-fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<Parent> {
+fn parents(delivery: &Delivery, known: &KnownRelation, stored: &StoredVersions) -> Vec<Parent> {
     let prefix = &delivery.tracker.header().id_prefix;
     let facts = &known.facts.table;
     let previous = stored.previous.as_ref().map(|previous| &previous.identity.parents);
@@ -265,7 +271,7 @@ fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<P
 fn identify<'a>(
     delivery: &Delivery,
     known: &'a KnownRelation,
-    stored: &Stored,
+    stored: &StoredVersions,
     mut observed: ObservedColumns,
     table_facts: &'a TableFacts,
     at: At<'_>,

@@ -247,7 +247,7 @@ fn a_lost_or_missing_slot_does_not_hide_a_changed_history() {
             server: &server,
             adopt: Adopt::No,
         };
-        unproven(decide(&situation).unwrap_err(), &situation, server_start).code
+        flag_possible_restore(decide(&situation).unwrap_err(), &situation, server_start).code
     };
     assert_eq!(code_of(900, 6), code::UNPROVEN);
     assert_eq!([code_of(900, 5), code_of(800, 6)], [code::SLOT_LOST; 2]);
