@@ -32,8 +32,10 @@ pub struct Change {
 impl Change {
     fn new(event: &ChangeEvent<'_>, table: Arc<TableDescription>) -> Result<Self, String> {
         let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
-        let mut before = event.envelope.before.map(|image| cells(image, &names)).transpose()?;
-        let mut after = event.envelope.after.map(|image| cells(image, &names)).transpose()?;
+        let mut before =
+            event.envelope.before.map(|image| decode_cells(image, &names)).transpose()?;
+        let mut after =
+            event.envelope.after.map(|image| decode_cells(image, &names)).transpose()?;
 
         let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
         images.remove_placeholders(&names, &event.states, PLACEHOLDER);
@@ -48,7 +50,8 @@ impl Change {
     }
 }
 
-fn cells(image: &RawValue, names: &[String]) -> Result<Vec<Cell<String>>, String> {
+/// Returns a row image's cells in the order of `names`. A column that the image lacks is `Missing`.
+fn decode_cells(image: &RawValue, names: &[String]) -> Result<Vec<Cell<String>>, String> {
     let mut row = vec![Cell::Missing; names.len()];
     for member in Members::of(image) {
         let (name, cell) = member.map_err(|error| error.to_string())?;
@@ -81,7 +84,7 @@ impl ChangeReader {
         let version = event.hw.table_version;
         let is_wanted = |table: &&Arc<TableDescription>| {
             event.qualified_table() == Some(&table.table)
-                && version.map_or(!table.identity.is_displaced, |own| own == table.version)
+                && version.map_or(!table.identity.is_displaced, |wanted| wanted == table.version)
         };
         if version.is_none() || !self.tables.iter().any(|table| is_wanted(&table)) {
             let all = self.context.table_descriptions(&schema_topic(trail)).await?;
@@ -92,7 +95,7 @@ impl ChangeReader {
 }
 
 /// Parses a record, or returns the reason why this reader cannot.
-fn event_of(record: &LogRecord) -> Result<ChangeEvent<'_>, String> {
+fn decode_event(record: &LogRecord) -> Result<ChangeEvent<'_>, String> {
     let LogRecord { from, offset, key, value, headers, .. } = record;
     let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
         .map_err(|error| error.detail)?;
@@ -120,7 +123,7 @@ impl Reader for ChangeReader {
         record: &SinkRecord,
         _hw: Option<&Hw>,
     ) -> crate::Result<Decoded<Self::Item>> {
-        let event = match event_of(&record.original) {
+        let event = match decode_event(&record.original) {
             Ok(event) => event,
             Err(reason) => return Ok(Decoded::new(Some(Err(reason)))),
         };

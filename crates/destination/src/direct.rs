@@ -24,7 +24,7 @@ pub fn offer_id(record: &LogRecord) -> Option<&Bytes> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Sequel {
-    /// The source has heard the sink, and sends a snapshot through the trail.
+    /// The source has received the sink's answer, and sends a snapshot through the trail.
     Snapshot,
     /// The source no longer waits, so the table's changes may arrive before its rows. The sink must
     /// report its copy as incomplete until a snapshot has ended.
@@ -32,8 +32,8 @@ pub enum Sequel {
 }
 
 impl Sequel {
-    const fn of(is_heard: bool) -> Self {
-        if is_heard { Self::Snapshot } else { Self::Missed }
+    const fn of(is_answer_received: bool) -> Self {
+        if is_answer_received { Self::Snapshot } else { Self::Missed }
     }
 }
 
@@ -94,8 +94,8 @@ impl TableOffer {
     pub fn copy_columns(&self) -> Option<Vec<&Column>> {
         let kept = self.offer.columns.iter().filter(|column| self.selection.keeps(&column.name));
         let kept: Vec<_> = kept.collect();
-        let is_whole = !kept.is_empty() && kept.iter().all(|column| column.has_copy_data());
-        is_whole.then_some(kept)
+        let has_copy_data = !kept.is_empty() && kept.iter().all(|column| column.has_copy_data());
+        has_copy_data.then_some(kept)
     }
 
     /// Returns the number of connections with which the source reads.
@@ -168,7 +168,7 @@ impl RowStream {
     }
 }
 
-/// The duty to tell the source how an accepted offer has ended.
+/// The handle with which the sink must tell the source how an accepted offer has ended.
 #[derive(Debug)]
 pub struct Receipt(oneshot::Sender<Result<(), String>>);
 

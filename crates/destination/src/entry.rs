@@ -20,7 +20,7 @@ pub struct Entry<T> {
     pub is_boundary: bool,
     /// Whether the worker skipped a bad record just before this one.
     pub follows_skip: bool,
-    /// The omissions that the record has changed.
+    /// The changes that the record makes to the stored list of tables and columns that the sink leaves out.
     pub(crate) omissions: Box<[Omission]>,
     /// The part of a direct copy that the sink receives, if the record announces one.
     pub(crate) direct: DirectSelection,

@@ -165,18 +165,18 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
 
     fn write(&mut self, image: Image<'a, T>, is_patch: bool) {
         let Image { index, row, layout, .. } = image;
-        let own = PendingWrite { index, layout, is_patch, row: Cow::Borrowed(row) };
+        let incoming = PendingWrite { index, layout, is_patch, row: Cow::Borrowed(row) };
         let slot = self.slot(image, Some(layout));
         let Some(earlier) = &mut slot.write else {
-            slot.write = Some(own);
+            slot.write = Some(incoming);
             return;
         };
 
         // A complete row replaces the earlier one without a copy, unless it lacks a value that the
         // earlier one has. All other rows are merged.
-        let keeps = |(old, new): (&Cell<T>, &Cell<T>)| new.is_missing() && !old.is_missing();
-        if !is_patch && !earlier.row.iter().zip(row).any(keeps) {
-            *earlier = own;
+        let loses_value = |(old, new): (&Cell<T>, &Cell<T>)| new.is_missing() && !old.is_missing();
+        if !is_patch && !earlier.row.iter().zip(row).any(loses_value) {
+            *earlier = incoming;
             return;
         }
 
@@ -210,6 +210,7 @@ impl<'a, T: Clone + Eq + Hash> Reducer<'a, T> {
         &mut self.slots[at]
     }
 
+    /// Moves the pending changes to the result, deletes first. No later change is merged with them.
     fn flush(&mut self) {
         self.by_hash.clear();
         let mut writes = Vec::with_capacity(self.slots.len());

@@ -57,6 +57,7 @@ impl CommitPolicy {
 
     /// Returns the number of entries to write now. The first part of a source transaction waits in
     /// memory until the transaction is complete or fills a batch, so that earlier ones can commit.
+    /// `is_open` says that the target already has an uncommitted part of a source transaction.
     pub(crate) fn next_batch<T>(
         self,
         pending: &[Entry<T>],
@@ -80,6 +81,7 @@ impl CommitPolicy {
         }
 
         let Some(last) = batch.len().checked_sub(1) else { return 0 };
+        // No transaction ends here. Write if the batch is full, or if it continues a transaction without locks.
         let is_ready = is_open && !self.holds_locks()
             || batch.len() == limit
             || batch.iter().map(Entry::bytes).sum::<usize>() >= BATCH_BYTES;

@@ -25,7 +25,7 @@ pub(crate) enum Phase {
 pub(crate) struct Progress {
     /// The offsets that the target has confirmed.
     pub(crate) committed: SinkOffsets,
-    /// Whether commits leave a table behind, and therefore confirm nothing.
+    /// Whether commits omit a stopped table, and therefore confirm no offset.
     pub(crate) is_partial: bool,
     pub(crate) transactions: u64,
     /// A counter of the work that was done for records that are not committed yet.

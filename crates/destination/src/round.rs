@@ -33,8 +33,9 @@ impl Round {
         context: Arc<dyn SinkContext>,
         reporter: Reporter,
     ) -> Self {
-        let stored =
-            checkpoints.iter().filter_map(|(at, applied)| Some((at.clone(), applied.next_offset?)));
+        let stored = checkpoints
+            .iter()
+            .filter_map(|(partition, applied)| Some((partition.clone(), applied.next_offset?)));
         reporter.progress.send_modify(|progress| {
             progress.committed = stored.collect();
             progress.is_partial = false;
@@ -111,8 +112,8 @@ impl Round {
             }
         });
 
-        // A command that waits for the target reads the group's offset. Beside a commit that has its
-        // own interval, storing that offset at once costs nothing.
+        // A command that waits for the target reads the consumer group's offset. Commits at an interval
+        // are rare, so storing that offset after each one is cheap.
         if self.has_interval {
             self.context.request_commit();
         }

@@ -22,7 +22,7 @@ pub(crate) struct Sequencer {
     partitions: BTreeMap<TopicPartition, PartitionState>,
     /// The number of partitions for which only part of a source transaction has been received. The
     /// target does not commit while this is above zero.
-    open: usize,
+    open_transactions: usize,
     held: Option<HeldDelete>,
     /// The number of records that the source has repeated.
     pub(crate) duplicates: u64,
@@ -37,7 +37,14 @@ impl Sequencer {
         errors: ErrorCodes,
     ) -> Self {
         let states = checkpoints.iter().map(|(at, it)| (at.clone(), PartitionState::new(it)));
-        Self { partitions: states.collect(), open: 0, held: None, duplicates: 0, policy, errors }
+        Self {
+            partitions: states.collect(),
+            open_transactions: 0,
+            held: None,
+            duplicates: 0,
+            policy,
+            errors,
+        }
     }
 
     pub(crate) fn state(&self, partition: &TopicPartition) -> Option<&PartitionState> {
@@ -68,8 +75,8 @@ impl Sequencer {
             reader.start_generation();
         }
 
-        let is_echo = is_echo(state, original);
-        let mut decoded = if is_echo {
+        let is_delete_tombstone = is_delete_tombstone(state, original);
+        let mut decoded = if is_delete_tombstone {
             Decoded { is_trail: Some(false), ..Decoded::new(R::Item::default()) }
         } else if is_selected {
             reader.read(record, hw.as_ref()).await?
@@ -86,21 +93,24 @@ impl Sequencer {
             hw = None;
             decoded = Decoded::new(R::Item::default());
         } else if let Some(hw) = &hw {
-            self.open -= usize::from(state.is_open);
+            // `advance` can open or close the partition's transaction, so it is counted again afterwards.
+            self.open_transactions -= usize::from(state.is_open);
             let ends_previous = state.advance(hw, decoded.is_trail.unwrap_or(state.is_open));
             // A transaction whose last record never arrived would otherwise keep its locks.
-            if ends_previous && self.open == 0 && self.policy.holds_locks() {
+            if ends_previous && self.open_transactions == 0 && self.policy.holds_locks() {
                 entries.push(Entry::boundary(original.from.clone(), original.offset));
             }
-            self.open += usize::from(state.is_open);
+            self.open_transactions += usize::from(state.is_open);
         }
 
         // The target must not commit between the two halves of a key change, even if the delete's
         // tombstone lies between them.
-        let is_held = decoded.is_key_change && decoded.is_delete || is_echo && self.held.is_some();
+        let is_held = decoded.is_key_change && decoded.is_delete
+            || is_delete_tombstone && self.held.is_some();
         self.held =
             is_held.then(|| HeldDelete { partition: original.from.clone(), has_seen_flush: false });
 
+        // Forget the bad records before this one. The entry notes whether there were any.
         let skipped = state.skipped.len();
         state.skipped.retain(|offset| *offset > original.offset);
         state.next_offset = Some(original.offset + 1);
@@ -108,7 +118,7 @@ impl Sequencer {
             record: original.clone(),
             hw,
             item: decoded.item,
-            is_boundary: self.open == 0 && !is_held,
+            is_boundary: self.open_transactions == 0 && !is_held,
             follows_skip: state.skipped.len() < skipped,
             omissions: Box::default(),
             direct: DirectSelection::default(),
@@ -136,11 +146,12 @@ impl Sequencer {
         if !self.partitions.get_mut(partition)?.pass_end(hw) {
             return None;
         }
-        self.open -= 1;
+        self.open_transactions -= 1;
         self.boundary(partition)
     }
 
     /// Counts an offset flush against the wait for the second half of a key change.
+    /// The second flush ends the wait.
     pub(crate) fn release_delete<T: Default>(&mut self) -> Option<Entry<T>> {
         let held = self.held.take_if(|held| std::mem::replace(&mut held.has_seen_flush, true))?;
         self.boundary(&held.partition)
@@ -167,7 +178,7 @@ impl Sequencer {
     }
 
     const fn may_commit(&self) -> bool {
-        self.open == 0 && self.held.is_none()
+        self.open_transactions == 0 && self.held.is_none()
     }
 
     fn boundary<T: Default>(&self, partition: &TopicPartition) -> Option<Entry<T>> {
@@ -178,7 +189,7 @@ impl Sequencer {
 
 /// Returns true for a tombstone that repeats the delete before it.
 #[inline]
-fn is_echo(state: &PartitionState, record: &LogRecord) -> bool {
+fn is_delete_tombstone(state: &PartitionState, record: &LogRecord) -> bool {
     record.value.is_none()
         && state.deleted_key.is_some()
         && state.deleted_key == record.key

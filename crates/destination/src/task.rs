@@ -28,7 +28,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The background writer, its queue, and the state of the assigned partitions. A failure or a
 /// rebalance ends the run.
-struct Run<T> {
+struct TaskRun<T> {
     sequencer: Sequencer,
     /// `None` if the sink receives everything, and always has.
     narrower: Option<Narrower>,
@@ -45,7 +45,7 @@ struct Run<T> {
     end_offset: Option<i64>,
 }
 
-impl<T: Default> Run<T> {
+impl<T: Default> TaskRun<T> {
     /// Adds the selected part of a record to the entries to be queued.
     async fn admit<R: Reader<Item = T>>(
         &mut self,
@@ -67,7 +67,7 @@ impl<T: Default> Run<T> {
             return Ok(());
         };
 
-        let narrowed = match hw.as_ref().and_then(|hw| narrower.narrow_known(record, hw)) {
+        let narrowed = match hw.as_ref().and_then(|hw| narrower.narrow_from_cache(record, hw)) {
             Some(narrowed) => narrowed,
             None => narrower.narrow(record).await?,
         };
@@ -95,7 +95,7 @@ fn direct_entry<T>(entries: &mut [Entry<T>]) -> Option<&mut Entry<T>> {
     entries.last_mut().filter(|entry| entry.hw.is_some() && offer_id(&entry.record).is_some())
 }
 
-impl<T> Drop for Run<T> {
+impl<T> Drop for TaskRun<T> {
     /// Aborts the writer, which drops the destination with its uncommitted work.
     fn drop(&mut self) {
         self.writer.abort();
@@ -114,7 +114,7 @@ pub struct ApplyTask<S: Store> {
     /// Whether the selection can leave something out.
     is_narrowed: bool,
     reader: Option<S::Reader>,
-    run: Option<Run<<S::Reader as Reader>::Item>>,
+    run: Option<TaskRun<<S::Reader as Reader>::Item>>,
     /// The progress of earlier runs, under [`Store::KEEPS_STATUS`].
     earlier: Option<Progress>,
     earlier_duplicates: u64,
@@ -223,7 +223,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let requester = rebuilds
             .has_requests()
             .then(|| tokio::spawn(ReadRequester::new(Arc::clone(&rebuilds)).run()));
-        self.run = Some(Run {
+        self.run = Some(TaskRun {
             sequencer,
             narrower,
             queue,
@@ -304,17 +304,20 @@ impl<S: Store> SinkTask for ApplyTask<S> {
             run.rebuilds.note_offsets(*offset, progress.committed.get(trail).copied().unwrap_or(0));
         }
 
-        let durable = |(at, offset): (&TopicPartition, &i64)| {
-            Some((at.clone(), *offset.min(progress.committed.get(at)?)))
+        let durable = |(partition, offset): (&TopicPartition, &i64)| {
+            Some((partition.clone(), *offset.min(progress.committed.get(partition)?)))
         };
         Ok(accepted.iter().filter_map(durable).collect())
     }
 
     fn trouble(&self) -> Option<SinkFailure> {
         // A writer reports its failure before it ends, so the end must be read first.
-        let ended = self.run.as_ref().filter(|run| run.writer.is_finished());
-        let ended = ended.map(|_| S::ERRORS.interrupted("the writer ended unexpectedly"));
-        self.read_progress(|progress| progress.failure.clone())?.or(ended).map(SinkFailure::Failed)
+        let writer_exit = self.run.as_ref().filter(|run| run.writer.is_finished());
+        let writer_exit =
+            writer_exit.map(|_| S::ERRORS.interrupted("the writer ended unexpectedly"));
+        self.read_progress(|progress| progress.failure.clone())?
+            .or(writer_exit)
+            .map(SinkFailure::Failed)
     }
 
     fn progress(&self, _accepted: &SinkOffsets) -> Option<SinkProgress> {
@@ -335,6 +338,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
             run.queue.send(Message::Drain);
         }
         let queued = run.queue.sent;
+
         let is_done =
             |progress: &Progress| progress.handled >= queued || progress.failure.is_some();
         // The next task applies whatever is not committed in time.

@@ -58,7 +58,7 @@ impl<D: Destination> Writer<D> {
                 self.write(&mut batch).await?;
             } else {
                 let Some(message) = self.receive().await? else { return Ok(()) };
-                self.take(message).await?;
+                self.handle_message(message).await?;
             }
             self.fill_batch().await?;
         }
@@ -98,7 +98,7 @@ impl<D: Destination> Writer<D> {
         });
     }
 
-    async fn take(&mut self, message: Message<D::Item>) -> Result<()> {
+    async fn handle_message(&mut self, message: Message<D::Item>) -> Result<()> {
         self.received += 1;
         match message {
             Message::Entries { entries, .. } => {
@@ -119,7 +119,7 @@ impl<D: Destination> Writer<D> {
             && let Some(message) = self.next_for_batch(deadline).await
         {
             let counted = self.pending.len();
-            self.take(message).await?;
+            self.handle_message(message).await?;
             bytes += self.pending[counted..].iter().map(Entry::bytes).sum::<usize>();
         }
         Ok(())
@@ -129,7 +129,7 @@ impl<D: Destination> Writer<D> {
     /// that keeps up with the source would otherwise get small batches, with few changes to merge.
     async fn next_for_batch(&mut self, deadline: Instant) -> Option<Message<D::Item>> {
         let newest = self.pending.iter().rev().find_map(|entry| entry.hw.as_ref());
-        // Snapshot rows have no lane, and no key twice.
+        // Snapshot rows, which have no lane, never repeat a key, so waiting would merge nothing.
         let committed = newest.filter(|hw| hw.lane.is_some()).and_then(|hw| hw.commit_time_us);
         if is_backlog(self.pending.len(), committed, SystemTime::now()) {
             timeout_at(deadline, self.messages.recv()).await.ok()?
@@ -142,6 +142,7 @@ impl<D: Destination> Writer<D> {
     async fn write(&mut self, batch: &mut Vec<Entry<D::Item>>) -> Result<()> {
         self.reporter.enter(Phase::Writing);
         let count = self.destination.prepare(batch, &mut self.round).await?;
+        // The entries that the destination is not ready for return to the front of `pending`.
         self.pending.splice(..0, batch.drain(count..));
         let written = self.destination.write(batch, &mut self.round).await?;
         self.round.advance(batch);

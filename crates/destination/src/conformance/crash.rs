@@ -34,6 +34,7 @@ impl Countdown {
         self.point.is_some_and(|point| self.passed.load(Ordering::SeqCst) > point)
     }
 
+    /// Counts one point, and fails if it is the chosen one.
     fn pass(&self) -> Result<()> {
         let point = self.passed.fetch_add(1, Ordering::SeqCst);
         if self.point == Some(point) {
@@ -46,6 +47,7 @@ impl Countdown {
         Ok(())
     }
 
+    /// Runs `call` between two crash points.
     async fn around<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
         self.pass()?;
         let outcome = call.await;

@@ -80,65 +80,65 @@ async fn row_changes(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.change("u", &json!({ "id": 1 }), &row(3, "moved"), More);
     worker.trail.change("c", &Null, &row(1, "again"), More);
     worker.trail.change("d", &json!({ "id": 2 }), &Null, Commit);
-    worker.settle().await;
-    worker.has("t", &["again", "moved"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("t", &["again", "moved"]).await;
     worker.trail.change("t", &Null, &Null, More);
     worker.trail.change("c", &Null, &row(4, "last"), Commit);
-    worker.settle().await;
-    worker.has("t", &["last"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("t", &["last"]).await;
 }
 
 async fn snapshot(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.change("c", &Null, &row(1, "old"), More);
     worker.trail.change("c", &Null, &row(2, "gone"), Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
     worker.trail.snapshot("snapshot_begin", &Null);
     worker.trail.snapshot("r", &row(1, "read"));
     worker.trail.change("c", &Null, &row(3, "streamed"), Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
     if worker.subject.hides_snapshots() {
-        worker.has("t", &["gone", "old"]).await;
+        worker.assert_notes("t", &["gone", "old"]).await;
     } else {
-        worker.has("t", &["gone", "read", "streamed"]).await;
+        worker.assert_notes("t", &["gone", "read", "streamed"]).await;
     }
 
     worker.stop().await;
     worker.trail.snapshot("snapshot_end", &Null);
-    worker.settle().await;
-    worker.has("t", &["read", "streamed"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("t", &["read", "streamed"]).await;
 }
 
 async fn repeats(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
     worker.trail.add("b", More);
-    worker.hold().await;
+    worker.run_until_holding().await;
     worker.stop().await;
 
     worker.trail.repeat(0..2);
     worker.trail.add("c", Commit);
     worker.trail.start_generation();
     worker.trail.add("d", Commit);
-    worker.settle().await;
-    worker.has("bag", &["a", "b", "c", "d"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("bag", &["a", "b", "c", "d"]).await;
 }
 
 async fn large_transaction(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
 
     worker.trail.padding = BATCH_BYTES / 2;
     worker.trail.add("b", More);
     worker.trail.add("c", More);
     worker.trail.padding = 0;
     worker.trail.add("d", More);
-    worker.hold().await;
+    worker.run_until_holding().await;
     worker.stop().await;
-    worker.has("bag", &["a"]).await;
+    worker.assert_notes("bag", &["a"]).await;
 
     worker.trail.add("e", Commit);
-    worker.settle().await;
-    worker.has("bag", &["a", "b", "c", "d", "e"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("bag", &["a", "b", "c", "d", "e"]).await;
 }
 
 async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
@@ -146,10 +146,10 @@ async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.change("c", &Null, &row(1, "good"), Commit);
     worker.trail.change("c", &Null, &bad, Commit);
     worker.fails_with(ErrorKind::Data).await;
-    worker.has("t", &["good"]).await;
+    worker.assert_notes("t", &["good"]).await;
 
     worker.dead_letters = Some(DeadLetters::default());
-    worker.settle().await;
+    worker.run_until_durable().await;
     let letters = worker.dead_letters.take().unwrap_or_default();
     assert_eq!(*letters.lock(), [1].into(), "{}: dead letters", worker.label);
     worker.stop().await;
@@ -157,17 +157,17 @@ async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("half", More);
     worker.trail.change("c", &Null, &bad, Commit);
     worker.fails_with(ErrorKind::Data).await;
-    worker.has("bag", &[]).await;
+    worker.assert_notes("bag", &[]).await;
 }
 
 async fn withheld_offsets(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", More);
     worker.trail.slots.push(TrailSlot::Marker);
-    worker.hold().await;
+    worker.run_until_holding().await;
     worker.trail.hidden_end();
     worker.trail.slots.push(TrailSlot::Marker);
-    worker.settle().await;
-    worker.has("bag", &["a"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("bag", &["a"]).await;
 
     // Retention may now delete those offsets, but no later one.
     let end = worker.trail.end();
@@ -179,37 +179,39 @@ async fn withheld_offsets(worker: &mut Worker<'_, impl Subject>) {
 async fn recreated_topic(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
     worker.trail.add("b", Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
     worker.stop().await;
     worker.trail.recreate_topic();
     worker.trail.add("c", Commit);
-    worker.settle().await;
-    worker.has("bag", &["a", "b", "c"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("bag", &["a", "b", "c"]).await;
 }
 
 async fn restored_log(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
     worker.stop().await;
+
+    // The restored log has another record at the checkpoint's offset.
     worker.trail.slots.clear();
     worker.trail.add("b", Commit);
     worker.trail.add("c", Commit);
     worker.fails_with(ErrorKind::Position).await;
-    worker.has("bag", &["a"]).await;
+    worker.assert_notes("bag", &["a"]).await;
 }
 
 async fn fencing(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("a", Commit);
-    worker.settle().await;
+    worker.run_until_durable().await;
 
     let previous = worker.running.take().expect("a settled task runs");
-    worker.settle().await;
+    worker.run_until_durable().await;
     worker.trail.add("b", Commit);
     let error = previous.failure(&worker.trail).await;
     assert_eq!(error.kind, ErrorKind::Sink, "{}: {error}", worker.label);
-    worker.has("bag", &["a"]).await;
-    worker.settle().await;
-    worker.has("bag", &["a", "b"]).await;
+    worker.assert_notes("bag", &["a"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("bag", &["a", "b"]).await;
 }
 
 async fn selection(worker: &mut Worker<'_, impl Subject>) {
@@ -219,15 +221,15 @@ async fn selection(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("x", More);
     worker.trail.change("t", &Null, &Null, More);
     worker.trail.change("c", &Null, &row, Commit);
-    worker.settle().await;
-    worker.has("t", &[]).await;
-    worker.has("bag", &["x"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("t", &[]).await;
+    worker.assert_notes("bag", &["x"]).await;
     worker.stop().await;
 
     worker.selection = Selection::default();
     worker.trail.snapshot("snapshot_begin", &Null);
     worker.trail.snapshot("r", &row);
     worker.trail.snapshot("snapshot_end", &Null);
-    worker.settle().await;
-    worker.has("t", &["a"]).await;
+    worker.run_until_durable().await;
+    worker.assert_notes("t", &["a"]).await;
 }

@@ -51,7 +51,7 @@ pub(super) enum Then {
     Commit,
 }
 
-/// The end of a source transaction.
+/// The size of `bag` at the end of a source transaction.
 struct BagVersion {
     next_offset: i64,
     /// The number of rows in `bag`.
@@ -96,6 +96,7 @@ impl Trail {
         self.push("t", op, &Value::Null, row, &Hw { lane: None, ..self.position() });
     }
 
+    /// Ends the source transaction with a record that the worker withholds from the task.
     pub(super) fn hidden_end(&mut self) {
         let hw = self.next_position(Then::Commit);
         self.slots.push(TrailSlot::HiddenEnd(hw));

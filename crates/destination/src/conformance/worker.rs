@@ -33,12 +33,13 @@ pub(super) struct RunningTask {
 
 impl RunningTask {
     /// Offers the next records, and asks for the durable offset.
-    async fn turn(&mut self, trail: &Trail) -> Result<()> {
+    async fn deliver_next(&mut self, trail: &Trail) -> Result<()> {
         let unread = trail.slots.get(self.position as usize..).unwrap_or_default();
         let records = unread.iter().map_while(|slot| match slot {
             TrailSlot::Record(record) => Some(SinkRecord::raw(record.clone())),
             _ => None,
         });
+        // A run of records goes to the task in one call. Any other slot is passed alone.
         self.position += match unread.first() {
             None => 0,
             Some(TrailSlot::Record(_)) => self.task.put(&records.collect::<Vec<_>>()).await? as i64,
@@ -66,7 +67,7 @@ impl RunningTask {
     pub(super) async fn failure(mut self, trail: &Trail) -> ConnectorError {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            if let Err(error) = self.turn(trail).await {
+            if let Err(error) = self.deliver_next(trail).await {
                 return error;
             }
             assert!(self.confirmed < trail.end(), "the task committed instead of failing");
@@ -101,13 +102,13 @@ impl<'a, S: Subject> Worker<'a, S> {
     }
 
     /// Runs until the task reports the whole trail as durable.
-    pub(super) async fn settle(&mut self) {
+    pub(super) async fn run_until_durable(&mut self) {
         let end = self.trail.end();
         self.run_until(|running| running.confirmed == end).await.expect(&self.label);
     }
 
     /// Runs until the task has read the whole trail, and waits for the rest of a transaction.
-    pub(super) async fn hold(&mut self) {
+    pub(super) async fn run_until_holding(&mut self) {
         let end = self.trail.end();
         let is_holding = |running: &RunningTask| {
             let progress = running.task.progress(&running.accepted());
@@ -133,8 +134,8 @@ impl<'a, S: Subject> Worker<'a, S> {
         self.check_bag(confirmed).await;
     }
 
-    /// Compares without waiting, because a durable offset promises the rows.
-    pub(super) async fn has(&mut self, table: &str, sorted: &[&str]) {
+    /// Asserts the table's notes without waiting, because a durable offset promises the rows.
+    pub(super) async fn assert_notes(&mut self, table: &str, sorted: &[&str]) {
         assert_eq!(self.notes(table).await, sorted, "{}: table {table}", self.label);
     }
 
@@ -157,7 +158,7 @@ impl<'a, S: Subject> Worker<'a, S> {
         loop {
             assert!(Instant::now() < deadline, "{}: timed out", self.label);
             let outcome = match &mut self.running {
-                Some(running) => running.turn(&self.trail).await,
+                Some(running) => running.deliver_next(&self.trail).await,
                 None => self.start().await,
             };
             if outcome.is_ok() && !self.running.as_ref().is_some_and(&is_done) {

@@ -13,7 +13,7 @@ pub(super) fn replaces(rebuild: &TableRebuild, offset: i64) -> bool {
     !rebuild.is_abandoned && rebuild.begin.is_none_or(|begin| offset < begin)
 }
 
-/// Returns the rebuild after a mark of a requested read, or `None` if the mark does not concern it.
+/// Returns the rebuild after a snapshot's begin or end mark, or `None` if the mark does not concern it.
 pub(super) fn after_mark(
     rebuild: &TableRebuild,
     mark: Operation,

@@ -140,7 +140,8 @@ impl Rebuilds {
     }
 
     /// Stores the offset of a rebuild's mark. The destination must get the mark only afterwards, so
-    /// that a replay reaches the same decisions, and no later read uses the consent (rule R15).
+    /// that a replay reaches the same decisions, and no later read uses the request's consent to remove
+    /// rows (rule R15).
     pub(crate) async fn observe(&self, record: &LogRecord) -> Result<()> {
         if ReadReason::of_mark(&record.headers) == ReadReason::Requested
             && let Some(mark) = decode(record)
@@ -172,12 +173,12 @@ impl Rebuilds {
     }
 
     pub(crate) fn add_facts(&self, facts: &mut Vec<Fact>) {
-        let running = self.tables(|rebuild| !rebuild.is_abandoned);
+        let running = self.tables_where(|rebuild| !rebuild.is_abandoned);
         if !running.is_empty() {
             facts.push(("tables_rebuilding", running.join(", ")));
         }
 
-        let abandoned = self.tables(|rebuild| rebuild.is_abandoned);
+        let abandoned = self.tables_where(|rebuild| rebuild.is_abandoned);
         let Some((table, command)) = abandoned.first().zip(self.command()) else { return };
         let warning = format!(
             "table {table} was not rebuilt, because the source did not finish reading it; fix the \
@@ -197,16 +198,16 @@ impl Rebuilds {
         self.requests.lock().get(table).cloned()
     }
 
-    fn tables(&self, is_wanted: impl Fn(&TableRebuild) -> bool) -> Vec<String> {
+    fn tables_where(&self, is_wanted: impl Fn(&TableRebuild) -> bool) -> Vec<String> {
         let requests = self.requests.lock();
         requests.iter().filter(|(_, it)| is_wanted(it)).map(|(table, _)| table.clone()).collect()
     }
 
     /// Stores a request's progress, or removes the request. A newer one is left to the next run.
     async fn update(&self, table: &str, next: Option<TableRebuild>) -> Result<()> {
-        let Some((store, own)) = self.store().zip(self.request(table)) else { return Ok(()) };
+        let Some((store, current)) = self.store().zip(self.request(table)) else { return Ok(()) };
         let apply = |requests: &mut BTreeMap<String, TableRebuild>| {
-            if requests.get(table).is_some_and(|it| it.requested_at_ms == own.requested_at_ms) {
+            if requests.get(table).is_some_and(|it| it.requested_at_ms == current.requested_at_ms) {
                 match &next {
                     Some(next) => requests.insert(table.to_owned(), next.clone()),
                     None => requests.remove(table),

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct ReadRequester {
     rebuilds: Arc<Rebuilds>,
-    /// The source's state, until the sink has read the trail up to that moment.
+    /// A sample of the source's state. It is used once the sink has read the trail up to its `trail_end`.
     reads: Option<SourceReads>,
     attempts: BTreeMap<String, u32>,
 }
@@ -40,14 +40,16 @@ impl ReadRequester {
         let rebuilds = &*self.rebuilds;
         let Some(store) = rebuilds.store() else { return Ok(()) };
 
+        // Remove the requests whose end mark the target has confirmed.
         let confirmed = rebuilds.confirmed_offset.load(Ordering::Acquire);
-        for table in rebuilds.tables(|rebuild| rebuild.end.is_some_and(|end| end < confirmed)) {
+        for table in rebuilds.tables_where(|rebuild| rebuild.end.is_some_and(|end| end < confirmed))
+        {
             rebuilds.update(&table, None).await?;
         }
 
         // The offset is read first, so that the list reflects every mark before it.
         let accepted = rebuilds.accepted_offset.load(Ordering::Acquire);
-        let pending = rebuilds.tables(TableRebuild::is_pending);
+        let pending = rebuilds.tables_where(TableRebuild::is_pending);
         if self.reads.is_none() && !pending.is_empty() {
             self.reads = store.source_reads(&rebuilds.trail).await?;
         }

@@ -1,4 +1,5 @@
-//! Decides whether a read has consent, and whether it may remove rows. No I/O.
+//! Decides whether a read (a snapshot of a whole table) has consent, and whether it may remove rows
+//! from the copy. No I/O.
 
 use highwater_cdc::internal::ReadReason;
 use highwater_connector::RestartHistory;
@@ -22,8 +23,8 @@ impl Grounds {
     pub(super) fn of(reason: ReadReason, written_at_ms: i64, history: &RestartHistory) -> Self {
         let recovery = if history.always_recovers { Self::Consent } else { Self::Gap };
 
-        // A sink that starts over fills itself from baselines and from older reads. The consent that
-        // such a read once had is used up, so only the sink's own start counts.
+        // A sink whose offset was moved replays baselines and reads from before the move. Their original
+        // consent does not apply again, so the kind of the sink's move decides.
         if let Some(moved) = history.sink_move
             && (reason == ReadReason::Baseline || written_at_ms <= moved.at_ms)
         {

@@ -108,7 +108,7 @@ pub async fn review(
         table_rows: removal.table_rows,
         has_extra_rows: removal.has_known_extra_rows,
         has_hidden_rows: read.has_hidden_rows,
-        other_writer: present_writer(context, &removal.other_writers).await,
+        other_writer: find_other_writer(context, &removal.other_writers).await,
     };
     if let Some(worker) = worker {
         evidence.has_extra_rows |= worker.has_extra_rows(&read.trail, &read.table).await?;
@@ -127,13 +127,13 @@ pub async fn review(
 ///
 /// The statement covers the source's rows, but not those of another pipeline.
 pub async fn review_truncation(context: &dyn SinkContext, removal: &Removal) -> Option<KeptRows> {
-    let connector = present_writer(context, &removal.other_writers).await?;
+    let connector = find_other_writer(context, &removal.other_writers).await?;
     Some(KeptRows::new(removal.rows, decision::Cause::OtherWriter(connector), None))
 }
 
 /// Returns a writer that is not merely this sink's predecessor. A predecessor is also unknown to
 /// this cluster, because it was deleted or its data folder was lost.
-async fn present_writer(context: &dyn SinkContext, writers: &[OtherWriter]) -> Option<String> {
+async fn find_other_writer(context: &dyn SinkContext, writers: &[OtherWriter]) -> Option<String> {
     for OtherWriter { connector, may_be_predecessor } in writers {
         let exists = match context.removal_evidence() {
             Some(worker) => worker.has_connector(connector).await,

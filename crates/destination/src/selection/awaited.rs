@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The tables that were queued for a read during this run of a task.
 pub(super) struct AwaitedTables {
-    /// `None` until the first question to the source has ended.
+    /// `None` until the first query of the source's state has ended.
     names: Arc<Mutex<Option<BTreeSet<String>>>>,
     /// Aborts the poll when it is dropped.
     _poll: JoinSet<()>,
@@ -42,7 +42,7 @@ impl AwaitedTables {
 
     /// Returns true if no further description is expected.
     pub(super) fn are_described(&self, selector: &Selector) -> bool {
-        let is_described = |name: &String| selector.verdict(name, None).is_some();
+        let is_described = |name: &String| selector.decision(name, None).is_some();
         self.names.lock().as_ref().is_some_and(|names| names.iter().all(is_described))
     }
 }
@@ -58,14 +58,14 @@ async fn poll(
     let Some(store) = store else { return };
 
     loop {
-        let is_blank = selector.lock().is_blank();
-        if !is_blank && selector.lock().unmatched_warnings().is_empty() {
+        let has_no_descriptions = selector.lock().is_blank();
+        if !has_no_descriptions && selector.lock().unmatched_warnings().is_empty() {
             *names.lock() = Some(BTreeSet::new());
             return;
         }
 
         // No warning is due before the first description, and the source may not have started.
-        if !is_blank {
+        if !has_no_descriptions {
             let reads = store.source_reads(&trail).await.ok().flatten();
             let mut guard = names.lock();
             let awaited = guard.get_or_insert_default();

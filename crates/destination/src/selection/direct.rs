@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::internal::retain_cells;
 
-use super::selector::Verdict;
+use super::selector::TableDecision;
 
 /// The part of a directly copied table that a sink receives. The default is nothing, so that an entry
 /// without a decision cannot reveal a value.
@@ -19,7 +19,7 @@ enum Extent {
     LeftOut,
     Whole,
     /// Some columns are hidden, or the table has shaping rules.
-    Narrowed(Arc<Verdict>),
+    Narrowed(Arc<TableDecision>),
 }
 
 impl DirectSelection {
@@ -27,13 +27,15 @@ impl DirectSelection {
         Self(Extent::Whole)
     }
 
-    pub(super) fn of(is_written: bool, verdict: Option<&Arc<Verdict>>) -> Self {
-        Self(match verdict {
+    pub(super) fn of(is_written: bool, decision: Option<&Arc<TableDecision>>) -> Self {
+        Self(match decision {
             _ if !is_written => Extent::LeftOut,
             None => Extent::Undecided,
-            Some(verdict) if verdict.shape.is_none() && verdict.hidden.is_empty() => Extent::Whole,
-            Some(verdict) if verdict.is_unbound() => Extent::Undecided,
-            Some(verdict) => Extent::Narrowed(Arc::clone(verdict)),
+            Some(decision) if decision.shape.is_none() && decision.hidden.is_empty() => {
+                Extent::Whole
+            }
+            Some(decision) if decision.is_unbound() => Extent::Undecided,
+            Some(decision) => Extent::Narrowed(Arc::clone(decision)),
         })
     }
 
@@ -50,14 +52,14 @@ impl DirectSelection {
         match &self.0 {
             Extent::Undecided | Extent::LeftOut => false,
             Extent::Whole => true,
-            Extent::Narrowed(verdict) => verdict.shape.is_none() && !verdict.hides(column),
+            Extent::Narrowed(decision) => decision.shape.is_none() && !decision.hides(column),
         }
     }
 
     /// Returns the sink's names of those `offered` columns that it receives.
     pub(crate) fn names(&self, offered: &[String]) -> Vec<String> {
-        if let Extent::Narrowed(verdict) = &self.0
-            && let Some(shape) = verdict.bound_shape()
+        if let Extent::Narrowed(decision) = &self.0
+            && let Some(shape) = decision.bound_shape()
         {
             return shape.cell_names(offered);
         }
@@ -66,8 +68,8 @@ impl DirectSelection {
 
     /// Returns the part of a batch of cells that the sink receives, or the reason why it is unknown.
     pub(crate) fn apply(&self, offered: &[String], batch: Bytes) -> Result<Bytes, String> {
-        if let Extent::Narrowed(verdict) = &self.0
-            && let Some(shape) = verdict.bound_shape()
+        if let Extent::Narrowed(decision) = &self.0
+            && let Some(shape) = decision.bound_shape()
         {
             return shape.apply_to_cells(offered, &batch).map_err(|error| error.what);
         }

@@ -91,6 +91,7 @@ impl Selection {
         let columns = Config::default().with(EXCLUDED_COLUMNS, config.text(EXCLUDED_COLUMNS));
 
         let key = config.text(shape::MASK_KEY);
+        // The key is a placeholder, asterisks or empty.
         let is_concealed = key.starts_with("${") || key.bytes().all(|byte| byte == b'*');
         let shape = if is_concealed {
             let rules = Config::default().with(shape::SETTING, config.text(shape::SETTING));

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use super::awaited::AwaitedTables;
 use super::direct::DirectSelection;
-use super::selector::Verdict;
+use super::selector::TableDecision;
 use super::stops::{ShapeStops, append_fact};
 use super::{
     EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Omissions, Selector, record,
@@ -29,7 +29,7 @@ use crate::{Reporter, Result};
 /// The most warnings that the status shows.
 const MAX_WARNINGS: usize = 10;
 
-/// What the selection does with a record.
+/// The selection's decision to write a record, or the reason why it does not.
 enum Admission {
     Written,
     /// The lists leave out its table or its journal field.
@@ -48,7 +48,7 @@ pub(crate) struct Narrowed {
     /// The record without its hidden columns, if it differs.
     pub(crate) record: Option<SinkRecord>,
     /// The record's table and kind, if it has a described table.
-    subject: Option<(Arc<Verdict>, Operation)>,
+    subject: Option<(Arc<TableDecision>, Operation)>,
     /// The field of a journal entry that is left out, although its own table is selected.
     withheld: Option<JournalField>,
 }
@@ -65,8 +65,8 @@ impl Narrowed {
 
     /// Returns the part of a direct copy that the sink receives, for the record that announces it.
     pub(crate) fn direct_selection(&self) -> DirectSelection {
-        let verdict = self.subject.as_ref().map(|(verdict, _)| verdict);
-        DirectSelection::of(self.is_written(), verdict)
+        let decision = self.subject.as_ref().map(|(decision, _)| decision);
+        DirectSelection::of(self.is_written(), decision)
     }
 
     pub(crate) fn is_omitted_truncate(&self) -> bool {
@@ -76,8 +76,8 @@ impl Narrowed {
 
 /// The decision about the records of one table version and operation, apart from their rows.
 #[derive(Clone)]
-struct KnownDecision {
-    verdict: Arc<Verdict>,
+struct CachedDecision {
+    decision: Arc<TableDecision>,
     operation: Operation,
     is_selected: bool,
 }
@@ -100,30 +100,30 @@ pub(crate) struct Narrower {
     copies: BTreeSet<String>,
     /// The ids of the copies that had other rules when this run began.
     outdated: BTreeSet<String>,
-    /// The selector's state from which `refusals` and `warnings` were derived.
-    steps: Option<u64>,
+    /// The value of the selector's change counter from which `refusals` and `warnings` were derived.
+    selector_steps: Option<u64>,
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
     stops: ShapeStops,
     awaited: AwaitedTables,
-    /// The decisions of this generation and of the selector's state `steps`.
-    known: EnvelopePatterns<KnownDecision>,
+    /// Cached decisions. They are discarded when the generation or the selector changes.
+    cached: EnvelopePatterns<CachedDecision>,
 }
 
 /// Returns true for a record in the default format that has no header but `hw`.
-fn is_usual(record: &SinkRecord) -> bool {
+fn is_cacheable(record: &SinkRecord) -> bool {
     let LogRecord { value, headers, .. } = &record.original;
     headers.len() == 1
         && record.is_raw()
         && value.as_deref().is_some_and(|it| is_source_envelope(stated_format(headers), it))
 }
 
-fn invalid(what: String, remedy: String) -> ConnectorError {
+fn config_error(what: String, remedy: String) -> ConnectorError {
     ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
 }
 
-fn needs_trail(reason: &str) -> ConnectorError {
-    invalid(
+fn needs_trail_error(reason: &str) -> ConnectorError {
+    config_error(
         format!(
             "shape, {INCLUDED_TABLES}, {EXCLUDED_TABLES} and {EXCLUDED_COLUMNS} need one trail in the default format, but {reason}"
         ),
@@ -131,8 +131,8 @@ fn needs_trail(reason: &str) -> ConnectorError {
     )
 }
 
-fn foreign(LogRecord { offset, from, .. }: &LogRecord) -> ConnectorError {
-    needs_trail(&format!("the record at offset {offset} of {from} is of another kind"))
+fn foreign_record_error(LogRecord { offset, from, .. }: &LogRecord) -> ConnectorError {
+    needs_trail_error(&format!("the record at offset {offset} of {from} is of another kind"))
 }
 
 impl Narrower {
@@ -148,13 +148,13 @@ impl Narrower {
         let selection = selector.lock().selection().clone();
         if selection.lacks_mask_key() {
             let what = "the mask hash has no key".to_owned();
-            return Err(invalid(what, format!("set {}", shape::MASK_KEY)));
+            return Err(config_error(what, format!("set {}", shape::MASK_KEY)));
         }
 
         let has_lists = !selection.is_empty();
         let trail = match partitions {
             [trail] if has_lists || !omissions.is_empty() => trail,
-            _ if has_lists => return Err(needs_trail("the sink reads several partitions")),
+            _ if has_lists => return Err(needs_trail_error("the sink reads several partitions")),
             _ => return Ok(None),
         };
         let mut narrower = Self {
@@ -167,16 +167,16 @@ impl Narrower {
             generation: None,
             omissions,
             copies: copies.into_iter().collect(),
-            steps: None,
+            selector_steps: None,
             refusals: BTreeMap::new(),
             warnings: Vec::new(),
             stops: ShapeStops::default(),
             awaited: AwaitedTables::watch(context, &trail.topic, selector),
             outdated: BTreeSet::new(),
-            known: EnvelopePatterns::default(),
+            cached: EnvelopePatterns::default(),
         };
         narrower.reload().await?;
-        narrower.review();
+        narrower.refresh_from_selector();
         narrower.find_outdated();
         Ok(Some(narrower))
     }
@@ -184,12 +184,12 @@ impl Narrower {
     /// Finds the copies that do not follow the present rules, and offers their rebuild.
     fn find_outdated(&mut self) {
         let selector = self.selector.lock();
-        for verdict in selector.current().filter(|it| it.is_selected && !it.is_unbound()) {
-            let old = self.omissions.get(verdict.id());
-            let new = Omission::under_rules(old, verdict, self.copies.contains(verdict.id()));
+        for decision in selector.current().filter(|it| it.is_selected && !it.is_unbound()) {
+            let old = self.omissions.get(decision.id());
+            let new = Omission::under_rules(old, decision, self.copies.contains(decision.id()));
             if new.as_ref().or(old).is_some_and(|omission| omission.is_misshaped) {
-                self.outdated.insert(verdict.id().to_owned());
-                self.reporter.rebuilds.note_misshaped(&verdict.table.table);
+                self.outdated.insert(decision.id().to_owned());
+                self.reporter.rebuilds.note_misshaped(&decision.table.table);
             }
         }
     }
@@ -201,12 +201,12 @@ impl Narrower {
     }
 
     /// Derives the refusals and the status again if the selector has learned of a new version.
-    fn review(&mut self) {
+    fn refresh_from_selector(&mut self) {
         let selector = self.selector.lock();
-        if self.steps.replace(selector.steps) == Some(selector.steps) {
+        if self.selector_steps.replace(selector.steps) == Some(selector.steps) {
             return;
         }
-        self.known = EnvelopePatterns::default();
+        self.cached = EnvelopePatterns::default();
         self.stops.review(&selector);
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
@@ -214,28 +214,29 @@ impl Narrower {
         let departed =
             selector.current().filter(|it| !it.is_selected && self.copies.contains(it.id()));
         let departed = Arc::new(departed.map(|it| it.table.table.clone()).collect());
-        // The status locks these two in the other order.
+
+        // The status locks the progress before the selector, so holding both here could deadlock.
         drop(selector);
         self.reporter.progress.send_modify(|progress| progress.departed = departed);
     }
 
     /// Finds the decision about a record's table. Returns `None` if nothing describes the table.
-    async fn verdict(
+    async fn decision(
         &self,
         event: &ChangeEvent<'_>,
         table: &str,
         change: Option<&SchemaChange>,
-    ) -> Result<Option<Arc<Verdict>>> {
+    ) -> Result<Option<Arc<TableDecision>>> {
         let version = change.map(|change| change.version).or(event.hw.table_version);
-        let find = |version| self.selector.lock().verdict(table, version).cloned();
-        if let Some(known) = find(version) {
-            return Ok(Some(known));
+        let find = |version| self.selector.lock().decision(table, version).cloned();
+        if let Some(cached) = find(version) {
+            return Ok(Some(cached));
         }
 
         self.reload().await?;
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
         match (find(version), change) {
-            (Some(known), _) => Ok(Some(known)),
+            (Some(cached), _) => Ok(Some(cached)),
             (None, Some(change)) => Ok(Some(self.selector.lock().announce(change))),
             (None, None) if has_rows && self.has_lists => {
                 let what =
@@ -248,26 +249,26 @@ impl Narrower {
 
     /// Decides about a record that resembles an earlier one, without parsing its envelope. Returns
     /// `None` if [`Self::narrow`] must decide.
-    pub(crate) fn narrow_known(&mut self, record: &SinkRecord, hw: &Hw) -> Option<Narrowed> {
-        if self.generation != Some(hw.generation) || !is_usual(record) {
+    pub(crate) fn narrow_from_cache(&mut self, record: &SinkRecord, hw: &Hw) -> Option<Narrowed> {
+        if self.generation != Some(hw.generation) || !is_cacheable(record) {
             return None;
         }
 
-        self.review();
-        let (known, rows) = self.known.find(&record.original, hw)?;
-        let KnownDecision { verdict, operation, is_selected } = known.clone();
-        if is_selected && self.is_stopped(&verdict, operation, &record.original) {
+        self.refresh_from_selector();
+        let (cached, rows) = self.cached.find(&record.original, hw)?;
+        let CachedDecision { decision, operation, is_selected } = cached.clone();
+        if is_selected && self.is_stopped(&decision, operation, &record.original) {
             return None;
         }
 
         let mut narrowed = Narrowed::whole(is_selected);
-        if is_selected && let Some(shape) = verdict.bound_shape() {
+        if is_selected && let Some(shape) = decision.bound_shape() {
             match shape.apply_to_rows(&record.original, operation, rows).ok()? {
                 Some(shaped) => narrowed.record = Some(SinkRecord::raw(shaped)),
                 None => narrowed.admission = Admission::Filtered,
             }
         }
-        narrowed.subject = Some((verdict, operation));
+        narrowed.subject = Some((decision, operation));
         Some(narrowed)
     }
 
@@ -276,7 +277,7 @@ impl Narrower {
         &mut self,
         record: &SinkRecord,
         event: &ChangeEvent<'_>,
-        verdict: &Arc<Verdict>,
+        decision: &Arc<TableDecision>,
         narrowed: &Narrowed,
     ) {
         let is_selected = match narrowed.admission {
@@ -285,16 +286,16 @@ impl Narrower {
             Admission::Stopped | Admission::Failed(_) => return,
         };
         // Without a shape, only `narrow` removes columns and statements.
-        let is_edited = narrowed.record.is_some() && verdict.shape.is_none();
+        let is_edited = narrowed.record.is_some() && decision.shape.is_none();
         // Each row of a journal can belong to another field.
         let is_journal = event.qualified_table() == Some(JournalField::TABLE);
-        if is_edited || is_journal || !is_usual(record) {
+        if is_edited || is_journal || !is_cacheable(record) {
             return;
         }
 
         let operation = event.operation;
-        self.known.add(&record.original, event, || KnownDecision {
-            verdict: Arc::clone(verdict),
+        self.cached.add(&record.original, event, || CachedDecision {
+            decision: Arc::clone(decision),
             operation,
             is_selected,
         });
@@ -304,30 +305,40 @@ impl Narrower {
     pub(crate) async fn narrow(&mut self, record: &SinkRecord) -> Result<Narrowed> {
         let original = &record.original;
         let LogRecord { from, offset, key, value, headers, .. } = original;
+
+        // Only an event of this trail can be narrowed, and with lists only one in the default format.
         let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers).ok();
-        let is_plain = record.is_raw()
+        let has_default_format = record.is_raw()
             && value.as_deref().is_some_and(|it| is_source_envelope(stated_format(headers), it));
-        let event =
-            event.filter(|it| it.server() == Some(&from.topic) && (is_plain || !self.has_lists));
+        let event = event.filter(|it| {
+            it.server() == Some(&from.topic) && (has_default_format || !self.has_lists)
+        });
         let read = event.and_then(|event| Some((event.schema_change().ok()?, event)));
         let Some((mut change, event)) = read else {
-            return if self.has_lists { Err(foreign(original)) } else { Ok(Narrowed::whole(true)) };
+            return if self.has_lists {
+                Err(foreign_record_error(original))
+            } else {
+                Ok(Narrowed::whole(true))
+            };
         };
+
+        // Table versions can start again in a new generation.
         if self.generation != Some(event.hw.generation) {
             self.reload().await?;
             self.generation = Some(event.hw.generation);
-            self.known = EnvelopePatterns::default();
+            self.cached = EnvelopePatterns::default();
         }
+
         let Some(table) = change.as_ref().map(|it| it.table.as_str()).or(event.qualified_table())
         else {
             return Ok(Narrowed::whole(true));
         };
-        let Some(verdict) = self.verdict(&event, table, change.as_ref()).await? else {
+        let Some(decision) = self.decision(&event, table, change.as_ref()).await? else {
             return Ok(Narrowed::whole(self.selector.lock().selects(table, &[])));
         };
 
-        self.review();
-        let mut narrowed = Narrowed::whole(self.selector.lock().admits(&verdict));
+        self.refresh_from_selector();
+        let mut narrowed = Narrowed::whole(self.selector.lock().admits(&decision));
         if narrowed.is_written()
             && let Some(field) = JournalField::of(&event)
             && !self.selector.lock().selection().selects_field(&field)
@@ -336,33 +347,37 @@ impl Narrower {
             narrowed.withheld = Some(field);
         }
 
-        if narrowed.is_written() && self.is_stopped(&verdict, event.operation, original) {
+        if narrowed.is_written() && self.is_stopped(&decision, event.operation, original) {
             narrowed.admission = Admission::Stopped;
         }
 
         if narrowed.is_written() {
-            self.check(&verdict, &event)?;
-            // The former name of a table that was left out may belong to a table of the target's own.
-            let is_new = self.omissions.get(verdict.id()).is_some_and(|it| it.lacks_rows)
-                && !self.copies.contains(verdict.id());
-            let is_entering = is_new && change.is_some();
-            if let Some(change) = change.as_mut().filter(|_| is_new) {
+            self.check_exclusions(&decision, &event)?;
+
+            // A newly selected table has no copy to rename. Its former name may belong to an unrelated
+            // table in the target, so the rename is removed from the schema change.
+            let is_newly_selected =
+                self.omissions.get(decision.id()).is_some_and(|it| it.lacks_rows)
+                    && !self.copies.contains(decision.id());
+            let has_edited_change = is_newly_selected && change.is_some();
+            if let Some(change) = change.as_mut().filter(|_| is_newly_selected) {
                 change.actions.retain(|it| !matches!(it, SchemaAction::TableRenamed { .. }));
             }
 
-            if let Some(shape) = verdict.bound_shape() {
+            if let Some(shape) = decision.bound_shape() {
                 match shape.apply_with(original, &event, change) {
                     Ok(Some(shaped)) => narrowed.record = Some(SinkRecord::raw(shaped)),
                     Ok(None) => narrowed.admission = Admission::Filtered,
                     Err(error) => narrowed.admission = Admission::Failed(Box::new(error)),
                 }
-            } else if is_plain && (is_entering || !verdict.hidden.is_empty()) {
-                let record = record::narrowed(original, &event, change, &verdict);
-                narrowed.record = Some(SinkRecord::raw(record.ok_or_else(|| foreign(original))?));
+            } else if has_default_format && (has_edited_change || !decision.hidden.is_empty()) {
+                let record = record::narrowed(original, &event, change, &decision);
+                narrowed.record =
+                    Some(SinkRecord::raw(record.ok_or_else(|| foreign_record_error(original))?));
             }
 
             // A statement can quote the values of any table.
-            if self.hides_values && verdict.shape.is_none() {
+            if self.hides_values && decision.shape.is_none() {
                 let sent = narrowed.record.as_ref().map_or(original, |it| &it.original);
                 if let Some(record) = shape::without_statements(sent) {
                     narrowed.record = Some(SinkRecord::raw(record));
@@ -370,38 +385,46 @@ impl Narrower {
             }
         }
 
-        self.remember(record, &event, &verdict, &narrowed);
+        self.remember(record, &event, &decision, &narrowed);
 
         // The record of a direct copy stands for rows, which lack the hidden columns too.
         let is_direct = event.operation == Operation::Gap
             && headers.iter().any(|(name, _)| name == highwater_cdc::direct::HEADER);
         let operation = if is_direct { Operation::SnapshotRow } else { event.operation };
-        narrowed.subject = Some((verdict, operation));
+        narrowed.subject = Some((decision, operation));
         Ok(narrowed)
     }
 
-    /// After a lost change, only a snapshot can make the copy right. Its definition still follows.
-    /// An operator must have requested that snapshot, because the condition may select other rows now.
-    fn is_stopped(&self, verdict: &Verdict, operation: Operation, record: &LogRecord) -> bool {
+    /// Returns true if the record must not be written, because its table is stopped.
+    ///
+    /// After a lost change, only schema changes pass until a snapshot begins. An operator must have
+    /// requested that snapshot, because the condition may select other rows now.
+    fn is_stopped(
+        &self,
+        decision: &TableDecision,
+        operation: Operation,
+        record: &LogRecord,
+    ) -> bool {
         let resumes = operation == Operation::SnapshotBegin
             && ReadReason::of_mark(&record.headers) == ReadReason::Requested;
 
-        verdict.is_unbound()
+        decision.is_unbound()
             || !resumes
                 && operation != Operation::Ddl
-                && self.omissions.get(verdict.id()).is_some_and(|omission| omission.is_stopped)
+                && self.omissions.get(decision.id()).is_some_and(|omission| omission.is_stopped)
     }
 
-    fn check(&self, verdict: &Verdict, event: &ChangeEvent<'_>) -> Result<()> {
-        if let Some(what) = self.refusals.get(verdict.id()) {
+    /// Fails if the column list hides a key column, or covers only a part of a partitioned table.
+    fn check_exclusions(&self, decision: &TableDecision, event: &ChangeEvent<'_>) -> Result<()> {
+        if let Some(what) = self.refusals.get(decision.id()) {
             let remedy = "apply the exclusion to the whole partitioned table".to_owned();
-            return Err(invalid(what.clone(), remedy));
+            return Err(config_error(what.clone(), remedy));
         }
-        let Some(column) = record::hidden_key(verdict, event) else { return Ok(()) };
-        Err(invalid(
+        let Some(column) = record::hidden_key(decision, event) else { return Ok(()) };
+        Err(config_error(
             format!(
                 "{EXCLUDED_COLUMNS} hides {}.{column}, which is part of the key",
-                verdict.table.table
+                decision.table.table
             ),
             format!("remove the column from {EXCLUDED_COLUMNS}, or leave out its table"),
         ))
@@ -409,27 +432,27 @@ impl Narrower {
 
     /// Notes that a record was queued, and returns the omissions that it has changed.
     pub(crate) fn queued(&mut self, narrowed: &Narrowed, offset: i64) -> Box<[Omission]> {
-        let Some((verdict, operation)) = &narrowed.subject else { return Box::default() };
+        let Some((decision, operation)) = &narrowed.subject else { return Box::default() };
         let mut changed = Vec::new();
 
         match &narrowed.admission {
             Admission::Written | Admission::Filtered => {
-                self.note_written(verdict, *operation, &mut changed);
+                self.note_written(decision, *operation, &mut changed);
             }
             Admission::Unselected => {
-                let old = self.omissions.get(verdict.id());
+                let old = self.omissions.get(decision.id());
                 let new = match &narrowed.withheld {
-                    Some(field) => Omission::without_field(old, verdict, field),
-                    None => Omission::after(old, verdict, *operation, false),
+                    Some(field) => Omission::without_field(old, decision, field),
+                    None => Omission::after(old, decision, *operation, false),
                 };
-                self.store(new, &mut changed);
+                self.store_omission(new, &mut changed);
             }
-            Admission::Stopped => self.note_lost(verdict, *operation, offset, &mut changed),
+            Admission::Stopped => self.note_lost(decision, *operation, offset, &mut changed),
             Admission::Failed(error) => {
-                if !self.reporter.rebuilds.replaces(&verdict.table.table, offset) {
-                    self.stops.interrupt(verdict, ShapeError::clone(error));
+                if !self.reporter.rebuilds.replaces(&decision.table.table, offset) {
+                    self.stops.interrupt(decision, ShapeError::clone(error));
                 }
-                self.note_lost(verdict, *operation, offset, &mut changed);
+                self.note_lost(decision, *operation, offset, &mut changed);
             }
         }
         changed.into()
@@ -437,53 +460,56 @@ impl Narrower {
 
     fn note_written(
         &mut self,
-        verdict: &Verdict,
+        decision: &TableDecision,
         operation: Operation,
         changed: &mut Vec<Omission>,
     ) {
-        let id = verdict.id();
+        let id = decision.id();
         let has_copy = self.copies.contains(id);
         if !has_copy {
             self.copies.insert(id.to_owned());
         }
         if operation == Operation::SnapshotBegin {
-            self.stops.resume(verdict);
+            self.stops.resume(decision);
         }
 
-        let new = Omission::under_rules(self.omissions.get(id), verdict, has_copy);
+        let new = Omission::under_rules(self.omissions.get(id), decision, has_copy);
         if new.as_ref().is_some_and(|new| new.is_misshaped) && operation != Operation::SnapshotBegin
         {
-            self.reporter.rebuilds.note_misshaped(&verdict.table.table);
+            self.reporter.rebuilds.note_misshaped(&decision.table.table);
         }
-        self.store(new, changed);
-        self.store(Omission::after(self.omissions.get(id), verdict, operation, true), changed);
+        self.store_omission(new, changed);
+        self.store_omission(
+            Omission::after(self.omissions.get(id), decision, operation, true),
+            changed,
+        );
     }
 
     /// Stops a table whose copy lacks the effect of the record at `offset`.
     fn note_lost(
         &mut self,
-        verdict: &Arc<Verdict>,
+        decision: &Arc<TableDecision>,
         operation: Operation,
         offset: i64,
         changed: &mut Vec<Omission>,
     ) {
         // The foreign key actions that MySQL does not log are lost with the record.
-        let mut tables = vec![Arc::clone(verdict)];
+        let mut tables = vec![Arc::clone(decision)];
         if matches!(operation, Operation::Update | Operation::Delete) {
-            tables.extend(self.selector.lock().children(verdict));
+            tables.extend(self.selector.lock().children(decision));
         }
 
         for table in tables {
-            let stops = table.id() == verdict.id();
-            let new = Omission::misshaped(self.omissions.get(table.id()), &table, stops);
+            let is_own_table = table.id() == decision.id();
+            let new = Omission::misshaped(self.omissions.get(table.id()), &table, is_own_table);
             if new.is_some() && !self.reporter.rebuilds.replaces(&table.table.table, offset) {
                 self.reporter.rebuilds.note_stop(&table.table.table);
             }
-            self.store(new, changed);
+            self.store_omission(new, changed);
         }
     }
 
-    fn store(&mut self, new: Option<Omission>, changed: &mut Vec<Omission>) {
+    fn store_omission(&mut self, new: Option<Omission>, changed: &mut Vec<Omission>) {
         if let Some(new) = new {
             new.clone().store_in(&mut self.omissions);
             changed.push(new);
@@ -499,8 +525,8 @@ impl Narrower {
 
         // A table without a new record has not stored that its rules have changed.
         let mut omissions = committed.clone();
-        for verdict in selector.current().filter(|it| self.outdated.contains(it.id())) {
-            if let Some(new) = Omission::under_rules(committed.get(verdict.id()), verdict, true) {
+        for decision in selector.current().filter(|it| self.outdated.contains(it.id())) {
+            if let Some(new) = Omission::under_rules(committed.get(decision.id()), decision, true) {
                 new.store_in(&mut omissions);
             }
         }

@@ -1,4 +1,4 @@
-//! Remembers what a selection has kept from each table's copy. No I/O.
+//! Remembers what a selection has left out of each table's copy. No I/O.
 //!
 //! The sink stores the omissions with its checkpoint. A later, wider selection can then tell which
 //! copies need a snapshot, whenever and however the settings were changed.
@@ -9,7 +9,7 @@ use highwater_cdc::decode::Operation;
 use highwater_cdc::decode::internal::JournalField;
 use serde::{Deserialize, Serialize};
 
-use super::selector::Verdict;
+use super::selector::TableDecision;
 
 /// The omissions by table id.
 pub(crate) type Omissions = BTreeMap<String, Omission>;
@@ -62,10 +62,10 @@ impl Omission {
         }
     }
 
-    fn of(old: Option<&Self>, verdict: &Verdict) -> Self {
+    fn of(old: Option<&Self>, decision: &TableDecision) -> Self {
         old.cloned().unwrap_or_else(|| Self {
-            id: verdict.id().to_owned(),
-            name: verdict.table.table.clone(),
+            id: decision.id().to_owned(),
+            name: decision.table.table.clone(),
             ..Self::default()
         })
     }
@@ -73,16 +73,16 @@ impl Omission {
     /// Returns the omission under the table's present rules, or `None` if they are the stored ones.
     pub(super) fn under_rules(
         old: Option<&Self>,
-        verdict: &Verdict,
+        decision: &TableDecision,
         has_copy: bool,
     ) -> Option<Self> {
         let stored = old.map_or("", |old| &old.rules);
-        if stored == verdict.fingerprint() || verdict.table.columns.is_empty() {
+        if stored == decision.fingerprint() || decision.table.columns.is_empty() {
             return None;
         }
 
-        let mut new = Self::of(old, verdict);
-        verdict.fingerprint().clone_into(&mut new.rules);
+        let mut new = Self::of(old, decision);
+        decision.fingerprint().clone_into(&mut new.rules);
         if has_copy || !stored.is_empty() {
             new.is_misshaped = true;
             new.snapshot = None;
@@ -91,9 +91,13 @@ impl Omission {
     }
 
     /// Returns the omission after a change was lost to the rules, or `None` if it stays the same.
-    pub(super) fn misshaped(old: Option<&Self>, verdict: &Verdict, stops: bool) -> Option<Self> {
-        let name = verdict.table.table.clone();
-        let mut new = Self { name, is_misshaped: true, snapshot: None, ..Self::of(old, verdict) };
+    pub(super) fn misshaped(
+        old: Option<&Self>,
+        decision: &TableDecision,
+        stops: bool,
+    ) -> Option<Self> {
+        let name = decision.table.table.clone();
+        let mut new = Self { name, is_misshaped: true, snapshot: None, ..Self::of(old, decision) };
         new.is_stopped |= stops;
         (old != Some(&new)).then_some(new)
     }
@@ -101,12 +105,12 @@ impl Omission {
     /// Returns the journal's omission after an entry was left out, or `None` if it stays the same.
     pub(super) fn without_field(
         old: Option<&Self>,
-        verdict: &Verdict,
+        decision: &TableDecision,
         field: &JournalField,
     ) -> Option<Self> {
         let mut new = old.cloned().unwrap_or_default();
-        verdict.id().clone_into(&mut new.id);
-        new.name.clone_from(&verdict.table.table);
+        decision.id().clone_into(&mut new.id);
+        new.name.clone_from(&decision.table.table);
 
         new.columns.insert(field.to_string());
         if let Some(snapshot) = &mut new.snapshot {
@@ -118,17 +122,17 @@ impl Omission {
     /// Returns a table's omission after one of its records, or `None` if it stays the same.
     pub(super) fn after(
         old: Option<&Self>,
-        verdict: &Verdict,
+        decision: &TableDecision,
         operation: Operation,
         is_written: bool,
     ) -> Option<Self> {
-        let table = &verdict.table;
-        let name = &verdict.table.table;
-        let hidden = || verdict.hidden.iter().map(|it| it.id.as_ref().unwrap_or(&it.name));
+        let table = &decision.table;
+        let name = &decision.table.table;
+        let hidden = || decision.hidden.iter().map(|it| it.id.as_ref().unwrap_or(&it.name));
 
         // Applies `change` to a copy of the omission, and returns the copy only if it differs.
-        let changed = |change: &dyn Fn(&mut Self)| {
-            let mut new = Self::of(old, verdict);
+        let edit_copy = |change: &dyn Fn(&mut Self)| {
+            let mut new = Self::of(old, decision);
             change(&mut new);
             Some(new).filter(|new| old.map_or(!new.is_empty(), |old| old != new))
         };
@@ -137,10 +141,10 @@ impl Omission {
             Operation::Ddl if table.identity.is_dropped => {
                 old.map(|old| Self { id: old.id.clone(), ..Self::default() })
             }
-            Operation::Ddl => changed(&|new| new.name.clone_from(name)),
+            Operation::Ddl => edit_copy(&|new| new.name.clone_from(name)),
             _ if !is_written => match old {
                 Some(old) if old.lacks_rows && old.snapshot.is_none() => None,
-                _ => changed(&|new| {
+                _ => edit_copy(&|new| {
                     new.lacks_rows = true;
                     new.snapshot = None;
                 }),
@@ -151,11 +155,11 @@ impl Omission {
             {
                 None
             }
-            Operation::SnapshotBegin => changed(&|new| {
+            Operation::SnapshotBegin => edit_copy(&|new| {
                 new.snapshot = Some(BTreeSet::new());
                 new.is_stopped = false;
             }),
-            Operation::SnapshotEnd => changed(&|new| {
+            Operation::SnapshotEnd => edit_copy(&|new| {
                 if let Some(columns) = new.snapshot.take() {
                     // The copy now lacks only what was left out during the snapshot.
                     new.lacks_rows = false;
@@ -163,13 +167,15 @@ impl Omission {
                     new.columns = columns;
                 }
             }),
-            Operation::Gap => changed(&|new| new.snapshot = None),
+            // After a gap, the running snapshot no longer completes the copy.
+            Operation::Gap => edit_copy(&|new| new.snapshot = None),
             _ => {
+                // A written record lacks the hidden columns. Usually they are already recorded.
                 let newest = old.map(|old| old.snapshot.as_ref().unwrap_or(&old.columns));
                 if hidden().all(|id| newest.is_some_and(|known| known.contains(id))) {
                     return None;
                 }
-                changed(&|new| {
+                edit_copy(&|new| {
                     new.columns.extend(hidden().cloned());
                     if let Some(snapshot) = &mut new.snapshot {
                         snapshot.extend(hidden().cloned());

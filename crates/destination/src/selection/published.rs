@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_cdc::rules::shape::{ShapeError, ShapeRule, TableShape};
 use highwater_connector::{name_part, name_parts, qualified_name};
 
-use super::selector::Verdict;
+use super::selector::TableDecision;
 
 /// The rules of one table, or the reason why they cannot be applied.
 pub(super) type BoundShape = Result<Arc<TableShape>, ShapeError>;
@@ -27,29 +27,29 @@ impl PublishedShapes {
         }
     }
 
-    pub(super) fn set_shapes<'a>(&mut self, current: impl Iterator<Item = &'a Arc<Verdict>>) {
+    pub(super) fn set_shapes<'a>(&mut self, current: impl Iterator<Item = &'a Arc<TableDecision>>) {
         self.shapes.clear();
         let mut first_partitions = HashMap::new();
 
-        for verdict in current.filter(|it| it.is_selected && !it.table.columns.is_empty()) {
-            for name in lookup_names(&verdict.table.table) {
-                self.shapes.entry(name).or_insert_with(|| verdict.shape.clone());
+        for decision in current.filter(|it| it.is_selected && !it.table.columns.is_empty()) {
+            for name in lookup_names(&decision.table.table) {
+                self.shapes.entry(name).or_insert_with(|| decision.shape.clone());
             }
 
             // A partitioned table may have no description of its own.
-            for parent in &verdict.table.identity.parents {
-                let first = first_partitions.entry(&parent.table).or_insert(verdict);
+            for parent in &decision.table.identity.parents {
+                let first = first_partitions.entry(&parent.table).or_insert(decision);
                 let shape = self.shapes.entry(parent.table.clone());
-                let shape = shape.or_insert_with(|| verdict.shape.clone());
-                if first.fingerprint() != verdict.fingerprint() {
-                    *shape = Some(Err(unlike_partitions(&parent.table)));
+                let shape = shape.or_insert_with(|| decision.shape.clone());
+                if first.fingerprint() != decision.fingerprint() {
+                    *shape = Some(Err(differing_partitions_error(&parent.table)));
                 }
             }
         }
     }
 }
 
-fn unlike_partitions(table: &str) -> ShapeError {
+fn differing_partitions_error(table: &str) -> ShapeError {
     ShapeError {
         table: table.to_owned(),
         rule: ShapeRule::Where,

@@ -19,9 +19,9 @@ use highwater_connector::{
 use super::published::BoundShape;
 use super::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Selection, spellings};
 
-/// The decision about one version of a table.
+/// The selection's decision about one version of a table.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct TableDecision {
     /// The source's description.
     pub(super) table: Arc<TableDescription>,
     pub(super) is_selected: bool,
@@ -36,7 +36,7 @@ pub(super) struct Verdict {
     warnings: Vec<String>,
 }
 
-impl Verdict {
+impl TableDecision {
     /// Returns the table's id, or its name if the source has no ids.
     pub(super) fn id(&self) -> &str {
         self.table.identity.id.as_ref().unwrap_or(&self.table.table)
@@ -96,9 +96,9 @@ pub struct Selector {
     lineage: Lineage,
     /// The descriptions as a source with this selection would have stored them.
     history: SchemaHistory,
-    versions: HashMap<TableKey, Arc<Verdict>>,
-    by_id: HashMap<String, Arc<Verdict>>,
-    by_name: BTreeMap<String, Arc<Verdict>>,
+    versions: HashMap<TableKey, Arc<TableDecision>>,
+    by_id: HashMap<String, Arc<TableDecision>>,
+    by_name: BTreeMap<String, Arc<TableDecision>>,
     /// The settings and patterns that have matched no name so far.
     unmatched: Vec<(&'static str, String)>,
     /// The number of decisions so far, which orders `history`.
@@ -129,13 +129,14 @@ impl Selector {
         let is_known = |table: &&TableDescription| {
             self.versions.get(&table.key()).is_some_and(|known| *known.table == **table)
         };
-        // In a new generation, table versions can start again.
+        // A known version has changed or vanished, as in a new generation, so all decisions are discarded.
         if all.iter().filter(is_known).count() < self.versions.len() {
             *self = Self { steps: self.steps, ..Self::new(self.selection.clone()) };
         }
 
         let fresh = all.iter().filter(|table| !self.versions.contains_key(&table.key()));
-        let fresh = in_order(fresh.cloned().map(Arc::new).collect());
+        let fresh = sort_by_history(fresh.cloned().map(Arc::new).collect());
+
         // A rule that was written after a rename must also cover the records from before it.
         let mut later = LaterNames::new();
         for table in &fresh {
@@ -147,20 +148,20 @@ impl Selector {
             }
         }
 
-        let has_news = !fresh.is_empty();
+        let has_new_versions = !fresh.is_empty();
         for table in fresh {
             let aliases = self.lineage.aliases(&table.key()).unwrap_or_default();
-            let verdict = self.decide(table, aliases.former_tables, aliases.tables, &later);
-            self.versions.insert(verdict.table.key(), verdict);
+            let decision = self.decide(table, aliases.former_tables, aliases.tables, &later);
+            self.versions.insert(decision.table.key(), decision);
         }
 
-        if has_news && self.selection.is_shaped {
+        if has_new_versions && self.selection.is_shaped {
             self.selection.published().set_shapes(self.current());
         }
     }
 
     /// Decides about the version that a `ddl` record announces before the source has described it.
-    pub(super) fn announce(&mut self, change: &SchemaChange) -> Arc<Verdict> {
+    pub(super) fn announce(&mut self, change: &SchemaChange) -> Arc<TableDecision> {
         let mut table = change.description();
         table.identity.is_displaced = change.is_displaced;
         let own = change.table_id.as_ref().and_then(|id| self.by_id.get(id));
@@ -170,12 +171,12 @@ impl Selector {
         }
         let earlier = own.into_iter().chain(self.by_name.get(&change.table));
         let mut names: BTreeSet<_> = earlier.flat_map(|it| it.former_names.clone()).collect();
-        names.extend(own_names(&table));
+        names.extend(table_and_parent_names(&table));
         // A guess must not shape the decisions about later versions, which a restart would not repeat.
         let history = self.history.clone();
-        let verdict = self.decide(Arc::new(table), names.clone(), names, &LaterNames::new());
+        let decision = self.decide(Arc::new(table), names.clone(), names, &LaterNames::new());
         self.history = history;
-        verdict
+        decision
     }
 
     fn decide(
@@ -184,9 +185,9 @@ impl Selector {
         former_names: BTreeSet<String>,
         aliases: BTreeSet<String>,
         later: &LaterNames,
-    ) -> Arc<Verdict> {
+    ) -> Arc<TableDecision> {
         self.steps += 1;
-        let own = own_names(&table);
+        let own = table_and_parent_names(&table);
         let others = aliases.into_iter().filter(|name| !own.contains(name));
         let names: Vec<_> = own.iter().cloned().chain(others).collect();
         let columns = all_columns(&table);
@@ -197,7 +198,7 @@ impl Selector {
         let shape = if is_selected { self.bind(&table, &hidden) } else { None };
         let mut unlisted = Vec::new();
         if let Some(Ok(shape)) = &shape {
-            let columns = left_out(&table, shape, &hidden);
+            let columns = columns_left_out(&table, shape, &hidden);
             unlisted.extend(columns.iter().filter_map(|column| column.id.clone()));
             hidden.extend(columns);
             warnings.extend_from_slice(shape.warnings());
@@ -217,7 +218,7 @@ impl Selector {
             }
         }
 
-        let verdict = Arc::new(Verdict {
+        let decision = Arc::new(TableDecision {
             table,
             is_selected,
             hidden,
@@ -226,11 +227,11 @@ impl Selector {
             former_names,
             warnings,
         });
-        self.by_id.insert(verdict.id().to_owned(), Arc::clone(&verdict));
-        if !verdict.table.identity.is_displaced {
-            self.by_name.insert(verdict.table.table.clone(), Arc::clone(&verdict));
+        self.by_id.insert(decision.id().to_owned(), Arc::clone(&decision));
+        if !decision.table.identity.is_displaced {
+            self.by_name.insert(decision.table.table.clone(), Arc::clone(&decision));
         }
-        verdict
+        decision
     }
 
     /// Applies the shaping rules to a version, and publishes the names of its copies.
@@ -244,7 +245,7 @@ impl Selector {
         let shape = rules.bind(&self.lineage, table, &hidden);
 
         let mut published = self.selection.published();
-        for name in own_names(table) {
+        for name in table_and_parent_names(table) {
             if let Some(written) = rules.target_name(&self.lineage, &name) {
                 published.add_name(&name, written);
             }
@@ -262,11 +263,11 @@ impl Selector {
     /// Returns the shape of a described table, if a rule applies to it.
     #[doc(hidden)]
     pub fn shape_of(&self, table: &str) -> Option<&Result<Arc<TableShape>, ShapeError>> {
-        self.named(table)?.shape.as_ref()
+        self.current_by_name(table)?.shape.as_ref()
     }
 
     /// Returns the newest versions of the selected tables that a change of `parent` can cascade to.
-    pub(super) fn children(&self, parent: &Verdict) -> Vec<Arc<Verdict>> {
+    pub(super) fn children(&self, parent: &TableDecision) -> Vec<Arc<TableDecision>> {
         let keys = parent.table.identity.cascades.iter();
         let children = keys.filter_map(|key| self.by_id.get(&key.table_id));
         children.filter(|child| child.is_selected).cloned().collect()
@@ -285,7 +286,7 @@ impl Selector {
         }
 
         let mut identity = TableIdentity { hidden: Vec::new(), ..table.identity.clone() };
-        let named = |column: &Column| {
+        let to_column_name = |column: &Column| {
             let others = identity.id.clone().zip(column.id.clone()).and_then(|ids| later.get(&ids));
             ColumnName {
                 id: column.id.clone(),
@@ -295,6 +296,8 @@ impl Selector {
                 ..ColumnName::default()
             }
         };
+
+        // Replay this version in `history`, with the decision counter in place of a log position.
         let position = format!("{:020}", self.steps);
         let name = table.table.as_str();
         let at = (position.as_str(), 0);
@@ -303,9 +306,10 @@ impl Selector {
             names: &spellings(names),
             related: &[],
             identity: &identity,
-            columns: &columns.iter().map(named).collect::<Vec<_>>(),
+            columns: &columns.iter().map(to_column_name).collect::<Vec<_>>(),
         };
         let followed = self.selection.rules.follow(&self.history, &source, at);
+
         if identity.is_rebuilt {
             self.history.drop_rebuilt(name, identity.id.as_deref(), at);
         } else if identity.is_dropped {
@@ -316,6 +320,7 @@ impl Selector {
                 ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
             self.history.resolve(name, seen, at);
         }
+
         let present = followed.hidden.into_iter().filter(|column| column.position.is_some());
         (present.collect(), followed.warnings)
     }
@@ -328,14 +333,16 @@ impl Selector {
         let tables = spellings(names);
         let columns = columns.flat_map(|name| tables.iter().map(move |it| format!("{it}.{name}")));
         let columns: Vec<_> = columns.collect();
+
+        // A pattern stays unmatched only if it matches none of these names either.
         let lists = &self.selection;
-        let left = [
+        let still_unmatched = [
             (INCLUDED_TABLES, lists.tables.include.unmatched(&tables)),
             (EXCLUDED_TABLES, lists.tables.exclude.unmatched(&tables)),
             (EXCLUDED_COLUMNS, lists.columns.unmatched(&columns)),
         ];
         self.unmatched.retain(|(key, item)| {
-            left.iter().any(|(own, items)| own == key && items.contains(&item.as_str()))
+            still_unmatched.iter().any(|(own, items)| own == key && items.contains(&item.as_str()))
         });
     }
 
@@ -350,7 +357,11 @@ impl Selector {
     }
 
     /// Returns the decision about a version of a table, or about its newest one.
-    pub(super) fn verdict(&self, table: &str, version: Option<u32>) -> Option<&Arc<Verdict>> {
+    pub(super) fn decision(
+        &self,
+        table: &str,
+        version: Option<u32>,
+    ) -> Option<&Arc<TableDecision>> {
         match version {
             Some(version) => self.versions.get(&TableKey { table: table.to_owned(), version }),
             None => self.by_name.get(table),
@@ -359,48 +370,52 @@ impl Selector {
 
     /// Returns true if the sink receives the records of a version. Once a rename has excluded a
     /// table, the empty snapshot of its former name must not empty the copy.
-    pub(super) fn admits(&self, verdict: &Verdict) -> bool {
-        verdict.is_selected && self.by_id.get(verdict.id()).is_none_or(|newest| newest.is_selected)
+    pub(super) fn admits(&self, decision: &TableDecision) -> bool {
+        decision.is_selected
+            && self.by_id.get(decision.id()).is_none_or(|newest| newest.is_selected)
     }
 
-    fn is_current(&self, verdict: &Arc<Verdict>) -> bool {
-        let newest = [self.by_id.get(verdict.id()), self.by_name.get(&verdict.table.table)];
-        !verdict.table.identity.is_dropped
-            && newest.iter().all(|newest| newest.is_some_and(|it| Arc::ptr_eq(it, verdict)))
+    /// Returns true for the newest version of both its id and its name, unless the table is dropped.
+    fn is_current(&self, decision: &Arc<TableDecision>) -> bool {
+        let newest = [self.by_id.get(decision.id()), self.by_name.get(&decision.table.table)];
+        !decision.table.identity.is_dropped
+            && newest.iter().all(|newest| newest.is_some_and(|it| Arc::ptr_eq(it, decision)))
     }
 
     /// Returns the decisions about the tables that exist now.
-    pub(super) fn current(&self) -> impl Iterator<Item = &Arc<Verdict>> {
-        self.by_name.values().filter(|verdict| self.is_current(verdict))
+    pub(super) fn current(&self) -> impl Iterator<Item = &Arc<TableDecision>> {
+        self.by_name.values().filter(|decision| self.is_current(decision))
     }
 
-    fn named(&self, table: &str) -> Option<&Arc<Verdict>> {
-        self.by_name.get(table).filter(|verdict| self.is_current(verdict))
+    fn current_by_name(&self, table: &str) -> Option<&Arc<TableDecision>> {
+        self.by_name.get(table).filter(|decision| self.is_current(decision))
     }
 
     /// Returns true if the table that has this qualified name now is selected. The names of its
     /// `parents` matter only until the source has described it.
     pub fn selects(&self, table: &str, parents: &[String]) -> bool {
-        match self.named(table) {
-            Some(verdict) => verdict.is_selected,
+        match self.current_by_name(table) {
+            Some(decision) => decision.is_selected,
             None => self.selection.selects(&[&[table.to_owned()], parents].concat()),
         }
     }
 
     /// Returns the tables that are selected only because of a name that they once had.
     pub fn selected_by_former_names(&self) -> impl Iterator<Item = &str> {
-        let is_former =
-            |it: &&Arc<Verdict>| it.is_selected && !self.selection.selects(&own_names(&it.table));
-        self.current().filter(is_former).map(|verdict| verdict.table.table.as_str())
+        let is_former = |it: &&Arc<TableDecision>| {
+            it.is_selected && !self.selection.selects(&table_and_parent_names(&it.table))
+        };
+        self.current().filter(is_former).map(|decision| decision.table.table.as_str())
     }
 
     /// Returns a warning for each table that the list selects by a name that no table has any more.
     pub(super) fn outdated_names(&self) -> Vec<String> {
-        let present: BTreeSet<_> = self.current().flat_map(|it| own_names(&it.table)).collect();
+        let present: BTreeSet<_> =
+            self.current().flat_map(|it| table_and_parent_names(&it.table)).collect();
         let warning = |table: &str| {
-            let verdict = self.named(table)?;
-            let table = own_names(&verdict.table).pop()?;
-            let mut former = verdict.former_names.difference(&present);
+            let decision = self.current_by_name(table)?;
+            let table = table_and_parent_names(&decision.table).pop()?;
+            let mut former = decision.former_names.difference(&present);
             let listed = former.find(|name| self.selection.selects(std::slice::from_ref(*name)))?;
             Some(format!(
                 "table {table} stays selected by the former name {listed}; update the name in the \
@@ -415,13 +430,16 @@ impl Selector {
 
     /// Returns the names of a described table's hidden columns.
     pub fn hidden_columns(&self, table: &str) -> impl Iterator<Item = &str> {
-        self.named(table).into_iter().flat_map(|it| &it.hidden).map(|column| column.name.as_str())
+        self.current_by_name(table)
+            .into_iter()
+            .flat_map(|it| &it.hidden)
+            .map(|column| column.name.as_str())
     }
 
     /// Returns a version as the sink sees it, or `None` if the sink does not receive it.
     pub(super) fn narrowed(&self, key: &TableKey) -> Option<TableDescription> {
-        let verdict = self.versions.get(key).filter(|verdict| verdict.is_selected)?;
-        let mut table = verdict.description()?;
+        let decision = self.versions.get(key).filter(|decision| decision.is_selected)?;
+        let mut table = decision.description()?;
 
         // The sink would otherwise change, or report as incomplete, a table that it does not copy.
         table.identity.cascades.retain(|key| match self.by_id.get(&key.table_id) {
@@ -433,25 +451,25 @@ impl Selector {
 
     /// Returns the name of the table if it lacks rows or values that are selected now.
     pub(super) fn unfilled(&self, omission: &Omission) -> Option<&str> {
-        let verdict = self.by_id.get(&omission.id);
-        let verdict = verdict.filter(|it| it.is_selected && self.is_current(it))?;
+        let decision = self.by_id.get(&omission.id);
+        let decision = decision.filter(|it| it.is_selected && self.is_current(it))?;
         let is_withheld = |name: &str| {
-            let mut by_source = verdict.table.identity.hidden.iter();
-            verdict.hides(name) || by_source.any(|it| it.is_excluded && it.name == name)
+            let mut by_source = decision.table.identity.hidden.iter();
+            decision.hides(name) || by_source.any(|it| it.is_excluded && it.name == name)
         };
         let is_revealed = |column: &Column| {
             omission.columns.contains(column.id.as_ref().unwrap_or(&column.name))
                 && !is_withheld(&column.name)
         };
         let mut fields = omission.columns.iter().filter_map(|text| JournalField::parse(text));
-        let lacks_entries = verdict.table.table == JournalField::TABLE
+        let lacks_entries = decision.table.table == JournalField::TABLE
             && fields.any(|field| self.selection.selects_field(&field));
 
         (omission.lacks_rows
             || omission.is_misshaped
             || lacks_entries
-            || verdict.table.columns.iter().any(is_revealed))
-        .then_some(verdict.table.table.as_str())
+            || decision.table.columns.iter().any(is_revealed))
+        .then_some(decision.table.table.as_str())
     }
 
     /// Returns the selected tables that need a snapshot, given a sink's stored
@@ -465,10 +483,11 @@ impl Selector {
     pub(super) fn refusals(&self) -> BTreeMap<String, String> {
         let mut found = BTreeMap::new();
         for (partition, root) in self.merged_partitions().filter(|(_, root)| root.is_selected) {
-            let names = own_names(&partition.table);
+            let names = table_and_parent_names(&partition.table);
             let is_exposed = |column: &Column| {
                 !root.hides(&column.name) && self.selection.excludes_column(&names, &column.name)
             };
+            // The partition's rows arrive under the root's name, so only the root's rules can apply.
             let has_own_rules = !partition.fingerprint().is_empty()
                 && partition.fingerprint() != root.fingerprint()
                 || partition.shape.is_some() && root.shape.is_none();
@@ -486,12 +505,17 @@ impl Selector {
     }
 
     /// Returns each partition whose rows arrive under the name of a partitioned table, with that table.
-    fn merged_partitions(&self) -> impl Iterator<Item = (&Arc<Verdict>, &Arc<Verdict>)> {
-        self.current().filter(|verdict| verdict.table.columns.is_empty()).filter_map(|partition| {
-            let parents = partition.table.identity.parents.iter();
-            let mut described = parents.filter_map(|parent| self.by_id.get(parent.id.as_ref()?));
-            Some((partition, described.find(|root| !root.table.columns.is_empty())?))
-        })
+    fn merged_partitions(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<TableDecision>, &Arc<TableDecision>)> {
+        self.current().filter(|decision| decision.table.columns.is_empty()).filter_map(
+            |partition| {
+                let parents = partition.table.identity.parents.iter();
+                let mut described =
+                    parents.filter_map(|parent| self.by_id.get(parent.id.as_ref()?));
+                Some((partition, described.find(|root| !root.table.columns.is_empty())?))
+            },
+        )
     }
 
     /// Returns a warning for each pattern and rule that matches no described table (rule U5).
@@ -510,11 +534,13 @@ impl Selector {
     /// Returns the warnings about the tables that exist now.
     pub(super) fn warnings(&self) -> Vec<String> {
         let mut all = Vec::new();
-        for verdict in self.current() {
-            all.extend(verdict.warnings.iter().cloned());
-            let TableDescription { table, identity, .. } = &*verdict.table;
+        for decision in self.current() {
+            all.extend(decision.warnings.iter().cloned());
+            let TableDescription { table, identity, .. } = &*decision.table;
+
+            // The cascading foreign keys from this unselected table to a selected one.
             let keys = identity.cascades.iter().filter(|key| {
-                !verdict.is_selected
+                !decision.is_selected
                     && identity.id.as_ref() == Some(&key.parent_id)
                     && self.by_id.get(&key.table_id).is_some_and(|child| child.is_selected)
             });
@@ -539,7 +565,7 @@ impl Selector {
 }
 
 /// Returns the columns that `shape` leaves out, apart from those that a list or the source excludes.
-fn left_out(
+fn columns_left_out(
     table: &TableDescription,
     shape: &TableShape,
     hidden: &[HiddenColumn],
@@ -562,7 +588,8 @@ fn left_out(
         .collect()
 }
 
-fn own_names(table: &TableDescription) -> Vec<String> {
+/// Returns the table's qualified name, followed by those of its partitioned parents.
+fn table_and_parent_names(table: &TableDescription) -> Vec<String> {
     let parents = table.identity.parents.iter().map(|parent| &parent.table);
     [&table.table].into_iter().chain(parents).cloned().collect()
 }
@@ -583,9 +610,12 @@ fn all_columns(table: &TableDescription) -> Vec<Column> {
 
 /// Sorts descriptions so that each follows the earlier ones of its id and of its name. Log positions
 /// alone would not do, because they can go back after an offset reset.
-fn in_order(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>> {
+fn sort_by_history(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>> {
     tables.sort_by_cached_key(|it| (it.from_position.clone(), it.from_index, it.key()));
-    let mut earlier = vec![Vec::<usize>::new(); tables.len()];
+
+    // Link each description to the previous version of its name and the previous revision of its id.
+    // A chain's items are (name or id, version or revision, index in `tables`).
+    let mut predecessors = vec![Vec::<usize>::new(); tables.len()];
     let mut by_name = BTreeSet::new();
     let mut by_id = BTreeSet::new();
     for (at, table) in tables.iter().enumerate() {
@@ -595,17 +625,18 @@ fn in_order(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>
 
     for chain in [by_name, by_id] {
         for (before, after) in chain.iter().zip(chain.iter().skip(1)) {
-            earlier[after.2].extend((before.0 == after.0).then_some(before.2));
+            predecessors[after.2].extend((before.0 == after.0).then_some(before.2));
         }
     }
 
+    // Sort topologically with a depth-first search: a description is emitted after its predecessors.
     let mut sorted = Vec::new();
     let mut is_seen = vec![false; tables.len()];
     for first in 0..tables.len() {
         let mut path = Vec::from_iter((!is_seen[first]).then_some(first));
         while let Some(&at) = path.last() {
             is_seen[at] = true;
-            match earlier[at].iter().find(|before| !is_seen[**before]) {
+            match predecessors[at].iter().find(|before| !is_seen[**before]) {
                 Some(before) => path.push(*before),
                 None => sorted.extend(path.pop().map(|at| Arc::clone(&tables[at]))),
             }

@@ -7,7 +7,7 @@ use highwater_cdc::rules::shape::{STOPPED, ShapeError};
 use highwater_connector::Fact;
 
 use super::Selector;
-use super::selector::Verdict;
+use super::selector::TableDecision;
 
 struct TableStop {
     table: String,
@@ -15,8 +15,8 @@ struct TableStop {
 }
 
 impl TableStop {
-    fn new(verdict: &Verdict, error: ShapeError) -> Self {
-        Self { table: verdict.table.table.clone(), error }
+    fn new(decision: &TableDecision, error: ShapeError) -> Self {
+        Self { table: decision.table.table.clone(), error }
     }
 }
 
@@ -35,20 +35,20 @@ impl ShapeStops {
         self.unbound.clear();
         self.interrupted.retain(|id, _| selector.current().any(|it| it.id() == id));
 
-        for verdict in selector.current() {
-            if let Some(Err(error)) = &verdict.shape {
-                self.interrupted.remove(verdict.id());
-                self.unbound.insert(verdict.id().into(), TableStop::new(verdict, error.clone()));
+        for decision in selector.current() {
+            if let Some(Err(error)) = &decision.shape {
+                self.interrupted.remove(decision.id());
+                self.unbound.insert(decision.id().into(), TableStop::new(decision, error.clone()));
             }
         }
     }
 
-    pub(super) fn interrupt(&mut self, verdict: &Verdict, error: ShapeError) {
-        self.interrupted.insert(verdict.id().to_owned(), TableStop::new(verdict, error));
+    pub(super) fn interrupt(&mut self, decision: &TableDecision, error: ShapeError) {
+        self.interrupted.insert(decision.id().to_owned(), TableStop::new(decision, error));
     }
 
-    pub(super) fn resume(&mut self, verdict: &Verdict) {
-        self.interrupted.remove(verdict.id());
+    pub(super) fn resume(&mut self, decision: &TableDecision) {
+        self.interrupted.remove(decision.id());
     }
 
     fn all(&self) -> impl Iterator<Item = &TableStop> {
@@ -69,7 +69,7 @@ impl ShapeStops {
             warnings.push(format!("{what}; {remedy}"));
             append_fact(facts, "tables_stopped", ", ", table);
 
-            // A command that waits for the sink ends with these.
+            // A command that waits for the sink reports these facts. Only the first stop sets them.
             if facts.iter().all(|(name, _)| *name != "table_failure") {
                 facts.extend([("table_failure", what), ("table_remedy", remedy)]);
             }

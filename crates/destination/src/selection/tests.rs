@@ -77,7 +77,7 @@ fn a_rule_with_a_later_name_covers_the_earlier_records() {
     assert_eq!(first.columns.len(), 1);
     // The empty snapshot of the former name must not empty the copy.
     for selector in both(EXCLUDED_TABLES, "s.b", &tables) {
-        assert!(!selector.admits(selector.verdict("s.a", Some(1)).unwrap()));
+        assert!(!selector.admits(selector.decision("s.a", Some(1)).unwrap()));
     }
 }
 
@@ -186,10 +186,10 @@ fn only_a_whole_snapshot_under_the_wider_selection_ends_an_omission() {
         let is_unfilled = |before: &[Operation], after: &[Operation]| {
             let mut all = Omissions::new();
             for (selector, operations) in [(&narrow, before), (&wide, after)] {
-                let verdict = selector.verdict("s.a", None).unwrap();
+                let decision = selector.decision("s.a", None).unwrap();
                 for operation in operations {
                     let new =
-                        Omission::after(all.get("a"), verdict, *operation, verdict.is_selected);
+                        Omission::after(all.get("a"), decision, *operation, decision.is_selected);
                     new.into_iter().for_each(|new| new.store_in(&mut all));
                 }
             }
@@ -227,18 +227,18 @@ fn event(record: &LogRecord) -> ChangeEvent<'_> {
 #[test]
 fn a_record_loses_its_hidden_values_and_nothing_else() {
     let tables = [table("a", 1, "s.a", 1, "1:id 2:c\"d 3:n")];
-    let verdict =
-        |list| Arc::clone(selector(EXCLUDED_COLUMNS, list, &tables).verdict("s.a", None).unwrap());
+    let decision =
+        |list| Arc::clone(selector(EXCLUDED_COLUMNS, list, &tables).decision("s.a", None).unwrap());
     let rest = r#""source":{"schema":"s","table":"a"},"op":"u","ts_ms":5}"#;
     let whole = record(&format!(
         r#"{{"before":{{"c\"d":"secret"}},"after":{{"id":1,"c\"d":"secret","n":1.50}},{rest}"#
     ));
-    let narrowed = record::narrowed(&whole, &event(&whole), None, &verdict("s.a.c.d")).unwrap();
+    let narrowed = record::narrowed(&whole, &event(&whole), None, &decision("s.a.c.d")).unwrap();
     let expected = format!(r#"{{"before":{{}},"after":{{"id":1,"n":1.50}},{rest}"#);
     assert_eq!(narrowed.value.unwrap(), expected);
     assert_eq!(narrowed.headers.len(), 1);
-    assert_eq!(record::hidden_key(&verdict("s.a.c.d"), &event(&whole)), None);
-    assert_eq!(record::hidden_key(&verdict("s.a.id"), &event(&whole)), Some("id"));
+    assert_eq!(record::hidden_key(&decision("s.a.c.d"), &event(&whole)), None);
+    assert_eq!(record::hidden_key(&decision("s.a.id"), &event(&whole)), Some("id"));
 }
 
 #[test]
@@ -250,8 +250,8 @@ fn a_schema_change_does_not_mention_a_hidden_column() {
         serde_json::to_string(&change).unwrap()
     ));
     let selector = selector(EXCLUDED_COLUMNS, "s.a.card", &tables);
-    let verdict = selector.verdict("s.a", None).unwrap();
-    let narrowed = record::narrowed(&whole, &event(&whole), Some(change), verdict).unwrap();
+    let decision = selector.decision("s.a", None).unwrap();
+    let narrowed = record::narrowed(&whole, &event(&whole), Some(change), decision).unwrap();
     assert_eq!(event(&narrowed).schema_change().unwrap().unwrap().columns.len(), 1);
     assert!(!String::from_utf8_lossy(&narrowed.value.unwrap()).contains("card"));
 }
@@ -278,9 +278,9 @@ fn only_a_whole_snapshot_under_one_condition_brings_a_copy_into_line() {
     let is_misshaped = |steps: &[(&Selector, Operation)]| {
         let mut omission = None;
         for (at, (selector, operation)) in steps.iter().enumerate() {
-            let verdict = selector.verdict("s.a", None).unwrap();
-            omission = Omission::under_rules(omission.as_ref(), verdict, at > 0).or(omission);
-            omission = Omission::after(omission.as_ref(), verdict, *operation, true).or(omission);
+            let decision = selector.decision("s.a", None).unwrap();
+            omission = Omission::under_rules(omission.as_ref(), decision, at > 0).or(omission);
+            omission = Omission::after(omission.as_ref(), decision, *operation, true).or(omission);
         }
         omission.is_some_and(|omission| omission.is_misshaped)
     };
