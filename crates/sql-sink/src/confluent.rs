@@ -95,7 +95,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 /// Returns key definitions that let a Debezium JDBC sink configuration contain Confluent's keys.
 /// These keys accept any value and have no effect.
-pub(crate) fn leftovers() -> impl Iterator<Item = ConfigKey> {
+pub(crate) fn ignored_confluent_keys() -> impl Iterator<Item = ConfigKey> {
     keys().into_iter().map(|key| {
         let reason = match key.name {
             "auto.create" | "auto.evolve" => {
@@ -113,6 +113,7 @@ pub(crate) fn leftovers() -> impl Iterator<Item = ConfigKey> {
 /// Parses the configuration of a connector whose `connector.class` is Confluent's JDBC sink.
 pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Settings, Problem> {
     let config = driver::applied(ALIASES, definition, given)?;
+    // `table.name.format` wins if it is set.
     let format_key = NAME_FORMATS[usize::from(config.given(NAME_FORMATS[0]).is_none())];
     let format = config.text(format_key).trim().to_owned();
     if format.is_empty() || format.replace("${topic}", "").contains("${") {

@@ -52,13 +52,13 @@ const KEY_MODES: &[&str] = &["record_key", "record_value", "record_header", "kaf
 pub(crate) const UTC: &[&str] = &["UTC", "GMT", "Etc/UTC", "Z"];
 
 pub(crate) fn highwater() -> ConfigDef {
-    ConfigDef::new(own())
+    ConfigDef::new(sink_keys())
 }
 
 /// Returns the SQL sink's configuration keys, with the default values overridden by the `(key,
 /// value)` pairs in `defaults`.
 fn with_defaults(defaults: &[(&str, &'static str)]) -> Vec<ConfigKey> {
-    let mut all = own();
+    let mut all = sink_keys();
     for key in &mut all {
         let default = defaults.iter().find(|(name, _)| *name == key.name);
         key.default = default.map(|(_, value)| *value).or(key.default);
@@ -92,11 +92,11 @@ pub(crate) fn debezium() -> ConfigDef {
 
     let accepted = |name| ConfigKey::new(name, String, Some(""), Low, "Has no effect.");
     all.extend(WITHOUT_EFFECT.map(accepted));
-    all.extend(crate::confluent::leftovers());
+    all.extend(crate::confluent::ignored_confluent_keys());
     ConfigDef::new(all)
 }
 
-fn own() -> Vec<ConfigKey> {
+fn sink_keys() -> Vec<ConfigKey> {
     let mut all = table_keys();
     all.extend_from_slice(selection::KEYS);
     all.extend_from_slice(shape::KEYS);

@@ -1,7 +1,8 @@
 //! Applies change records to PostgreSQL, MySQL or MariaDB, so that each change takes effect once.
 //!
 //! Rows commit in one target transaction with a checkpoint: the offset, the topic id, the source's
-//! generation and lane marks, and a fencing epoch. After any failure the task reads the checkpoint
+//! generation, the last applied source position of each lane (an ordered sequence of changes), and a
+//! fencing epoch. After any failure the task reads the checkpoint
 //! and continues from it. The consumer group's offsets only show progress.
 //!
 //! The modules, along the flow of data:

@@ -132,10 +132,11 @@ pub(crate) struct Settings {
     pub(crate) key_fields: Vec<String>,
     pub(crate) deletes: bool,
     pub(crate) truncates: bool,
+    /// Whether the end of a snapshot deletes the target rows that the snapshot did not contain.
     pub(crate) sweeps: bool,
     pub(crate) selection: Selection,
-    included: Vec<String>,
-    excluded: Vec<String>,
+    included_fields: Vec<String>,
+    excluded_fields: Vec<String>,
     pub(crate) checks_foreign_keys: bool,
     /// Whether a record that violates a foreign key is written again without checks.
     pub(crate) suspends_foreign_keys: bool,
@@ -143,7 +144,9 @@ pub(crate) struct Settings {
     /// after later changes instead of failing at once.
     pub(crate) defers_unique_checks: bool,
     pub(crate) rules: Rules,
+    /// Whether the target's foreign key actions and triggers may run when the sink itself removes rows.
     pub(crate) cleanup_cascades: bool,
+    /// Whether the sink stops if a target table appears to be the source table.
     pub(crate) checks_source: bool,
     pub(crate) truncates_times: bool,
     pub(crate) placeholder: String,
@@ -214,8 +217,8 @@ impl Settings {
             truncates: config.flag("truncate.enabled"),
             sweeps: config.flag("snapshot.delete.enabled"),
             selection: Selection::read(config)?,
-            included: list("field.include.list"),
-            excluded: list("field.exclude.list"),
+            included_fields: list("field.include.list"),
+            excluded_fields: list("field.exclude.list"),
             checks_foreign_keys: config.flag("foreign.key.checks"),
             suspends_foreign_keys: config.flag("foreign.key.checks")
                 && config.flag("foreign.key.suspend.enabled"),
@@ -237,11 +240,13 @@ impl Settings {
         settings.contradiction(name).map_or(Ok(settings), Err)
     }
 
+    /// Returns the first pair of settings that contradict each other.
     fn contradiction(&self, name: KeyName) -> Option<Problem> {
         let mode = name("primary.key.mode");
         let has_row_key = !matches!(self.key_mode, KeyMode::None | KeyMode::Kafka);
         let is_appended = self.write_mode == WriteMode::History;
-        let (key, message) = if !self.included.is_empty() && !self.excluded.is_empty() {
+        let (key, message) = if !self.included_fields.is_empty() && !self.excluded_fields.is_empty()
+        {
             (
                 "field.exclude.list",
                 format!("cannot be combined with {}", name("field.include.list")),
@@ -268,7 +273,7 @@ impl Settings {
 
     /// Returns true if `field.include.list` or `field.exclude.list` is set.
     pub(crate) const fn has_field_list(&self) -> bool {
-        !self.included.is_empty() || !self.excluded.is_empty()
+        !self.included_fields.is_empty() || !self.excluded_fields.is_empty()
     }
 
     pub(crate) const fn engine(&self) -> Engine {
@@ -304,12 +309,15 @@ impl Settings {
     /// Returns true if `field.include.list` and `field.exclude.list` select this field of this
     /// topic.
     pub(crate) fn writes(&self, topic: &str, field: &str) -> bool {
-        let names = |item: &String| {
+        let names_field = |item: &String| {
             item == field || item.split_once(':').is_some_and(|parts| parts == (topic, field))
         };
-        let concerns = |item: &String| item.split_once(':').is_none_or(|(own, _)| own == topic);
-        let is_included = !self.included.iter().any(concerns) || self.included.iter().any(names);
-        is_included && !self.excluded.iter().any(names)
+        let concerns_topic =
+            |item: &String| item.split_once(':').is_none_or(|(item_topic, _)| item_topic == topic);
+        // An include list applies only to the topics that it has an item for.
+        let is_included = !self.included_fields.iter().any(concerns_topic)
+            || self.included_fields.iter().any(names_field);
+        is_included && !self.excluded_fields.iter().any(names_field)
     }
 }
 

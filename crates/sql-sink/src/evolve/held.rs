@@ -1,11 +1,11 @@
-//! Lists the adopted tables and columns that the source has dropped. They hold data that Highwater
-//! did not write, so their drop waits for consent (rule R14).
+//! Lists the adopted tables and columns that the source has dropped. An object is adopted if it existed
+//! before the sink. It holds data that Highwater did not write, so its drop waits for consent (rule R14).
 
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use super::mapping::{MappedColumnState, TableMapping, set_aside};
+use super::mapping::{MappedColumnState, TableMapping, placeholder_name};
 use crate::record::TableName;
 use crate::sql::{SinkDialect as _, Table};
 use crate::types::Engine;
@@ -52,7 +52,7 @@ impl TableMapping {
             is_held: true,
             ..Self::default()
         };
-        mapping.table = mapping.aside_name();
+        mapping.table = mapping.placeholder_table_name();
         mapping
     }
 
@@ -102,12 +102,14 @@ impl TableMapping {
         let Some(at) = self.columns.iter().position(|column| column.name == name) else { return };
         if let Some(source) = &self.columns[at].holds {
             // MySQL has committed a rename that the sink has yet to record.
-            if table.column(engine, &set_aside(&source.name, &source.id)).is_some() {
+            if table.column(engine, &placeholder_name(&source.name, &source.id)).is_some() {
                 return;
             }
         }
 
         self.columns.remove(at);
+
+        // MySQL numbers columns by position, so the later ones move up.
         if engine == Engine::MySql {
             for later in &mut self.columns[at..] {
                 later.number = later.number.saturating_sub(1);

@@ -22,7 +22,7 @@ pub(crate) struct TableMapping {
     pub(crate) table: TableName,
     /// The name that the target table should have, derived from the source table's name.
     ///
-    /// The actual name, `table`, differs while the table has a placeholder name (see `set_aside`),
+    /// The actual name, `table`, differs while the table has a placeholder name (see `placeholder_name`),
     /// or after a user has renamed the table.
     pub(crate) wanted: TableName,
     /// Whether the rule `rename` chose `wanted`, so that the table follows that rule's removal.
@@ -155,8 +155,9 @@ impl ColumnEvidence {
 /// name for another table or column.
 ///
 /// The result fits the name length limits of PostgreSQL and MySQL.
-pub(crate) fn set_aside(name: &str, id: &str) -> String {
+pub(crate) fn placeholder_name(name: &str, id: &str) -> String {
     let digest = base16ct::lower::encode_string(&Sha256::digest(id)[..4]);
+    // 49 bytes and the suffix of 14 fill PostgreSQL's limit of 63.
     format!("{}__old_{digest}", &name[..name.floor_char_boundary(49)])
 }
 
@@ -165,8 +166,10 @@ impl MappedColumn {
         self.holds.as_ref().map(|source| source.id.as_str())
     }
 
-    pub(super) fn is_set_aside(&self) -> bool {
-        self.holds.as_ref().is_some_and(|source| self.name == set_aside(&source.name, &source.id))
+    pub(super) fn has_placeholder_name(&self) -> bool {
+        self.holds
+            .as_ref()
+            .is_some_and(|source| self.name == placeholder_name(&source.name, &source.id))
     }
 }
 
@@ -178,8 +181,8 @@ impl TableMapping {
     }
 
     /// Returns the placeholder name that the target table gets when another table takes its name.
-    pub(crate) fn aside_name(&self) -> TableName {
-        TableName { table: set_aside(&self.wanted.table, &self.id), ..self.wanted.clone() }
+    pub(crate) fn placeholder_table_name(&self) -> TableName {
+        TableName { table: placeholder_name(&self.wanted.table, &self.id), ..self.wanted.clone() }
     }
 
     /// Returns whether `table` is still the target table of this mapping, and not a replacement
@@ -203,14 +206,14 @@ impl TableMapping {
     /// The inherited column ids get the prefix `~`, so that they cannot collide with this source
     /// table's column ids.
     pub(crate) fn inherit(&mut self, previous: &Self) {
-        let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
+        let inherited_id = |id: &str| format!("~{}", id.trim_start_matches('~'));
         self.marker = previous.marker.clone();
         self.columns = previous.columns.clone();
         self.is_created = previous.is_created;
         self.is_adopted = previous.is_adopted;
-        self.key = previous.key.iter().map(|id| foreign(id)).collect();
+        self.key = previous.key.iter().map(|id| inherited_id(id)).collect();
         for source in self.columns.iter_mut().filter_map(|column| column.holds.as_mut()) {
-            source.id = foreign(&source.id);
+            source.id = inherited_id(&source.id);
         }
     }
 
@@ -277,6 +280,7 @@ impl TableMapping {
             for column in &mut placed.columns {
                 match column.id.as_deref().map(|id| self.column(id)) {
                     Some(Some(mapped)) => column.name.clone_from(&mapped.name),
+                    // The column has an id, but no target column. An empty name keeps it from being written.
                     Some(None) if skips_unknown => {
                         column.name = String::new();
                         column.column_type = SqlType::Unknown.into();
@@ -308,38 +312,41 @@ impl TableMapping {
         let is_known = |name: &str| old.iter().any(|column| column.name == name);
         let has_numbers = engine == Engine::Postgres && self.recognizes(table) == Some(true);
 
-        let listed = |column: &Column| MappedColumn {
+        let to_unmapped = |column: &Column| MappedColumn {
             name: column.name.clone(),
             number: column.number,
             declared: column.declared.clone(),
             holds: None,
         };
 
-        self.columns = table.columns.iter().map(listed).collect();
+        self.columns = table.columns.iter().map(to_unmapped).collect();
         self.marker = Some(table.marker.clone());
         let named = |name: &str| table.column(engine, name);
-        let numbered = |own: &MappedColumn| table.columns.iter().find(|it| it.number == own.number);
+        let numbered =
+            |previous: &MappedColumn| table.columns.iter().find(|it| it.number == previous.number);
         let mut unplaced: Vec<_> = old.iter().filter(|column| column.holds.is_some()).collect();
 
         // A weaker kind of evidence is tried only after a stronger one has placed all that it can.
         for evidence in ColumnEvidence::STRONGEST_FIRST {
-            unplaced.retain(|own| {
-                let Some(source) = &own.holds else { return false };
+            unplaced.retain(|previous| {
+                let Some(source) = &previous.holds else { return false };
                 let found = match evidence {
-                    ColumnEvidence::Identity if has_numbers => numbered(own),
-                    ColumnEvidence::Identity => match new_name(own, shape) {
-                        Some(name) if is_renamed_already(engine, own, &old, shape, table) => {
+                    ColumnEvidence::Identity if has_numbers => numbered(previous),
+                    ColumnEvidence::Identity => match new_name(previous, shape) {
+                        Some(name) if is_renamed_already(engine, previous, &old, shape, table) => {
                             named(name)
                         }
                         _ => None,
                     },
-                    ColumnEvidence::StoredName => named(&own.name),
-                    ColumnEvidence::PlaceholderName => named(&set_aside(&source.name, &source.id)),
-                    ColumnEvidence::NewName => new_name(own, shape).and_then(named),
-                    ColumnEvidence::Position => numbered(own).filter(|column| {
+                    ColumnEvidence::StoredName => named(&previous.name),
+                    ColumnEvidence::PlaceholderName => {
+                        named(&placeholder_name(&source.name, &source.id))
+                    }
+                    ColumnEvidence::NewName => new_name(previous, shape).and_then(named),
+                    ColumnEvidence::Position => numbered(previous).filter(|column| {
                         engine == Engine::MySql
                             && !is_known(&column.name)
-                            && column.declared == own.declared
+                            && column.declared == previous.declared
                     }),
                 };
 
@@ -353,19 +360,22 @@ impl TableMapping {
         }
 
         let mut lost: Vec<_> = unplaced.into_iter().filter_map(MappedColumn::id).collect();
-        // Without numbers, columns in another order may have been moved or may have swapped names.
-        let held = || old.iter().filter_map(MappedColumn::id);
+        let mapped_ids = || old.iter().filter_map(MappedColumn::id);
 
-        // A rehearsal gives a MySQL table the order of its source.
+        // A rehearsal of the cut-over gives a MySQL table the column order of its source, which is no swap.
         let in_source_order = shape.columns.iter().filter_map(|it| self.column(it.id.as_deref()?));
-        let is_arranged = engine == Engine::MySql
-            && !old.iter().filter_map(|own| new_name(own, shape)).any(is_known)
+        let has_source_order = engine == Engine::MySql
+            && !old.iter().filter_map(|previous| new_name(previous, shape)).any(is_known)
             && in_source_order.is_sorted_by_key(|column| column.number);
+
+        // Without numbers, columns in another order may have been moved or may have swapped names.
         if !has_numbers
-            && !is_arranged
-            && !held().filter_map(|id| self.column(id)).is_sorted_by_key(|column| column.number)
+            && !has_source_order
+            && !mapped_ids()
+                .filter_map(|id| self.column(id))
+                .is_sorted_by_key(|column| column.number)
         {
-            lost = held().collect();
+            lost = mapped_ids().collect();
         }
         lost.into_iter().filter(|id| shape.column_by_id(id).is_some()).map(str::to_owned).collect()
     }
@@ -376,7 +386,7 @@ impl TableMapping {
 pub(super) fn new_name<'a>(column: &MappedColumn, shape: &'a Shape) -> Option<&'a str> {
     let source = column.holds.as_ref()?;
     let ShapeColumn { name, .. } = shape.column_by_id(&source.id)?;
-    if *name != source.name || column.is_set_aside() { Some(name) } else { None }
+    if *name != source.name || column.has_placeholder_name() { Some(name) } else { None }
 }
 
 /// Returns true if the target table already reflects the source's rename of `column`.
@@ -390,35 +400,35 @@ fn is_renamed_already(
     shape: &Shape,
     table: &Table,
 ) -> bool {
-    let renames: Vec<_> = all.iter().filter_map(|own| Some((own, new_name(own, shape)?))).collect();
+    let renames: Vec<_> = all.iter().filter_map(|old| Some((old, new_name(old, shape)?))).collect();
 
     // Collects the renames that share a name with this one, directly or through others.
     let mut names = vec![column.name.as_str()];
     let mut chain = Vec::new();
-    while let Some((own, to)) = renames.iter().find(|rename| {
+    while let Some((old, to)) = renames.iter().find(|rename| {
         (names.contains(&rename.0.name.as_str()) || names.contains(&rename.1))
             && !chain.contains(*rename)
     }) {
-        names.extend([own.name.as_str(), *to]);
-        chain.push((*own, *to));
+        names.extend([old.name.as_str(), *to]);
+        chain.push((*old, *to));
     }
 
-    chain.sort_by_key(|(own, _)| own.number);
+    chain.sort_by_key(|(old, _)| old.number);
     let found: Option<Vec<&Column>> =
         chain.iter().map(|(_, to)| table.column(engine, to)).collect();
     let Some(found) = found else { return false };
 
-    let is_passed_on = |name: &str| chain.iter().any(|(own, _)| own.name == name);
-    if chain.iter().all(|(_, to)| is_passed_on(to)) {
+    let is_old_name = |name: &str| chain.iter().any(|(old, _)| old.name == name);
+    if chain.iter().all(|(_, to)| is_old_name(to)) {
         // After a swap every name still exists, so only the order of the columns can show it.
         return found.is_sorted_by_key(|column| column.number);
     }
 
-    // The first name is gone, or a new column has it.
-    let is_new = |name: &str| all.iter().all(|own| own.name != name);
-    chain.iter().any(|(own, _)| table.column(engine, &own.name).is_none())
+    // In an open chain, an old name has vanished, or each new name is at its column's old number.
+    let is_new = |name: &str| all.iter().all(|old| old.name != name);
+    chain.iter().any(|(old, _)| table.column(engine, &old.name).is_none())
         || chain
             .iter()
             .zip(found)
-            .all(|((own, to), now)| own.number == now.number && (is_passed_on(to) || is_new(to)))
+            .all(|((old, to), now)| old.number == now.number && (is_old_name(to) || is_new(to)))
 }

@@ -23,7 +23,7 @@ mod step;
 mod tests;
 
 pub(crate) use held::HeldDrop;
-pub(crate) use mapping::{MappedPartition, TableMapping, set_aside};
+pub(crate) use mapping::{MappedPartition, TableMapping, placeholder_name};
 pub(crate) use plan::EvolutionPlanner;
 pub(crate) use prepared::{FirstDescription, PreparedColumn, PreparedTable, source_oid};
 pub(crate) use row_migration::RowMigration;

@@ -4,7 +4,7 @@
 use highwater_connector::remedy::{Action, RESTART};
 
 use super::mapping::{
-    MappedColumn, MappedColumnState, MappedSourceColumn, TableMapping, new_name, set_aside,
+    MappedColumn, MappedColumnState, MappedSourceColumn, TableMapping, new_name, placeholder_name,
 };
 use super::step::EvolutionStep;
 use crate::error::{Result, code, stop};
@@ -37,7 +37,7 @@ impl EvolutionPlanner<'_> {
             return Ok(Some(step));
         }
         if self.settings.evolution != EvolutionMode::Follow {
-            return Ok(self.copy_values(mapping)?.or_else(|| self.relax(mapping)));
+            return Ok(self.copy_values(mapping)?.or_else(|| self.drop_not_null(mapping)));
         }
 
         if let Some(step) = self.drop_key(mapping).or_else(|| self.drop_column(mapping)) {
@@ -47,7 +47,7 @@ impl EvolutionPlanner<'_> {
             return Ok(Some(step));
         }
 
-        let extension = |mapping: &TableMapping| {
+        let extend_sql = |mapping: &TableMapping| {
             alterations(
                 self.settings,
                 self.collation,
@@ -58,8 +58,8 @@ impl EvolutionPlanner<'_> {
 
         Ok(self
             .retype(mapping)
-            .or_else(|| extension(mapping).map(EvolutionStep::Extend))
-            .or_else(|| self.relax(mapping))
+            .or_else(|| extend_sql(mapping).map(EvolutionStep::Extend))
+            .or_else(|| self.drop_not_null(mapping))
             .or_else(|| self.add_key(mapping)))
     }
 
@@ -81,23 +81,23 @@ impl EvolutionPlanner<'_> {
         }
     }
 
-    fn actual(&self, name: &str) -> Option<&Column> {
+    fn target_column(&self, name: &str) -> Option<&Column> {
         self.table.column(self.settings.engine(), name)
     }
 
-    /// Returns the index in the mapping of the target column with this name.
-    fn occupant(&self, name: &str) -> Option<usize> {
-        let found = self.actual(name)?;
+    /// Returns the index of the target column with this name. The table and the mapping have one order.
+    fn column_index(&self, name: &str) -> Option<usize> {
+        let found = self.target_column(name)?;
         self.table.columns.iter().position(|column| column.name == found.name)
     }
 
-    fn is_primary(&self, name: &str) -> bool {
+    fn is_in_primary_key(&self, name: &str) -> bool {
         self.table.primary_key.as_ref().is_some_and(|(_, key)| key.iter().any(|own| own == name))
     }
 
     /// Returns the source columns that have an id but are not yet mapped to a target column. Each
     /// comes with its index in `shape`.
-    fn unmapped(&self, mapping: &TableMapping) -> Vec<(usize, &ShapeColumn)> {
+    fn unmapped_columns(&self, mapping: &TableMapping) -> Vec<(usize, &ShapeColumn)> {
         let is_new = |column: &ShapeColumn| {
             column.id.as_ref().is_some_and(|id| mapping.column(id).is_none())
         };
@@ -125,11 +125,12 @@ impl EvolutionPlanner<'_> {
         let SourceIdentity { dropped, excluded, is_trail, .. } = self.identity;
         mapping.excluded.clone_from(excluded);
 
-        let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
+        // The first match of a table maps all its columns, so none of them is a later addition.
+        let is_first_match = mapping.columns.iter().all(|column| column.holds.is_none());
         let mut step = None;
 
-        for (at, wanted) in self.unmapped(mapping) {
-            let Some(index) = self.occupant(&wanted.name) else {
+        for (at, wanted) in self.unmapped_columns(mapping) {
+            let Some(index) = self.column_index(&wanted.name) else {
                 mapping.cleared.push(wanted.name.clone());
                 continue;
             };
@@ -137,8 +138,9 @@ impl EvolutionPlanner<'_> {
             let column = &mut mapping.columns[index];
             let mut source = self.source_column(at);
             match &column.holds {
-                // The source's new column is NULL in the existing rows, unless a snapshot follows.
-                None if !mapping.cleared.contains(&column.name) && !is_first && *is_trail => {
+                // The source's new column is NULL in the existing rows, so a target column that already has
+                // its name must be checked for values.
+                None if !mapping.cleared.contains(&column.name) && !is_first_match && *is_trail => {
                     step.get_or_insert(EvolutionStep::Inspect {
                         name: column.name.clone(),
                         id: source.id,
@@ -146,8 +148,9 @@ impl EvolutionPlanner<'_> {
                     continue;
                 }
                 // A detached partition gets its columns only now.
-                None => source.is_adopted = is_first && mapping.is_adopted,
-                // The source could not prove that this is the same column, so it reads the table again.
+                None => source.is_adopted = is_first_match && mapping.is_adopted,
+                // The column has a new id: the old one has vanished without a drop or an exclusion. The source
+                // could not prove that this is the same column, so it reads the table again.
                 Some(old)
                     if old.state == MappedColumnState::Delivered
                         && self.shape.column_by_id(&old.id).is_none()
@@ -170,18 +173,21 @@ impl EvolutionPlanner<'_> {
             column.holds = Some(source);
         }
 
-        if is_first {
+        if is_first_match {
             mapping.key = self.shape.key_ids();
         }
 
         mapping.key.sort();
+
+        // Update the state of each mapped column, and record the renames that the target already reflects.
         let surplus = Vec::from_iter(mapping.columns.iter().map(|it| mapping.is_surplus(&it.name)));
         for ((index, column), is_surplus) in mapping.columns.iter_mut().enumerate().zip(surplus) {
             let Some(source) = &mut column.holds else { continue };
             source.state = match self.shape.column_by_id(&source.id) {
                 Some(wanted) => {
+                    // MySQL ignores the case of names, so under `follow` a change of case still needs its rename.
                     let is_case_only = wanted.name != column.name && wanted.name != source.name;
-                    if self.occupant(&wanted.name) == Some(index)
+                    if self.column_index(&wanted.name) == Some(index)
                         && !(is_case_only && self.settings.evolution == EvolutionMode::Follow)
                     {
                         source.name.clone_from(&wanted.name);
@@ -240,11 +246,11 @@ impl EvolutionPlanner<'_> {
     /// Returns the next column rename. If a renamed or new column needs a name that is taken, the
     /// column with that name is first renamed to a placeholder name.
     fn rename(&self, mapping: &TableMapping) -> Result<Option<EvolutionStep>> {
-        let mut taken = Vec::new();
+        let mut blocking_columns = Vec::new();
         for (index, column) in mapping.columns.iter().enumerate() {
             let Some(to) = new_name(column, self.shape) else { continue };
-            match self.occupant(to).filter(|occupant| *occupant != index) {
-                Some(occupant) => taken.push(occupant),
+            match self.column_index(to).filter(|occupant| *occupant != index) {
+                Some(occupant) => blocking_columns.push(occupant),
                 None => {
                     return Ok(Some(EvolutionStep::Rename {
                         from: column.name.clone(),
@@ -254,14 +260,19 @@ impl EvolutionPlanner<'_> {
             }
         }
 
-        taken.extend(self.unmapped(mapping).iter().filter_map(|(_, new)| self.occupant(&new.name)));
-        let Some(MappedColumn { name, holds, .. }) = taken.first().map(|at| &mapping.columns[*at])
+        blocking_columns.extend(
+            self.unmapped_columns(mapping)
+                .iter()
+                .filter_map(|(_, new)| self.column_index(&new.name)),
+        );
+        let Some(MappedColumn { name, holds, .. }) =
+            blocking_columns.first().map(|at| &mapping.columns[*at])
         else {
             return Ok(None);
         };
 
         let Some(source) = holds else {
-            let step = EvolutionStep::Rename { from: name.clone(), to: set_aside(name, "") };
+            let step = EvolutionStep::Rename { from: name.clone(), to: placeholder_name(name, "") };
             let what = format!(
                 "the source has renamed a column to {name}, but table {} has a column of its own with that name",
                 self.table.name
@@ -271,10 +282,11 @@ impl EvolutionPlanner<'_> {
         };
         Ok(Some(EvolutionStep::Rename {
             from: name.clone(),
-            to: set_aside(&source.name, &source.id),
+            to: placeholder_name(&source.name, &source.id),
         }))
     }
 
+    /// Returns the next change of a column's type. A new type that needs no statement is only recorded.
     fn retype(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
         let engine = self.settings.engine();
         for (at, wanted) in self.shape.columns.iter().enumerate() {
@@ -288,7 +300,7 @@ impl EvolutionPlanner<'_> {
             };
 
             let declared = declared_type(engine, self.shape, at);
-            let column = self.actual(name)?;
+            let column = self.target_column(name)?;
             if source.declared == declared {
                 continue;
             }
@@ -302,7 +314,7 @@ impl EvolutionPlanner<'_> {
             if differs
                 && !column.is_generated
                 && !is_custom
-                && !self.stays_wider(at, column, &source.declared)
+                && !self.keeps_wider_type(at, column, &source.declared)
             {
                 return Some(EvolutionStep::Retype { name: name.clone(), declared });
             }
@@ -317,7 +329,7 @@ impl EvolutionPlanner<'_> {
     /// A target column may be narrowed only for the schema change record that narrowed the source
     /// column. A replayed older table description must not narrow it, because no snapshot would
     /// restore the lost values.
-    fn stays_wider(&self, at: usize, column: &Column, applied: &str) -> bool {
+    fn keeps_wider_type(&self, at: usize, column: &Column, applied: &str) -> bool {
         let engine = self.settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
         let wanted = kind_of(&declared_type(engine, self.shape, at));
@@ -328,20 +340,22 @@ impl EvolutionPlanner<'_> {
             Some(declared_type(engine, before, index))
         });
 
+        // The record is the one that narrows the column if the target has the type from just before it.
         let is_next_change =
             self.is_ddl && kind_of(before.as_deref().unwrap_or(applied)) == column.kind;
         // MySQL cannot put long text into a key.
-        let joins_key = self.shape.key.contains(&at) && !self.is_primary(&column.name);
+        let joins_key = self.shape.key.contains(&at) && !self.is_in_primary_key(&column.name);
         is_narrower && !is_next_change && !(joins_key && engine == Engine::MySql)
     }
 
     /// Returns the step that removes NOT NULL from a target column, if one needs it. This applies
     /// to a column that the change records no longer contain, or that is no longer part of the
     /// source's key.
-    fn relax(&self, mapping: &TableMapping) -> Option<EvolutionStep> {
+    fn drop_not_null(&self, mapping: &TableMapping) -> Option<EvolutionStep> {
         let key = self.shape.key_ids();
-        let blocks = |mapped: &&MappedColumn| {
-            let (Some(source), Some(column)) = (&mapped.holds, self.actual(&mapped.name)) else {
+        let blocks_inserts = |mapped: &&MappedColumn| {
+            let (Some(source), Some(column)) = (&mapped.holds, self.target_column(&mapped.name))
+            else {
                 return false;
             };
             let has_left_key = self.settings.evolution == EvolutionMode::Follow
@@ -349,9 +363,11 @@ impl EvolutionPlanner<'_> {
                 && !key.contains(&source.id);
             let is_excluded = self.identity.excluded.contains(&source.id);
             (has_left_key || is_excluded || source.state != MappedColumnState::Delivered)
-                && !(column.is_nullable || column.has_default || self.is_primary(&column.name))
+                && !(column.is_nullable
+                    || column.has_default
+                    || self.is_in_primary_key(&column.name))
         };
-        let column = mapping.columns.iter().find(blocks)?;
+        let column = mapping.columns.iter().find(blocks_inserts)?;
         if self.settings.evolution > EvolutionMode::None {
             Some(EvolutionStep::Relax { name: column.name.clone() })
         } else {
@@ -359,6 +375,7 @@ impl EvolutionPlanner<'_> {
         }
     }
 
+    /// Returns the step that adds the source's new key, if the target has none. Otherwise records the key.
     fn add_key(&self, mapping: &mut TableMapping) -> Option<EvolutionStep> {
         let key = self.shape.key_ids();
         if mapping.key == key || !self.shape.is_complete {
@@ -401,18 +418,19 @@ impl EvolutionPlanner<'_> {
         };
 
         // An update would fire the table's triggers.
-        let may_update = |name: &str| !self.table.is_linked && !self.is_primary(name);
-        let mut refused = None;
+        let may_update = |name: &str| !self.table.is_linked && !self.is_in_primary_key(name);
+        let mut unsupported_change = None;
 
         for column in &mapping.columns {
             let Some(to) = new_name(column, self.shape) else { continue };
             let from = column.name.clone();
-            let occupant = self.occupant(to).map(|at| &mapping.columns[at]);
+            let occupant = self.column_index(to).map(|at| &mapping.columns[at]);
             let at = self.shape.columns.iter().position(|own| own.name == to).unwrap_or_default();
 
             let may_copy = may_update(&from) && may_update(to) && !self.shape.key.contains(&at);
             let declared = column.holds.as_ref().map(|source| &source.declared);
             match occupant {
+                // Add the column with the new name first. The next step copies the values.
                 None if may_copy && self.settings.evolution > EvolutionMode::None => {
                     let engine = self.settings.engine();
                     let table = self.table;
@@ -432,24 +450,25 @@ impl EvolutionPlanner<'_> {
                 {
                     return Ok(Some(EvolutionStep::Copy { from, to: other.name.clone() }));
                 }
-                _ => refused = Some(format!("has renamed column {from} to {to}")),
+                _ => unsupported_change = Some(format!("has renamed column {from} to {to}")),
             }
         }
 
-        for (_, new) in self.unmapped(mapping) {
-            let Some(other) = self.occupant(&new.name).map(|at| &mapping.columns[at]) else {
+        for (_, new) in self.unmapped_columns(mapping) {
+            let Some(other) = self.column_index(&new.name).map(|at| &mapping.columns[at]) else {
                 continue;
             };
-            let is_nullable = self.actual(&other.name).is_some_and(|column| column.is_nullable);
+            let is_nullable =
+                self.target_column(&other.name).is_some_and(|column| column.is_nullable);
             if is_obsolete(other) && may_update(&other.name) && is_nullable {
                 return Ok(Some(EvolutionStep::Clear { name: other.name.clone() }));
             }
-            refused.get_or_insert_with(|| {
+            unsupported_change.get_or_insert_with(|| {
                 format!("has given the name {} to another column", new.name)
             });
         }
 
-        let Some(change) = refused else { return Ok(None) };
+        let Some(change) = unsupported_change else { return Ok(None) };
         let what =
             format!("the source {change}, so table {} would have wrong values", self.table.name);
         let remedy = format!(

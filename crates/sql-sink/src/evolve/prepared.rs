@@ -86,14 +86,14 @@ impl FirstDescription<'_> {
         let remaining: Vec<_> = prepared.columns.iter().filter(|it| exists(&it.name)).collect();
 
         let oid = self.proven_oid();
-        let places = match oid {
-            Some(oid) => self.places_by_number(oid, &remaining),
-            None => self.places_by_name(&remaining),
+        let indexes = match oid {
+            Some(oid) => self.indexes_by_number(oid, &remaining),
+            None => self.indexes_by_name(&remaining),
         };
 
         let mut columns = Vec::new();
-        for (old, place) in remaining.iter().zip(&places) {
-            columns.extend(match place {
+        for (old, index_in_record) in remaining.iter().zip(&indexes) {
+            columns.extend(match index_in_record {
                 Some(at) => Some(self.earlier_column(old, &shape.columns[*at])),
                 None => self.dropped_column(oid, old),
             });
@@ -103,7 +103,7 @@ impl FirstDescription<'_> {
         // The copy also has the generated columns, and those that the user has renamed or added.
         for (at, column) in shape.columns.iter().enumerate() {
             let is_taken = columns.iter().any(|own| own.name == column.name);
-            if exists(&column.name) && !is_taken && !places.contains(&Some(at)) {
+            if exists(&column.name) && !is_taken && !indexes.contains(&Some(at)) {
                 columns.push(column.clone());
             }
         }
@@ -132,46 +132,47 @@ impl FirstDescription<'_> {
     }
 
     /// Returns the index of each prepared column among the record's columns.
-    fn places_by_number(&self, oid: u32, remaining: &[&PreparedColumn]) -> Vec<Option<usize>> {
-        let place = |old: &&PreparedColumn| {
+    fn indexes_by_number(&self, oid: u32, remaining: &[&PreparedColumn]) -> Vec<Option<usize>> {
+        let index_in_record = |old: &&PreparedColumn| {
             let id = column_id(oid, old)?;
             self.shape.columns.iter().position(|new| new.id.as_ref() == Some(&id))
         };
-        remaining.iter().map(place).collect()
+        remaining.iter().map(index_in_record).collect()
     }
 
-    /// Does what [`Self::places_by_number`] does, without numbers.
-    fn places_by_name(&self, remaining: &[&PreparedColumn]) -> Vec<Option<usize>> {
+    /// Returns the index of each prepared column among the record's columns, for a source without column
+    /// numbers. It tries the name before the record's change, then the present name, then the position.
+    fn indexes_by_name(&self, remaining: &[&PreparedColumn]) -> Vec<Option<usize>> {
         let columns = &self.shape.columns;
         let before = self.shape.identity.as_ref().and_then(|it| it.before.as_deref());
         let by_former_name = |old: &PreparedColumn| {
             let former = before?.columns.iter().find(|former| former.name == old.name)?;
             columns.iter().position(|new| new.id == former.id)
         };
-        let mut places: Vec<_> = remaining.iter().map(|old| by_former_name(old)).collect();
+        let mut indexes: Vec<_> = remaining.iter().map(|old| by_former_name(old)).collect();
 
         for (index, old) in remaining.iter().enumerate() {
             let named = columns.iter().position(|new| new.name == old.name);
-            if places[index].is_none() && !places.contains(&named) {
-                places[index] = named;
+            if indexes[index].is_none() && !indexes.contains(&named) {
+                indexes[index] = named;
             }
         }
 
         // A renamed column keeps its place between its neighbours.
         let mut next = 0;
         for (index, old) in remaining.iter().enumerate() {
-            if places[index].is_none() {
-                let mut gap = (next..columns.len()).take_while(|at| !places.contains(&Some(*at)));
-                let successor = gap.find(|at| self.may_succeed(old, *at));
-                places[index] = successor;
+            if indexes[index].is_none() {
+                let mut gap = (next..columns.len()).take_while(|at| !indexes.contains(&Some(*at)));
+                let successor = gap.find(|at| self.may_be_renamed_from(old, *at));
+                indexes[index] = successor;
             }
-            next = places[index].map_or(next, |at| at + 1);
+            next = indexes[index].map_or(next, |at| at + 1);
         }
-        places
+        indexes
     }
 
     /// Returns true if the record's column `at` may be `old` under a new name.
-    fn may_succeed(&self, old: &PreparedColumn, at: usize) -> bool {
+    fn may_be_renamed_from(&self, old: &PreparedColumn, at: usize) -> bool {
         let new = &self.shape.columns[at];
         if self.table.column(self.engine, &new.name).is_some_and(|column| column.is_generated) {
             return false;
@@ -198,7 +199,7 @@ impl FirstDescription<'_> {
             Some(id) if dropped.contains(&id) => id,
             // It is not published, or the record is older than the column.
             Some(_) if !is_displaced => return None,
-            // See `TableMapping::is_surplus`.
+            // The prefix `~` marks a leftover column; see `TableMapping::is_surplus`.
             _ => format!("~{}", old.name),
         };
         let column_type = old.column_type(self.engine);
@@ -206,8 +207,8 @@ impl FirstDescription<'_> {
     }
 
     fn earlier_key(&self, columns: &[ShapeColumn]) -> Vec<usize> {
-        let place = |name: &String| columns.iter().position(|column| column.name == *name);
-        let prepared: Option<Vec<_>> = self.prepared.key.iter().map(place).collect();
+        let index_of = |name: &String| columns.iter().position(|column| column.name == *name);
+        let prepared: Option<Vec<_>> = self.prepared.key.iter().map(index_of).collect();
         if let Some(key) = prepared.filter(|key| !key.is_empty()) {
             return key;
         }

@@ -1,4 +1,5 @@
-//! Repeats a table's schema change on a row that was outside the table at the time.
+//! Repeats a table's schema change on a row that was stored outside the table at the time, such as a
+//! row that waits because of a unique index.
 
 use std::collections::BTreeMap;
 
@@ -69,6 +70,7 @@ fn keeps_text(engine: Engine, old: &MappedColumn, new: &MappedColumn) -> bool {
         _ if old.declared == new.declared => true,
         [SqlType::Integer(_), SqlType::Integer(_)] => true,
         [SqlType::Text(_), SqlType::Text(_)] => {
+            // A fixed-length type pads its values.
             !types.iter().any(|it| it.starts_with("char(") || it.starts_with("character("))
         }
         _ => false,

@@ -25,10 +25,10 @@ impl Scopes<'_> {
     /// The condition excludes the rows of newer partitions with overlapping bounds. Such rows can
     /// arrive before the source reports that the older partition was dropped.
     pub(crate) fn rows_of(&self, member: &MappedPartition) -> Option<String> {
-        let mut condition = self.claim(member)?;
+        let mut condition = self.membership_condition(member)?;
         let is_later = |other: &&&MappedPartition| other.sequence > member.sequence;
-        for later in self.rivals(member).iter().filter(is_later) {
-            condition += &format!(" AND ({}) IS NOT TRUE", self.claim(later)?);
+        for newer in self.overlapping(member).iter().filter(is_later) {
+            condition += &format!(" AND ({}) IS NOT TRUE", self.membership_condition(newer)?);
         }
         Some(condition)
     }
@@ -36,25 +36,26 @@ impl Scopes<'_> {
     /// Returns an SQL condition that selects the target rows which older partitions left within the
     /// bounds of the new partition `member`. Returns `None` if no such rows can exist.
     pub(crate) fn superseded_by(&self, member: &MappedPartition) -> Option<String> {
-        let rivals = self.rivals(member);
-        let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();
+        let overlapping = self.overlapping(member);
+        let earlier: Vec<_> =
+            overlapping.iter().filter_map(|other| self.membership_condition(other)).collect();
         if earlier.is_empty() {
             return None;
         }
 
-        let claim = self.claim(member)?;
-        Some(format!("{claim} AND ({})", earlier.join(" OR ")))
+        let membership_condition = self.membership_condition(member)?;
+        Some(format!("{membership_condition} AND ({})", earlier.join(" OR ")))
     }
 
     /// Returns the other partitions whose bounds may overlap those of `member`.
-    fn rivals(&self, member: &MappedPartition) -> Vec<&MappedPartition> {
+    fn overlapping(&self, member: &MappedPartition) -> Vec<&MappedPartition> {
         let has_bounds =
             |member: &MappedPartition| member.partition.membership == Membership::Bounds;
         if !has_bounds(member) {
             return Vec::new();
         }
 
-        let is_rival = |other: &&MappedPartition| {
+        let may_overlap = |other: &&MappedPartition| {
             let is_disjoint = |level: &PartitionLevel| {
                 other.partition.levels.iter().any(|own| are_disjoint(level, own))
             };
@@ -62,10 +63,11 @@ impl Scopes<'_> {
                 && has_bounds(other)
                 && !member.partition.levels.iter().any(is_disjoint)
         };
-        self.members.iter().copied().filter(is_rival).collect()
+        self.members.iter().copied().filter(may_overlap).collect()
     }
 
-    fn claim(&self, member: &MappedPartition) -> Option<String> {
+    /// Returns the condition for a partition's rows, regardless of other partitions with overlapping bounds.
+    fn membership_condition(&self, member: &MappedPartition) -> Option<String> {
         let partition = &member.partition;
         match partition.membership {
             // Adopted rows do not name their partition.
@@ -83,7 +85,7 @@ impl Scopes<'_> {
                 Some(list.contains(self.engine, &names.collect::<Vec<_>>()))
             }
             Membership::Bounds => {
-                let levels = partition.levels.iter().map(|level| self.level(level));
+                let levels = partition.levels.iter().map(|level| self.level_condition(level));
                 Some(levels.collect::<Option<Vec<_>>>()?.join(" AND "))
             }
         }
@@ -93,14 +95,17 @@ impl Scopes<'_> {
         ids.iter().map(|id| self.table.column(self.engine, &self.root.column(id)?.name)).collect()
     }
 
-    fn level(&self, level: &PartitionLevel) -> Option<String> {
+    /// Returns the condition for the bound of one level of partitioning, or `None` if it has none in SQL.
+    fn level_condition(&self, level: &PartitionLevel) -> Option<String> {
         let columns = self.columns(&level.columns)?;
         match &level.bound {
             Bound::Range { from, to } => {
                 let present =
                     columns.iter().map(|column| format!("{} IS NOT NULL", self.name(column)));
-                let ends =
-                    [self.compared(&columns, from, true)?, self.compared(&columns, to, false)?];
+                let ends = [
+                    self.bound_comparison(&columns, from, true)?,
+                    self.bound_comparison(&columns, to, false)?,
+                ];
                 Some(format!("({})", present.chain(ends).collect::<Vec<_>>().join(" AND ")))
             }
             Bound::List(values) => {
@@ -108,23 +113,26 @@ impl Scopes<'_> {
                 // A value that the column cannot hold is in no row.
                 let equal = |value: &Option<String>| match value {
                     None => Some(format!("{} IS NULL", self.name(column))),
-                    Some(text) => {
-                        Some(format!("{} = {}", self.exact(column), self.value(column, text).ok()?))
-                    }
+                    Some(text) => Some(format!(
+                        "{} = {}",
+                        self.exact_expression(column),
+                        self.value(column, text).ok()?
+                    )),
                 };
                 let terms = values.iter().filter_map(equal).chain(["FALSE".to_owned()]);
                 Some(format!("({})", terms.collect::<Vec<_>>().join(" OR ")))
             }
             Bound::Default if !self.root.has_own_rows => {
+                // A default partition has the rows that none of its siblings has.
                 let mut terms = vec!["FALSE".to_owned()];
                 for member in &self.members {
                     let sibling =
                         member.partition.levels.iter().find(|other| other.parent == level.parent);
                     match sibling.filter(|sibling| sibling.bound != Bound::Default) {
                         Some(PartitionLevel { bound: Bound::Opaque, .. }) => {
-                            terms.push(self.claim(member)?)
+                            terms.push(self.membership_condition(member)?)
                         }
-                        Some(sibling) => terms.push(self.level(sibling)?),
+                        Some(sibling) => terms.push(self.level_condition(sibling)?),
                         None => {}
                     }
                 }
@@ -139,7 +147,12 @@ impl Scopes<'_> {
 
     /// Returns an SQL condition that compares a row's partition key with a range bound, column by
     /// column: `key >= limits` if `is_lower` is true, and `key < limits` otherwise.
-    fn compared(&self, columns: &[&Column], limits: &[Limit], is_lower: bool) -> Option<String> {
+    fn bound_comparison(
+        &self,
+        columns: &[&Column],
+        limits: &[Limit],
+        is_lower: bool,
+    ) -> Option<String> {
         let constant = |holds: bool| Some(if holds { "TRUE" } else { "FALSE" }.to_owned());
         let ([column, columns @ ..], [limit, limits @ ..]) = (columns, limits) else {
             return constant(is_lower);
@@ -160,7 +173,7 @@ impl Scopes<'_> {
 
         let name = self.name(column);
         let operator = if is_lower { '>' } else { '<' };
-        let rest = self.compared(columns, limits, is_lower)?;
+        let rest = self.bound_comparison(columns, limits, is_lower)?;
         Some(format!("({name} {operator} {value} OR {name} = {value} AND {rest})"))
     }
 
@@ -170,7 +183,7 @@ impl Scopes<'_> {
 
     /// Returns an SQL expression for the column that compares exactly, even if its collation treats
     /// different strings as equal.
-    fn exact(&self, column: &Column) -> String {
+    fn exact_expression(&self, column: &Column) -> String {
         match (self.engine, column.kind) {
             (Engine::MySql, SqlType::Text(_)) => {
                 format!("CAST(CONVERT({} USING utf8mb4) AS BINARY)", self.name(column))
@@ -214,6 +227,7 @@ fn are_disjoint(a: &PartitionLevel, b: &PartitionLevel) -> bool {
             (Bound::List(values), Bound::List(others)) => {
                 values.iter().all(|value| !others.contains(value))
             }
+            // A default partition shares no row with its siblings.
             (own, other) => (*own == Bound::Default) != (*other == Bound::Default),
         }
 }

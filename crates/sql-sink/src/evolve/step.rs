@@ -68,6 +68,7 @@ impl EvolutionStep {
             }
             Self::Rename { from, to } => format!("RENAME COLUMN {} TO {}", quote(from), quote(to)),
             Self::Drop { name } => format!("DROP COLUMN {}", quote(name)),
+            // The first part of `primary_key` is the clause that drops it.
             Self::DropKey => table.primary_key.clone().unwrap_or_default().0,
             Self::AddKey { names } => {
                 format!(
@@ -81,7 +82,7 @@ impl EvolutionStep {
                 .unwrap_or_default(),
             Self::Retype { name, declared } => {
                 let column = table.column(engine, name);
-                column.map(|column| retyping(planner, column, declared)).unwrap_or_default()
+                column.map(|column| retype_clause(planner, column, declared)).unwrap_or_default()
             }
         };
         format!("ALTER TABLE {quoted} {clause}")
@@ -93,6 +94,7 @@ impl EvolutionStep {
             mapping.cleared.push(name.clone());
         }
 
+        // The other steps change no column of the mapping.
         let columns = &mut mapping.columns;
         let (Self::Rename { from: name, .. }
         | Self::Copy { from: name, .. }
@@ -112,6 +114,7 @@ impl EvolutionStep {
             (Self::Rename { to, .. }, _) => column.name.clone_from(to),
             (Self::Retype { declared, .. }, Some(source)) => source.declared.clone_from(declared),
             (Self::Copy { to, .. }, Some(source)) => {
+                // The new column takes over the source column, and the old one becomes a leftover.
                 let moved = source.clone();
                 source.id = format!("~{name}");
                 source.state = MappedColumnState::Obsolete;
@@ -119,6 +122,7 @@ impl EvolutionStep {
                     target.holds = Some(moved);
                 }
             }
+            // A dropped or cleared column holds no source column any more.
             _ => column.holds = None,
         }
     }
@@ -148,7 +152,7 @@ impl EvolutionStep {
 }
 
 /// Returns the clause of ALTER TABLE that converts a column to another type.
-fn retyping(planner: &EvolutionPlanner<'_>, column: &Column, declared: &str) -> String {
+fn retype_clause(planner: &EvolutionPlanner<'_>, column: &Column, declared: &str) -> String {
     let engine = planner.settings.engine();
     let name = engine.quoted(&column.name);
     let kind = ColumnType::parse(engine.into(), declared).kind;

@@ -187,7 +187,7 @@ fn only_the_drop_of_an_adopted_column_waits_for_consent() {
 
         // The code stays with the column when another one takes its name.
         model.apply("*1 id integer, 3 a text", &["2", "4"]).unwrap();
-        assert_eq!(model.contents(), format!("a=3 {}=2 id=1", set_aside("a", "2")));
+        assert_eq!(model.contents(), format!("a=3 {}=2 id=1", placeholder_name("a", "2")));
         model.apply("*1 id integer", &["2", "3", "4"]).unwrap();
         let is_covered = model.mapping.held_drops().into_iter().map(|it| it.code == first.code);
         assert_eq!(Vec::from_iter(is_covered), [true, false]);
@@ -250,7 +250,7 @@ fn only_a_proved_drop_removes_a_column() {
         [EvolutionStep::Relax { name: "a".to_owned() }]
     );
     model.apply("*1 id integer, 3 b text, 4 a text", &[]).unwrap();
-    assert_eq!(model.contents(), format!("a=4 {}=2 b=3 id=1", set_aside("a", "2")));
+    assert_eq!(model.contents(), format!("a=4 {}=2 b=3 id=1", placeholder_name("a", "2")));
     model.apply("*1 id integer, 3 b text, 4 a text", &["2"]).unwrap();
     assert_eq!(model.contents(), "a=4 b=3 id=1");
 }

@@ -1,4 +1,6 @@
-//! Compares the owners, privileges and settings of two databases, and records who could write.
+//! Compares the access (owners, privileges and settings) of two databases, and records who could write.
+//!
+//! A freeze is a `REVOKE` that only stops the writes to the source for a cut-over. It must not be copied.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +29,7 @@ pub(super) struct AccessSides {
 }
 
 /// Returns true if a cut-over of the sink copies access.
-pub(super) fn is_copied([source, target]: [&Endpoint; 2], sink: &Connector) -> bool {
+pub(super) fn is_access_copied([source, target]: [&Endpoint; 2], sink: &Connector) -> bool {
     source.engine == target.engine && is_set(&sink.config, LEVEL, "full")
 }
 
@@ -53,7 +55,8 @@ pub(super) async fn check_role_map(
     Ok(())
 }
 
-const fn holdings_of(sink: &str) -> StoredDocument<'_> {
+/// Returns the document in the target that records the source's privileges.
+const fn privilege_record(sink: &str) -> StoredDocument<'_> {
     StoredDocument { name: "grants", sink }
 }
 
@@ -94,17 +97,21 @@ impl AccessSides {
         let Self { source, target, scope } = self;
         let is_mysql = source.engine == Engine::MySql;
         let all = source.tables().await?;
-        let own = all.iter().filter(|table| !is_mysql || table.name.schema == source.name);
-        let known: BTreeSet<_> = own.map(|table| names.of(&table.name)).collect();
-        let foreign = target.tables().await?.into_iter().map(|table| table.name).filter(|name| {
-            !known.contains(name)
-                && !name.table.starts_with("highwater_")
-                && (!is_mysql || name.schema == target.name)
-        });
+
+        // A schema is shared if the target has a table there that is neither a copy nor Highwater's own.
+        let source_tables =
+            all.iter().filter(|table| !is_mysql || table.name.schema == source.name);
+        let copy_names: BTreeSet<_> = source_tables.map(|table| names.of(&table.name)).collect();
+        let unrelated_tables =
+            target.tables().await?.into_iter().map(|table| table.name).filter(|name| {
+                !copy_names.contains(name)
+                    && !name.table.starts_with("highwater_")
+                    && (!is_mysql || name.schema == target.name)
+            });
 
         let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
         scope.copies = lineages.map(|name| (name.clone(), names.of(name))).collect();
-        scope.shared_schemas = foreign.map(|name| name.schema).collect();
+        scope.shared_schemas = unrelated_tables.map(|name| name.schema).collect();
         scope.roles = sink.map(role_map).transpose()?.unwrap_or_default();
         Ok(())
     }
@@ -131,7 +138,7 @@ impl AccessSides {
         &mut self,
         sink: &str,
     ) -> Result<Option<(Vec<Loss>, freeze::Holdings)>, CommandError> {
-        let earlier = holdings_of(sink).read::<Vec<HeldPrivileges>>(&mut self.target).await?;
+        let earlier = privilege_record(sink).read::<Vec<HeldPrivileges>>(&mut self.target).await?;
         let Some(earlier) = earlier else { return Ok(None) };
         let present = freeze::read(&mut self.source, &self.scope).await?;
         Ok(present.map(|present| (present.losses(&earlier), present)))
@@ -148,7 +155,7 @@ pub(super) async fn record_privileges(
     is_new: bool,
     accepts: impl Fn(&str) -> bool,
 ) -> Result<Vec<String>, CommandError> {
-    if !is_copied(endpoints, &pipeline.sink) {
+    if !is_access_copied(endpoints, &pipeline.sink) {
         return Ok(Vec::new());
     }
 
@@ -159,11 +166,12 @@ pub(super) async fn record_privileges(
         return Ok(Vec::new());
     };
 
-    let document = holdings_of(&pipeline.sink.name);
+    let document = privilege_record(&pipeline.sink.name);
     let stored = document.read::<Vec<HeldPrivileges>>(&mut sides.target).await?;
     let earlier = if is_new { None } else { stored };
     let mut warnings = Vec::new();
     for mut loss in present.losses(earlier.as_deref().unwrap_or_default()) {
+        // A loss is permanent if the operator says so, or if it is partial and not declared a freeze.
         if accepts(&loss.revocation()) || !(loss.is_total || accepts(&loss.freeze())) {
             warnings.push(loss.warning());
             for holding in &mut loss.holdings {

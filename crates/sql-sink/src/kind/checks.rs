@@ -16,7 +16,7 @@ use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::config::sink_place;
+use super::config::sink_address;
 use super::copies::remove_written;
 use super::cutover::unlogged;
 use super::earlier_copy::{self, Differences, Pair};
@@ -72,7 +72,7 @@ pub(super) struct CheckedTarget {
 
 /// The settings that name a source connector's database and trail. Other connectors lack them.
 #[derive(Deserialize)]
-struct Capture<'a> {
+struct CaptureSettings<'a> {
     #[serde(rename = "topic.prefix")]
     trail: &'a str,
     #[serde(rename = "database.hostname")]
@@ -85,11 +85,11 @@ struct Capture<'a> {
     patterns: Option<&'a str>,
 }
 
-impl Capture<'_> {
+impl CaptureSettings<'_> {
     fn reads(&self, [host, port, database]: &[String; 3]) -> bool {
         let mut patterns = self.patterns.unwrap_or_default().split(',');
         self.host == host.as_str()
-            && self.port.is_none_or(|own| own == port.as_str())
+            && self.port.is_none_or(|own_port| own_port == port.as_str())
             && (self.database == Some(database.as_str())
                 || patterns.any(|pattern| pattern == name_pattern(database)))
     }
@@ -97,13 +97,13 @@ impl Capture<'_> {
 
 /// Rejects a target database that this server already replicates to the source database, because
 /// changes would loop.
-pub(super) fn no_cycle(
+pub(super) fn reject_cycle(
     connectors: &[Connector],
     source: &Endpoint,
     target: &Endpoint,
 ) -> Result<(), CommandError> {
     let captures: Vec<_> =
-        connectors.iter().filter_map(|it| Capture::deserialize(&it.config).ok()).collect();
+        connectors.iter().filter_map(|it| CaptureSettings::deserialize(&it.config).ok()).collect();
 
     // Follows the pipelines from the target, breadth first, to every database that its changes
     // reach.
@@ -115,7 +115,7 @@ pub(super) fn no_cycle(
         let sinks = trails
             .flat_map(|trail| connectors.iter().filter(move |it| reads_only(&it.config, trail)));
         for sink in sinks {
-            match sink_place(&sink.config) {
+            match sink_address(&sink.config) {
                 Some(place) if place == source.place() => {
                     let name = &sink.name;
                     let what = format!(
@@ -134,7 +134,7 @@ pub(super) fn no_cycle(
 }
 
 /// Checks the target for the selected `tables`, and changes nothing in either database.
-pub(super) async fn target(
+pub(super) async fn check_target(
     source: &mut Database,
     target: &mut Database,
     tables: &[Listed],
@@ -145,12 +145,12 @@ pub(super) async fn target(
     let earlier_names = setup.earlier_narrowing.rename(names.clone());
     let names = setup.narrowing.rename(names);
     let all = source.tables().await?;
-    let own = names.unqualified(OFFSETS);
+    let offsets_table = names.unqualified(OFFSETS);
     let existing: BTreeSet<TableName> =
         target.tables().await?.into_iter().map(|table| table.name).collect();
 
     // The source table whose name the target table has.
-    let owner = |table: &Listed| {
+    let copied_table = |table: &Listed| {
         if setup.follows && !existing.contains(&names.of(&table.name)) {
             root_of(table, &all).clone()
         } else {
@@ -159,8 +159,8 @@ pub(super) async fn target(
     };
 
     // No two tables may share a copy, and none may take the name of the sink's own table.
-    let mut copies = BTreeMap::from([(own.clone(), None)]);
-    let owners: BTreeSet<TableName> = tables.iter().map(owner).collect();
+    let mut copies = BTreeMap::from([(offsets_table.clone(), None)]);
+    let owners: BTreeSet<TableName> = tables.iter().map(copied_table).collect();
     for table in &owners {
         let copy = names.of(table);
         if let Some(other) = copies.insert(copy.clone(), Some(table)) {
@@ -172,6 +172,7 @@ pub(super) async fn target(
         }
     }
 
+    // The sink must not write to tables that its own source captures.
     let is_captured = match source.engine {
         Engine::Postgres => source.name == target.name,
         Engine::MySql => {
@@ -187,14 +188,17 @@ pub(super) async fn target(
     }
 
     let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
-    let mut found = Vec::from_iter(missing_privileges(target, wanted, setup).await?);
+    let mut problems = Vec::from_iter(missing_privileges(target, wanted, setup).await?);
 
     // The copies that the sink has already written may have rows.
     let written =
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
     let written = setup.earlier_narrowing.tables(written);
-    let written: BTreeSet<_> =
-        written.iter().map(|table| earlier_names.of(&owner(table))).chain([own]).collect();
+    let written: BTreeSet<_> = written
+        .iter()
+        .map(|table| earlier_names.of(&copied_table(table)))
+        .chain([offsets_table])
+        .collect();
     for table in &owners {
         let old = earlier_names.of(table);
         if written.contains(&old) {
@@ -207,11 +211,12 @@ pub(super) async fn target(
     let of_sink = copies.keys().filter(|copy| !unlogged.contains(copy));
     let features = Features::read(target, &of_sink.collect()).await?;
     if setup.new_sink.is_some() && !setup.folds_names {
-        found.extend(folded_names::check(source, target, tables, &names).await?);
+        problems.extend(folded_names::check(source, target, tables, &names).await?);
     }
 
-    found.extend(features.unwritable());
+    problems.extend(features.unwritable());
 
+    // The joining tables are the copies that this sink has not written yet.
     let mut joining: Vec<_> = copies.keys().filter(|copy| !written.contains(*copy)).collect();
     // A table that returns to the source's or the sink's selection still has the sink's rows.
     if setup.earlier.is_some() || !setup.earlier_narrowing.is_empty() {
@@ -219,13 +224,13 @@ pub(super) async fn target(
     }
 
     guard.check(target, &joining, &existing).await?;
-    let suspension = joining_suspension(target, setup, &joining, &mut found).await?;
+    let suspension = joining_suspension(target, setup, &joining, &mut problems).await?;
     if !setup.may_overwrite {
         joining.retain(|copy| existing.contains(*copy));
-        found.extend(filled_tables(target, joining, found.is_empty()).await?);
+        problems.extend(filled_tables(target, joining, problems.is_empty()).await?);
     }
 
-    let mut checked = conclude(target, setup, &features, found).await?;
+    let mut checked = conclude(target, setup, &features, problems).await?;
     checked.sink_settings.extend(suspension);
 
     if let Some(sink) = setup.new_sink
@@ -296,7 +301,7 @@ pub(super) async fn conclude(
     obstacles::report(&found).map(|()| CheckedTarget { sink_settings, ..CheckedTarget::default() })
 }
 
-/// Checks that the target `tables` are empty, and returns an `TargetObstacle` that names those with rows.
+/// Checks that the target `tables` are empty, and returns an obstacle that names those with rows.
 ///
 /// If `can_read` is false, tables that the user may not read are skipped, because the missing
 /// privilege is reported separately.
@@ -351,14 +356,14 @@ async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
     standby.ok().zip(target.value(sql).await.ok()).is_some_and(|(standby, other)| standby == other)
 }
 
-/// Returns an `TargetObstacle` if the target database's user lacks the privileges to write the existing
+/// Returns an obstacle if the target database's user lacks the privileges to write the existing
 /// tables or to create the missing ones. Fails if the target is read-only.
 pub(super) async fn missing_privileges(
     target: &mut Database,
     tables: impl Iterator<Item = (&TableName, bool)>,
     setup: &CheckSetup<'_>,
 ) -> Result<Option<TargetObstacle>, CommandError> {
-    let (is_read_only, user) = match target.engine {
+    let (read_only_query, user) = match target.engine {
         Engine::Postgres => (
             "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool)::int",
             "SELECT quote_ident(current_user)",
@@ -366,9 +371,9 @@ pub(super) async fn missing_privileges(
         Engine::MySql => ("SELECT @@GLOBAL.read_only NOT IN ('0', 'OFF')", MYSQL_USER),
     };
 
-    // A reversal has tried whether its user is exempt from MySQL's read_only.
+    // A reversal has already tested whether its user is exempt from MySQL's read_only.
     let is_exempt = setup.is_reversal && target.engine == Engine::MySql;
-    if !is_exempt && target.value(is_read_only).await? == "1" {
+    if !is_exempt && target.value(read_only_query).await? == "1" {
         return Err(rejected(
             "the target is read-only",
             "choose a primary server that accepts writes",
@@ -384,7 +389,7 @@ pub(super) async fn missing_privileges(
         let mut schemas = BTreeSet::new();
         tables.retain(|&(table, exists)| exists || schemas.insert(&table.schema));
         let existing = tables.iter().filter(|(_, exists)| *exists);
-        let queries: Vec<_> = existing.map(|(table, _)| writable(table)).collect();
+        let queries: Vec<_> = existing.map(|(table, _)| writable_query(table)).collect();
         let mut found = find_rows(target, &queries).await.into_iter();
         tables.retain(|(_, exists)| !(*exists && matches!(found.next(), Some(Ok(true)))));
     }
@@ -410,7 +415,7 @@ pub(super) async fn missing_privileges(
 }
 
 /// Returns a query that has the row `t` if the user may write an existing PostgreSQL table.
-fn writable(table: &TableName) -> String {
+fn writable_query(table: &TableName) -> String {
     format!(
         "SELECT true FROM unnest('{{SELECT,INSERT,UPDATE,DELETE}}'::text[]) p HAVING bool_and(has_table_privilege({}, p))",
         Engine::Postgres.literal(&table.quoted(Engine::Postgres))
@@ -435,9 +440,11 @@ async fn postgres_lacks(
     let (sql, grant) = match target.value(&sql).await?.as_str() {
         "f" => return Ok(Some(format!("USAGE, CREATE ON SCHEMA {}", engine.quoted(schema)))),
         "t" if !exists => return Ok(None),
-        "t" => {
-            (writable(table), format!("SELECT, INSERT, UPDATE, DELETE ON {}", table.quoted(engine)))
-        }
+        "t" => (
+            writable_query(table),
+            format!("SELECT, INSERT, UPDATE, DELETE ON {}", table.quoted(engine)),
+        ),
+        // The query has no row, so the schema does not exist.
         _ => (
             "SELECT has_database_privilege(current_database(), 'CREATE')".to_owned(),
             format!("CREATE ON DATABASE {}", engine.quoted(&target.name)),

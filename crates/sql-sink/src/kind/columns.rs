@@ -22,7 +22,7 @@ use crate::record::{self, target_table};
 use crate::settings::{EvolutionMode, Settings};
 use crate::types::{ColumnType, Engine, Origin, SqlType, declare};
 
-/// How many of a source column's values a target column can store.
+/// The share of a source column's values that a target column can store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ColumnCapacity {
     All,
@@ -51,11 +51,11 @@ impl FitRemedy {
                 | SqlType::ZonedTimestamp(_)
                 | SqlType::Interval(_),
             ) if !matches!(source, SqlType::Text(_)) => Self::TruncateTimes,
-            (SqlType::Decimal(Some((digits, scale))), SqlType::Decimal(Some((most, kept))))
-                if digits + kept > most + scale =>
-            {
-                Self::RoundOrNull
-            }
+            // The source has more digits before the point than the target, so rounding is not enough.
+            (
+                SqlType::Decimal(Some((digits, scale))),
+                SqlType::Decimal(Some((target_digits, target_scale))),
+            ) if digits + target_scale > target_digits + scale => Self::RoundOrNull,
             (SqlType::Decimal(_), SqlType::Decimal(_)) => Self::RoundFractions,
             _ => Self::WiderColumn,
         }
@@ -98,9 +98,9 @@ struct ColumnCheck<'a> {
     topic: &'a str,
     dialect: Origin,
     /// The problems that would stop the sink at a table's first row.
-    certain: Vec<String>,
+    fatal_problems: Vec<String>,
     /// The columns that would stop it at some values.
-    narrow: BTreeMap<FitRemedy, Vec<String>>,
+    narrow_columns: BTreeMap<FitRemedy, Vec<String>>,
 }
 
 /// Checks the `received` tables other than the `copied` ones, whose problems the sink reports.
@@ -124,8 +124,8 @@ pub(super) async fn check(
         settings: &settings,
         topic: &draft.trail,
         dialect: received.dialect,
-        certain: Vec::new(),
-        narrow: BTreeMap::new(),
+        fatal_problems: Vec::new(),
+        narrow_columns: BTreeMap::new(),
     };
 
     let mut sources = BTreeMap::new();
@@ -138,19 +138,21 @@ pub(super) async fn check(
             && settings.deletes_rows()
             && !(copied.contains(name) && copied.contains(other))
         {
-            check.certain.push(format!("{other} and {name} would both be written to {copy}"));
+            check
+                .fatal_problems
+                .push(format!("{other} and {name} would both be written to {copy}"));
         }
 
         if !copied.contains(name) {
-            check.table(table, &copy, existing.get(&copy).map_or(&[], Vec::as_slice));
+            check.check_table(table, &copy, existing.get(&copy).map_or(&[], Vec::as_slice));
         }
     }
 
     check.report(operator)
 }
 
-/// Names the columns whose values may not fit, for a command that [`check`] could not serve because
-/// it had yet to log in to the source.
+/// Warns of the columns whose values may not fit. It replaces [`check`] for a command that had not yet
+/// logged in to the source at that point.
 pub(super) fn warn_of_types(
     operator: &dyn Operator,
     draft: &Draft,
@@ -164,8 +166,8 @@ pub(super) fn warn_of_types(
         settings: &settings,
         topic: &draft.trail,
         dialect: definitions.dialect,
-        certain: Vec::new(),
-        narrow: BTreeMap::new(),
+        fatal_problems: Vec::new(),
+        narrow_columns: BTreeMap::new(),
     };
 
     for table in definitions.tables.iter().filter(|it| narrowing.selects(&it.name.qualified())) {
@@ -176,7 +178,7 @@ pub(super) fn warn_of_types(
             }
             let label = format!("{}.{}.{}", table.name.schema, table.name.name, column.name);
             let key_columns = if table.key.contains(&column.name) { table.key.len() } else { 0 };
-            check.column_type(&label, &column.declared, key_columns, None);
+            check.check_column_type(&label, &column.declared, key_columns, None);
         }
     }
 
@@ -227,10 +229,10 @@ impl ColumnCheck<'_> {
         Some(TableName { schema, table: copy.table })
     }
 
-    fn table(&mut self, table: &ReceivedTable, copy: &TableName, existing: &[CatalogColumn]) {
+    fn check_table(&mut self, table: &ReceivedTable, copy: &TableName, existing: &[CatalogColumn]) {
         let Self { settings, topic, .. } = *self;
-        self.length(&copy.schema, &format!("schema {}", copy.schema));
-        self.length(&copy.table, &format!("table {copy}"));
+        self.check_name_length(&copy.schema, &format!("schema {}", copy.schema));
+        self.check_name_length(&copy.table, &format!("table {copy}"));
 
         let ignores_case = settings.engine() == Engine::MySql || !settings.keeps_case;
         let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
@@ -243,27 +245,28 @@ impl ColumnCheck<'_> {
         {
             let label = format!("{}.{}", table.name, column.name);
             let Some(name) = shaped_name(settings, &table.name, &column.name) else { continue };
-            self.length(name, &format!("column {label}"));
+            self.check_name_length(name, &format!("column {label}"));
             if let Some(other) = names.insert(folded(name), &column.name) {
-                self.certain.push(format!("columns {label} and {other} would have the same name"));
+                self.fatal_problems
+                    .push(format!("columns {label} and {other} would have the same name"));
             }
 
             let key_columns = if column.is_key { key_width } else { 0 };
             let own = existing.get(&folded(name)).copied();
-            self.column_type(&label, &column.declared, key_columns, own);
+            self.check_column_type(&label, &column.declared, key_columns, own);
         }
     }
 
-    fn length(&mut self, name: &str, subject: &str) {
+    fn check_name_length(&mut self, name: &str, subject: &str) {
         let limit = match self.settings.engine() {
             Engine::Postgres if name.len() > 63 => "63 bytes",
             Engine::MySql if name.chars().count() > 64 => "64 characters",
             _ => return,
         };
-        self.certain.push(format!("the name of {subject} exceeds {limit}"));
+        self.fatal_problems.push(format!("the name of {subject} exceeds {limit}"));
     }
 
-    fn column_type(
+    fn check_column_type(
         &mut self,
         label: &str,
         source_type: &str,
@@ -276,12 +279,12 @@ impl ColumnCheck<'_> {
         let source = ColumnType::parse(self.dialect, source_type);
         let created = declare(engine, &source, key_columns);
 
-        let is_widened = |own: &CatalogColumn| {
+        let is_widened = |column: &CatalogColumn| {
             settings.evolution >= EvolutionMode::Widen
-                && kind_of(&own.declared).union(source.kind).is_some()
+                && kind_of(&column.declared).union(source.kind).is_some()
         };
         let declared = match existing {
-            Some(own) if !is_widened(own) => &own.declared,
+            Some(column) if !is_widened(column) => &column.declared,
             // Such a type says nothing about the size of its values.
             _ if matches!(source.kind, SqlType::Text(None) | SqlType::Binary(None)) => {
                 return;
@@ -294,13 +297,13 @@ impl ColumnCheck<'_> {
         match capacity(source.kind, kind_of(declared)) {
             ColumnCapacity::All => {}
             ColumnCapacity::Some if remedy.is_chosen(settings) => {}
-            ColumnCapacity::Some => self.narrow.entry(remedy).or_default().push(pair),
-            ColumnCapacity::None => self.certain.push(format!("no value fits {pair}")),
+            ColumnCapacity::Some => self.narrow_columns.entry(remedy).or_default().push(pair),
+            ColumnCapacity::None => self.fatal_problems.push(format!("no value fits {pair}")),
         }
     }
 
     fn report(self, operator: &dyn Operator) -> Result<(), CommandError> {
-        for (remedy, columns) in &self.narrow {
+        for (remedy, columns) in &self.narrow_columns {
             operator.warn(&safe(format!(
                 "the target cannot store every value of {}; such a value stops the sink; {}",
                 columns.join(", "),
@@ -308,11 +311,11 @@ impl ColumnCheck<'_> {
             )));
         }
 
-        if self.certain.is_empty() {
+        if self.fatal_problems.is_empty() {
             return Ok(());
         }
 
-        let what = format!("the target cannot take every table: {}", listed(&self.certain));
+        let what = format!("the target cannot take every table: {}", listed(&self.fatal_problems));
         let remedy = "exclude those tables or columns; or rename them in the source, or correct the \
                       types in the target";
         refuse_or_warn(operator, rejected(&what, remedy))
@@ -326,7 +329,7 @@ const fn is_temporal(kind: SqlType) -> bool {
     )
 }
 
-/// Compares two types. A pair whose values only the target can judge counts as fitting.
+/// Compares two types. A pair counts as fitting if only the target's server can tell whether a value fits.
 fn capacity(source: SqlType, target: SqlType) -> ColumnCapacity {
     let family = |kind: SqlType| match kind {
         _ if kind.is_numeric() => Some(SqlType::Decimal(None)),

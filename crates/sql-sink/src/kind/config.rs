@@ -44,7 +44,7 @@ pub(super) fn sink_settings(config: &Value) -> Option<ConnectionSettings> {
 }
 
 /// Returns the host, port and database to which a SQL sink writes.
-pub(super) fn sink_place(config: &Value) -> Option<[String; 3]> {
+pub(super) fn sink_address(config: &Value) -> Option<[String; 3]> {
     let settings = sink_settings(config)?;
     Some([settings.part("hostname"), settings.part("port"), &settings.database].map(str::to_owned))
 }
@@ -87,6 +87,8 @@ pub(super) fn configure_comparison(sink: &Connector, options: &mut CopyOptions) 
         is_set(&sink.config, "quote.identifiers", "false")
     };
     options.truncates_times = is_set(&sink.config, "time.truncate.enabled", "true");
+
+    // An item is FIELD or TOPIC:FIELD. Those for other topics are ignored.
     let prefix = format!("{}:", plain(&sink.config["topics"]));
     let fields = |key| {
         let items = sink.list(key).map(|item| item.strip_prefix(&prefix).unwrap_or(item));

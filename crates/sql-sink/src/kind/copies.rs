@@ -27,7 +27,9 @@ use super::checks::{OFFSETS, root_of};
 use super::config::table_format;
 use super::evolution;
 use super::overwrite::refuse_resumption;
-use super::replaced::{CopyContent, any_row, contents, delivers_all_rows, find_rows, is_set_aside};
+use super::replaced::{
+    CopyContent, any_row, contents, delivers_all_rows, find_rows, has_placeholder_name,
+};
 use super::stored_copies::StoredCopies;
 use crate::target::OMISSION;
 
@@ -57,7 +59,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A source table that the target should have.
-struct Expected {
+struct ExpectedCopy {
     table: String,
     presence: CopyPresence,
     /// Whether the sink has recorded in `highwater_tables` that it has written this table.
@@ -76,7 +78,7 @@ enum CopyPresence {
     Empty,
 }
 
-impl Expected {
+impl ExpectedCopy {
     /// Returns true if the target table exists, but lacks some of the source's changes.
     fn is_stale(&self) -> bool {
         self.presence != CopyPresence::Missing
@@ -112,7 +114,9 @@ pub(crate) struct TargetCopies<'a> {
     suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
     is_sink_new: bool,
+    /// The time at which the target's checkpoint was first found missing or behind.
     lost_since: Option<Instant>,
+    /// The time at which rows that violate a unique index were first found.
     waiting_since: Option<Instant>,
 }
 
@@ -134,7 +138,7 @@ impl<'a> TargetCopies<'a> {
         }
     }
 
-    /// Sets whether this command has created the sink, so that its empty copies need no second look.
+    /// Sets whether this command has created the sink. If so, an empty copy is not refilled.
     pub(super) const fn of_new_sink(mut self, is_new: bool) -> Self {
         self.is_sink_new = is_new;
         self
@@ -146,38 +150,42 @@ impl<'a> TargetCopies<'a> {
         &mut self,
         api: &dyn Server,
         Connectors { source: connector, sink, .. }: Connectors<'_>,
-        mut tables: Vec<Expected>,
+        mut tables: Vec<ExpectedCopy>,
         is_lost: bool,
     ) -> Result<TargetState, CommandError> {
         let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
         let skipped = plain(&self.source_config["skipped.operations"]);
         let skips_deletes = skipped.split(',').any(|operation| operation.trim() == "d");
-        let doubts_empty = may_refill
+        let refills_empty = may_refill
             && !skips_deletes
             && !self.is_sink_new
             && delivers_all_rows(self.source_config);
+
+        // Keep the tables that need a snapshot.
         tables.retain(|table| {
             is_lost
                 || table.defect.is_some()
                 || table.presence == CopyPresence::Missing && (table.is_written || may_refill)
-                || table.presence == CopyPresence::Empty && doubts_empty
+                || table.presence == CopyPresence::Empty && refills_empty
         });
-        if !is_lost && !self.keep_lasting(&mut tables) {
+        if !is_lost && !self.retain_lasting(&mut tables) {
             return Ok(TargetState::Unsettled);
         }
 
-        // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
+        // A copy whose source skips deletes is an archive. It gets no snapshot marks, so a refill would never
+        // count as complete, and would repeat the rows that have no key.
         let is_archive = skips_deletes && !is_lost && tables.iter().any(|table| table.is_written);
         tables.retain(|table| table.is_written || !is_archive);
+        // The message names the first table, so those that are merely empty go last.
         tables.sort_by_key(|table| table.defect.is_none() && table.presence == CopyPresence::Empty);
-        let Some(first) = tables.first() else {
-            return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
+        let Some(first_table) = tables.first() else {
+            return Ok(if is_lost { self.note_refill() } else { TargetState::Complete });
         };
 
         let what = if is_lost {
             "the target has lost the sink's checkpoint".to_owned()
         } else {
-            first.problem()
+            first_table.problem()
         };
         let stale = tables.iter().filter(|table| table.is_stale());
         let stale: Vec<_> = stale.map(|table| shell_word(&table.table)).collect();
@@ -219,7 +227,7 @@ impl<'a> TargetCopies<'a> {
         match request_automatic_snapshots(api, connector, &tables, SnapshotCause::Gap).await {
             // The next check reports the tables that the sink had written.
             Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => Err(error),
-            _ => Ok(self.refilled()),
+            _ => Ok(self.note_refill()),
         }
     }
 
@@ -228,7 +236,7 @@ impl<'a> TargetCopies<'a> {
     ///
     /// One check is not enough: a table also looks incomplete if it was created or renamed in the
     /// source just after the pipeline caught up.
-    fn keep_lasting(&mut self, incomplete: &mut Vec<Expected>) -> bool {
+    fn retain_lasting(&mut self, incomplete: &mut Vec<ExpectedCopy>) -> bool {
         match &self.suspects {
             Some(suspects) => incomplete.retain(|expected| suspects.contains(&expected.table)),
             None if incomplete.is_empty() => {}
@@ -241,20 +249,20 @@ impl<'a> TargetCopies<'a> {
         true
     }
 
-    const fn refilled(&mut self) -> TargetState {
+    const fn note_refill(&mut self) -> TargetState {
         self.has_refilled = true;
         TargetState::Unsettled
     }
 
     /// Lists the source tables that the target database should have: those that the connector has
     /// published a schema for and still captures.
-    async fn expected(
+    async fn expected_copies(
         &self,
         api: &dyn Server,
         Connectors { source: connector, sink, .. }: Connectors<'_>,
         source: &mut Database,
         target: &mut Database,
-    ) -> Result<Vec<Expected>, CommandError> {
+    ) -> Result<Vec<ExpectedCopy>, CommandError> {
         let config = &with_present_names(api, connector, self.source_config).await?;
         let settings = self.sink_config;
         let described = BTreeSet::from_iter(described_tables(api, connector).await?);
@@ -262,7 +270,8 @@ impl<'a> TargetCopies<'a> {
         let narrowing = Narrowing::load(api, connector, settings).await?;
         let names = narrowing.rename(names);
         let written =
-            own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+            read_sink_rows(target, sink, [TABLES, "source_table, source_name, target_table"])
+                .await?;
 
         let states = StoredCopies::of(&written);
         let ignores_case =
@@ -270,6 +279,7 @@ impl<'a> TargetCopies<'a> {
         let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
         let qualified = |name: &TableName| qualified_name(&name.schema, &name.table);
 
+        // A table of the default schema can be recorded with or without its schema.
         let mut existing = BTreeMap::new();
         for name in target.tables().await?.into_iter().map(|it| it.name) {
             if name == names.unqualified(&name.table) {
@@ -296,7 +306,9 @@ impl<'a> TargetCopies<'a> {
         };
 
         let copy_of = |name: &TableName| {
-            copies_of(name).find(|copy| !is_set_aside(copy) || is_set_aside(&name.table)).cloned()
+            copies_of(name)
+                .find(|copy| !has_placeholder_name(copy) || has_placeholder_name(&name.table))
+                .cloned()
         };
         let all = source.tables().await?;
 
@@ -309,7 +321,7 @@ impl<'a> TargetCopies<'a> {
 
         let mut expected = Vec::new();
         let mut copies = Vec::new();
-        let mut originals = Vec::new();
+        let mut source_row_queries = Vec::new();
         for listed in &selected(config, &all)? {
             let table = qualified(&listed.name);
             if !described.contains(&table) {
@@ -330,14 +342,16 @@ impl<'a> TargetCopies<'a> {
                 None if is_created => Some(qualified(&names.of(name))),
                 written => written.clone(),
             };
+            // `None` if the copy's name is unknown, and `Some(None)` if the target has no such table.
             let found = copy.map(|copy| existing.get(&folded(&copy)));
 
             let state = states.state(|source| source == full);
 
             // A partition has a state of its own, even if it shares its root's copy.
             let own_name = full_name(&listed.name);
-            let own = states.state(|source| source == own_name);
-            let defect = state.into_iter().chain(own).find_map(|state| state.defect.clone());
+            let partition_state = states.state(|source| source == own_name);
+            let defect =
+                state.into_iter().chain(partition_state).find_map(|state| state.defect.clone());
             let is_written =
                 copies_of(name).next().is_some() || state.is_some_and(|it| it.is_written);
             if let Some(copy) = found.flatten()
@@ -345,16 +359,17 @@ impl<'a> TargetCopies<'a> {
                 && defect.is_none()
             {
                 copies.push((copy, states.marker(&full, copy)));
-                originals.push((expected.len(), any_row(source.engine, &listed.name, true)));
+                source_row_queries
+                    .push((expected.len(), any_row(source.engine, &listed.name, true)));
             }
 
             let presence =
                 if found == Some(None) { CopyPresence::Missing } else { CopyPresence::Present };
-            expected.push(Expected { table, presence, is_written, defect });
+            expected.push(ExpectedCopy { table, presence, is_written, defect });
         }
 
         let contents = contents(target, &copies, checks_rows).await?;
-        for at in lost_copies(source, originals, contents).await {
+        for at in lost_copies(source, source_row_queries, contents).await {
             expected[at].presence = CopyPresence::Missing;
         }
         Ok(expected)
@@ -374,12 +389,13 @@ impl TargetCheck for TargetCopies<'_> {
         let mut target = self.target.connect(api.operator(), STATEMENT_TIMEOUT).await?;
         refuse_resumption(&mut target, self.target, sink).await?;
 
-        let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
+        let mut stored = read_sink_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| reads_only(self.sink_config, topic)));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
 
         let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
         let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
+        // A missing checkpoint is less than any offset. The sink is awaited, unless a refill can replace it.
         if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
             let since = *self.lost_since.get_or_insert_with(Instant::now);
             if stored.is_empty() && since.elapsed() > CLAIM_TIMEOUT {
@@ -393,32 +409,33 @@ impl TargetCheck for TargetCopies<'_> {
         }
 
         // The sink stores the rows that violate a unique index under names that begin with `!`.
-        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table, source_name"])
-            .await?;
-        if own.iter().any(
+        let sink_rows =
+            read_sink_rows(&mut target, sink, [TABLES, "target_table, source_table, source_name"])
+                .await?;
+        if sink_rows.iter().any(
             |row| matches!(&row[..], [name, source, _] if name.starts_with('!') && source.is_empty()),
         ) {
             if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
                 return Ok(TargetState::Behind);
             }
-            return Err(rows_waiting(api, sink).await?);
+            return Err(waiting_rows_error(api, sink).await?);
         }
 
         let mut tables = match source {
-            Some(source) => self.expected(api, names, source, &mut target).await?,
+            Some(source) => self.expected_copies(api, names, source, &mut target).await?,
             None => written_tables(api, names, &mut target).await?,
         };
 
         let narrowing = Narrowing::load(api, names.source, self.sink_config).await?;
         tables.retain(|expected| narrowing.selects(&expected.table));
-        let omissions: Vec<_> = own.into_iter().filter_map(omission).collect();
+        let omissions: Vec<_> = sink_rows.into_iter().filter_map(omission).collect();
         let unfilled = Narrowing::unfilled(api, names.source, self.sink_config, &omissions).await?;
         for expected in tables.iter_mut().filter(|expected| unfilled.contains(&expected.table)) {
             expected.defect = Some(NEWLY_SELECTED.to_owned());
         }
 
         // Another snapshot would keep the same rows, so only an operator can end this defect.
-        let is_kept = |expected: &mut Expected| expected.defect.as_deref() == Some(KEPT_ROWS);
+        let is_kept = |expected: &mut ExpectedCopy| expected.defect.as_deref() == Some(KEPT_ROWS);
         let kept: Vec<_> = tables.extract_if(.., is_kept).collect();
         match (self.refill(api, names, tables, is_lost).await?, kept.first()) {
             (TargetState::Complete, Some(first)) => Err(kept_rows_error(names, &first.table)),
@@ -467,8 +484,9 @@ async fn written_tables(
     api: &dyn Server,
     Connectors { source, sink, .. }: Connectors<'_>,
     target: &mut Database,
-) -> Result<Vec<Expected>, CommandError> {
-    let rows = own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+) -> Result<Vec<ExpectedCopy>, CommandError> {
+    let rows =
+        read_sink_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
     let states = StoredCopies::of(&rows);
 
     let existing = target.tables().await?;
@@ -478,6 +496,7 @@ async fn written_tables(
     };
     let find = |copy: &String| {
         let alike = existing.iter().map(|table| &table.name).filter(|name| is_named(name, copy));
+        // Prefer the exact qualified name, then the default schema, then the exact unqualified name.
         alike.max_by_key(|name| {
             let is_exact = *copy == qualified_name(&name.schema, &name.table);
             (is_exact, name.schema == default_schema, *copy == name_part(&name.table))
@@ -491,7 +510,10 @@ async fn written_tables(
         // The sink puts the database's name before the connector's name of a table.
         let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));
         let written = rows.iter().find_map(|row| match &row[..] {
-            [full, _, copy] if is_own(full) && (!is_set_aside(copy) || is_set_aside(&table)) => {
+            [full, _, copy]
+                if is_own(full)
+                    && (!has_placeholder_name(copy) || has_placeholder_name(&table)) =>
+            {
                 Some((full, find(copy)))
             }
             _ => None,
@@ -508,7 +530,7 @@ async fn written_tables(
         }
 
         let defect = states.state(is_own).and_then(|state| state.defect.clone());
-        expected.push(Expected { table, presence, is_written, defect });
+        expected.push(ExpectedCopy { table, presence, is_written, defect });
     }
 
     for (at, content) in places.into_iter().zip(contents(target, &copies, true).await?) {
@@ -534,14 +556,14 @@ pub(super) async fn remove_written(
     sink: &str,
     tables: &mut Vec<&TableName>,
 ) -> Result<(), CommandError> {
-    let written = own_rows(target, sink, [TABLES, "target_table"]).await?;
+    let written = read_sink_rows(target, sink, [TABLES, "target_table"]).await?;
     tables.retain(|table| !written.iter().flatten().any(|stored| is_named(table, stored)));
     Ok(())
 }
 
 /// Reads `columns` from this sink's rows in one of its bookkeeping tables in the target. Returns no
 /// rows if the table does not exist.
-async fn own_rows(
+async fn read_sink_rows(
     target: &mut Database,
     sink: &str,
     [table, columns]: [&str; 2],
@@ -561,7 +583,7 @@ async fn own_rows(
 }
 
 /// Returns the error for rows that a unique index of the target keeps rejecting.
-async fn rows_waiting(api: &dyn Server, sink: &str) -> Result<CommandError, CommandError> {
+async fn waiting_rows_error(api: &dyn Server, sink: &str) -> Result<CommandError, CommandError> {
     let status = Client::new(api).status(sink).await?;
     let fact = |name: &str| status.tasks.first()?.fact(name);
     let cause = match fact("table_waiting") {

@@ -55,6 +55,7 @@ pub(super) async fn unseen(
     Ok(sentences)
 }
 
+/// Returns true if the sink's shaping rules make its tables differ from the source's.
 fn has_own_definitions(sink: Option<&Connector>) -> bool {
     sink.is_some_and(|sink| alters_tables(&shape_of(&sink.config)))
 }
@@ -76,19 +77,22 @@ pub(super) async fn compare(
     sink: Option<&Connector>,
     is_finished: bool,
 ) -> Result<Vec<Difference>, CommandError> {
+    // Two engines have different variants of `Address`.
     if std::mem::discriminant(addresses[0]) != std::mem::discriminant(addresses[1])
         || has_own_definitions(sink)
     {
         return Ok(Vec::new());
     }
 
-    let own = |name: highwater_verify::TableName| TableName {
+    let to_record_name = |name: highwater_verify::TableName| TableName {
         schema: Some(name.schema),
         table: name.table,
     };
     let tables = scope.tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
     let extent = CopiedExtent {
-        names: tables.map(|name| (own(name.clone()), own(scope.names.of(name)))).collect(),
+        names: tables
+            .map(|name| (to_record_name(name.clone()), to_record_name(scope.names.of(name))))
+            .collect(),
         default_schema: scope.names.unqualified("").schema,
         roles: sink.and_then(|sink| sink.config[ROLE_MAP].as_str()).unwrap_or_default().to_owned(),
         is_whole: scope.is_whole,

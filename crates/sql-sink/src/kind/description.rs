@@ -9,7 +9,7 @@ use super::config::{TABLE_FORMATS, target_settings, uses_url_schema};
 const CONFLUENT: &str = "io.confluent.";
 
 pub(super) fn database(shown: &Settings) -> Place {
-    // The mask of a password can cover the user, and a reference can stand for the login.
+    // The shown login may be masked or a `${...}` reference, so a dummy replaces it before the URL is parsed.
     let login = [("connection.username", "user"), ("connection.password", "")];
     let mut anonymous = shown.clone();
     anonymous.extend(login.map(|(key, value)| (key.to_owned(), value.to_owned())));
@@ -62,7 +62,7 @@ pub(super) fn copy_name(
                 "source.table" => Some(table),
                 _ => None,
             };
-            formatted(format, value)?
+            expand_format(format, value)?
         }
         (None, Engine::Postgres) if uses_url_schema(target) => vec![table.to_owned()],
         (None, Engine::Postgres) => vec![schema.to_owned(), table.to_owned()],
@@ -84,7 +84,7 @@ pub(super) fn copy_name(
 }
 
 /// Fills in a name format, and returns the name's parts. Only a dot of the format separates them.
-fn formatted<'a>(format: &str, value: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<String>> {
+fn expand_format<'a>(format: &str, value: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<String>> {
     let mut parts = Vec::new();
     let mut part = String::new();
     let mut rest = format;

@@ -11,7 +11,7 @@ use super::stored::{TABLES, has_table};
 /// The size of one row's part. MySQL's `text` type holds 65,535 bytes.
 const PART_BYTES: usize = 60_000;
 
-/// The rows `=NAME.00000` and so on.
+/// A JSON value that is split across the rows named `=NAME.00000`, `=NAME.00001` and so on.
 pub(super) struct StoredDocument<'a> {
     pub(super) name: &'static str,
     pub(super) sink: &'a str,
@@ -54,14 +54,14 @@ impl StoredDocument<'_> {
             rest = tail;
         }
 
-        let otherwise = match engine {
+        let on_conflict = match engine {
             Engine::Postgres => {
                 "ON CONFLICT (target_table, connector) DO UPDATE SET source_name = excluded.source_name"
             }
             Engine::MySql => "ON DUPLICATE KEY UPDATE source_name = VALUES(source_name)",
         };
         let sql = format!(
-            "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) VALUES {} {otherwise}",
+            "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) VALUES {} {on_conflict}",
             rows.join(", ")
         );
         target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;

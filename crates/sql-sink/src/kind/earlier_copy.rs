@@ -59,27 +59,30 @@ pub(super) async fn compare(
         return Ok(Differences::default());
     }
 
-    let of_source = read_columns(source).await?;
-    let mut of_target = read_columns(target).await?;
-    // The schema copy also creates the columns that the source excludes, and they stay NULL.
+    let source_columns = read_columns(source).await?;
+    let mut target_columns = read_columns(target).await?;
+
+    // The schema copy also creates the columns that the source excludes, and they stay NULL. So a column
+    // counts as missing if it has values only in the source.
     let originals: BTreeMap<_, _> =
         selected.iter().map(|pair| (folded(&pair.copy), &pair.table.name)).collect();
-    for (copy, columns) in &mut of_target {
+    for (copy, columns) in &mut target_columns {
         let Some(table) = originals.get(&folded(copy)).copied() else { continue };
-        for column in of_source.get(table).into_iter().flatten() {
-            let own = columns.iter().find(|it| it.to_lowercase() == column.to_lowercase()).cloned();
+        for column in source_columns.get(table).into_iter().flatten() {
+            let copy_column =
+                columns.iter().find(|it| it.to_lowercase() == column.to_lowercase()).cloned();
             // A query that fails leaves the column in doubt, so it counts as missing.
-            if let Some(own) = own
-                && has_value(target, copy, &own).await != Some(true)
+            if let Some(copy_column) = copy_column
+                && has_value(target, copy, &copy_column).await != Some(true)
                 && has_value(source, table, column).await != Some(false)
             {
-                columns.remove(&own);
+                columns.remove(&copy_column);
             }
         }
     }
 
     Ok(Differences {
-        missing: missing(selected, &of_source, &of_target, configs)?,
+        missing: missing(selected, &source_columns, &target_columns, configs)?,
         orphans: orphans(selected, &existing),
     })
 }
@@ -100,11 +103,12 @@ pub(super) async fn read_columns(database: &mut Database) -> Result<Columns, Com
     Ok(columns)
 }
 
-/// Exclusions ignore case, and a sink may fold names.
+/// Returns a name in lower case, because exclusions ignore case, and a sink may fold names.
 fn folded(name: &TableName) -> String {
     name.to_string().to_lowercase()
 }
 
+/// Lists the tables and columns that the new pipeline would send, and that the earlier copy lacks.
 fn missing(
     selected: &[Pair<'_>],
     source: &Columns,
@@ -116,7 +120,7 @@ fn missing(
         copies.entry(folded(table)).or_default().extend(columns.iter().map(|it| it.to_lowercase()));
     }
 
-    // The bookkeeping is then that of a pipeline with other tables.
+    // If no selected table has a copy, the earlier pipeline had other tables.
     if !selected.iter().any(|pair| copies.contains_key(&folded(&pair.copy))) {
         return Ok(Vec::new());
     }

@@ -39,7 +39,7 @@ pub(super) struct Configs<'a> {
 /// Whether the server supports `schema.evolution=follow` for the sink, and `FOLLOW_IDS_KEY` for the
 /// source. Release 0.2.0 supports neither.
 #[derive(Clone, Copy, Default)]
-struct Support {
+struct EvolutionSupport {
     sink: bool,
     source: bool,
     /// Whether the source can put a new column's default into its schema change.
@@ -62,7 +62,7 @@ impl EvolutionChoice {
         api: &dyn Server,
         configs: &Configs<'_>,
     ) -> Result<Self, CommandError> {
-        let mut support = Support::default();
+        let mut support = EvolutionSupport::default();
         if configs.is_sink_new {
             support.sink = accepts_follow(api).await?;
         }
@@ -76,23 +76,25 @@ impl EvolutionChoice {
         Self::decide(configs, support)
     }
 
-    fn decide(configs: &Configs<'_>, support: Support) -> Result<Self, CommandError> {
+    fn decide(configs: &Configs<'_>, support: EvolutionSupport) -> Result<Self, CommandError> {
         let sets_sink = configs.is_sink_new && support.sink && configs.sink[KEY].is_null();
         let sink_follows = sets_sink || follows(configs.sink);
-        // A sink that knows only names needs the second read after a rename.
-        let omits_second_read = is_set(configs.source, FOLLOW_IDS_KEY, "true");
+
+        // After a rename, the source normally takes a new snapshot of the table, which a sink that
+        // identifies tables by name needs. `FOLLOW_IDS_KEY` turns that snapshot off.
+        let skips_rename_snapshot = is_set(configs.source, FOLLOW_IDS_KEY, "true");
         let consumers_follow_ids = if configs.is_source_setting_given {
-            if omits_second_read && !sink_follows {
+            if skips_rename_snapshot && !sink_follows {
                 let what = format!("{FOLLOW_IDS_KEY}=true needs a sink with {KEY}={FOLLOW}");
                 return Err(
                     CommandError::usage(what).remedy(format!("add --sink-set {KEY}={FOLLOW}"))
                 );
             }
             None
-        } else if omits_second_read && !sink_follows {
+        } else if skips_rename_snapshot && !sink_follows {
             Some(false)
         } else if sink_follows && configs.is_source_new && support.source {
-            // An existing source may have other consumers.
+            // Only a new source is changed, because an existing one may have other consumers.
             Some(true)
         } else {
             None
@@ -102,10 +104,12 @@ impl EvolutionChoice {
     }
 }
 
-/// Returns true if a new sink adopts the target's tables: it is a way back, and the server supports that.
+/// Returns true if a new sink adopts the target's existing tables as its copies. It does so if the
+/// pipeline reverses a cut-over, and the server supports adoption.
 pub(super) async fn adopts_tables(api: &dyn Server, draft: &Draft) -> Result<bool, CommandError> {
     if draft.options.reverses.is_none() {
-        // The tables would be bound to the source's first definitions instead of its present ones.
+        // Adoption by hand is rejected for a new sink of an existing source, because the tables would be
+        // bound to the source's first definitions instead of its present ones.
         if draft.stored_source.is_some()
             && draft.stored_sink.is_none()
             && is_set(&json!(draft.options.sink_settings), ADOPTION, "true")
@@ -130,12 +134,12 @@ struct PluginSetting {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct SettingsVerdict {
-    configs: Vec<SettingVerdict>,
+struct ValidationResponse {
+    configs: Vec<ValidatedSetting>,
 }
 
 #[derive(Deserialize)]
-struct SettingVerdict {
+struct ValidatedSetting {
     value: Option<PluginSetting>,
 }
 
@@ -149,7 +153,7 @@ async fn accepts_follow(api: &dyn Server) -> Result<bool, CommandError> {
     let config = json!({ "connector.class": "SqlSink", KEY: FOLLOW });
     let verdict =
         api.call(Method::PUT, "/connector-plugins/SqlSink/config/validate", Some(&config)).await?;
-    let verdict = SettingsVerdict::deserialize(verdict).unwrap_or_default();
+    let verdict = ValidationResponse::deserialize(verdict).unwrap_or_default();
 
     let mut settings = verdict.configs.into_iter().filter_map(|config| config.value);
     Ok(settings.any(|setting| setting.name == KEY && setting.errors.is_empty()))
@@ -182,8 +186,11 @@ mod tests {
                 is_sink_new,
                 is_source_setting_given: false,
             };
-            let support =
-                Support { sink: is_supported, source: is_supported, defaults: is_supported };
+            let support = EvolutionSupport {
+                sink: is_supported,
+                source: is_supported,
+                defaults: is_supported,
+            };
             let chosen = EvolutionChoice::decide(&configs, support).unwrap();
             let applies_defaults = expected == Some(true);
             assert_eq!(

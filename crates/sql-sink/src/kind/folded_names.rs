@@ -1,7 +1,7 @@
 //! Finds the tables and columns that a prepared PostgreSQL target has in lower case.
 //!
 //! PostgreSQL folds the names in a `CREATE TABLE` that was written for MySQL. The sink would create
-//! twins under the exact names, and the application would read the empty ones.
+//! duplicates under the exact names, and the application would read the empty ones.
 
 use highwater_control::error::{CommandError, Exit};
 use highwater_verify::{Database, Engine, Listed, TableName, TargetNames};
@@ -26,14 +26,14 @@ pub(super) async fn check(
     }
 
     let originals = read_columns(source).await?;
-    let mut twins = Vec::new();
+    let mut folded_names = Vec::new();
     for Listed { name, .. } in tables {
         let copy = names.of(name);
         let lower =
             TableName { schema: copy.schema.to_lowercase(), table: copy.table.to_lowercase() };
         let Some(columns) = existing.get(&copy) else {
             if existing.contains_key(&lower) {
-                twins.push(name.to_string());
+                folded_names.push(name.to_string());
             }
             continue;
         };
@@ -41,10 +41,10 @@ pub(super) async fn check(
         let is_folded =
             |own: &&String| !columns.contains(*own) && columns.contains(&own.to_lowercase());
         let folded = originals.get(name).into_iter().flatten().filter(is_folded);
-        twins.extend(folded.map(|column| format!("{name}.{column}")));
+        folded_names.extend(folded.map(|column| format!("{name}.{column}")));
     }
 
-    if twins.is_empty() {
+    if folded_names.is_empty() {
         return Ok(None);
     }
 
@@ -52,7 +52,7 @@ pub(super) async fn check(
         exit: Exit::Refused,
         what: format!(
             "the target has these names in lower case, so they would get no values: {}",
-            listed(&twins)
+            listed(&folded_names)
         ),
         advice: "add --lower-case-names, which is the sink's quote.identifiers=false".into(),
         sql: Vec::new(),

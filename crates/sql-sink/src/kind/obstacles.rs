@@ -24,7 +24,7 @@ pub(super) const NEW_SINK: [(&str, &str); 2] =
 
 /// Maximum number of object names listed in one message. The suggested SQL still covers all
 /// objects.
-const LISTED: usize = 20;
+const MAX_LISTED_NAMES: usize = 20;
 
 /// A problem that prevents replication to the target database, with its remedy.
 pub(super) struct TargetObstacle {
@@ -66,9 +66,9 @@ pub(super) fn report(obstacles: &[TargetObstacle]) -> Result<(), CommandError> {
 
 /// Joins names with commas for a message. A long list is shortened and ends with "and N more".
 pub(super) fn listed(names: &[String]) -> String {
-    let more = names.len().saturating_sub(LISTED);
+    let more = names.len().saturating_sub(MAX_LISTED_NAMES);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    names[..names.len().min(LISTED)].join(", ") + &more
+    names[..names.len().min(MAX_LISTED_NAMES)].join(", ") + &more
 }
 
 /// PostgreSQL query for the table features that affect replication, such as triggers, rules and
@@ -102,9 +102,11 @@ const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elemen
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TableFeature {
     /// The kind of feature: `storage`, `view`, `policy`, `firing`, `link` or `deferrable`, as the
-    /// [`POSTGRES`] query returns it, or `hidden` for a MySQL table whose triggers are not listed.
+    /// [`POSTGRES`] query returns it, or `hidden` for a MySQL table whose triggers are not listed. A `link` is
+    /// a foreign key, trigger or rule that the sink can suspend. A `firing` one runs even then.
     kind: String,
     description: String,
+    /// The SQL that fixes it, which may be empty.
     removal: String,
 }
 
@@ -183,8 +185,9 @@ impl Features {
         sink: &Value,
         obstacles: &mut Vec<TargetObstacle>,
     ) -> Result<Option<(&'static str, &'static str)>, CommandError> {
-        let given = sink[CHECKS_KEY].as_str().map(|text| text.eq_ignore_ascii_case("true"));
-        if given == Some(true) {
+        let checks_setting =
+            sink[CHECKS_KEY].as_str().map(|text| text.eq_ignore_ascii_case("true"));
+        if checks_setting == Some(true) {
             return Ok(None);
         }
 
@@ -212,8 +215,9 @@ impl Features {
 
         obstacles.extend(hidden.map(|hidden| TargetObstacle { exit: Exit::Denied, ..hidden }));
 
+        // Deferrable indexes only benefit from the suspension, so a missing privilege is no obstacle for them.
         let is_needed =
-            given.is_some() || self.of("link").chain(self.of("firing")).next().is_some();
+            checks_setting.is_some() || self.of("link").chain(self.of("firing")).next().is_some();
         let is_useful = is_needed || self.of("deferrable").next().is_some();
         let may_suspend =
             !is_useful || self.engine == Engine::MySql || may_set_role(target).await?;
@@ -236,8 +240,8 @@ impl Features {
         if self.of("link").next().is_some() {
             what += &format!(": {}", self.names("link"));
         }
-        let has_grant = "SELECT current_setting('server_version_num')::int >= 150000";
-        let (advice, sql) = if target.value(has_grant).await? == "t" {
+        let supports_grant_query = "SELECT current_setting('server_version_num')::int >= 150000";
+        let (advice, sql) = if target.value(supports_grant_query).await? == "t" {
             ("", format!("GRANT SET ON PARAMETER session_replication_role TO {user}"))
         } else {
             (
@@ -286,8 +290,8 @@ async fn mysql_features(
     let user = target.value(MYSQL_USER).await?;
 
     for schema in tables.iter().map(|name| &name.schema).collect::<BTreeSet<_>>() {
-        let own = tables.iter().filter(|name| name.schema == *schema);
-        let own: BTreeSet<_> = own.map(|name| folded(&name.table)).collect();
+        let written = tables.iter().filter(|name| name.schema == *schema);
+        let written: BTreeSet<_> = written.map(|name| folded(&name.table)).collect();
         let quoted = |name: &str| format!("{}.{}", engine.quoted(schema), engine.quoted(name));
         let name = engine.literal(schema);
         let queries = [
@@ -312,9 +316,10 @@ async fn mysql_features(
 
         for sql in queries {
             for row in target.rows(&sql).await? {
+                // A foreign key counts if either of its two tables is written.
                 let Ok([kind, table, detail]) = <[String; 3]>::try_from(row) else { continue };
-                let is_own = |name: &str| own.contains(&folded(name));
-                if !is_own(&table) && (kind != "link" || !is_own(&detail)) {
+                let is_written = |name: &str| written.contains(&folded(name));
+                if !is_written(&table) && (kind != "link" || !is_written(&detail)) {
                     continue;
                 }
 

@@ -2,7 +2,7 @@
 //! implements `highwater allow-overwrite` (rule R15).
 //!
 //! The sink guards a live database too, but by then the source has a connector and the target has
-//! the source's definitions.
+//! the source's definitions. A grant is the consent that `allow-overwrite` stores; one overwrite uses it up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -67,7 +67,7 @@ impl OverwriteGuard {
             protection.disregard_exemption(&draft.sink);
         } else if has_stopped(target, &draft.sink).await? {
             if !protection.has_grant(SystemTime::now()) {
-                return Err(stopped_sink(endpoint, &protection, &draft.sink));
+                return Err(stopped_sink_error(endpoint, &protection, &draft.sink));
             }
             granted.insert(default_schema.clone());
         }
@@ -112,11 +112,12 @@ impl OverwriteGuard {
                 continue;
             }
 
-            let suspects = tables.iter().copied().filter(|table| {
+            // An existing table is protected if it has rows, and the database is live or a file copied it before.
+            let protected = tables.iter().copied().filter(|table| {
                 existing.contains(*table)
                     && (protection.is_live(&self.sink) || self.is_repeated(&schema, table))
             });
-            let filled = filled(target, suspects.collect()).await?;
+            let filled = tables_with_rows(target, protected.collect()).await?;
             let refusal = self.refusal(protection, &tables, &filled);
             if !protection.has_grant(SystemTime::now()) {
                 if let Some(refusal) = refusal {
@@ -132,7 +133,8 @@ impl OverwriteGuard {
 
     /// Returns true if a file would overwrite this table, and it is known to have been copied before.
     fn is_repeated(&self, schema: &str, table: &TableName) -> bool {
-        let is_copied = self.by_schema.get(schema).is_some_and(|it| it.is_copied(&key_of(table)));
+        let is_copied =
+            self.by_schema.get(schema).is_some_and(|it| it.is_copied(&protected_name(table)));
         let was_applied = self.options.was_applied && schema == self.default_schema;
         self.options.is_from_file && (is_copied || was_applied)
     }
@@ -144,7 +146,7 @@ impl OverwriteGuard {
         filled: &BTreeSet<&TableName>,
     ) -> Option<CommandError> {
         let is_endangered = |table: &&&TableName| {
-            filled.contains(**table) || protection.is_moved(&self.sink, &key_of(table))
+            filled.contains(**table) || protection.is_moved(&self.sink, &protected_name(table))
         };
         let names: Vec<_> = tables.iter().filter(is_endangered).map(ToString::to_string).collect();
         if names.is_empty() {
@@ -184,12 +186,13 @@ impl OverwriteGuard {
         let mut statements = Vec::new();
         for (schema, protection) in &self.by_schema {
             // The user may have no privilege to write another schema's bookkeeping.
-            let is_own = *schema == self.default_schema;
+            let is_default_schema = *schema == self.default_schema;
             if self.granted.contains(schema) {
                 statements.extend(protection.use_of_grant(&self.sink));
-            } else if is_way_back || is_own && self.is_sink_new {
+            } else if is_way_back || is_default_schema && self.is_sink_new {
                 statements.extend(protection.succession(&self.sink, is_way_back));
-            } else if is_own && protection.own_cutover(&self.sink) == OwnCutover::Removed {
+            } else if is_default_schema && protection.own_cutover(&self.sink) == OwnCutover::Removed
+            {
                 statements.extend(protection.retirement(&self.sink));
             }
         }
@@ -211,10 +214,10 @@ pub(super) async fn refuse_resumption(
         return Ok(());
     }
     let schema = default_schema(target).await?;
-    Err(stopped_sink(endpoint, &read(target, &schema).await?, sink))
+    Err(stopped_sink_error(endpoint, &read(target, &schema).await?, sink))
 }
 
-fn stopped_sink(endpoint: &Endpoint, protection: &Protection, sink: &str) -> CommandError {
+fn stopped_sink_error(endpoint: &Endpoint, protection: &Protection, sink: &str) -> CommandError {
     let what =
         format!("a cut-over has stopped connector {sink}, so applications may be using the target");
     let advice = "to remove the pipeline, run highwater cutover with --finish; to let the source replace the \
@@ -266,7 +269,7 @@ fn allowing_command(endpoint: &Endpoint, protection: &Protection) -> String {
     safe(format!("highwater allow-overwrite {url} --confirm {code}"))
 }
 
-fn key_of(table: &TableName) -> ProtectedName {
+fn protected_name(table: &TableName) -> ProtectedName {
     ProtectedName::new(&table.schema, &table.table)
 }
 
@@ -289,7 +292,7 @@ async fn read(target: &mut Database, schema: &str) -> Result<Protection> {
 }
 
 /// Returns those of `tables` that have rows. A missing privilege is reported by another check.
-async fn filled<'a>(
+async fn tables_with_rows<'a>(
     target: &mut Database,
     tables: Vec<&'a TableName>,
 ) -> Result<BTreeSet<&'a TableName>> {

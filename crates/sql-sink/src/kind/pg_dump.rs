@@ -59,6 +59,7 @@ async fn refuse_pooler(login: &Login) -> Result<(), CommandError> {
     let search = async { Pooler::find(&Session::open(login).await.ok()?).await.ok() };
     let found = tokio::time::timeout(login.connect_timeout, search).await;
 
+    // `None` is a failure or a timeout, and `Some(None)` a direct connection.
     match found.ok().flatten() {
         Some(None) => Ok(()),
         Some(Some(_)) => {
@@ -119,17 +120,19 @@ impl PgDump {
                     }
                 }
 
-                let Ok(done) = command.env("LC_MESSAGES", "C").stdin(Stdio::null()).output() else {
+                let Ok(output) = command.env("LC_MESSAGES", "C").stdin(Stdio::null()).output()
+                else {
                     continue;
                 };
-                if done.status.success() {
-                    return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
+                if output.status.success() {
+                    return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
                 }
 
-                cause = String::from_utf8_lossy(&done.stderr)
+                cause = String::from_utf8_lossy(&output.stderr)
                     .split_whitespace()
                     .collect::<Vec<_>>()
                     .join(" ");
+                // Only these two failures can differ with another release of the program.
                 if !cause.contains("version mismatch") && !cause.contains("require_auth") {
                     break;
                 }

@@ -9,13 +9,13 @@ use crate::sql::Marker;
 
 /// Returns true if a table name has the form `NAME__old_HASH`. The sink renames a target table to
 /// this form when another table needs its name.
-pub(super) fn is_set_aside(target_table: &str) -> bool {
+pub(super) fn has_placeholder_name(target_table: &str) -> bool {
     let hash = target_table.trim_end_matches('"').rsplit_once("__old_").map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 8 && hash.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }
 
 /// The maximum number of queries that [`find_rows`] combines. Each may lock a table.
-const COMBINED: usize = 200;
+const MAX_COMBINED_QUERIES: usize = 200;
 
 /// Returns for each query whether it has a row. Many queries share a round trip, unless one fails.
 pub(super) async fn find_rows(
@@ -23,7 +23,7 @@ pub(super) async fn find_rows(
     queries: &[String],
 ) -> Vec<Result<bool, Error>> {
     let mut found = Vec::with_capacity(queries.len());
-    for queries in queries.chunks(COMBINED) {
+    for queries in queries.chunks(MAX_COMBINED_QUERIES) {
         let tests: Vec<_> = queries.iter().map(|sql| format!("EXISTS ({sql})")).collect();
         let flags = database.rows(&format!("SELECT {}", tests.join(", "))).await;
         match flags.map(|rows| rows.concat()) {
@@ -59,7 +59,7 @@ pub(super) async fn contents(
 ) -> Result<Vec<CopyContent>, CommandError> {
     let engine = target.engine;
     let queries: Vec<_> =
-        copies.iter().map(|(copy, marker)| replacement(engine, copy, *marker)).collect();
+        copies.iter().map(|(copy, marker)| replacement_query(engine, copy, *marker)).collect();
     let replaced = find_rows(target, &queries).await;
 
     let mut filled = Vec::new();
@@ -80,8 +80,9 @@ pub(super) async fn contents(
 }
 
 /// Returns a query that has a row if `copy` is not the table that `marker` identifies.
-fn replacement(engine: Engine, copy: &TableName, marker: Option<&Marker>) -> String {
+fn replacement_query(engine: Engine, copy: &TableName, marker: Option<&Marker>) -> String {
     let Some(marker) = marker.filter(|marker| !marker.table.is_empty()) else {
+        // Without a marker a replacement cannot be detected, so the query has no row.
         return "SELECT 1 FROM (SELECT 1) unknown_table WHERE 1 = 0".to_owned();
     };
 

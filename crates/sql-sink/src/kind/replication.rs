@@ -30,7 +30,7 @@ use highwater_verify::{Database, Engine, Listed};
 use serde_json::{Map, Value};
 
 use super::config::{
-    SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_place, sink_settings, table_format,
+    SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_address, sink_settings, table_format,
 };
 use super::copies::TargetCopies;
 use super::cutover::{SqlCutover, extension_rows, unlogged_names};
@@ -64,12 +64,12 @@ pub(super) struct SqlTarget {
     /// The PostgreSQL source whose routines are copied.
     routine_source: Option<Address>,
     /// The source, and the pipeline for whose cut-over its state is recorded.
-    observed: Option<(Endpoint, Pipeline)>,
+    recorded_source: Option<(Endpoint, Pipeline)>,
     /// Whether the source connector is new, so that no rename can have escaped its rules yet.
     is_source_new: bool,
     /// The sink's own selection, as of the last step that needed it.
     narrowing: Narrowing,
-    /// The guard that has admitted the sink, until its consent is used.
+    /// The guard whose checks the sink has passed. It is kept until `use_consent` records its grants.
     guard: Option<OverwriteGuard>,
     /// The stored sink's configuration, including the settings that a file has removed.
     previous: Option<Value>,
@@ -87,7 +87,7 @@ impl SqlTarget {
             schema: None,
             copier: None,
             routine_source: None,
-            observed: None,
+            recorded_source: None,
             is_source_new: false,
             narrowing: Narrowing::default(),
             guard: None,
@@ -112,7 +112,7 @@ impl SqlTarget {
             Connector::new(&draft.name, source_config),
             Connector::new(&draft.sink, draft.sink_config.clone()),
         );
-        self.observed = draft.source.clone().map(|source| (source, pipeline));
+        self.recorded_source = draft.source.clone().map(|source| (source, pipeline));
 
         let has_routines = |source: &&Endpoint| {
             [source.engine, self.endpoint.engine] == [Engine::Postgres; 2]
@@ -139,6 +139,7 @@ impl SqlTarget {
             defaults.push((schema::LEVEL, "tables"));
         }
 
+        // Keep the settings that the stored sink had, and that the file has removed.
         defaults.retain(|(key, _)| kept[key].is_null() && !before[key].is_null());
         defaults.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
     }
@@ -150,6 +151,7 @@ impl SqlTarget {
         };
         let schema_of = |it: &Endpoint| it.schema().unwrap_or_else(|| "public".to_owned());
         let wanted = schema_of(&self.endpoint);
+        // The operator `&()` discards the warning, because a remote caller gets the error below instead.
         self.endpoint.keep_schema_of(stored, if operator.is_local() { operator } else { &() });
 
         let kept = schema_of(&self.endpoint);
@@ -193,7 +195,7 @@ impl SqlTarget {
         draft.source.as_ref().is_none_or(|source| [source.engine, self.endpoint.engine] == folding)
     }
 
-    /// Keeps other users from calling the new routines that the source protects.
+    /// Restricts the access to the copied routines whose execution is restricted in the source.
     async fn close_routines(&self) -> Result<(), CommandError> {
         let Some(address) = &self.routine_source else { return Ok(()) };
         let mut source = Database::connect(address, "source", STATEMENT_TIMEOUT).await?;
@@ -204,7 +206,7 @@ impl SqlTarget {
     /// Records the facts about the source with which a cut-over compares it. A failure does not stop
     /// the replication, because a cut-over without the records warns or asks for consent.
     async fn record_source(&self, operator: &dyn Operator, is_new: bool) {
-        let Some((source, pipeline)) = &self.observed else { return };
+        let Some((source, pipeline)) = &self.recorded_source else { return };
         let endpoints = [source, &self.endpoint];
         let recorded = async {
             if is_new && self.is_source_new {
@@ -224,7 +226,7 @@ impl SqlTarget {
     /// Gives a full copy the rows that users have added to the tables of extensions. A failure does
     /// not stop the replication, because a cut-over copies them again.
     async fn copy_extension_rows(&self, operator: &dyn Operator) {
-        let Some((source, pipeline)) = &self.observed else { return };
+        let Some((source, pipeline)) = &self.recorded_source else { return };
         if !is_set(&pipeline.sink.config, schema::LEVEL, "full") {
             return;
         }
@@ -254,8 +256,9 @@ impl SqlTarget {
             settings.push(("table.name.lowercase", "true"));
         }
 
-        let lacks_one = |stored: &Value| settings.iter().any(|(key, it)| !is_set(stored, key, it));
-        if draft.stored_sink.as_ref().is_some_and(lacks_one) {
+        let lacks_a_setting =
+            |stored: &Value| settings.iter().any(|(key, it)| !is_set(stored, key, it));
+        if draft.stored_sink.as_ref().is_some_and(lacks_a_setting) {
             let what = format!("connector {} already writes the source's names", draft.sink);
             return Err(name_taken(what, "omit --lower-case-names"));
         }
@@ -331,11 +334,11 @@ impl SqlTarget {
             request.configure(&mut config)?;
         }
 
-        let is_other = |stored: &Value| {
+        let is_another_pipeline = |stored: &Value| {
             ["connector.class", "topics"].iter().any(|key| stored[key] != config[key])
-                || sink_place(stored) != sink_place(&config)
+                || sink_address(stored) != sink_address(&config)
         };
-        if stored.is_some_and(is_other) {
+        if stored.is_some_and(is_another_pipeline) {
             let what = format!("connector {name} already exists, with another trail or target");
             let patch =
                 format!("if the target has moved: highwater connector patch {name} {SINK_URL}=URL");
@@ -386,7 +389,7 @@ impl Target for SqlTarget {
     }
 
     fn sink_match(&self, sink: &Value) -> SinkMatch {
-        match sink_place(sink) {
+        match sink_address(sink) {
             Some(place) if place == self.endpoint.place() => SinkMatch::Exact,
             Some([.., database]) if database == self.endpoint.part("dbname") => SinkMatch::SameName,
             _ => SinkMatch::No,
@@ -503,7 +506,7 @@ impl Target for SqlTarget {
         }
 
         if let Some(source) = &draft.source {
-            checks::no_cycle(&connectors, source, &self.endpoint)?;
+            checks::reject_cycle(&connectors, source, &self.endpoint)?;
         }
 
         let mut target = self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await?;
@@ -548,9 +551,9 @@ impl Target for SqlTarget {
         let checked = match &mut source {
             Some(source) => {
                 let tables = draft.tables.as_deref().unwrap_or_default();
-                checks::target(source, &mut target, tables, &setup, &mut guard).await?
+                checks::check_target(source, &mut target, tables, &setup, &mut guard).await?
             }
-            None => unlisted::target(&mut target, &setup, &selection, &mut guard).await?,
+            None => unlisted::check_target(&mut target, &setup, &selection, &mut guard).await?,
         };
         if let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? {
             columns::check(api.operator(), draft, &sink, &mut target, &received, &copied).await?;

@@ -52,19 +52,20 @@ pub(super) async fn store(
         "SELECT t.source_name FROM {OFFSETS} o LEFT JOIN {TABLES} t \
          ON t.connector = o.connector AND t.target_table = {ROW} WHERE o.connector = {name}"
     );
+    // The query has no row without a checkpoint. An unchanged record needs no write.
     match reader.rows(&sql).await?.concat().first() {
         None => return Ok(false),
         Some(stored) if stored == record => return Ok(true),
         Some(_) => drop(reader),
     }
 
-    let otherwise = match engine {
+    let on_conflict = match engine {
         Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
         Engine::MySql => "ON DUPLICATE KEY UPDATE",
     };
     let sql = format!(
         "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) \
-         VALUES ({name}, {ROW}, {text}, '') {otherwise} source_name = {text}"
+         VALUES ({name}, {ROW}, {text}, '') {on_conflict} source_name = {text}"
     );
     WritableSession::connect(&address, "target", STATEMENT_TIMEOUT).await?.rows(&sql).await?;
     Ok(true)

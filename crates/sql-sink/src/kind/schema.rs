@@ -28,14 +28,14 @@ use super::checks::root_of;
 use super::config::{SINK_PASSWORD, SINK_URL, table_format};
 use super::evolution;
 use super::pg_dump::PgDump;
-use super::replaced::is_set_aside;
+use super::replaced::has_placeholder_name;
 use crate::record;
 use crate::schema::CATALOG_TIMEOUT;
 use crate::schema::counters::{self, WrittenTable};
 use crate::schema::shaped::alters_tables;
 use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
 
-/// The beginnings of the settings that leave columns out, and of those that change values or keys.
+/// The prefixes of the settings that leave columns out, and of those that change values or keys.
 const OMITTING_RULES: [&str; 3] = ["column.include.", "column.exclude.", "field."];
 const ALTERING_RULES: [&str; 3] = ["column.mask.", "column.truncate.", "message.key.columns"];
 
@@ -68,6 +68,7 @@ fn conflict(source: &Value, sink: &Value, may_fold: bool) -> Option<&'static str
         ("primary.key.mode", "record_key"),
         ("primary.key.fields", ""),
     ];
+    // If names can be converted to lower case, `quote.identifiers` may have any value.
     let compared = if may_fold { &usual[1..] } else { &usual[..] };
     if let Some((key, _)) = compared.iter().find(|(key, usual)| differs(key, usual)) {
         return Some(*key);
@@ -99,6 +100,7 @@ impl SchemaRequest<'_> {
     /// if `--schema` is given. Settings from `--sink-set` are not overwritten.
     pub(super) fn configure(&self, sink: &mut Value) -> Result<(), CommandError> {
         let conflict = conflict(self.config, sink, self.may_fold);
+        // An empty level leaves the setting as it is.
         let level = match (self.level, conflict) {
             (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => "",
             (Some(SchemaLevel::None), _) => "none",
@@ -134,10 +136,11 @@ impl SchemaRequest<'_> {
 
         // The server may reach the source under another address than this command does.
         let [host, port, _] = source.place();
-        let [own_host, own_port] = [("database.hostname", host), ("database.port", port)]
-            .map(|(key, usual)| self.config[key].as_str().unwrap_or(usual));
+        let [connector_host, connector_port] =
+            [("database.hostname", host), ("database.port", port)]
+                .map(|(key, usual)| self.config[key].as_str().unwrap_or(usual));
         let old = format!("@{host}:{port}/");
-        let new = format!("@{own_host}:{own_port}/");
+        let new = format!("@{connector_host}:{connector_port}/");
         sink[SOURCE_URL] = source.url(true).replacen(&old, &new, 1).into();
 
         let password = self
@@ -244,6 +247,7 @@ impl SchemaCopySteps {
             && ["delete.enabled", "snapshot.delete.enabled"]
                 .iter()
                 .all(|key| !is_set(key, "false"));
+        // `pg_dump` reproduces the source's definitions, so it suits only an unchanged mirror.
         let is_dumped = [source.engine, target.engine] == [Engine::Postgres; 2]
             && is_set(LEVEL, "full")
             && is_exact
@@ -262,7 +266,7 @@ impl SchemaCopySteps {
         })
     }
 
-    /// Does what [`Self::of`] does, for a source whose connector reads its definitions.
+    /// Like [`Self::of`], for a source whose connector reads its definitions.
     pub(super) fn of_connector(
         reader: &DefinitionReader,
         target: &Endpoint,
@@ -384,12 +388,12 @@ impl SchemaCopySteps {
     }
 
     /// Creates the tables and other schema objects that the target database needs before the
-    /// initial snapshot. If `reports` is true, also reports the objects that are not copied.
+    /// initial snapshot. If `reports_omissions` is true, also reports the objects that are not copied.
     pub(super) async fn prepare(
         &self,
         operator: &dyn Operator,
         copier: &Copier,
-        reports: bool,
+        reports_omissions: bool,
     ) -> Result<(), CommandError> {
         for warning in Box::pin(copier.adopt()).await.map_err(|error| failed(error.into()))? {
             operator.warn(&printable(warning.as_bytes()));
@@ -402,7 +406,7 @@ impl SchemaCopySteps {
             );
         }
 
-        if reports {
+        if reports_omissions {
             self.report(operator, copier, preview.omissions);
         }
         Ok(())
@@ -416,7 +420,7 @@ impl SchemaCopySteps {
         self.note_search_path(operator, &copier).await
     }
 
-    /// Does what [`Self::finish_copy`] does, inside the server. Returns the rejected objects' names,
+    /// Like [`Self::finish_copy`], inside the server. Returns the rejected objects' names,
     /// and only logs the causes, which can contain row data.
     pub(super) async fn finish_unattended(
         &self,
@@ -477,6 +481,7 @@ impl SchemaCopySteps {
     }
 
     fn report(&self, operator: &dyn Operator, copier: &Copier, mut omissions: Vec<Omission>) {
+        // For such a source, the operator performs the cut-over by hand.
         let is_by_hand = matches!(self.source, CatalogAccess::Connector(_));
         for sentence in BTreeSet::from_iter(copier.unread()) {
             operator.warn(&printable(sentence.as_bytes()));
@@ -516,7 +521,7 @@ impl SchemaCopySteps {
             });
 
             let kinds = group.chunk_by(|first, second| first.kind == second.kind);
-            for line in kinds.flat_map(|kinds| lines(kinds, is_by_hand)) {
+            for line in kinds.flat_map(|kinds| omission_lines(kinds, is_by_hand)) {
                 let line = format!("  {}", printable(line.as_bytes()));
                 operator.report(if is_rejected {
                     Event::Note(&line)
@@ -536,10 +541,10 @@ impl SchemaCopySteps {
     }
 }
 
-/// Returns true if `config` has a value for a key with one of the beginnings `starts`.
-fn has_any_setting(config: &Value, starts: &[&str]) -> bool {
+/// Returns true if `config` has a value for a key with one of the prefixes `prefixes`.
+fn has_any_setting(config: &Value, prefixes: &[&str]) -> bool {
     config.as_object().into_iter().flatten().any(|(key, value)| {
-        starts.iter().any(|start| key.starts_with(start)) && !plain(value).trim().is_empty()
+        prefixes.iter().any(|prefix| key.starts_with(prefix)) && !plain(value).trim().is_empty()
     })
 }
 
@@ -598,7 +603,7 @@ pub(super) async fn counter_statements(
     };
     let written = |row: Vec<String>| {
         let [connector, source, target] = <[String; 3]>::try_from(row).ok()?;
-        let is_wanted = sink.is_none_or(|name| name == connector) && !is_set_aside(&target);
+        let is_wanted = sink.is_none_or(|name| name == connector) && !has_placeholder_name(&target);
         if is_wanted { Some(WrittenTable { source, target }) } else { None }
     };
     let written: Vec<_> = rows.into_iter().filter_map(written).collect();
@@ -611,7 +616,7 @@ pub(super) async fn counter_statements(
 ///
 /// Objects that Highwater can create later are listed by name. Others are printed with their SQL
 /// definition. `is_by_hand` tells whether the operator must perform the cut-over.
-fn lines(omissions: &[Omission], is_by_hand: bool) -> Vec<String> {
+fn omission_lines(omissions: &[Omission], is_by_hand: bool) -> Vec<String> {
     let Some(Omission { reason, kind, .. }) = omissions.first() else { return Vec::new() };
     if *reason == Reason::NeedsFull || *reason == Reason::AtCutover && !is_by_hand {
         let names: Vec<_> = omissions.iter().map(|omission| omission.name.as_str()).collect();

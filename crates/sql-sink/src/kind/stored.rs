@@ -68,7 +68,7 @@ pub(super) async fn forget(sink: &str, resolved: &Settings) -> Result<(), Comman
     forget_at(sink, &address_of(resolved)?).await
 }
 
-/// Does what [`forget`] does, in the database at `address`.
+/// Like [`forget`], in the database at `address`.
 pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), CommandError> {
     let mut reader = Database::connect(address, "target", STATEMENT_TIMEOUT).await?;
     if !has_table(&mut reader, OFFSETS).await? {

@@ -58,7 +58,7 @@ impl StoredCopies {
     }
 }
 
-/// A row without a source table has JSON. Rows of other kinds than `T` are left out.
+/// Decodes the JSON of the rows without a source table. Rows of other kinds than `T` are left out.
 fn decode<T: DeserializeOwned>(rows: &[Vec<String>]) -> Vec<T> {
     let documents = rows.iter().filter(|row| row.first().is_some_and(String::is_empty));
     documents.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect()

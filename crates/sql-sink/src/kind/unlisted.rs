@@ -27,7 +27,7 @@ pub(super) struct WriteScope<'a> {
 
 /// Checks that the target database is usable for a SQL Server or Oracle source. Does not modify the
 /// database.
-pub(super) async fn target(
+pub(super) async fn check_target(
     target: &mut Database,
     setup: &CheckSetup<'_>,
     selection: &WriteScope<'_>,
@@ -37,30 +37,35 @@ pub(super) async fn target(
         Engine::Postgres => target.value("SELECT current_schema()").await?,
         Engine::MySql => target.name.clone(),
     };
-    let own = TableName { schema, table: OFFSETS.to_owned() };
+    let offsets_table = TableName { schema, table: OFFSETS.to_owned() };
     let existing: Vec<_> = target.tables().await?.into_iter().map(|table| table.name).collect();
-    let is_in_reach = |name: &TableName| match setup.format {
+    let may_be_written = |name: &TableName| match setup.format {
         // The tables keep their schema, and neither product allows a schema named public.
         None if target.engine == Engine::Postgres => name.schema != "public",
         Some(format) if format.contains('.') && target.engine == Engine::Postgres => true,
         format => {
             let named = format.and_then(|format| format.split_once('.')).map(|(schema, _)| schema);
-            named.map_or(name.schema == own.schema, |it| it == name.schema || it.contains('$'))
+            named.map_or(name.schema == offsets_table.schema, |it| {
+                it == name.schema || it.contains('$')
+            })
         }
     };
 
     let has_table_name = setup.format.is_none_or(|format| format.contains("${source.table}"));
-    let mut copies: Vec<_> = existing.iter().filter(|name| is_in_reach(name)).collect();
+    let mut copies: Vec<_> = existing.iter().filter(|name| may_be_written(name)).collect();
     copies.retain(|name| {
         !name.table.starts_with("highwater_")
             && (!has_table_name || may_be_copy(&name.table, selection.tables))
     });
 
-    let wanted: Vec<_> =
-        copies.iter().map(|copy| (*copy, true)).chain([(&own, existing.contains(&own))]).collect();
+    let wanted: Vec<_> = copies
+        .iter()
+        .map(|copy| (*copy, true))
+        .chain([(&offsets_table, existing.contains(&offsets_table))])
+        .collect();
     let features = Features::read(target, &wanted.iter().map(|(name, _)| *name).collect()).await?;
-    let mut found = Vec::from_iter(missing_privileges(target, wanted.into_iter(), setup).await?);
-    found.extend(features.unwritable());
+    let mut problems = Vec::from_iter(missing_privileges(target, wanted.into_iter(), setup).await?);
+    problems.extend(features.unwritable());
 
     if selection.is_unchanged {
         copies.clear();
@@ -71,8 +76,8 @@ pub(super) async fn target(
     guard.check(target, &copies, &existing.iter().cloned().collect()).await?;
 
     if !setup.may_overwrite {
-        let filled = filled_tables(target, copies, found.is_empty()).await?;
-        found.extend(filled.map(|obstacle| TargetObstacle {
+        let filled = filled_tables(target, copies, problems.is_empty()).await?;
+        problems.extend(filled.map(|obstacle| TargetObstacle {
             what: format!("{} if the source has a table of that name", obstacle.what),
             advice: remedy![
                 "name the source's tables with --tables; or, to discard those rows, ",
@@ -82,7 +87,7 @@ pub(super) async fn target(
         }));
     }
 
-    let mut checked = conclude(target, setup, &features, found).await?;
+    let mut checked = conclude(target, setup, &features, problems).await?;
     if setup.may_overwrite && setup.new_sink.is_some() {
         checked.earlier_copy = Differences::of_unlisted(&existing);
     }
@@ -97,6 +102,7 @@ fn may_be_copy(copy: &str, tables: &[String]) -> bool {
     let copy = copy.to_lowercase();
     let matches = |table: &String| {
         let name = table.rsplit('.').next().unwrap_or_default().trim().to_lowercase();
+        // Wildcards and quotes split the name into pieces, all of which the copy's name must contain.
         name.split(['*', '[', ']', '"']).all(|piece| copy.contains(piece))
     };
     tables.is_empty() || copy.len() > MAX_WHOLE_NAME || tables.iter().any(matches)

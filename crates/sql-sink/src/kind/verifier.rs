@@ -36,7 +36,7 @@ pub(super) struct UrlVerifier {
 }
 
 impl UrlVerifier {
-    /// `source` is `None` if its connector reads the rows.
+    /// Creates a verifier. `source` is `None` if its connector reads the rows.
     pub(super) fn new<'a>(
         source: impl Into<Option<&'a Endpoint>>,
         endpoint: Endpoint,
@@ -212,9 +212,10 @@ async fn compare_tables(
     let names = target.target_names(&source, options.base.table_format.as_deref()).await?;
     let names = names.folded(options.folds_names).shaped(&options.shapes);
 
-    let is_shared = source.server == target.server
+    let is_same_database = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);
-    if let Some(table) = tables.iter().find(|it| is_shared && names.of(&it.name) == it.name) {
+    if let Some(table) = tables.iter().find(|it| is_same_database && names.of(&it.name) == it.name)
+    {
         let what = format!("both URLs lead to the same table {}", safe(&table.name));
         return Err(
             CommandError::usage(what).remedy("correct the target URL, or add --table-format")
@@ -243,13 +244,16 @@ async fn compare_tables(
         sides.select(tables, &names, sink).await?;
         Box::pin(sides.report(&mut comparison)).await?;
 
-        // The access to other objects, and the pipeline's own publication, are no faults of the copy.
+        // Differences in access are only remarks if the copy is partial, and so are those of publications.
         if !is_whole {
-            comparison.remarks.extend(comparison.access.drain(..).map(|own| own.text()));
+            comparison
+                .remarks
+                .extend(comparison.access.drain(..).map(|difference| difference.text()));
         }
         let Comparison { definitions, remarks, .. } = &mut comparison;
-        let publications = definitions.extract_if(.., |own| own.name.starts_with("publication "));
-        remarks.extend(publications.map(|own| own.text()));
+        let publications =
+            definitions.extract_if(.., |difference| difference.name.starts_with("publication "));
+        remarks.extend(publications.map(|difference| difference.text()));
     }
 
     comparison.is_cut_over = is_cut_over;
@@ -297,6 +301,7 @@ pub(super) async fn sinks_of(target: &mut Database) -> Vec<String> {
 /// Rejects a setting of `--sink-set` that is not a conversion rule.
 fn check_rules(given: &Map<String, Value>) -> Result<(), CommandError> {
     for (key, value) in given {
+        // A rule changes the defaults when it is read alone, unless its value turns it off.
         let rules = Rules::read(|own| if own == key { value.as_str() } else { None });
         let is_off = key.starts_with("convert.")
             && ["error", "false", "keep"].iter().any(|off| value == off);

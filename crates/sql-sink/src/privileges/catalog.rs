@@ -8,10 +8,11 @@ use serde::de::DeserializeOwned;
 
 use super::PrivilegeScope;
 
-/// The JSON of a [`ObjectGrant`], from the row `a` of `aclexplode`.
+/// The JSON of an [`ObjectGrant`], from the row `a` of `aclexplode`.
 const GRANT: &str = "json_build_object('grantee', CASE WHEN a.grantee <> 0 THEN pg_get_userbyid(a.grantee) END,
     'grantor', pg_get_userbyid(a.grantor), 'privilege', a.privilege_type, 'column', attname, 'is_grantable', a.is_grantable)";
 
+/// Lists the default privileges, each as a [`Defaults`].
 const DEFAULTS: &str = "
     SELECT pg_get_userbyid(defaclrole) AS owner, nspname AS schema,
         CASE defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' WHEN 'f' THEN 'FUNCTIONS' WHEN 'T' THEN 'TYPES'
@@ -161,13 +162,13 @@ pub(super) async fn read(
         ORDER BY oid)";
     Ok(PrivilegeCatalog {
         own_tables: database.value(own_tables).await?,
-        objects: parsed(database, &objects).await?,
-        defaults: parsed(database, DEFAULTS).await?,
-        ..parsed(database, DATABASE).await?.pop().unwrap_or_default()
+        objects: query_json(database, &objects).await?,
+        defaults: query_json(database, DEFAULTS).await?,
+        ..query_json(database, DATABASE).await?.pop().unwrap_or_default()
     })
 }
 
-async fn parsed<T: DeserializeOwned>(
+async fn query_json<T: DeserializeOwned>(
     database: &mut Database,
     query: &str,
 ) -> Result<Vec<T>, Error> {

@@ -14,7 +14,8 @@ use super::{Fix, PrivilegePlan, ROLE_MAP, RoleMap};
 
 const ENGINE: Engine = Engine::MySql;
 
-/// A table's triggers are one group, because they fire in the order of their creation.
+/// Lists the routines, views and triggers. The fourth column groups the objects that are recreated together:
+/// a table's triggers are one group, because they fire in the order of their creation.
 const OBJECTS: [&str; 3] = [
     "SELECT routine_type, routine_name, definer, CONCAT(LOWER(routine_type), ' ', routine_name), database_collation, collation_connection
      FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_type IN ('FUNCTION', 'PROCEDURE') ORDER BY 1, 2",
@@ -24,7 +25,7 @@ const OBJECTS: [&str; 3] = [
      FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order, trigger_name",
 ];
 
-struct Defined {
+struct DefinedObject {
     keyword: String,
     name: String,
     definer: MySqlAccount,
@@ -35,14 +36,14 @@ struct Defined {
     literals: String,
 }
 
-async fn read(database: &mut Database) -> Result<Vec<Defined>, Error> {
+async fn read(database: &mut Database) -> Result<Vec<DefinedObject>, Error> {
     let mut objects = Vec::new();
     for sql in OBJECTS {
         let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 6]>::try_from);
         for [keyword, name, definer, group, collation, literals] in
             rows.filter(|row| !row[2].is_empty())
         {
-            objects.push(Defined {
+            objects.push(DefinedObject {
                 keyword,
                 name,
                 definer: MySqlAccount::parse(&definer),
@@ -67,30 +68,42 @@ pub(super) async fn compare(
 ) -> Result<(), Error> {
     let originals = read(source).await?;
     let copies = read(target).await?;
-    let login = MySqlAccount::parse(&source.value("SELECT CURRENT_USER()").await?);
-    let user = MySqlAccount::parse(&target.value("SELECT CURRENT_USER()").await?);
-    let may_choose = target.rows("SHOW GRANTS").await?.concat().iter().any(|line| {
+    let source_user = MySqlAccount::parse(&source.value("SELECT CURRENT_USER()").await?);
+    let target_user = MySqlAccount::parse(&target.value("SELECT CURRENT_USER()").await?);
+    // Naming another account as the definer needs one of these global privileges.
+    let may_set_definer = target.rows("SHOW GRANTS").await?.concat().iter().any(|line| {
         let privileges = line.split_once(" ON *.* ").unwrap_or_default().0;
         let needed = ["ALL PRIVILEGES", "SUPER", "SET USER", "SET_USER_ID", "SET_ANY_DEFINER"];
         needed.iter().any(|name| privileges.contains(name))
     });
 
-    let original = |copy: &Defined| {
-        originals.iter().find(|own| own.keyword == copy.keyword && own.name == copy.name)
+    let original = |copy: &DefinedObject| {
+        originals.iter().find(|source_object| {
+            source_object.keyword == copy.keyword && source_object.name == copy.name
+        })
     };
-    let wanted = |copy: &Defined| {
-        original(copy).map_or_else(|| copy.definer.clone(), |own| own.definer.mapped(roles))
+    let wanted = |copy: &DefinedObject| {
+        original(copy).map_or_else(
+            || copy.definer.clone(),
+            |source_object| source_object.definer.mapped(roles),
+        )
     };
     plan.notes.extend(copies.iter().filter_map(|copy| literals_note(original(copy)?, copy)));
 
     for group in copies.chunk_by(|first, second| first.group == second.group) {
         let mut pairs = group.iter().filter_map(|copy| Some((original(copy)?, copy)));
-        if let Some((own, copy)) = pairs.find(|(own, copy)| own.collation != copy.collation) {
+        if let Some((source_object, copy)) =
+            pairs.find(|(source_object, copy)| source_object.collation != copy.collation)
+        {
             let name = format!("collation of {}", copy.group);
-            let what =
-                format!("is {} in the source, and {} in the target", own.collation, copy.collation);
+            let what = format!(
+                "is {} in the source, and {} in the target",
+                source_object.collation, copy.collation
+            );
             let mut fix = Fix::manual(&name, what, Impact::Essential, Vec::new());
-            if own.collation == collation && group.iter().all(|copy| copy.definer == user) {
+            if source_object.collation == collation
+                && group.iter().all(|copy| copy.definer == target_user)
+            {
                 recreate(target, group, |copy| copy.definer.clone(), &mut fix).await?;
                 plan.fixes.push(fix);
             } else {
@@ -103,7 +116,7 @@ pub(super) async fn compare(
         let actual = &copy.definer;
 
         // The rights of one administrator replace those of another.
-        let is_minor = definer.is_built_in() || definer == login;
+        let is_minor = definer.is_built_in() || definer == source_user;
         let mut fix = Fix::manual(
             &format!("definer of {}", copy.group),
             format!(
@@ -114,8 +127,8 @@ pub(super) async fn compare(
             Vec::new(),
         );
 
-        let exists = |copy: &Defined| accounts.is_some_and(|all| all.contains(&wanted(copy)));
-        if may_choose && *actual == user && group.iter().all(exists) {
+        let exists = |copy: &DefinedObject| accounts.is_some_and(|all| all.contains(&wanted(copy)));
+        if may_set_definer && *actual == target_user && group.iter().all(exists) {
             recreate(target, group, wanted, &mut fix).await?;
         }
         plan.fixes.push(fix);
@@ -124,35 +137,39 @@ pub(super) async fn compare(
 }
 
 /// Names an object whose literals ignore case in only one database.
-fn literals_note(own: &Defined, copy: &Defined) -> Option<String> {
-    if own.literals.ends_with("_ci") == copy.literals.ends_with("_ci") {
+fn literals_note(original: &DefinedObject, copy: &DefinedObject) -> Option<String> {
+    if original.literals.ends_with("_ci") == copy.literals.ends_with("_ci") {
         return None;
     }
 
     Some(format!(
         "the literals of {} have the collation {} in the source, and {} in the target",
-        copy.group, own.literals, copy.literals
+        copy.group, original.literals, copy.literals
     ))
 }
 
 /// Adds to `fix` the statements that create the objects of `group` again.
 async fn recreate(
     target: &mut Database,
-    group: &[Defined],
-    definer: impl Fn(&Defined) -> MySqlAccount,
+    group: &[DefinedObject],
+    definer: impl Fn(&DefinedObject) -> MySqlAccount,
     fix: &mut Fix,
 ) -> Result<(), Error> {
     for copy in group {
         let sql = format!("SHOW CREATE {} {}", copy.keyword, ENGINE.quoted(&copy.name));
         let shown = target.rows(&sql).await?.concat();
-        fix.statements.extend(recreation(copy, &shown, &definer(copy)));
-        fix.fallback.extend(recreation(copy, &shown, &copy.definer));
+        fix.statements.extend(recreate_statements(copy, &shown, &definer(copy)));
+        fix.fallback.extend(recreate_statements(copy, &shown, &copy.definer));
     }
     Ok(())
 }
 
 /// Returns the statements that create an object again, from its row of `SHOW CREATE`.
-fn recreation(object: &Defined, shown: &[String], definer: &MySqlAccount) -> Vec<String> {
+fn recreate_statements(
+    object: &DefinedObject,
+    shown: &[String],
+    definer: &MySqlAccount,
+) -> Vec<String> {
     let [old, new] = [&object.definer, definer].map(|own| format!(" DEFINER={} ", own.quoted()));
     match (object.keyword.as_str(), shown) {
         ("VIEW", [_, sql, ..]) => vec![
@@ -178,7 +195,7 @@ mod tests {
 
     #[test]
     fn exact_literals_that_now_ignore_case_are_named() {
-        let function = |literals: &str| Defined {
+        let function = |literals: &str| DefinedObject {
             keyword: "FUNCTION".into(),
             name: "f".into(),
             definer: MySqlAccount::parse("app@%"),

@@ -1,4 +1,4 @@
-//! Recognizes a `REVOKE` that may only have stopped the applications for a cut-over.
+//! Recognizes a freeze: a `REVOKE` whose only purpose is to stop the applications for a cut-over.
 //!
 //! No catalog shows the purpose of a revocation. Copying a freeze locks the application out of the
 //! target, and undoing any other revocation opens the target. So the operator decides.
@@ -58,23 +58,25 @@ pub(crate) struct HeldPrivileges {
 impl HeldPrivileges {
     fn has_any(&self, names: &[&str]) -> bool {
         // MySQL's privilege can be followed by a column.
-        self.privileges.iter().any(|own| names.contains(&own.split(" (").next().unwrap_or(own)))
+        self.privileges.iter().any(|held| names.contains(&held.split(" (").next().unwrap_or(held)))
     }
 
-    fn may_freeze(&self) -> bool {
-        !self.is_revoked && (self.writes() || self.has_any(&ENTRY))
+    /// Returns true if revoking these privileges could be a freeze, because it stops writes or entry.
+    fn may_be_frozen(&self) -> bool {
+        !self.is_revoked && (self.allows_writes() || self.has_any(&ENTRY))
     }
 
+    /// Returns true if only a role that writes, or once did, would have these privileges.
     fn suggests_writer(&self) -> bool {
         if !self.is_of_rows {
             // Only a writer sets a sequence.
             return self.has_any(&["UPDATE"]);
         }
-        // Schema browsers get one of the last two, and backup tools the other.
+        // A reader may have REFERENCES (schema browsers) or TRIGGER (backup tools), but hardly both.
         self.has_any(&WRITERS_ONLY) || self.has_any(&["REFERENCES"]) && self.has_any(&["TRIGGER"])
     }
 
-    fn writes(&self) -> bool {
+    fn allows_writes(&self) -> bool {
         self.is_of_rows && self.has_any(&WRITES)
     }
 }
@@ -89,7 +91,7 @@ pub(crate) struct Holdings {
     pub(super) local_users: Vec<String>,
 }
 
-/// The privileges that were revoked from one role, which can write less since.
+/// The privileges that one role has lost since they were recorded.
 pub(crate) struct Loss {
     role: String,
     pub(crate) holdings: Vec<HeldPrivileges>,
@@ -101,12 +103,12 @@ impl Holdings {
     /// Returns a warning about the roles that have a writer's privileges, but may write no table.
     /// The record cannot show a freeze that precedes it, or one of later grants.
     pub(crate) fn unrecorded_freeze(&self, losses: &[Loss]) -> Option<String> {
-        let remnants = self.holdings.iter().filter(|own| own.suggests_writer());
-        let mut roles: BTreeSet<_> = remnants.map(|own| own.role.as_str()).collect();
+        let remnants = self.holdings.iter().filter(|held| held.suggests_writer());
+        let mut roles: BTreeSet<_> = remnants.map(|held| held.role.as_str()).collect();
         roles.retain(|role| {
             !role.is_empty()
                 && losses.iter().all(|loss| loss.role != *role)
-                && !self.holdings.iter().any(|own| own.role == *role && own.writes())
+                && !self.holdings.iter().any(|held| held.role == *role && held.allows_writes())
         });
 
         // PostgreSQL's own roles, such as the owner of the schema `public`, are no applications.
@@ -126,7 +128,7 @@ impl Holdings {
     pub(crate) fn unprivileged(&self, losses: &[Loss]) -> Option<String> {
         let mut users = self.local_users.clone();
         users.retain(|user| {
-            self.holdings.iter().all(|own| own.role != *user)
+            self.holdings.iter().all(|held| held.role != *user)
                 && losses.iter().all(|loss| loss.role != *user)
         });
         if users.is_empty() {
@@ -140,14 +142,19 @@ impl Holdings {
         ))
     }
 
+    /// Compares the present privileges with the `earlier` ones, and returns each role's relevant losses.
     pub(crate) fn losses(&self, earlier: &[HeldPrivileges]) -> Vec<Loss> {
-        let present: BTreeMap<_, _> =
-            self.holdings.iter().map(|own| ((&own.role, &own.subject), &own.privileges)).collect();
+        let present: BTreeMap<_, _> = self
+            .holdings
+            .iter()
+            .map(|held| ((&held.role, &held.subject), &held.privileges))
+            .collect();
         let mut lost = BTreeMap::<&str, Vec<_>>::new();
         for old in earlier {
             let mut holding = old.clone();
             let kept = present.get(&(&old.role, &old.subject));
             holding.privileges.retain(|name| kept.is_none_or(|kept| !kept.contains(name)));
+            // The privileges of a dropped role or object were not revoked.
             let exists = self.roles.contains(&old.role) && self.subjects.contains(&old.subject);
             if exists && !holding.privileges.is_empty() {
                 lost.entry(&old.role).or_default().push(holding);
@@ -156,14 +163,16 @@ impl Holdings {
 
         let mut losses = Vec::new();
         for (role, holdings) in lost {
-            let writing = self.holdings.iter().filter(|own| own.role == role && own.writes());
-            let written: BTreeSet<_> = writing.map(|own| &own.subject.name).collect();
-            let is_total = holdings.iter().filter(|own| own.may_freeze()).any(|own| {
-                own.is_of_container || own.writes() && !written.contains(&own.subject.name)
+            let writing =
+                self.holdings.iter().filter(|held| held.role == role && held.allows_writes());
+            let written: BTreeSet<_> = writing.map(|held| &held.subject.name).collect();
+            let is_total = holdings.iter().filter(|held| held.may_be_frozen()).any(|held| {
+                held.is_of_container
+                    || held.allows_writes() && !written.contains(&held.subject.name)
             });
             if holdings
                 .iter()
-                .any(|own| own.is_revoked || own.may_freeze() || own.has_any(&["EXECUTE"]))
+                .any(|held| held.is_revoked || held.may_be_frozen() || held.has_any(&["EXECUTE"]))
             {
                 let role = if role.is_empty() { "PUBLIC" } else { role }.to_owned();
                 losses.push(Loss { role, holdings, is_total });
@@ -174,19 +183,19 @@ impl Holdings {
 }
 
 impl Loss {
-    /// Returns the name with which the operator lets the role keep its privileges in the target.
+    /// Returns the `--accept` value with which the operator lets the role keep its privileges in the target.
     pub(crate) fn freeze(&self) -> String {
         format!("freeze of {}", self.role)
     }
 
-    /// Returns the name with which the operator confirms that the revocation is permanent.
+    /// Returns the `--accept` value with which the operator confirms that the revocation is permanent.
     pub(crate) fn revocation(&self) -> String {
         format!("revocation from {}", self.role)
     }
 
     /// Splits off the losses that a freeze does not explain, such as on objects that the role did not write.
     pub(crate) fn split_unrelated(&mut self) -> Option<Self> {
-        let holdings: Vec<_> = self.holdings.extract_if(.., |own| !own.may_freeze()).collect();
+        let holdings: Vec<_> = self.holdings.extract_if(.., |held| !held.may_be_frozen()).collect();
         if holdings.is_empty() {
             return None;
         }
@@ -254,6 +263,7 @@ impl OwnedObject {
 impl PrivilegeCatalog {
     pub(super) fn holdings(&self, scope: &PrivilegeScope) -> Holdings {
         let ordinary = self.roles.iter().filter(|(_, role)| !role.is_superuser);
+        // The empty name is PUBLIC.
         let roles = ordinary.map(|(name, _)| name.clone()).chain([String::new()]).collect();
         let mut result = Holdings { roles, ..Holdings::default() };
         for object in self.objects.iter().filter(|it| !it.is_built_in && it.is_copied(scope)) {
@@ -283,12 +293,13 @@ impl PrivilegeCatalog {
     pub(super) fn restore(&mut self, holdings: &[HeldPrivileges]) {
         for object in &mut self.objects {
             let GrantSubject { name, id, .. } = object.subject("");
-            for own in holdings.iter().filter(|it| it.subject.id == id && it.subject.name == name) {
-                object.grants.extend(own.privileges.iter().map(|privilege| ObjectGrant {
-                    grantee: own.role.clone(),
+            for held in holdings.iter().filter(|it| it.subject.id == id && it.subject.name == name)
+            {
+                object.grants.extend(held.privileges.iter().map(|privilege| ObjectGrant {
+                    grantee: held.role.clone(),
                     grantor: object.owner.clone(),
                     privilege: privilege.clone(),
-                    column: own.subject.column.clone(),
+                    column: held.subject.column.clone(),
                     is_grantable: false,
                 }));
             }

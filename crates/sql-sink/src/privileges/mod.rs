@@ -30,7 +30,7 @@ use highwater_verify::{Cause, Database, Engine, Error, TableName};
 pub(crate) use self::role_map::{ROLE_MAP, RoleMap};
 
 /// The number of fixes in one PostgreSQL transaction. Each holds a lock until the commit.
-const BATCH: usize = 50;
+const FIXES_PER_TRANSACTION: usize = 50;
 
 /// The part of a source that a pipeline copies.
 #[derive(Default)]
@@ -92,7 +92,7 @@ impl Fix {
 pub(crate) struct PrivilegePlan {
     /// The fixes, in the order in which they must run.
     pub(crate) fixes: Vec<Fix>,
-    /// The difference that replaces the grants, if a user may not read them.
+    /// The difference that is reported in place of the grants, if a user may not read them.
     pub(crate) unread: Option<Fix>,
     /// Facts for the operator that never refuse a cut-over.
     pub(crate) notes: Vec<String>,
@@ -144,7 +144,8 @@ pub(crate) async fn apply(
     fixes: &[Fix],
 ) -> Result<Vec<String>, Error> {
     let mut failures = Vec::new();
-    for batch in fixes.chunks(BATCH) {
+    for batch in fixes.chunks(FIXES_PER_TRANSACTION) {
+        // PostgreSQL runs a batch as one transaction. If it fails, the fixes are run one by one.
         let together: Vec<_> = batch.iter().flat_map(|fix| fix.statements.clone()).collect();
         if engine == Engine::Postgres && attempt(writer, engine, &together).await?.is_none() {
             continue;
@@ -180,7 +181,8 @@ async fn attempt(
     Ok(None)
 }
 
-/// Closes the copies of PostgreSQL routines that would let any user do more than in the source.
+/// Revokes PUBLIC's access to the copies of PostgreSQL routines that would let any user do more than in
+/// the source.
 ///
 /// Everybody may call a new routine, and until the cut-over a `SECURITY DEFINER` one has the rights
 /// of the target's user. The cut-over grants what the source grants.
@@ -188,6 +190,7 @@ pub(crate) async fn close_routines(
     source: &mut Database,
     writer: &mut WritableSession,
 ) -> Result<(), Error> {
+    // OIDs below 16384 are built in. `deptype` is `e` for a part of an extension, and `i` for an internal one.
     let routines = |condition: &str| {
         format!(
             "SET LOCAL search_path = ''; SELECT p.oid::regprocedure FROM pg_proc p
@@ -196,19 +199,23 @@ pub(crate) async fn close_routines(
         )
     };
 
-    let closed = routines("prosecdef OR NOT has_function_privilege('public', p.oid, 'EXECUTE')");
-    let closed = BTreeSet::from_iter(source.rows(&closed).await?.concat());
-    if closed.is_empty() {
+    let restricted =
+        routines("prosecdef OR NOT has_function_privilege('public', p.oid, 'EXECUTE')");
+    let restricted = BTreeSet::from_iter(source.rows(&restricted).await?.concat());
+    if restricted.is_empty() {
         return Ok(());
     }
 
     // A routine that is older than Highwater's tables is somebody else's.
-    let first = writer.rows("SELECT coalesce(to_regclass('highwater_tables')::oid, 0)").await?;
-    let open = routines(&format!(
+    let bookkeeping_oid =
+        writer.rows("SELECT coalesce(to_regclass('highwater_tables')::oid, 0)").await?;
+    let public_copies = routines(&format!(
         "p.oid > {} AND pg_get_userbyid(proowner) = current_user AND has_function_privilege('public', p.oid, 'EXECUTE')",
-        first.concat().concat()
+        bookkeeping_oid.concat().concat()
     ));
-    for name in writer.rows(&open).await?.concat().iter().filter(|name| closed.contains(*name)) {
+    for name in
+        writer.rows(&public_copies).await?.concat().iter().filter(|name| restricted.contains(*name))
+    {
         writer.rows(&format!("REVOKE ALL ON ROUTINE {name} FROM PUBLIC")).await?;
     }
     Ok(())

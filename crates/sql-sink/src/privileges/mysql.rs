@@ -1,6 +1,6 @@
 //! Compares the accounts, grants and default collations of two MySQL or MariaDB databases.
 //!
-//! A new table has no grants, so each one that only the target has is somebody's own. It is reported
+//! A new table has no grants, so one that only the target has was granted on purpose. It is reported
 //! and never revoked.
 
 use std::cmp::Reverse;
@@ -35,7 +35,7 @@ const LOCAL_USERS: &str = "SELECT CONCAT(user, '@', host) FROM mysql.user u WHER
     AND NOT EXISTS (SELECT 1 FROM mysql.tables_priv t WHERE t.user = u.user) ORDER BY 1";
 
 /// The views, sequences and routines, which keep their names.
-const OTHERS: [&str; 2] = [
+const OTHER_OBJECTS: [&str; 2] = [
     "SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE() AND table_type IN ('VIEW', 'SEQUENCE')",
     "SELECT routine_name FROM information_schema.routines WHERE routine_schema = DATABASE()",
 ];
@@ -124,6 +124,7 @@ struct AccountCatalog {
     memberships: BTreeSet<[MySqlAccount; 2]>,
     /// Each account with a role that is active at its login.
     default_roles: BTreeSet<[MySqlAccount; 2]>,
+    /// The names of the views, sequences and routines.
     others: BTreeSet<String>,
 }
 
@@ -190,11 +191,13 @@ async fn read(database: &mut Database) -> Result<Option<AccountCatalog>, Error> 
 
 async fn read_all(database: &mut Database) -> Result<AccountCatalog, Error> {
     let accounts = database.rows("SELECT CONCAT(user, '@', host) FROM mysql.user").await?.concat();
-    let literal = "SHOW VARIABLES WHERE variable_name = 'partial_revokes' AND value = 'ON'";
+    // With `partial_revokes`, `_` and `%` in a database's name are no wildcards.
+    let partial_revokes_query =
+        "SHOW VARIABLES WHERE variable_name = 'partial_revokes' AND value = 'ON'";
     let mut catalog = AccountCatalog {
         user: MySqlAccount::parse(&database.value("SELECT CURRENT_USER()").await?),
         is_mariadb: database.value("SELECT VERSION()").await?.contains("MariaDB"),
-        pattern: if database.rows(literal).await?.is_empty() {
+        pattern: if database.rows(partial_revokes_query).await?.is_empty() {
             database.name.replace('\\', r"\\").replace('_', r"\_").replace('%', r"\%")
         } else {
             database.name.clone()
@@ -237,7 +240,7 @@ async fn read_all(database: &mut Database) -> Result<AccountCatalog, Error> {
         }
     }
 
-    for sql in OTHERS {
+    for sql in OTHER_OBJECTS {
         catalog.others.extend(database.rows(sql).await?.concat());
     }
 
@@ -333,8 +336,11 @@ async fn compare_settings(
         let label = format!("setting {name}");
         let quoted = ENGINE.quoted(&wanted);
         let what = format!("is '{wanted}' in the source, and '{actual}' in the target");
-        let known = "SELECT * FROM information_schema.collation_character_set_applicability";
-        if expression == collation && target.rows(known).await?.concat().contains(&wanted) {
+        let collations_query =
+            "SELECT * FROM information_schema.collation_character_set_applicability";
+        if expression == collation
+            && target.rows(collations_query).await?.concat().contains(&wanted)
+        {
             let sql = format!("ALTER DATABASE {} COLLATE {quoted};", ENGINE.quoted(&target.name));
             let fix = Fix::manual(&label, what, Impact::Minor, vec![sql]);
             plan.fixes.push(fix.automatic_if(!scope.is_shared()));
@@ -381,17 +387,17 @@ fn translated(
 
 fn compare(source: &AccountCatalog, target: &AccountCatalog, scope: &PrivilegeScope) -> Vec<Fix> {
     let mut wanted = translated(source, target, scope);
-    let login = source.user.mapped(&scope.roles);
-    // The rights of administrators on the whole server say nothing about this database.
+    let source_user = source.user.mapped(&scope.roles);
 
+    // The rights of administrators on the whole server say nothing about this database.
     wanted.retain(|account, grants| {
         let is_local = grants.keys().any(|level| *level != GrantLevel::Server);
-        is_local || !account.is_built_in() && *account != login
+        is_local || !account.is_built_in() && *account != source_user
     });
 
     let mapped = |pair: &[MySqlAccount; 2]| pair.each_ref().map(|own| own.mapped(&scope.roles));
     let mut members: BTreeSet<_> = source.memberships.iter().map(mapped).collect();
-    members.retain(|[member, _]| !member.is_built_in() && *member != login);
+    members.retain(|[member, _]| !member.is_built_in() && *member != source_user);
 
     // An account can have its privileges only through a role, or a role of that role.
     while let Some([member, _]) = members
@@ -412,7 +418,7 @@ fn compare(source: &AccountCatalog, target: &AccountCatalog, scope: &PrivilegeSc
             )
         };
 
-        let is_minor = *account == login || grants.keys().eq([&GrantLevel::Server]);
+        let is_minor = *account == source_user || grants.keys().eq([&GrantLevel::Server]);
         let what = format!(
             "does not exist in the target, so its privileges cannot be copied (the sink's {ROLE_MAP} can name another)"
         );
@@ -421,17 +427,18 @@ fn compare(source: &AccountCatalog, target: &AccountCatalog, scope: &PrivilegeSc
     }
 
     for pair @ [member, role] in members.symmetric_difference(&target.memberships) {
-        let is_administrator = member.is_built_in() || [&login, &target.user].contains(&member);
+        let is_administrator =
+            member.is_built_in() || [&source_user, &target.user].contains(&member);
         if is_administrator || !wanted.contains_key(role) {
             continue;
         }
 
         let is_more_open = !members.contains(pair);
-        let [to, of] = [member, role].map(MySqlAccount::quoted);
+        let [quoted_member, quoted_role] = [member, role].map(MySqlAccount::quoted);
         let (side, sql) = if is_more_open {
-            ("target", format!("REVOKE {of} FROM {to};"))
+            ("target", format!("REVOKE {quoted_role} FROM {quoted_member};"))
         } else {
-            ("source", format!("GRANT {of} TO {to};"))
+            ("source", format!("GRANT {quoted_role} TO {quoted_member};"))
         };
         let what = format!("is a member of {role} only in the {side}");
         let fix = Fix::manual(&format!("role {member}"), what, Impact::Essential, vec![sql]);
@@ -440,7 +447,8 @@ fn compare(source: &AccountCatalog, target: &AccountCatalog, scope: &PrivilegeSc
 
     let mut defaults: BTreeSet<_> = source.default_roles.iter().map(mapped).collect();
     defaults.retain(|pair| members.contains(pair) && wanted.contains_key(&pair[1]));
-    // The target's other roles belong to other databases, or differ in their membership.
+
+    // The target's other default roles are kept: they concern other databases, or their membership differs.
     let is_other =
         |pair: &&[MySqlAccount; 2]| !(members.contains(*pair) && wanted.contains_key(&pair[1]));
     defaults.extend(target.default_roles.iter().filter(is_other).cloned());
@@ -494,7 +502,8 @@ fn grant_fixes(
         };
         let pattern = target.patterns.get(account);
 
-        // Another pattern also matches other databases.
+        // A grant goes to the account's existing pattern only if that is the exact name, because any
+        // other pattern also matches other databases.
         let own_pattern = pattern.filter(|own| **own == target.name).unwrap_or(&target.pattern);
         let subject = |pattern: &str| match level {
             GrantLevel::Server => "*.*".to_owned(),
@@ -504,6 +513,7 @@ fn grant_fixes(
             }
         };
 
+        // `is_allowed` says whether Highwater may grant the missing privileges itself.
         let (label, is_allowed) = match level {
             GrantLevel::Server if wanted.is_none() || account.is_built_in() => continue,
             GrantLevel::Server => ("the server", false),
@@ -512,10 +522,11 @@ fn grant_fixes(
             GrantLevel::Object { .. } => continue,
         };
 
-        let [own, other] =
+        let [wanted_privileges, actual_privileges] =
             [wanted, actual].map(|it| it.and_then(|it| it.get(level)).cloned().unwrap_or_default());
         let [missing, surplus] =
-            [&own - &other, &other - &own].map(|it| Vec::from_iter(it).join(", "));
+            [&wanted_privileges - &actual_privileges, &actual_privileges - &wanted_privileges]
+                .map(|it| Vec::from_iter(it).join(", "));
 
         let name = format!("privileges of {account} on {label}");
         let grantee = account.quoted();

@@ -28,7 +28,7 @@ pub(super) struct ObjectPair<'a> {
     is_shared: bool,
 }
 
-/// Finds the copy of each object. Objects that only one side has are a matter of definitions.
+/// Finds the copy of each object. The comparison of definitions reports objects that only one side has.
 pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<ObjectPair<'a>> {
     let schemas: BTreeMap<_, _> =
         scope.copies.iter().map(|(from, to)| (&*from.schema, &*to.schema)).collect();
@@ -36,7 +36,8 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
         [&*object.kind, schema, name, &object.numbered_column].map(str::to_owned)
     };
 
-    // A column can own several sequences. Both lists have the same order.
+    // A column can own several sequences, which then share a key. Both catalogs list them in the same
+    // order, so the copies are stored in reverse and taken with `pop`.
     let mut copies = BTreeMap::<_, Vec<_>>::new();
     for copy in roles.target.objects.iter().rev() {
         copies.entry(key(copy, &copy.schema, &copy.name)).or_default().push(copy);
@@ -45,7 +46,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
     let mut pairs = Vec::new();
     for object in &roles.source.objects {
         let OwnedObject { schema, name, .. } = object;
-        let place = if object.is_built_in {
+        let copy_key = if object.is_built_in {
             key(object, schema, name)
         } else if object.is_of_table {
             let table = TableName { schema: schema.clone(), table: name.clone() };
@@ -55,7 +56,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
             key(object, schemas.get(&**schema).copied().unwrap_or(schema), name)
         };
 
-        let Some(copy) = copies.get_mut(&place).and_then(Vec::pop) else { continue };
+        let Some(copy) = copies.get_mut(&copy_key).and_then(Vec::pop) else { continue };
         let keyword = if copy.kind == "SERVER" { "FOREIGN SERVER" } else { &copy.kind };
         let mut wanted = translated(roles, &object.grants, [&object.owner, &copy.owner]);
 
@@ -83,6 +84,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
         });
     }
 
+    // Default privileges are compared for the copied schemas, and for the whole database (empty name).
     let is_schema = |copy: &&OwnedObject| copy.kind == "SCHEMA";
     let copied = pairs.iter().filter_map(|pair| Some(pair.objects?[1])).filter(is_schema);
     let copied: BTreeSet<_> = copied.map(|copy| copy.schema.as_str()).chain([""]).collect();
@@ -107,21 +109,24 @@ fn default_pairs<'a>(
     schemas: &BTreeMap<&str, &str>,
 ) -> BTreeMap<[String; 3], ObjectPair<'a>> {
     let mut pairs = BTreeMap::new();
-    for own in roles.source.defaults.iter().filter(|own| roles.exists(roles.mapped(&own.owner))) {
-        let owners = [&*own.owner, roles.mapped(&own.owner)];
-        let schema = schemas.get(&*own.schema).copied().unwrap_or(&own.schema);
+    for defaults in
+        roles.source.defaults.iter().filter(|defaults| roles.exists(roles.mapped(&defaults.owner)))
+    {
+        let owners = [&*defaults.owner, roles.mapped(&defaults.owner)];
+        let schema = schemas.get(&*defaults.schema).copied().unwrap_or(&defaults.schema);
         let unset = || ObjectPair {
-            actual: translated(roles, &own.initial, owners),
+            actual: translated(roles, &defaults.initial, owners),
             ..ObjectPair::default()
         };
-        let pair = pairs.entry([owners[1], schema, &own.kind].map(str::to_owned));
-        pair.or_insert_with(unset).wanted.extend(translated(roles, &own.grants, owners));
+        let pair = pairs.entry([owners[1], schema, &defaults.kind].map(str::to_owned));
+        pair.or_insert_with(unset).wanted.extend(translated(roles, &defaults.grants, owners));
     }
 
-    for own in &roles.target.defaults {
-        let unset = || ObjectPair { wanted: own.initial.clone(), ..ObjectPair::default() };
-        let pair = pairs.entry([&own.owner, &own.schema, &own.kind].map(String::clone));
-        pair.or_insert_with(unset).actual.clone_from(&own.grants);
+    for defaults in &roles.target.defaults {
+        let unset = || ObjectPair { wanted: defaults.initial.clone(), ..ObjectPair::default() };
+        let pair =
+            pairs.entry([&defaults.owner, &defaults.schema, &defaults.kind].map(String::clone));
+        pair.or_insert_with(unset).actual.clone_from(&defaults.grants);
     }
     pairs
 }
@@ -135,9 +140,10 @@ pub(super) fn label(object: &OwnedObject) -> String {
 fn translated(
     roles: &Roles<'_>,
     grants: &[ObjectGrant],
-    [owner, present]: [&str; 2],
+    [owner, present_owner]: [&str; 2],
 ) -> Vec<ObjectGrant> {
-    let mapped = |name: &str| if name == owner { present } else { roles.mapped(name) }.to_owned();
+    let mapped =
+        |name: &str| if name == owner { present_owner } else { roles.mapped(name) }.to_owned();
     let mut result = Vec::new();
     for grant in grants {
         let grantee = mapped(&grant.grantee);
@@ -146,7 +152,7 @@ fn translated(
             continue;
         }
 
-        let grantor = if roles.controls(&grantor) { grantor } else { present.to_owned() };
+        let grantor = if roles.controls(&grantor) { grantor } else { present_owner.to_owned() };
         let new = ObjectGrant { grantee, grantor, ..grant.clone() };
         // Before PostgreSQL 17, an owner needed no privilege to maintain a table.
         let gains_maintain = roles.target.has_maintain && !roles.source.has_maintain;
@@ -159,7 +165,7 @@ fn translated(
 }
 
 /// Returns the grants of `these` that allow something that `others` do not, whoever gave them.
-fn beyond<'g>(these: &'g [ObjectGrant], others: &[ObjectGrant]) -> Vec<&'g ObjectGrant> {
+fn uncovered_grants<'g>(these: &'g [ObjectGrant], others: &[ObjectGrant]) -> Vec<&'g ObjectGrant> {
     let covers = |other: &ObjectGrant, own: &ObjectGrant| {
         other.grantee == own.grantee
             && other.privilege == own.privilege
@@ -170,13 +176,13 @@ fn beyond<'g>(these: &'g [ObjectGrant], others: &[ObjectGrant]) -> Vec<&'g Objec
 }
 
 /// Returns true if one statement can give both privileges.
-fn are_together(first: &&ObjectGrant, second: &&ObjectGrant) -> bool {
+fn share_statement(first: &&ObjectGrant, second: &&ObjectGrant) -> bool {
     first.grantee == second.grantee
         && first.grantor == second.grantor
         && first.is_grantable == second.is_grantable
 }
 
-/// Returns `PRIVILEGES{on} TO GRANTEE` for grants that [`are_together`].
+/// Returns `PRIVILEGES{on} TO GRANTEE` for grants that [`share_statement`].
 fn clause(group: &[&ObjectGrant], on: &str) -> String {
     let privilege = |ObjectGrant { privilege, column, .. }: &&ObjectGrant| {
         if column.is_empty() {
@@ -192,11 +198,12 @@ fn clause(group: &[&ObjectGrant], on: &str) -> String {
 
 impl ObjectPair<'_> {
     pub(super) fn privileges(&self, roles: &Roles<'_>) -> Option<Fix> {
-        let missing = beyond(&self.wanted, &self.actual);
-        let surplus = beyond(&self.actual, &self.wanted);
+        let missing = uncovered_grants(&self.wanted, &self.actual);
+        let surplus = uncovered_grants(&self.actual, &self.wanted);
         let mut parts = Vec::new();
         for (side, grants) in [("source", &missing), ("target", &surplus)] {
-            let clauses: Vec<_> = grants.chunk_by(are_together).map(|it| clause(it, "")).collect();
+            let clauses: Vec<_> =
+                grants.chunk_by(share_statement).map(|it| clause(it, "")).collect();
             if !clauses.is_empty() {
                 parts.push(format!("only the {side} grants {}", clauses.join(" and ")));
             }
@@ -214,10 +221,11 @@ impl ObjectPair<'_> {
         }
 
         let what = format!("differ: {}", parts.join(", and "));
-        let heir = self.objects.map(|[own, _]| roles.mapped(&own.owner));
+        // The future owner's surplus privileges do not make the target more open.
+        let future_owner = self.objects.map(|[own, _]| roles.mapped(&own.owner));
         let fix = Fix::manual(&self.name, what, Impact::Essential, self.statements(true));
         Some(Fix {
-            is_more_open: surplus.iter().any(|grant| Some(&*grant.grantee) != heir),
+            is_more_open: surplus.iter().any(|grant| Some(&*grant.grantee) != future_owner),
             // A grantor may have lost its access to the schema since.
             fallback: self.statements(false),
             ..fix.automatic_if(!self.is_shared && roles.controls(&self.owner))
@@ -231,7 +239,7 @@ impl ObjectPair<'_> {
         let revoke = |holder| format!("{prefix}REVOKE ALL ON {subject} FROM {holder} CASCADE;");
         let mut statements: Vec<_> = holders.iter().map(revoke).collect();
 
-        for group in self.in_order().chunk_by(are_together) {
+        for group in self.grants_in_dependency_order().chunk_by(share_statement) {
             let sql = format!("{prefix}GRANT {};", clause(group, &format!(" ON {subject}")));
             statements.push(match &group[0].grantor {
                 other if keeps_grantors && other != owner => {
@@ -244,7 +252,7 @@ impl ObjectPair<'_> {
     }
 
     /// Returns the wanted grants, each after the one that entitles its grantor.
-    fn in_order(&self) -> Vec<&ObjectGrant> {
+    fn grants_in_dependency_order(&self) -> Vec<&ObjectGrant> {
         let mut done = Vec::<&ObjectGrant>::new();
         let mut waiting = Vec::from_iter(&self.wanted);
         while !waiting.is_empty() {

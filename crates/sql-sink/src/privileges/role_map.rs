@@ -83,11 +83,13 @@ impl RoleMap {
         parts.fold(first, |text, policy| text + START + &self.in_policy(policy))
     }
 
+    /// Replaces the roles after `TO` in the text that follows `CREATE POLICY`, up to `USING`, `WITH` or `;`.
     fn in_policy(&self, policy: &str) -> String {
         let mut result = String::new();
         let mut rest = policy;
-        let mut is_role = false;
+        let mut is_in_role_list = false;
         loop {
+            // A word ends at a space, a comma or a semicolon outside quotes.
             let mut is_quoted = false;
             let end = rest.find(|letter| {
                 is_quoted ^= letter == '"';
@@ -96,17 +98,19 @@ impl RoleMap {
             let (word, tail) = rest.split_at(end.unwrap_or(rest.len()));
             let inner = word.strip_prefix('"').and_then(|word| word.strip_suffix('"'));
             let name = inner.unwrap_or(word).replace("\"\"", "\"");
-            let is_last = matches!(word, "USING" | "WITH");
+            let ends_role_list = matches!(word, "USING" | "WITH");
             match self.get(&name) {
-                Some(new) if is_role && !is_last => result += &spelled(new),
+                Some(new) if is_in_role_list && !ends_role_list => {
+                    result += &quote_like_pg_dump(new)
+                }
                 _ => result += word,
             }
 
-            if is_last || tail.is_empty() || tail.starts_with(';') {
+            if ends_role_list || tail.is_empty() || tail.starts_with(';') {
                 return result + tail;
             }
 
-            is_role |= word == "TO";
+            is_in_role_list |= word == "TO";
             result += &tail[..1];
             rest = &tail[1..];
         }
@@ -114,7 +118,7 @@ impl RoleMap {
 }
 
 /// Quotes a name only where `pg_dump` would, so that the two dumps can be compared.
-fn spelled(name: &str) -> String {
+fn quote_like_pg_dump(name: &str) -> String {
     const KEYWORDS: [&str; 7] =
         ["user", "group", "default", "all", "current_user", "current_role", "session_user"];
     let is_start = |letter: char| letter.is_ascii_lowercase() || letter == '_';

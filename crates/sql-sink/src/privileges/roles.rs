@@ -135,6 +135,7 @@ impl<'a> Roles<'a> {
     /// Returns the differences of the roles, and then those of their memberships.
     pub(super) fn fixes(&self, involved: &Involved<'_>) -> Vec<Fix> {
         let mut fixes = Vec::<Fix>::new();
+        // The memberships that the target should have, as (member, group).
         let mut wanted = BTreeSet::new();
         let is_relevant = |group: &&String| {
             involved.all.contains(group.as_str()) || ALL_DATA.contains(&group.as_str())
@@ -165,6 +166,8 @@ impl<'a> Roles<'a> {
             fixes.push(Fix::manual(&format!("role {subject}"), what, Impact::Essential, sql));
         }
 
+        // Find the memberships that only the target has: those in an involved group, and those that give
+        // an involved role access to all data.
         let names: BTreeSet<_> = involved.all.iter().map(|name| self.mapped(name)).collect();
         let privileged = involved.all.iter().filter(|name| bypasses_grants(self.source, name));
         let privileged: BTreeSet<_> = privileged.map(|name| self.mapped(name)).collect();
@@ -172,9 +175,9 @@ impl<'a> Roles<'a> {
         for (member, role) in &self.target.roles {
             let is_surplus = |group: &&String| {
                 let group = group.as_str();
-                let opens_all = ALL_DATA.contains(&group)
+                let grants_all_data = ALL_DATA.contains(&group)
                     || !privileged.contains(&**member) && bypasses_grants(self.target, group);
-                (names.contains(group) || names.contains(&**member) && opens_all)
+                (names.contains(group) || names.contains(&**member) && grants_all_data)
                     && !wanted.contains(&(member.as_str(), group))
                     && !role.is_superuser
                     && *member != self.target.user
@@ -191,6 +194,7 @@ impl<'a> Roles<'a> {
         fixes
     }
 
+    /// Compares one role's existence and attributes.
     fn fix(&self, name: &str, role: &CatalogRole, is_owner: bool) -> Option<Fix> {
         let new = self.mapped(name);
         let fix = |what: String, is_minor: bool, sql: String| {

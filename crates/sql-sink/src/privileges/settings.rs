@@ -54,19 +54,23 @@ pub(super) fn fixes(
     scope: &PrivilegeScope,
 ) -> Vec<Fix> {
     let Roles { source, target, .. } = roles;
+
+    // Each setting's value in the source and in the target.
     let mut values = BTreeMap::<RoleSettingKey<'_>, [Option<&str>; 2]>::new();
-    for own in &source.settings {
-        let role = roles.mapped(&own.role);
-        if own.role.is_empty() || involved.all.contains(&*own.role) && roles.exists(role) {
-            let value = if own.name == "role" { roles.mapped(&own.value) } else { &own.value };
-            values.entry(RoleSettingKey { role, name: &own.name }).or_default()[0] = Some(value);
+    for setting in &source.settings {
+        let role = roles.mapped(&setting.role);
+        if setting.role.is_empty() || involved.all.contains(&*setting.role) && roles.exists(role) {
+            let value =
+                if setting.name == "role" { roles.mapped(&setting.value) } else { &setting.value };
+            values.entry(RoleSettingKey { role, name: &setting.name }).or_default()[0] =
+                Some(value);
         }
     }
 
     let names: BTreeSet<_> = involved.all.iter().map(|it| roles.mapped(it)).chain([""]).collect();
-    for own in target.settings.iter().filter(|own| names.contains(&*own.role)) {
-        values.entry(RoleSettingKey { role: &own.role, name: &own.name }).or_default()[1] =
-            Some(&own.value);
+    for setting in target.settings.iter().filter(|setting| names.contains(&*setting.role)) {
+        values.entry(RoleSettingKey { role: &setting.role, name: &setting.name }).or_default()[1] =
+            Some(&setting.value);
     }
 
     let differing = values
@@ -74,7 +78,7 @@ pub(super) fn fixes(
         .filter(|(key, [wanted, actual])| wanted != actual && !IGNORED.contains(&key.name));
     let mut fixes: Vec<_> = differing.map(|(key, both)| fix(roles, scope, *key, *both)).collect();
 
-    // What neither database sets comes from the configuration of its server.
+    // A setting that neither database overrides can still differ, through the servers' configurations.
     for name in SEMANTIC {
         let is_set = [source, target].iter().any(|side| {
             side.settings.iter().any(|it| it.name == name && ["", &side.user].contains(&&*it.role))
@@ -143,12 +147,12 @@ fn fix(
 
     let is_path = name == "search_path";
     if is_path && !scope.has_own_path && ["", &target.user].contains(&role) {
-        sql.push(relocation(&target.user, &target.own_tables));
+        sql.push(relocation_statement(&target.user, &target.own_tables));
     }
 
     // Applications keep keys and tokens in settings of their own.
     let is_custom = name.contains('.');
-    let [shown, other] = values.map(|value| match value {
+    let [source_text, target_text] = values.map(|value| match value {
         None => "not set",
         Some(_) if is_custom => "a hidden value",
         Some(value) => value,
@@ -158,8 +162,8 @@ fn fix(
     let is_permitted = is_superuser(target, &target.user)
         || target.session.contains_key(name) && (!role.is_empty() || roles.controls(&target.owner));
 
-    // A value of the target's own is somebody's choice.
-    let is_left = actual.is_some()
+    // These are left to an administrator. A value that the target already has was chosen on purpose.
+    let needs_administrator = actual.is_some()
         || scope.is_shared()
         || OF_SERVER.contains(&name)
         || is_path && is_relocated
@@ -167,8 +171,10 @@ fn fix(
 
     let matters = (is_custom || SEMANTIC.contains(&name)) && !(is_path && is_relocated);
     let impact = if matters { Impact::Essential } else { Impact::Minor };
-    let what = format!("is {shown} in the source, and {other} in the target");
-    let mut fix = Fix::manual(&label, what, impact, sql).automatic_if(is_permitted && !is_left);
+    let what = format!("is {source_text} in the source, and {target_text} in the target");
+    let mut fix =
+        Fix::manual(&label, what, impact, sql).automatic_if(is_permitted && !needs_administrator);
+    // The printed SQL would reveal the value.
     if is_custom && wanted.is_some() {
         fix.difference.sql.clear();
     }
@@ -198,7 +204,7 @@ fn literals(name: &str, value: &str) -> String {
 /// The sink looks for them there. If it missed the cut-over's marker, a resumed sink would write to
 /// the live database. An earlier statement of the same run may have moved them already, so they are
 /// found by OID.
-fn relocation(user: &str, own_tables: &str) -> String {
+fn relocation_statement(user: &str, own_tables: &str) -> String {
     let [user, own_tables] = [user, own_tables].map(|text| ENGINE.literal(text));
     let body = format!(
         "DECLARE own regclass; earlier text := current_setting('search_path'); BEGIN \

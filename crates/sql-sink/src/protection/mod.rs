@@ -23,6 +23,8 @@ use crate::types::Engine;
 /// The time within which a sink must use a grant.
 const GRANT_LIFETIME: Duration = Duration::from_hours(1);
 
+// The names of the rows, in the column `target_table`.
+
 /// The progress of a sink's cut-over.
 const CUTOVER: &str = "=cutover";
 /// The same row, after another sink has taken the name or the cut-over was abandoned.
@@ -174,6 +176,7 @@ impl Protection {
                     if let Some(table) = name.strip_prefix(RETAINED) {
                         sink.retained.insert(ProtectedName::of_stored(table, schema));
                     } else if let Some(table) = name.strip_prefix('#') {
+                        // The row of a copy's state. A sink that merges tables has no other row for them.
                         sink.written.insert(ProtectedName::of_stored(table, schema));
                     }
                 }

@@ -17,7 +17,8 @@ use crate::types::Engine;
 const TABLES: &str = "highwater_tables";
 const COLUMNS: &str = "connector, target_table, source_name, source_table";
 
-/// The condition for the rows `own` that name a table which their sink has written.
+/// The condition for the rows `own` that name a table which their sink has written: a table's registration,
+/// or the state of its copy, whose name is the table's with the prefix `#`.
 const IS_WRITTEN: &str = r#"(own.source_table <> ''
     OR own.target_table LIKE '#%' AND own.source_name LIKE '%"is_written":true%')"#;
 
@@ -105,12 +106,12 @@ fn table_in(engine: Engine, schema: &str) -> String {
 
 fn upsert(engine: Engine, table: &str, sink: &str, row: &str, value: &impl Serialize) -> String {
     let json = literal(&serde_json::to_string(value).unwrap_or_default());
-    let otherwise = match engine {
+    let on_conflict = match engine {
         Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
         Engine::MySql => "ON DUPLICATE KEY UPDATE",
     };
     format!(
-        "INSERT INTO {table} ({COLUMNS}) VALUES ({}, '{row}', {json}, '') {otherwise} source_name = {json}",
+        "INSERT INTO {table} ({COLUMNS}) VALUES ({}, '{row}', {json}, '') {on_conflict} source_name = {json}",
         literal(sink)
     )
 }
@@ -134,20 +135,20 @@ impl Protection {
     /// last one, so an interruption can be repeated.
     pub(crate) fn use_of_grant(&self, sink: &str) -> Vec<String> {
         let used = OverwriteGrant { until: 0, ..self.grant.clone() };
-        let mut statements = vec![self.exempting(sink, &self.cut_over_names())];
+        let mut statements = vec![self.exemption_statement(sink, &self.cut_over_names())];
         statements.extend(self.release_of_tables());
         statements.extend(self.retirement(sink));
         statements.push(upsert(self.engine, &self.table(), "", GRANT, &used));
         statements
     }
 
-    /// Returns the statements that let a new sink take the name of an earlier one. The way back of a
-    /// cut-over is exempt, because that command has named the database and found it equal.
+    /// Returns the statements that let a new sink take the name of an earlier one. The reverse pipeline of a
+    /// cut-over (its way back) is exempt, because that command has named the database and found it equal.
     pub(crate) fn succession(&self, sink: &str, is_way_back: bool) -> Vec<String> {
         let mut statements = Vec::new();
         if self.has_markers() {
             let names = if is_way_back { self.cut_over_names() } else { BTreeSet::new() };
-            statements.push(self.exempting(sink, &names));
+            statements.push(self.exemption_statement(sink, &names));
         }
         if is_way_back {
             statements.extend(self.release_of_tables());
@@ -173,7 +174,7 @@ impl Protection {
                 names.insert(name);
             }
         }
-        self.exempting(sink, &names)
+        self.exemption_statement(sink, &names)
     }
 
     /// Returns the statements that detach a cut-over from its sink's name. Its tables stay protected.
@@ -231,7 +232,7 @@ impl Protection {
         self.cut_over_sinks().map(|(name, _)| name).collect()
     }
 
-    fn exempting(&self, sink: &str, names: &BTreeSet<&String>) -> String {
+    fn exemption_statement(&self, sink: &str, names: &BTreeSet<&String>) -> String {
         upsert(self.engine, &self.table(), sink, EXEMPT, names)
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn action(
     if settings.key_mode == KeyMode::Kafka
         && let Some(after) = &mut event.after
     {
+        // The first columns of the row are the record's topic, partition and offset.
         let LogRecord { from, offset, .. } = record;
         let values = [from.topic.to_string(), from.partition.to_string(), offset.to_string()];
         after.splice(..COORDINATES.len(), values.map(|text| Cell::Text(text.into())));
@@ -67,6 +68,7 @@ pub(super) fn action(
     }))
 }
 
+/// Returns the action for a new or changed row.
 fn write(
     settings: &Settings,
     shape: &Shape,
@@ -74,26 +76,33 @@ fn write(
     mut before: Option<Row>,
     mut after: Row,
 ) -> Result<Action> {
-    let moves = before.as_mut().is_some_and(|before| join_keys(&shape.key, before, &mut after));
-    let inserts = settings.insert_mode != InsertMode::Update;
+    let changes_key =
+        before.as_mut().is_some_and(|before| join_keys(&shape.key, before, &mut after));
+    let inserts_missing = settings.insert_mode != InsertMode::Update;
     if settings.insert_mode == InsertMode::Insert || shape.key.is_empty() && !is_update {
         return Ok(Action::Insert(after));
     }
 
     if shape.key.is_empty() {
-        let before = before.ok_or_else(|| without_old_row(settings, shape))?;
+        let before = before.ok_or_else(|| missing_old_row_error(settings, shape))?;
         return Ok(Action::Update { before: Some(before), after, inserts: false });
     }
 
-    let moved = if moves { before } else { None };
-    Ok(if moved.is_some() || !inserts || is_update && after.contains(&Cell::Missing) {
-        Action::Update { before: moved, after, inserts }
-    } else {
-        Action::Upsert(after)
-    })
+    let row_with_old_key = if changes_key { before } else { None };
+    // An upsert cannot change a key, skip a missing row, or keep a value that the record lacks.
+    Ok(
+        if row_with_old_key.is_some()
+            || !inserts_missing
+            || is_update && after.contains(&Cell::Missing)
+        {
+            Action::Update { before: row_with_old_key, after, inserts: inserts_missing }
+        } else {
+            Action::Upsert(after)
+        },
+    )
 }
 
-fn without_old_row(settings: &Settings, shape: &Shape) -> SinkError {
+fn missing_old_row_error(settings: &Settings, shape: &Shape) -> SinkError {
     let error =
         unreadable("the update has neither a key nor the old row, so its row cannot be found");
     if !(shape.is_from_postgres() && shape.is_described) || settings.key_mode == KeyMode::None {
@@ -111,6 +120,7 @@ fn delete(settings: &Settings, shape: &Shape, mut before: Row) -> Action {
         return Action::Delete(before);
     }
 
+    // A soft delete is an update of only the flag. Without a key, the whole old row finds the live one.
     let mut after = shape.empty_row();
     for at in &shape.key {
         after[*at] = before[*at].clone();
@@ -122,6 +132,7 @@ fn delete(settings: &Settings, shape: &Shape, mut before: Row) -> Action {
     Action::Update { before, after, inserts: false }
 }
 
+/// Sets the soft-delete flag, which is the last column.
 fn mark_deleted(row: &mut Row, is_deleted: bool) {
     if let Some(last) = row.last_mut() {
         *last = Cell::Text(is_deleted.to_string().into());

@@ -71,6 +71,7 @@ impl ParentChange {
         let cascades = event.shape.cascades.as_ref()?;
         let old = event.before.as_ref()?;
         let new = match event.operation {
+            // The new key is in another record, so the change counts as an update to NULL.
             Operation::Delete if changes_key => Some(&vec![Cell::Null; old.len()]),
             Operation::Delete => None,
             Operation::Update => Some(event.after.as_ref()?),
@@ -85,9 +86,9 @@ impl ParentChange {
             return None;
         }
 
-        let kept =
+        let complete_cell =
             |(new, old): (&Cell, &Cell)| if *new == Cell::Missing { old } else { new }.clone();
-        let new = new.map(|new| new.iter().zip(old).map(kept).collect());
+        let new = new.map(|new| new.iter().zip(old).map(complete_cell).collect());
         let cascades = Arc::clone(cascades);
         let old = old.clone();
         Some(Box::new(Self { cascades, acting, old, new, is_trail: event.is_trail }))

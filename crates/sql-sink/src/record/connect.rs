@@ -50,7 +50,7 @@ fn members(value: &Value) -> Option<Vec<ConnectMember<'_>>> {
 
 /// Removes Debezium's logical type from a field's schema, to emulate Confluent's sink, which
 /// ignores these types. A date, for example, is then stored as a number of days.
-fn make_plain(member: &mut ConnectMember<'_>) {
+fn remove_logical_type(member: &mut ConnectMember<'_>) {
     static PLAIN: LazyLock<[Schema; 4]> =
         LazyLock::new(|| [Type::Int32, Type::Int64, Type::String, Type::Bytes].map(Schema::new));
 
@@ -96,6 +96,7 @@ fn source_names(source: &Value) -> EnvelopeNames {
 /// A cached table shape, with the source names and columns from which it was built.
 struct CachedShape {
     source: EnvelopeNames,
+    /// Each column's name, schema and type.
     columns: Vec<(String, Option<Schema>, SqlType)>,
     key_length: usize,
     shape: Arc<Shape>,
@@ -144,7 +145,12 @@ impl ConnectReader {
 
         let mut key = key_members(settings, record, after.as_ref().or(before.as_ref()))?;
         if settings.confluent.is_some() {
-            before.iter_mut().chain(&mut after).flatten().chain(&mut key).for_each(make_plain);
+            before
+                .iter_mut()
+                .chain(&mut after)
+                .flatten()
+                .chain(&mut key)
+                .for_each(remove_logical_type);
         }
         if operation == Operation::Tombstone && key.is_empty() {
             return Ok(None);
@@ -158,10 +164,13 @@ impl ConnectReader {
         };
 
         let is_trail = source.name.as_deref() == Some(&record.original.from.topic);
+
+        // The columns are the key's, followed by the row's other fields.
         let mut columns = key.clone();
         let row = after.iter().chain(&before).next().into_iter().flatten();
         columns.extend(row.filter(|column| key.iter().all(|it| it.0 != column.0)));
 
+        // Only a new row, or a delete that a history table appends, is sure to have all columns.
         let is_appended =
             operation == Operation::Delete && settings.write_mode == WriteMode::History;
         let is_complete = after.is_some() || is_appended;
@@ -191,8 +200,9 @@ impl ConnectReader {
         is_complete: bool,
     ) -> Result<Arc<Shape>> {
         let topic = &record.topic;
-        let known = self.shapes.entry(Arc::clone(topic)).or_default();
+        let cached = self.shapes.entry(Arc::clone(topic)).or_default();
 
+        // Columns are equal in name and schema. Without a schema, the inferred type must be equal too.
         let is_same = |(old, new): (&(String, Option<Schema>, SqlType), &ConnectMember<'_>)| {
             (&*old.0, old.1.as_ref()) == (new.0, new.1)
                 && (new.1.is_some() || old.2 == column_type(None, new.2).kind)
@@ -202,18 +212,18 @@ impl ConnectReader {
                 == (&source, key_length, columns.len(), is_complete)
                 && it.columns.iter().zip(columns).all(is_same)
         };
-        if let Some(found) = known.iter().rev().find(|it| matches(it)) {
+        if let Some(found) = cached.iter().rev().find(|it| matches(it)) {
             return Ok(Arc::clone(&found.shape));
         }
 
         let typed: Vec<(String, ColumnType)> =
             columns.iter().map(|it| (it.0.to_owned(), column_type(it.1, it.2))).collect();
         let key: Vec<_> = typed.iter().take(key_length).map(|it| it.0.clone()).collect();
-        let facts = typed
+        let signature = typed
             .iter()
             .zip(columns)
             .map(|(it, member)| (it.0.clone(), member.1.cloned(), it.1.kind));
-        let facts = facts.collect();
+        let signature = signature.collect();
 
         let provenance = Provenance::read(|name| {
             let value = member(member(&record.value.value, "source")?, name)?;
@@ -229,10 +239,15 @@ impl ConnectReader {
         };
 
         let shape = Shape::new(settings, topic, fields)?;
-        if known.len() >= MAX_SHAPES {
-            known.clear();
+        if cached.len() >= MAX_SHAPES {
+            cached.clear();
         }
-        known.push(CachedShape { source, columns: facts, key_length, shape: Arc::clone(&shape) });
+        cached.push(CachedShape {
+            source,
+            columns: signature,
+            key_length,
+            shape: Arc::clone(&shape),
+        });
         Ok(shape)
     }
 }
@@ -278,9 +293,9 @@ fn cells<'a>(
     placeholder: Option<&str>,
 ) -> Result<Row> {
     let mut row = shape.empty_row();
-    for (guess, (name, schema, value)) in members.enumerate() {
+    for (likely_index, (name, schema, value)) in members.enumerate() {
         // Without schemas, the old row can have fields that the new one lacks.
-        let Ok(Some(at)) = shape.column_of(name, guess) else { continue };
+        let Ok(Some(at)) = shape.column_of(name, likely_index) else { continue };
         let out_of_range = || unreadable(format!("the value of field {name} is out of range"));
         row[at] = match value {
             Value::Null => Cell::Null,

@@ -14,7 +14,7 @@ const NANOS_PER_DAY: i128 = 86_400_000_000_000;
 const MAX_SCALE: i32 = 131_072;
 
 /// Returns a logical type's name without its package, such as `time.MicroTime` or `Decimal`.
-fn logical(schema: Option<&Schema>) -> &str {
+fn logical_name(schema: Option<&Schema>) -> &str {
     let name = schema.and_then(Schema::name).map_or("", |name| name);
     let short = name.strip_prefix("io.debezium.");
     short.or_else(|| name.strip_prefix("org.apache.kafka.connect.data.")).unwrap_or_default()
@@ -45,7 +45,7 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
         is_padded: false,
     };
     let size = || parameter(schema, "connect.decimal.precision").zip(parameter(schema, "scale"));
-    ColumnType::from(match (logical(Some(schema)), schema.kind()) {
+    ColumnType::from(match (logical_name(Some(schema)), schema.kind()) {
         ("Decimal", _) => T::Decimal(size().map(|(all, scale)| (all.max(scale), scale))),
         ("data.VariableScaleDecimal", _) => T::Decimal(None),
         ("Date" | "time.Date" | "time.IsoDate", _) => T::Date,
@@ -82,7 +82,7 @@ fn bit_length(schema: &Schema) -> Option<u32> {
 }
 
 fn is_scalar(schema: &Schema) -> bool {
-    logical(Some(schema)) == "data.VariableScaleDecimal"
+    logical_name(Some(schema)) == "data.VariableScaleDecimal"
         || !matches!(schema.kind(), Type::Array(_) | Type::Map(..) | Type::Struct(_))
 }
 
@@ -120,7 +120,7 @@ const fn integer(value: &Value) -> Option<i64> {
 /// Converts a non-null Connect value to column text. Returns `None` if the value is outside the
 /// range of every column type.
 pub(super) fn text(schema: Option<&Schema>, value: &Value) -> Option<String> {
-    let name = logical(schema);
+    let name = logical_name(schema);
     if let Some(number) = integer(value) {
         return integer_text(name, number, matches!(value, Value::Moment(_)));
     }
@@ -133,7 +133,7 @@ pub(super) fn text(schema: Option<&Schema>, value: &Value) -> Option<String> {
             text.trim_end_matches('Z').to_owned()
         }
         (Value::String(text), _) => text.to_string(),
-        (Value::Decimal(decimal), _) => plain(decimal)?,
+        (Value::Decimal(decimal), _) => plain_decimal(decimal)?,
         (Value::Bytes(bytes), _) if name == "data.Bits" => bits(bytes, schema.and_then(bit_length)),
         (Value::Bytes(bytes), _) => format!("\\x{}", base16ct::lower::encode_string(bytes)),
         (Value::Struct(parts), _) if name == "data.VariableScaleDecimal" => {
@@ -164,6 +164,7 @@ pub(super) fn json(schema: Option<&Schema>, value: &Value) -> Option<bytes::Byte
     JsonConverter::new(options).ok()?.from_connect(schema, value).ok()?
 }
 
+/// Converts an integer to column text according to its logical type `name`.
 fn integer_text(name: &str, number: i64, is_moment: bool) -> Option<String> {
     let nanos = |unit: i128| i128::from(number) * unit;
     match (name, number) {
@@ -178,9 +179,9 @@ fn integer_text(name: &str, number: i64, is_moment: bool) -> Option<String> {
         }
         ("Date", _) => timestamp(nanos(1_000_000), false),
         ("time.Date", _) => timestamp(nanos(NANOS_PER_DAY), false),
-        ("Time" | "time.Time", _) => Some(clock(nanos(1_000_000))),
-        ("time.MicroTime" | "time.MicroDuration", _) => Some(clock(nanos(1_000))),
-        ("time.NanoTime", _) => Some(clock(nanos(1))),
+        ("Time" | "time.Time", _) => Some(clock_text(nanos(1_000_000))),
+        ("time.MicroTime" | "time.MicroDuration", _) => Some(clock_text(nanos(1_000))),
+        ("time.NanoTime", _) => Some(clock_text(nanos(1))),
         ("time.MicroTimestamp", _) => timestamp(nanos(1_000), true),
         ("time.NanoTimestamp", _) => timestamp(nanos(1), true),
         _ if is_moment || name == "time.Timestamp" => timestamp(nanos(1_000_000), true),
@@ -188,7 +189,8 @@ fn integer_text(name: &str, number: i64, is_moment: bool) -> Option<String> {
     }
 }
 
-fn clock(nanos: i128) -> String {
+/// Formats a time of day or a duration as `HH:MM:SS`, with a fraction only if it is not zero.
+fn clock_text(nanos: i128) -> String {
     let sign = if nanos < 0 { "-" } else { "" };
     let nanos = nanos.unsigned_abs();
     let seconds = nanos / 1_000_000_000;
@@ -204,7 +206,7 @@ fn timestamp(nanos: i128, has_time: bool) -> Option<String> {
     let day = DateTime::from(date(1970, 1, 1)).checked_add(days).ok()?;
     let (year, era) = if day.year() > 0 { (day.year(), "") } else { (1 - day.year(), " BC") };
     let time = if has_time {
-        format!(" {}", clock(nanos.rem_euclid(NANOS_PER_DAY)))
+        format!(" {}", clock_text(nanos.rem_euclid(NANOS_PER_DAY)))
     } else {
         String::new()
     };
@@ -213,7 +215,7 @@ fn timestamp(nanos: i128, has_time: bool) -> Option<String> {
 
 /// Formats a decimal in plain notation. MySQL would read a number with an exponent as floating
 /// point.
-fn plain(decimal: &Decimal) -> Option<String> {
+fn plain_decimal(decimal: &Decimal) -> Option<String> {
     let scale = Some(decimal.scale).filter(|scale| (-MAX_SCALE..=MAX_SCALE).contains(scale))?;
     let text = decimal.unscaled.to_string();
     let places = scale.unsigned_abs() as usize;
@@ -221,6 +223,7 @@ fn plain(decimal: &Decimal) -> Option<String> {
         return Some(text + &"0".repeat(places));
     }
     let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
+    // Pad with zeros, so that there is a digit before the point.
     let digits = "0".repeat((places + 1).saturating_sub(digits.len())) + digits;
     let (whole, fraction) = digits.split_at(digits.len() - places);
     Some(format!("{sign}{whole}.{fraction}"))
@@ -229,7 +232,7 @@ fn plain(decimal: &Decimal) -> Option<String> {
 fn variable_decimal(parts: &Struct) -> Option<String> {
     match (parts.get("value")?, parts.get("scale")?) {
         (Value::Bytes(bytes), Value::Int32(scale)) => {
-            plain(&Decimal::from_unscaled_bytes(bytes, *scale))
+            plain_decimal(&Decimal::from_unscaled_bytes(bytes, *scale))
         }
         _ => None,
     }

@@ -88,9 +88,10 @@ impl ChangeDecoder {
         hw: Option<&Hw>,
     ) -> Result<DecodedRecord> {
         let original = &record.original;
+        // A record that resembles an earlier one is decoded by its pattern, without a parse of its envelope.
         let raw_hw = if record.is_raw() { hw } else { None };
         let event = match raw_hw.and_then(|hw| self.patterns.decode(original, hw)) {
-            None => self.any_format(settings, context, record, hw).await?,
+            None => self.decode_any_format(settings, context, record, hw).await?,
             matched => matched,
         };
         let Some(event) = event else { return Ok(DecodedRecord::default()) };
@@ -122,7 +123,7 @@ impl ChangeDecoder {
         Ok(DecodedRecord { change, is_trail, is_delete, parent_change })
     }
 
-    async fn any_format(
+    async fn decode_any_format(
         &mut self,
         settings: &Settings,
         context: &dyn SinkContext,
@@ -131,24 +132,29 @@ impl ChangeDecoder {
     ) -> Result<Option<DecodedEvent>> {
         let is_raw = record.is_raw() && Self::reads_raw(&record.original);
         if servicenow::is_plain_record(&record.original) && record.original.value.is_some() {
-            return self.converted(settings, &servicenow::with_named_key(record, is_raw)?, hw);
+            return self.decode_converted(
+                settings,
+                &servicenow::with_named_key(record, is_raw)?,
+                hw,
+            );
         }
 
-        let own_format = if is_raw {
+        let envelope = if is_raw {
             record.original.value.clone()
         } else {
-            hw.and_then(|_| own_format(record))
+            hw.and_then(|_| reserialize_envelope(record))
         };
-        match own_format {
-            Some(value) => {
-                self.own(settings, context, record, trail::payload(&value)).await.map(Some)
-            }
-            None if is_raw => self.connect.read(settings, &with_key(record), true),
-            None => self.converted(settings, record, hw),
+        match envelope {
+            Some(value) => self
+                .decode_envelope(settings, context, record, trail::payload(&value))
+                .await
+                .map(Some),
+            None if is_raw => self.connect.read(settings, &with_parsed_key(record), true),
+            None => self.decode_converted(settings, record, hw),
         }
     }
 
-    async fn own(
+    async fn decode_envelope(
         &mut self,
         settings: &Settings,
         context: &dyn SinkContext,
@@ -161,7 +167,7 @@ impl ChangeDecoder {
         let is_trail = event.server() == Some(&from.topic);
         let read = self.trail.read(settings, context, record, &mut event, is_trail, value).await?;
 
-        // The snapshot that follows has the effect of those changes.
+        // This record reports lost changes that a snapshot replaces, so it has no effect of its own.
         if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
             return Ok(DecodedEvent {
                 shape: read.shape.bare(),
@@ -175,7 +181,7 @@ impl ChangeDecoder {
         Ok(read)
     }
 
-    fn converted(
+    fn decode_converted(
         &mut self,
         settings: &Settings,
         record: &SinkRecord,
@@ -196,7 +202,7 @@ impl ChangeDecoder {
 
 /// Serializes a Kafka Connect value back to JSON if it is a Highwater change envelope that has
 /// passed through converters and transforms. Returns `None` for any other value.
-fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
+fn reserialize_envelope(record: &SinkRecord) -> Option<bytes::Bytes> {
     let value = &record.value.value;
     let has_rows = matches!(envelope_op(value)?, "c" | "r" | "u" | "d");
     let has_source_values = match stated_format(&record.original.headers) {
@@ -223,7 +229,7 @@ pub(crate) fn key_change(record: &SinkRecord, hw: Option<&Hw>) -> Option<String>
 
 /// Returns a copy of a tombstone whose raw JSON key is parsed into a map from column names to text
 /// values.
-fn with_key(record: &SinkRecord) -> SinkRecord {
+fn with_parsed_key(record: &SinkRecord) -> SinkRecord {
     let image = record.original.key.as_deref().and_then(key_columns).and_then(Image::parse);
     let column = |(name, json): (Cow<'_, str>, &str)| {
         let text = serde_json::from_str::<String>(json).unwrap_or_else(|_| json.to_owned());

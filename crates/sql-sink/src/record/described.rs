@@ -84,14 +84,15 @@ impl ShapeInputs<'_> {
         description: &TableDescription,
         all: impl Iterator<Item = &'d TableDescription>,
     ) -> Result<()> {
-        let own = &description.identity;
+        let current = &description.identity;
         let is_earlier = |other: &&TableDescription| {
-            own.id.is_some()
-                && other.identity.id == own.id
-                && other.identity.revision < own.revision
+            current.id.is_some()
+                && other.identity.id == current.id
+                && other.identity.revision < current.revision
         };
 
         for earlier in all.filter(is_earlier) {
+            // A per-table topic ends with its table's name, so an earlier name had another topic.
             let prefix = self.topic.strip_suffix(description.table.as_str());
             let topic =
                 prefix.map_or(self.topic.to_owned(), |prefix| prefix.to_owned() + &earlier.table);
@@ -101,7 +102,7 @@ impl ShapeInputs<'_> {
             for old in earlier.columns.iter().filter(left_out) {
                 let new = description.columns.iter().find(|new| new.id == old.id && !new.key);
                 if let Some(new) = new.filter(|new| self.settings.writes(self.topic, &new.name)) {
-                    return Err(one_name_listed(&description.table, &old.name, &new.name));
+                    return Err(one_name_listed_error(&description.table, &old.name, &new.name));
                 }
             }
         }
@@ -139,7 +140,7 @@ impl ShapeInputs<'_> {
             if !is_key
                 && self.settings.writes(self.topic, from) != self.settings.writes(self.topic, to)
             {
-                return Err(one_name_listed(&change.table, from, to));
+                return Err(one_name_listed_error(&change.table, from, to));
             }
         }
         Ok(())
@@ -219,18 +220,19 @@ impl ShapeInputs<'_> {
 
         let Some(root_id) = &root.id else { return Ok(None) };
         let root_id = identity.scoped(root_id);
-        let own = Shape::new(self.settings, self.topic, fields.clone())?;
+        let partition_shape = Shape::new(self.settings, self.topic, fields.clone())?;
 
         let column = |name: &str| {
-            let column = &own.columns[own.fields.iter().position(|field| field == name)?];
+            let column = &partition_shape.columns
+                [partition_shape.fields.iter().position(|field| field == name)?];
             Some((column.id.clone()?, column.column_type.kind))
         };
         let levels: Vec<_> =
             parents.iter().map(|parent| PartitionLevel::of(parent, column)).collect();
 
-        let key = own.key_ids();
+        let key = partition_shape.key_ids();
 
-        // Otherwise two partitions can have rows with the same key.
+        // The key is unique across partitions only if it contains the partition key of every level.
         let has_unique_key = !key.is_empty()
             && levels.iter().all(|level| {
                 !level.columns.is_empty() && level.columns.iter().all(|id| key.contains(id))
@@ -240,6 +242,8 @@ impl ShapeInputs<'_> {
         let is_listable = key.is_empty()
             && self.settings.engine() == Engine::Postgres
             && levels.iter().all(|level| !level.columns.is_empty());
+
+        // Choose how the partition's rows are found in the shared table.
         let has_known_bounds = levels.iter().all(|level| level.bound != Bound::Opaque);
         let membership = if has_known_bounds && (has_unique_key || key.is_empty()) {
             Membership::Bounds
@@ -252,8 +256,8 @@ impl ShapeInputs<'_> {
         let partition = MergedPartition {
             id: identity.table_id.clone(),
             root: root_id.clone(),
-            name: own.table.clone(),
-            source: own.source.as_ref().map(|(_, table)| table.clone()),
+            name: partition_shape.table.clone(),
+            source: partition_shape.source.as_ref().map(|(_, table)| table.clone()),
             levels,
             membership,
         };
@@ -283,7 +287,7 @@ impl ShapeInputs<'_> {
 
 /// Returns the error for a column rename in which `field.include.list` or `field.exclude.list`
 /// selects only one of the old and new names.
-fn one_name_listed(table: &str, from: &str, to: &str) -> SinkError {
+fn one_name_listed_error(table: &str, from: &str, to: &str) -> SinkError {
     let what = if from == to {
         format!(
             "the source has renamed a table to {table}, and a field list has column {to} for only one of its topics"

@@ -20,7 +20,8 @@ impl Shape {
     ) -> Result<Vec<Arc<Self>>> {
         let Some((trail, _)) = &self.source else { return Ok(Vec::new()) };
 
-        // The target cannot show that a partition is new, because the sink creates it ahead of its records.
+        // A partition counts only if it was described at the first position. The target cannot show that a
+        // later one is new, because the sink creates it ahead of its records.
         let start = descriptions.iter().map(|it| &it.from_position).min();
         let is_first = |it: &&TableDescription| {
             it.version == 1

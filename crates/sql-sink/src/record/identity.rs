@@ -44,7 +44,7 @@ pub(crate) struct SourceIdentity {
     ///
     /// The source's exclusion and masking rules match by table name, so renaming a table can make a
     /// rule apply to its columns.
-    pub(crate) exposed: Vec<String>,
+    pub(crate) columns_to_erase: Vec<String>,
     /// The value that each new column has in the existing rows, by column id. Set only for a `ddl` record.
     pub(crate) defaults: BTreeMap<String, Text>,
     pub(crate) is_dropped: bool,
@@ -113,16 +113,20 @@ impl SourceIdentity {
     /// Records the details of a `ddl` record's schema change: detached partitions, a renamed
     /// partitioned table, a replaced table and excluded columns.
     pub(super) fn add_change(&mut self, change: &SchemaChange) {
-        self.exposed.clone_from(&change.exposed_columns);
+        self.columns_to_erase.clone_from(&change.exposed_columns);
         let is_detached =
             |action: &SchemaAction| matches!(action, SchemaAction::PartitionDetached { .. });
         let is_partition = !change.parents.is_empty() || change.actions.iter().any(is_detached);
+
+        // A partition is described without columns if its rows are published under its parent's name. If it
+        // is dropped, the change still lists its parents.
         if is_partition && change.columns.is_empty() {
             self.former_parents =
                 Some(if self.is_dropped { change.parents.clone() } else { Vec::new() });
         }
 
-        // Such a partition is described without columns until it is detached.
+        // A detached partition has columns of its own, so the description before the change shows whether its
+        // rows were published under its parent's name. The action then has the parents that it has left.
         let had_no_columns =
             description_before(change).is_some_and(|before| before.columns.is_empty());
 

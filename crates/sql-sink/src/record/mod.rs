@@ -2,7 +2,7 @@
 //!
 //! `trail` decodes Highwater's own format, using the table descriptions in the schema topic, and
 //! `pattern` decodes the records that resemble an earlier one. `connect` decodes Kafka Connect
-//! values. All produce an [`DecodedEvent`], which `action` converts to an action on the target table
+//! values. All produce a [`DecodedEvent`], which `action` converts to an action on the target table
 //! according to `write.mode`.
 
 mod action;
@@ -50,6 +50,7 @@ pub(crate) enum Action {
     Update {
         before: Option<Row>,
         after: Row,
+        /// Whether the new row is inserted if no row matches.
         inserts: bool,
     },
     Delete(Row),

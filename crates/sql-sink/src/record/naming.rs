@@ -143,6 +143,7 @@ impl NameFormat {
         let topic = topic.replace('.', "_");
         // MySQL's databases are its schemas.
         let schema = source.schema.clone().or_else(|| source.db.clone());
+        // The values are in the order of `PLACEHOLDERS`.
         let values = [&Some(topic.clone()), &source.db, &schema, &source.table, &source.name];
         let piece = |piece: &NameFormatPiece| match *piece {
             NameFormatPiece::Letter(letter) => Ok(letter.to_string()),
@@ -151,6 +152,9 @@ impl NameFormat {
         let part =
             |pieces: &Vec<NameFormatPiece>| pieces.iter().map(piece).collect::<Result<String, _>>();
         let mut parts = self.parts.iter().map(part).collect::<Result<Vec<_>, _>>()?;
+
+        // Without a format, the source table's name is used, or else the topic's. MySQL has no schemas, so a
+        // source's schema becomes a prefix, unless it is a default schema or an Oracle user.
         let (schema, table) = match (parts.pop(), source.table.clone(), engine) {
             (Some(table), ..) => (parts.pop(), table),
             (None, None, _) => (None, topic),

@@ -59,7 +59,7 @@ impl RecentPatterns {
     /// Decodes a record that matches a pattern.
     pub(super) fn decode(&mut self, record: &LogRecord, hw: &Hw) -> Option<DecodedEvent> {
         let (KnownEnvelope { shape, operation, is_trail }, rows) = self.0.find(record, hw)?;
-        let (before, after) = rows.read(|input| row(input, shape))?;
+        let (before, after) = rows.read(|input| read_row(input, shape))?;
         Some(DecodedEvent {
             shape: Arc::clone(shape),
             operation: *operation,
@@ -89,16 +89,16 @@ impl RecentPatterns {
     }
 }
 
-fn row(input: &mut JsonScanner<'_>, shape: &Shape) -> Option<Row> {
+fn read_row(input: &mut JsonScanner<'_>, shape: &Shape) -> Option<Row> {
     let mut row = shape.empty_row();
-    let mut guess = 0;
+    let mut likely_index = 0;
     input.object(|input, name| {
-        let column = shape.column_of(name, guess).ok()?;
+        let column = shape.column_of(name, likely_index).ok()?;
         let cell = Cell::read::<Unescaped>(input)?;
         if let Some(at) = column {
             row[at] = cell;
         }
-        guess += 1;
+        likely_index += 1;
         Some(())
     })?;
     Some(row)

@@ -115,6 +115,7 @@ impl Shape {
             _ => settings.key_fields.clone(),
         };
 
+        // Every field is known, but only the written ones get a column index.
         let mut by_field: HashMap<_, _> = columns.iter().map(|it| (it.0.clone(), None)).collect();
         columns.retain(|(name, _)| key.contains(name) || settings.writes(topic, name));
         let fields: Vec<_> = columns.iter().map(|(name, _)| name.clone()).collect();
@@ -199,12 +200,13 @@ impl Shape {
     /// one of the target table's unique `keys`. Otherwise returns `self` unchanged.
     pub(crate) fn keyed_for(self: &Arc<Self>, keys: &[Vec<String>]) -> Arc<Self> {
         let has_column = self.partition().is_some_and(|own| own.membership == Membership::Column);
-        let plain = self.key.split_last().map_or(&[][..], |(_, plain)| plain);
-        let is_plain = |key: &Vec<String>| {
-            key.len() == plain.len() && plain.iter().all(|at| key.contains(&self.columns[*at].name))
+        let short_key = self.key.split_last().map_or(&[][..], |(_, short_key)| short_key);
+        let equals_short_key = |key: &Vec<String>| {
+            key.len() == short_key.len()
+                && short_key.iter().all(|at| key.contains(&self.columns[*at].name))
         };
-        if has_column && keys.iter().any(is_plain) {
-            self.modified(|shape| shape.key = plain.to_vec())
+        if has_column && keys.iter().any(equals_short_key) {
+            self.modified(|shape| shape.key = short_key.to_vec())
         } else {
             Arc::clone(self)
         }
@@ -234,6 +236,7 @@ impl Shape {
         let others = other.relatives();
         let id = |shape: &Self| shape.identity.as_ref().map(|identity| identity.table_id.clone());
         let is_same = |a: &Self, b: &Self| a.table == b.table || id(a).is_some() && id(a) == id(b);
+        // A partition that has just left its parents counts as related to every table.
         let has_left =
             |shape: &Self| shape.identity.as_ref().is_some_and(|own| own.former_parents.is_some());
         has_left(self)
@@ -317,8 +320,8 @@ pub(super) fn table_name(
         }),
     };
     let name = name.map_err(unreadable)?;
-    let is_kept = settings.engine() == Engine::MySql && settings.keeps_mysql_case;
-    Ok(if settings.keeps_case || is_kept {
+    let keeps_mysql_case = settings.engine() == Engine::MySql && settings.keeps_mysql_case;
+    Ok(if settings.keeps_case || keeps_mysql_case {
         name
     } else {
         TableName {

@@ -30,7 +30,7 @@ impl DeleteId {
 
 /// The facts of one table's latest records in a topic.
 #[derive(Default)]
-struct Latest {
+struct LatestRecords {
     generation: Option<Generation>,
     /// The table's latest record in each partition, if it is a delete.
     deleted: HashMap<i32, DeleteId>,
@@ -38,7 +38,7 @@ struct Latest {
 
 /// The source tables that the task has seen in each topic.
 #[derive(Default)]
-pub(super) struct TopicTables(HashMap<Arc<str>, HashMap<EnvelopeNames, Latest>>);
+pub(super) struct TopicTables(HashMap<Arc<str>, HashMap<EnvelopeNames, LatestRecords>>);
 
 impl TopicTables {
     /// Notes a record that is not a tombstone.
@@ -81,11 +81,13 @@ impl TopicTables {
         let hw = hw_header(&original.headers);
         let id = DeleteId::of(original, hw.as_ref());
         let generation = hw.map(|hw| hw.generation);
+        // The tables seen in this tombstone's generation. An unknown generation matches any.
         let of_generation = || {
             seen().filter(|(_, it)| generation.zip(it.generation).is_none_or(|(own, it)| own == it))
         };
 
-        // Another connector's records can lie between a delete and its tombstone.
+        // A tombstone that follows its own delete has no effect. Each table's last delete is searched, because
+        // another connector's records can lie between the two.
         let mut deletes =
             of_generation().filter_map(|(_, it)| it.deleted.get(&original.from.partition));
         if named.is_none() && deletes.any(|delete| *delete == id) {
@@ -104,6 +106,7 @@ impl TopicTables {
             return serde_json::from_slice(json).map(Some).map_err(invalid);
         }
 
+        // Otherwise all tables of the topic must lead to the same target table.
         let mut candidates = Vec::new();
         for (source, _) in of_generation() {
             candidates.push(match &named {
@@ -115,13 +118,13 @@ impl TopicTables {
         let target = |source| Some(table_name(settings, &record.topic, source).ok()?.to_string());
         let targets: BTreeSet<_> = candidates.iter().filter_map(target).collect();
         if targets.len() > 1 {
-            return Err(ambiguous(targets));
+            return Err(ambiguous_tombstone_error(targets));
         }
         Ok(Some(candidates.into_iter().min_by_key(EnvelopeNames::identity).unwrap_or_default()))
     }
 }
 
-fn ambiguous(targets: BTreeSet<String>) -> SinkError {
+fn ambiguous_tombstone_error(targets: BTreeSet<String>) -> SinkError {
     let examples = Vec::from_iter(targets.into_iter().take(2)).join(" and ");
     let what =
         format!("it is a tombstone that fits several tables of its topic, such as {examples}");

@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 
 use super::action::remove_placeholders;
 use super::decoder::header;
-use super::described::ShapeInputs;
+use super::inputs::ShapeInputs;
 use super::naming::EnvelopeNames;
 use super::{Cell, DecodedEvent, Provenance, Row, Shape};
 use crate::error::{Result, code, stop, unreadable};
@@ -88,7 +88,7 @@ impl EnvelopeReader {
         let shape = match (change, self.shapes.get(&key)) {
             (Some(change), _) => {
                 let shape =
-                    described(settings, &key, event, is_trail, value)?.changed_shape(&change)?;
+                    shape_inputs(settings, &key, event, is_trail, value)?.changed_shape(&change)?;
                 match header(&record.original, defaults::HEADER) {
                     Some(json) if settings.is_exact_copy() && record.is_raw() => {
                         with_defaults(&shape, json)?
@@ -98,12 +98,12 @@ impl EnvelopeReader {
             }
             // The source has no ids, so the next row shows the change.
             _ if event.operation == Operation::Ddl => {
-                described(settings, &key, event, is_trail, value)?.bare_shape()?
+                shape_inputs(settings, &key, event, is_trail, value)?.bare_shape()?
             }
             (None, Some(known)) => Arc::clone(known),
             (None, None) => {
-                let described = described(settings, &key, event, is_trail, value)?;
-                let shape = self.shape(context, &described, &key.table, version).await?;
+                let inputs = shape_inputs(settings, &key, event, is_trail, value)?;
+                let shape = self.shape(context, &inputs, &key.table, version).await?;
                 Arc::clone(self.shapes.entry(key).or_insert(shape))
             }
         };
@@ -112,15 +112,16 @@ impl EnvelopeReader {
         let image = |image: Option<&RawValue>| -> Result<Option<Row>> {
             let Some(image) = image else { return Ok(None) };
             let mut row = shape.empty_row();
+            // Oracle's ROWID comes from the record's key.
             for image in [Some(image), row_id].into_iter().flatten() {
-                fill(&mut row, &shape, image)?;
+                fill_row(&mut row, &shape, image)?;
             }
             Ok(Some(row))
         };
 
         let before = image(event.envelope.before)?;
         let after = image(event.envelope.after)?;
-        let mut read = DecodedEvent {
+        let mut decoded = DecodedEvent {
             shape,
             operation: event.operation,
             before,
@@ -129,13 +130,13 @@ impl EnvelopeReader {
             is_partial: !event.states.is_empty(),
         };
         if !event.states.is_empty() {
-            remove_placeholders(&mut read, &event.states, &settings.placeholder);
+            remove_placeholders(&mut decoded, &event.states, &settings.placeholder);
         }
 
         if is_base64 {
-            binary_as_hex(&mut read)?;
+            binary_as_hex(&mut decoded)?;
         }
-        Ok(read)
+        Ok(decoded)
     }
 
     /// Returns the column layout for one version of a source table, from its description in the
@@ -143,32 +144,32 @@ impl EnvelopeReader {
     async fn shape(
         &mut self,
         context: &dyn SinkContext,
-        described: &ShapeInputs<'_>,
+        inputs: &ShapeInputs<'_>,
         table: &str,
         version: Option<u32>,
     ) -> Result<Arc<Shape>> {
-        let topic = schema_topic(described.source.name.as_deref().unwrap_or_default());
+        let topic = schema_topic(inputs.source.name.as_deref().unwrap_or_default());
         let key = TableKey { table: table.to_owned(), version: version.unwrap_or_default() };
         let known = self.descriptions.including(context, &topic, version.map(|_| &key)).await?;
         match known.get(&key) {
             Some(description) => {
-                if described.has_rows && !described.is_trail {
-                    described.check_earlier_names(description, known.values())?;
+                if inputs.has_rows && !inputs.is_trail {
+                    inputs.check_earlier_names(description, known.values())?;
                 }
-                described.shape(description)
+                inputs.shape(description)
             }
-            None if described.has_rows => Err(unreadable(format!(
+            None if inputs.has_rows => Err(unreadable(format!(
                 "topic {topic} does not describe version {} of {table}",
                 key.version
             ))),
-            None => described.bare_shape(),
+            None => inputs.bare_shape(),
         }
     }
 }
 
 /// Collects the record metadata that is needed to build a `Shape`, such as the source table's names
 /// and the log position.
-fn described<'a>(
+fn shape_inputs<'a>(
     settings: &'a Settings,
     key: &'a ShapeKey,
     event: &ChangeEvent<'_>,
@@ -213,7 +214,7 @@ fn with_defaults(shape: &Shape, json: &[u8]) -> Result<Arc<Shape>> {
 
     let Defaults { after } = serde_json::from_slice(json).map_err(|_| invalid())?;
     let mut row = shape.empty_row();
-    fill(&mut row, shape, after).map_err(|_| invalid())?;
+    fill_row(&mut row, shape, after).map_err(|_| invalid())?;
     let cells = shape.columns.iter().zip(row);
     let values = cells.filter_map(|(column, cell)| Some((column.id.clone()?, cell.text()?.into())));
     Ok(shape.modified(|shape| {
@@ -224,7 +225,7 @@ fn with_defaults(shape: &Shape, json: &[u8]) -> Result<Arc<Shape>> {
 }
 
 /// Copies each member of the JSON row `image` into the cell of the matching column in `row`.
-fn fill(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
+fn fill_row(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
     for (guess, member) in Members::of(image).enumerate() {
         let (field, cell) = member.map_err(|invalid| unreadable(invalid.to_string()))?;
         if let Some(at) = shape.column_of(&field, guess)? {
@@ -238,6 +239,7 @@ fn fill(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
     Ok(())
 }
 
+/// Converts Oracle's binary values from base64 to the hexadecimal form that the other sources write.
 fn binary_as_hex(event: &mut DecodedEvent) -> Result<()> {
     let rows = event.before.iter_mut().chain(&mut event.after);
     for (cell, column) in rows.flat_map(|row| row.iter_mut().zip(&event.shape.columns)) {

@@ -1,4 +1,5 @@
-//! Keeps what a source's columns do in a target that has no such clause or collation, without I/O.
+//! Emulates the behaviour of a source's columns, such as `ON UPDATE` or a collation that ignores case, in
+//! a target that lacks it. No I/O.
 
 use highwater_connector::Dialect;
 
@@ -12,7 +13,7 @@ use crate::sql::SinkDialect as _;
 use crate::types::{ColumnType, Engine, SqlType, nearest_collation};
 
 /// Returns true for a MySQL column with `ON UPDATE CURRENT_TIMESTAMP`.
-pub(super) fn is_stamped(column: &DefinedColumn) -> bool {
+pub(super) fn is_set_on_update(column: &DefinedColumn) -> bool {
     words(&column.other_clauses).contains(&"UPDATE")
 }
 
@@ -84,6 +85,7 @@ impl TableTranslator<'_> {
 
         for column in &mut table.columns {
             let mut parts = words(&column.other_clauses);
+            // A column's check becomes a check of the table.
             if let [.., "CHECK", condition] = parts[..] {
                 let name = helper_name(&table.name, &column.name, "check");
                 let definition =
@@ -97,7 +99,7 @@ impl TableTranslator<'_> {
                 parts.truncate(parts.len() - 2);
             }
 
-            // Each flavour ignores the other's versioned comments, but both know INVISIBLE.
+            // Remove the versioned comments, which the other flavour ignores, but keep INVISIBLE, which both know.
             let mut is_comment = false;
             parts.retain(|word| {
                 let is_inside = is_comment || word.starts_with("/*");
@@ -130,13 +132,13 @@ impl TableTranslator<'_> {
             let mut parts = Vec::new();
             let mut ignores_case = false;
             for name in &key.columns {
-                let own = source.column(name)?;
+                let original = source.column(name)?;
                 let copy = table.column(name)?;
                 let kind = ColumnType::parse(engine.into(), &copy.declared).kind;
-                let is_caseless = is_citext(own)
+                let is_caseless = is_citext(original)
                     || self.is_mysql_to_postgres()
-                        && own.collation.ends_with("_ci")
-                        && !own.is_custom;
+                        && original.collation.ends_with("_ci")
+                        && !original.is_custom;
                 let is_text = matches!(kind, SqlType::Text(_));
                 let mut part = engine.quoted(name);
                 if let Some(length) = prefix_length(key, name) {
@@ -148,6 +150,7 @@ impl TableTranslator<'_> {
                     part = format!("lower({part})");
                 }
 
+                // A hash keeps the part within MySQL's limit on the length of a key.
                 let is_hashed =
                     engine == Engine::MySql && (is_text || matches!(kind, SqlType::Binary(_)));
                 parts.push(if is_hashed { format!("(UNHEX(SHA2({part}, 256)))") } else { part });
@@ -204,7 +207,7 @@ impl TableTranslator<'_> {
 
         let trigger = |table: &DefinedTable| {
             let steps: String =
-                table.columns.iter().filter(|it| is_stamped(it)).map(assignment).collect();
+                table.columns.iter().filter(|it| is_set_on_update(it)).map(assignment).collect();
             if steps.is_empty() {
                 return None;
             }

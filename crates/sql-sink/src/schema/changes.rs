@@ -17,7 +17,7 @@ use crate::types::Engine;
 /// created or adopted in one target table. Highwater never removes anything that is not listed here.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Created {
+pub(super) struct CreatedObjects {
     /// The name of the source table. It is used only until the sink has stored a `Mapping` for the
     /// table.
     pub(super) source: TableName,
@@ -53,7 +53,7 @@ pub(super) struct Expression {
     pub(super) target: String,
 }
 
-/// A column default or generation expression to record in [`Created`] once its DDL statement has
+/// A column default or generation expression to record in [`CreatedObjects`] once its DDL statement has
 /// succeeded.
 #[derive(Clone, Debug)]
 pub(super) enum CreatedEffect {
@@ -217,6 +217,8 @@ impl TableEditor<'_> {
         if let Some(at) = self.table.columns.iter().position(|own| own.name == column.name) {
             let old = &self.table.columns[at];
             let is_virtual = |column: &DefinedColumn| column.generated.ends_with("VIRTUAL");
+            // MySQL can modify a column unless it changes between virtual and stored. Otherwise the column is
+            // dropped, and in MySQL added again at its position.
             text = match (engine, at.checked_sub(1)) {
                 (Engine::MySql, _) if is_virtual(old) == is_virtual(column) => {
                     format!("MODIFY {}", column.definition(engine))
@@ -299,7 +301,7 @@ impl TableEditor<'_> {
 pub(super) struct DefinitionComparison<'a> {
     pub(super) editor: TableEditor<'a>,
     pub(super) wanted: &'a DefinedTable,
-    pub(super) created: &'a Created,
+    pub(super) created: &'a CreatedObjects,
     /// The names of the columns that appear in change records. Renaming and dropping these columns
     /// is left to the sink's schema evolution.
     pub(super) delivered: &'a [String],
@@ -333,6 +335,8 @@ impl DefinitionComparison<'_> {
                 Some(new) if is_generated && !self.is_current(old, new) => {
                     changes.push(editor.generate(new))
                 }
+                // An ordinary column loses a custom type or a collation that could reject the source's values. A
+                // MySQL enum or set that has only gained labels gets the new list instead.
                 Some(new) => {
                     let is_mysql = target.engine == Engine::MySql;
                     let has_other_collation = is_mysql
@@ -428,6 +432,7 @@ impl DefinitionComparison<'_> {
         let mut generated = Vec::new();
         for new in &wanted.columns {
             let old = editor.table.column(&new.name);
+            // A column that is missing, or that must become generated, is added or replaced last.
             let Some(old) = old.filter(|old| new.generated.is_empty() || !old.generated.is_empty())
             else {
                 generated.push(editor.generate(new));
@@ -435,7 +440,9 @@ impl DefinitionComparison<'_> {
             };
 
             let mut column = old.clone();
-            // The sink itself follows changes between other types.
+
+            // Only refinements are made here: from the sink's general type to the source's custom one, and of a
+            // collation. The sink itself follows changes between other types.
             let is_refined = match editor.target.engine {
                 Engine::Postgres => {
                     new.is_custom
@@ -510,7 +517,7 @@ impl DefinitionComparison<'_> {
     ///
     /// The caller stores this record before it runs the DDL. Otherwise, after a crash, the new
     /// objects would look as if the user had created them.
-    pub(super) fn claimed(&self) -> Created {
+    pub(super) fn claimed(&self) -> CreatedObjects {
         let table = self.editor.table;
         let mut created = self.created.clone();
         created.objects.retain(|key, _| table.object(key).is_some());
@@ -533,6 +540,7 @@ impl DefinitionComparison<'_> {
                 created.defaults.entry(new.name.clone()).or_insert_with(|| new.default.clone());
             }
 
+            // An outdated expression is claimed, but keeps its record until its statement has succeeded.
             let target = match old.filter(|old| !old.generated.is_empty()) {
                 _ if new.generated.is_empty() => continue,
                 Some(old) if self.is_current(old, new) => old.generated.clone(),
@@ -550,7 +558,7 @@ impl DefinitionComparison<'_> {
     }
 }
 
-impl Created {
+impl CreatedObjects {
     /// Adds an adopted table's constraints to `wanted`, even if the sink's level creates none. They
     /// would otherwise look as if the source had dropped them.
     pub(super) fn keep_adopted(&self, source: &DefinedTable, wanted: &mut DefinedTable) {

@@ -1,4 +1,7 @@
 //! The steps of `highwater replicate` and `highwater cutover` that create the target's schema.
+//!
+//! The ledger is the stored list of the target's objects that Highwater created. A pass ([`CopierPass`])
+//! compares those objects with the source, and drops or replaces the outdated ones.
 
 mod adoption;
 mod rebuilds;
@@ -10,7 +13,7 @@ use highwater_connector::definitions::Definitions;
 use highwater_control::selection::Narrowing;
 use highwater_database::ReadOnlySession;
 
-use super::changes::{Created, DdlChange, DefinitionComparison, TableEditor};
+use super::changes::{CreatedObjects, DdlChange, DefinitionComparison, TableEditor};
 use super::definitions::{CopiedExtent, CopierPass};
 use super::dump::{self, DumpEntry, DumpPhase};
 use super::foreign::DefinitionConverter;
@@ -179,7 +182,8 @@ impl Copier {
         self.definitions.as_ref().map_or(&[], |definitions| &definitions.unread)
     }
 
-    const fn links(&self) -> bool {
+    /// Returns true if foreign keys and triggers may be created early, because the sink's writes bypass them.
+    const fn may_add_links(&self) -> bool {
         !self.settings.checks_foreign_keys
     }
 
@@ -243,13 +247,15 @@ impl Copier {
         );
 
         let mut script = match &self.entries {
-            None => Script::of_tables(&translator, &source.others, self.links()),
+            None => Script::of_tables(&translator, &source.others, self.may_add_links()),
             Some(entries) => {
-                let mut script = Script::of_dump(entries, self.links());
+                // The dump creates the tables. Each new one still needs the record of what Highwater created.
+                let mut script = Script::of_dump(entries, self.may_add_links());
                 for table in
                     source.catalog.tables.iter().filter(|table| target.table(&table.name).is_none())
                 {
-                    let created = Created { source: table.name.clone(), ..Created::default() };
+                    let created =
+                        CreatedObjects { source: table.name.clone(), ..CreatedObjects::default() };
                     let editor = TableEditor { target: &target, table };
                     let wanted = translator.wanted(table, table).table;
                     script.tables.push(
@@ -272,7 +278,7 @@ impl Copier {
                 created.prepared = prepared::record_of(target.engine, table);
             }
 
-            // The target has yet to show how it spells each expression.
+            // The target's own text of each expression is known only after the table has been created.
             for expression in created.generated.values_mut() {
                 expression.target.clear();
             }
@@ -330,7 +336,7 @@ impl Copier {
 
     /// Returns the names of the routines and views from `pg_dump` that already exist in the target
     /// with a different definition.
-    async fn own_definitions(&self, entries: &[DumpEntry]) -> Result<BTreeSet<String>> {
+    async fn differing_definitions(&self, entries: &[DumpEntry]) -> Result<BTreeSet<String>> {
         let names: BTreeSet<_> = entries.iter().filter_map(DumpEntry::replaceable_name).collect();
         let mut target = read_only(&self.settings.address, "target").await?;
         let mut rows = CatalogSession::Separate(&mut target).rows(ROUTINES_AND_VIEWS).await?;
@@ -363,14 +369,17 @@ impl Copier {
         Ok(target.rows(&sql).await.map_err(unreadable_catalog)?.concat().pop())
     }
 
+    /// Stores the pipeline's state of the schema copy: the dumped objects that can block a schema change,
+    /// and the target's own routines and views, which are determined only once.
     async fn store_pipeline(&self, runner: &mut DdlRunner<'_>) -> Result<()> {
         let SchemaCopyState { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
         if let (Some(entries), None) = (&self.entries, &preexisting) {
-            preexisting = Some(self.own_definitions(entries).await?);
+            preexisting = Some(self.differing_definitions(entries).await?);
         }
 
-        let foreign = preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
-        adopt_dumped(runner, &(&dumped - &foreign)).await?;
+        let preexisting_views =
+            preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
+        adopt_dumped(runner, &(&dumped - &preexisting_views)).await?;
         let can_block = |entry: &&DumpEntry| {
             ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
         };
@@ -406,13 +415,14 @@ impl Copier {
             runner.rejected.clear();
             omissions = self.finish_once(&mut runner, &mut session, stage).await?;
             // A statement can need an object that a later one has created.
-            let mut repeats = round == 1 && !runner.rejected.is_empty() && runner.successes > 0;
+            let mut needs_another_round =
+                round == 1 && !runner.rejected.is_empty() && runner.successes > 0;
             if let Some(pass) = &mut pass {
                 pass.refresh().await?;
-                repeats |= round < ROUNDS && pass.repair(&mut runner, stage).await?;
+                needs_another_round |= round < ROUNDS && pass.repair(&mut runner, stage).await?;
             }
 
-            if !repeats {
+            if !needs_another_round {
                 break;
             }
         }
@@ -425,6 +435,7 @@ impl Copier {
         Ok([omissions, rejected_partitions, runner.rejected].concat())
     }
 
+    /// Adds the missing partitions to the partitioned tables that were created before the first record.
     async fn extend_prepared(
         &self,
         runner: &mut DdlRunner<'_>,
@@ -458,7 +469,7 @@ impl Copier {
         stage: Stage,
     ) -> Result<Option<CopierPass>> {
         let Self { settings, selection, .. } = self;
-        // A pass would take the effects of the sink's rules for differences, and undo them.
+        // A pass would mistake the effects of the sink's shaping rules for differences, and undo them.
         if !settings.selection.shape().is_empty() {
             return Ok(None);
         }
@@ -496,6 +507,7 @@ impl Copier {
             .map(Some)
     }
 
+    /// Creates the missing objects that are due at `stage`, and returns those that are left out.
     async fn finish_once(
         &self,
         runner: &mut DdlRunner<'_>,
@@ -521,11 +533,11 @@ impl Copier {
         Box::pin(prepared::remove_abandoned(runner, &source.catalog, &managed)).await?;
 
         let has_column_rules = self.selection.has_column_rules;
-        let links = self.links() || is_cutover;
+        let adds_links = self.may_add_links() || is_cutover;
         let scope = ReconcileScope {
             tightens: true,
             skips_lagging: false,
-            adds_foreign_keys: links,
+            adds_foreign_keys: adds_links,
             has_column_rules,
         };
 
@@ -537,12 +549,12 @@ impl Copier {
         if let Some(entries) = &self.entries {
             let is_due = |entry: &&DumpEntry| match entry.phase {
                 DumpPhase::BeforeCopy | DumpPhase::AfterCopy => true,
-                DumpPhase::Linking => links,
+                DumpPhase::Linking => adds_links,
                 DumpPhase::Cutover => is_cutover,
                 DumpPhase::Never => false,
             };
 
-            script = Script::of_dump(entries, links);
+            script = Script::of_dump(entries, adds_links);
             let preexisting = runner.store().pipeline().await?.preexisting.unwrap_or_default();
             script.after.clear();
             for entry in entries.iter().filter(is_due) {

@@ -54,7 +54,7 @@ pub(crate) async fn statements(
 }
 
 /// Finds the item named `name`, or else named as it in lower case.
-fn named<'a, T>(
+fn find_by_name<'a, T>(
     items: impl Iterator<Item = &'a T> + Clone,
     name: &str,
     name_of: impl Fn(&T) -> &String,
@@ -63,7 +63,7 @@ fn named<'a, T>(
     find(name.to_owned()).or_else(|| find(name.to_lowercase()))
 }
 
-fn missing(what: &str, counter: Counter) -> String {
+fn missing_counter_comment(what: &str, counter: Counter) -> String {
     let next = counter.next.map_or("unknown".to_owned(), |next| next.to_string());
     format!("-- The target lacks {what}. Its next value is {next}.")
 }
@@ -92,32 +92,36 @@ impl CounterPlanner<'_> {
                 };
 
                 let what = format!("the counter of {}.{}", table.name.dotted(), column.name);
-                let statement = self.of_column(&table.name, &column.name, counter);
+                let statement = self.column_statement(&table.name, &column.name, counter);
                 if statement.is_some() && counter.next.is_none() {
                     statements.push(format!(
                         "-- The source's value of {what} is unknown. The next statement can reuse the values of deleted rows."
                     ));
                 }
-                statements.push(statement.unwrap_or_else(|| missing(&what, counter)));
+                statements
+                    .push(statement.unwrap_or_else(|| missing_counter_comment(&what, counter)));
             }
         }
 
         for sequence in &self.source.sequences {
             let what = format!("sequence {}", sequence.name.dotted());
-            let statement = self.of_sequence(sequence);
-            statements.push(statement.unwrap_or_else(|| missing(&what, sequence.counter)));
+            let statement = self.sequence_statement(sequence);
+            statements.push(
+                statement.unwrap_or_else(|| missing_counter_comment(&what, sequence.counter)),
+            );
         }
         statements
     }
 
-    fn of_column(&self, table: &Name, column: &str, counter: Counter) -> Option<String> {
+    fn column_statement(&self, table: &Name, column: &str, counter: Counter) -> Option<String> {
         let engine = self.target.engine;
         let table = self.target.table(self.names.get(table)?)?;
-        let column = named(table.columns.iter(), column, |own| &own.name)?;
+        let column = find_by_name(table.columns.iter(), column, |own| &own.name)?;
         let name = engine.qualified(&table.name);
         let descends = counter.increment < 0 && engine == Engine::Postgres;
         let next =
             if descends { counter.next.unwrap_or(-1) } else { counter.next.unwrap_or(1).max(1) };
+        // The counter continues at `next`, or after the column's last value if that is further along.
         let furthest = if descends { "LEAST" } else { "GREATEST" };
         let last = if descends { "min" } else { "max" };
 
@@ -139,7 +143,7 @@ impl CounterPlanner<'_> {
         })
     }
 
-    fn of_sequence(&self, sequence: &Sequence) -> Option<String> {
+    fn sequence_statement(&self, sequence: &Sequence) -> Option<String> {
         let Sequence { name, counter, .. } = sequence;
         // A sequence is in the schema to which the tables of its own schema went.
         let copy = self.names.iter().find(|(table, _)| table.schema == name.schema);
@@ -151,7 +155,7 @@ impl CounterPlanner<'_> {
             own.kind == "sequence" && schema.as_ref().map_or(has_same_name, is_beside)
         });
 
-        let reference = named(in_schema, &name.name, |own| &own.name)?.references.concat();
+        let reference = find_by_name(in_schema, &name.name, |own| &own.name)?.references.concat();
         let [minimum, maximum] = [sequence.minimum, sequence.maximum].map(clamped);
         let next = counter.next?;
 

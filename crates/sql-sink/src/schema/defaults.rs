@@ -40,6 +40,7 @@ fn unparenthesized(text: &str) -> &str {
 
 fn parse(source: Engine, default: &str) -> Option<ParsedDefault> {
     let text = unparenthesized(default);
+    // Remove a function's parentheses and precision, as in `now(6)`.
     let call =
         text.trim_end_matches(|letter: char| letter.is_ascii_digit() || "()".contains(letter));
     match call.to_ascii_lowercase().as_str() {
@@ -61,6 +62,7 @@ fn parse(source: Engine, default: &str) -> Option<ParsedDefault> {
         return string_value(literal).map(ParsedDefault::Text);
     }
 
+    // The rest is PostgreSQL, which prints the time in UTC in two forms, and a literal with a cast.
     let lower = text.to_ascii_lowercase();
     let in_utc = lower.strip_suffix(" at time zone 'utc'::text");
     if let Some(time) =
@@ -92,6 +94,7 @@ fn parse(source: Engine, default: &str) -> Option<ParsedDefault> {
         return None;
     }
 
+    // `string_value` reads backslashes as escapes, but in PostgreSQL they are ordinary characters.
     let value = string_value(&literal.replace('\\', r"\\"));
     let number = Some(unparenthesized(literal)).filter(|text| is_number(text)).map(str::to_owned);
     value.or(number).map(ParsedDefault::Text)
@@ -102,7 +105,7 @@ const fn is_date(kind: SqlType) -> bool {
 }
 
 /// Returns true if a MySQL column's default is a date that does not exist, such as `0000-00-00`.
-pub(super) fn is_zero(column: &DefinedColumn) -> bool {
+pub(super) fn is_zero_date_default(column: &DefinedColumn) -> bool {
     is_date(ColumnType::parse(Engine::MySql.into(), &column.declared).kind)
         && string_value(&column.default).is_some_and(|text| is_zero_date(&text))
 }

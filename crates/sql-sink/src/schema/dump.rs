@@ -115,15 +115,17 @@ impl DumpEntry {
     }
 }
 
-fn phase(kind: &str, name: &str, sql: &str) -> DumpPhase {
+fn choose_phase(kind: &str, name: &str, sql: &str) -> DumpPhase {
     let is_about = |kinds: &[&str]| {
         kinds.iter().any(|own| kind.starts_with(own) || kind == "COMMENT" && name.starts_with(own))
     };
 
+    // The sink needs a table's key from the first row on.
     let is_key = sql.contains(" PRIMARY KEY (") || sql.contains(" REPLICA IDENTITY USING INDEX ");
     match kind {
         _ if is_about(&NEVER) => DumpPhase::Never,
         "CONSTRAINT" | "INDEX" if is_key => DumpPhase::BeforeCopy,
+        // This is the query of a view, which `pg_dump` has split off.
         "RULE" if sql.starts_with("CREATE OR REPLACE VIEW") => DumpPhase::AfterCopy,
         "TRIGGER" | "RULE"
             if sql.contains(" ENABLE ALWAYS ") || sql.contains(" ENABLE REPLICA ") =>
@@ -137,6 +139,7 @@ fn phase(kind: &str, name: &str, sql: &str) -> DumpPhase {
     }
 }
 
+/// Splits a dump into its objects, in the dump's order.
 pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
     let dump = dump.rsplit_once(TRAILER).map_or(dump, |(objects, _)| objects);
     let mut entries: Vec<DumpEntry> = Vec::new();
@@ -183,7 +186,7 @@ pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
         let phase = if kind == "INDEX ATTACH" && entries.iter().any(is_key_of_partition) {
             DumpPhase::BeforeCopy
         } else {
-            phase(kind, name, &sql)
+            choose_phase(kind, name, &sql)
         };
         entries.push(entry(kind, &sql, phase));
         entries.extend(forcing.map(|line| entry("FORCED ROW SECURITY", &line, DumpPhase::Cutover)));
@@ -196,6 +199,7 @@ pub(super) fn parse(dump: &str) -> Vec<DumpEntry> {
         .cloned()
         .collect();
     for comment in entries.iter_mut().filter(|entry| entry.kind == "COMMENT") {
+        // The entry `TABLE NAME` has the comment `KIND NAME ON TABLE`.
         let is_subject = |entry: &&DumpEntry| {
             entry
                 .name

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use highwater_connector::{ConnectorError, Retry, SinkContext, schema_topic};
 use highwater_database::internal::SessionKeeper;
 
-use super::changes::{Created, CreatedEffect};
+use super::changes::{CreatedEffect, CreatedObjects};
 use super::foreign::DefinitionConverter;
 use super::links::KeyLinks;
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
@@ -18,7 +18,7 @@ use super::prepared::remove_abandoned;
 use super::reader::CatalogSession;
 use super::reconcile::{ReconcileScope, needs_loosening, reconcile};
 use super::runner::DdlRunner;
-use super::store::{CreationStore, Managed};
+use super::store::{CreationStore, ManagedTable};
 use super::text::mentions;
 use super::{CopyLevel, Reason, partitions, read_only, shared_engine};
 use crate::error::{Result, SinkError, code, retry, stop};
@@ -97,13 +97,14 @@ pub(crate) struct Follower {
     warning: Option<String>,
     /// The warning about the parts of the source's catalog that the last check could not read.
     unread: Option<String>,
-    /// The warnings about prepared tables that have lost their source, and could not be dropped.
+    /// The warnings about tables that were created ahead of their first record, have lost their source
+    /// table, and could not be dropped.
     abandoned: Vec<String>,
     /// The keys of tables that may be created next. A source connector reads all tables at once.
     keys: BTreeMap<TableName, Vec<String>>,
     /// The result of [`KeyLinks::textual_times`] for the tables that may be created next.
     textual_times: BTreeMap<TableName, BTreeSet<String>>,
-    /// The last narrowing of columns that the sink has noticed.
+    /// The id of the last narrowing (a change of columns to smaller types) that the sink has noticed.
     narrowing: String,
 }
 
@@ -169,6 +170,7 @@ impl Follower {
         }
 
         let mut runner = DdlRunner::new(target, settings);
+        // A periodic check does not wait for the lock.
         if !runner.lock(occasion != CheckOccasion::Periodic).await? {
             return Ok(false);
         }
@@ -259,13 +261,13 @@ impl Follower {
         }
 
         let store = CreationStore { target, connector: &settings.connector };
-        self.examine(store, settings, &altered, all).await.unwrap_or_else(|error| {
+        self.needs_loosening_for(store, settings, &altered, all).await.unwrap_or_else(|error| {
             self.note_failure(settings, &error);
             false
         })
     }
 
-    async fn examine(
+    async fn needs_loosening_for(
         &self,
         mut store: CreationStore<'_>,
         settings: &Settings,
@@ -282,11 +284,12 @@ impl Follower {
         let objects = names.iter().filter_map(|name| source.table(name)).flat_map(|it| &it.objects);
         let parents: BTreeSet<_> = objects.map(|object| object.parent.clone()).collect();
 
+        // Add the parents of their foreign keys, and read the source again if it lacks one of them.
         for mapping in all.values().filter(|it| it.member.is_none() && !it.is_dropped) {
             let origin = mapping.origin.as_ref().map(|(_, table)| source_table(table));
             if let Some(origin) = origin.filter(|it| parents.contains(it) && !names.contains(it)) {
                 names.push(origin.clone());
-                managed.push(Managed::unexamined(origin, mapping.table.clone()));
+                managed.push(ManagedTable::unexamined(origin, mapping.table.clone()));
             }
         }
 
@@ -428,7 +431,7 @@ impl Follower {
         }
 
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
-        let mut created = Created { partitions, ..Created::default() };
+        let mut created = CreatedObjects { partitions, ..CreatedObjects::default() };
         if copies_all {
             add_generated(&mut table, source, &mut created);
         }
@@ -441,6 +444,7 @@ impl Follower {
                 .push(NewColumn { name: String::new(), definition: source.key_clause.clone() });
         }
 
+        // The plain statement is the fallback, unless both are equal.
         let mut statements = vec![table.statement(Engine::Postgres), plain];
         statements.dedup();
         if !source.partitioning.is_empty() {
@@ -448,7 +452,7 @@ impl Follower {
                 *sql = partitions::partitioned(sql, source);
             }
         }
-        if created != Created::default() || !source.partitioning.is_empty() {
+        if created != CreatedObjects::default() || !source.partitioning.is_empty() {
             store.set_created(name, &created).await?;
         }
 
@@ -548,6 +552,8 @@ impl Follower {
         };
 
         self.due = self.due.max(Instant::now() + started.elapsed() * PAUSE_FACTOR);
+
+        // An unchanged catalog needs no work. Checks through a connector then become rarer.
         let is_retry = self.retry_at.is_some_and(|at| at <= started);
         if occasion == CheckOccasion::Periodic
             && !is_retry
@@ -562,6 +568,7 @@ impl Follower {
         self.changed_at = started;
 
         let scope = ReconcileScope {
+            // Constraints are added only when the target's rows can satisfy them.
             tightens: occasion == CheckOccasion::Periodic
                 && !runner.store().has_running_snapshot().await?,
             skips_lagging: occasion != CheckOccasion::Failure,
@@ -614,33 +621,33 @@ fn has_visible_bounds(table: &TableToCreate, source: &DefinedTable, hidden: &[St
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.
 /// PostgreSQL could only append them later.
-fn add_generated(table: &mut TableToCreate, source: &DefinedTable, created: &mut Created) {
-    let place = |table: &TableToCreate, column: &DefinedColumn| {
+fn add_generated(table: &mut TableToCreate, source: &DefinedTable, created: &mut CreatedObjects) {
+    let position_in = |table: &TableToCreate, column: &DefinedColumn| {
         table.columns.iter().position(|own| own.name == column.name)
     };
-    let bare = |column: &DefinedColumn| {
-        let mut bare = DefinedColumn { is_nullable: true, ..column.clone() };
-        bare.default.clear();
-        bare.identity.clear();
-        NewColumn { definition: bare.definition(Engine::Postgres), name: bare.name }
+    let loose_column = |column: &DefinedColumn| {
+        let mut loose_column = DefinedColumn { is_nullable: true, ..column.clone() };
+        loose_column.default.clear();
+        loose_column.identity.clear();
+        NewColumn { definition: loose_column.definition(Engine::Postgres), name: loose_column.name }
     };
 
     for (at, column) in source.columns.iter().enumerate() {
-        if column.generated.is_empty() || place(table, column).is_some() {
+        if column.generated.is_empty() || position_in(table, column).is_some() {
             continue;
         }
-        let Some(next) = source.columns[at..].iter().find_map(|own| place(table, own)) else {
+        let Some(next) = source.columns[at..].iter().find_map(|own| position_in(table, own)) else {
             break;
         };
 
-        table.columns.insert(next, bare(column));
+        table.columns.insert(next, loose_column(column));
         // An input needs its final type now, because the expression prevents a change.
         for input in source.columns.iter().filter(|own| own.is_custom || !own.collation.is_empty())
         {
-            if let Some(at) = place(table, input)
+            if let Some(at) = position_in(table, input)
                 && mentions(&column.generated, &input.name)
             {
-                table.columns[at] = bare(input);
+                table.columns[at] = loose_column(input);
             }
         }
 
@@ -671,7 +678,7 @@ async fn read_source(
         Some(FollowedTrail { context, topic }) => context.source_definitions(topic).await,
         None => Ok(None),
     };
-    let read = read.map_err(|error| read_failure(&error))?;
+    let read = read.map_err(|error| definitions_error(&error))?;
     let definitions = &read.ok_or_else(|| {
         let what = "no Oracle or SQL Server connector of this server writes the sink's topic";
         stop(code::TABLE, what, "create that connector, or set schema.copy=none")
@@ -683,7 +690,7 @@ async fn read_source(
     Ok(source)
 }
 
-fn read_failure(error: &ConnectorError) -> SinkError {
+fn definitions_error(error: &ConnectorError) -> SinkError {
     let what = format!("the definitions cannot be read: {}", error.what);
     match error.retry {
         Retry::Backoff => retry(code::CONNECTION, what),
@@ -706,7 +713,7 @@ mod tests {
             [("CDC-5002", true), ("SQLSERVER_LOGIN", true), ("CONFIG_INVALID", false)]
         {
             let error = ConnectorError::stop(source, ErrorKind::Source, "failed", "retry");
-            assert_eq!(read_failure(&error).code == code::LOGIN, expected, "{source}");
+            assert_eq!(definitions_error(&error).code == code::LOGIN, expected, "{source}");
         }
     }
 }

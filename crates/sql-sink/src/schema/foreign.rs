@@ -47,11 +47,12 @@ impl DefinitionConverter<'_> {
         let mut converted = Vec::new();
         let captured = || tables.iter().filter(|table| table.is_captured);
         for table in captured() {
-            // The sink's records of its tables do not tell two containers apart.
-            let is_twin = |own: &&definitions::Table| {
+            // The sink's records do not tell apart two tables of one name in different containers (Oracle's
+            // pluggable databases, or SQL Server's databases). The search finds `table` itself too.
+            let has_same_name = |own: &&definitions::Table| {
                 own.name.name == table.name.name && own.name.schema == table.name.schema
             };
-            match captured().filter(is_twin).nth(1) {
+            match captured().filter(has_same_name).nth(1) {
                 None => converted.push(self.table(table, &mut others)),
                 Some(_) => others.push(OtherObject {
                     kind: "indexes and constraints of table".to_owned(),
@@ -66,7 +67,7 @@ impl DefinitionConverter<'_> {
         others.extend(sequences.iter().map(|own| OtherObject {
             kind: "sequence".to_owned(),
             name: own.name.dotted(),
-            definition: options(own),
+            definition: sequence_options(own),
             ..OtherObject::default()
         }));
 
@@ -102,7 +103,7 @@ impl DefinitionConverter<'_> {
         let reference = [&schema, &name].map(|part| Engine::Postgres.quoted(part)).join(".");
         Prerequisite {
             kind: "sequence".to_owned(),
-            sql: format!("CREATE SEQUENCE {reference} {}", options(sequence)),
+            sql: format!("CREATE SEQUENCE {reference} {}", sequence_options(sequence)),
             references: vec![reference],
             schema,
             name,
@@ -167,7 +168,7 @@ impl DefinitionConverter<'_> {
     }
 
     fn index(self, table: &definitions::Table, index: &Index) -> IndexOrConstraint {
-        // Masked values can be equal where the source's differ. Without columns, it is only listed.
+        // Masked values can be equal where the source's differ. An index without columns is reported, not created.
         let is_copied = !(index.is_unique && has_masked(table, &index.columns));
         IndexOrConstraint {
             kind: if index.is_unique { ObjectKind::Unique } else { ObjectKind::Index },
@@ -216,11 +217,13 @@ fn has_masked(table: &definitions::Table, names: &[String]) -> bool {
 
 /// Returns a sequence's options. They leave out its present value, so that a catalog changes only
 /// when a definition does.
-fn options(Sequence { counter, start, minimum, maximum, cycles, .. }: &Sequence) -> String {
+fn sequence_options(
+    Sequence { counter, start, minimum, maximum, cycles, .. }: &Sequence,
+) -> String {
     // Oracle keeps no first value, and PostgreSQL would start at a minimum far below zero.
-    let passes_one = *minimum < 1 && *maximum >= 1 && counter.increment > 0;
+    let ascends_through_one = *minimum < 1 && *maximum >= 1 && counter.increment > 0;
     let start = start.filter(|start| (*minimum..=*maximum).contains(start));
-    let start = if passes_one { start.or(Some(1)) } else { start };
+    let start = if ascends_through_one { start.or(Some(1)) } else { start };
     let start = start.map(|it| format!(" START WITH {}", clamped(it)));
     format!(
         "INCREMENT BY {} MINVALUE {} MAXVALUE {}{}{}",
@@ -271,7 +274,11 @@ mod tests {
             let mut sequence = Sequence::default();
             (sequence.minimum, sequence.maximum) = (-900, 900);
             (sequence.start, sequence.counter.increment) = (start, increment);
-            assert!(options(&sequence).ends_with(ending), "{}", options(&sequence));
+            assert!(
+                sequence_options(&sequence).ends_with(ending),
+                "{}",
+                sequence_options(&sequence)
+            );
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) const ROW_VERSION: &str = "rowversion";
 /// Removes the parentheses around a default, of which SQL Server adds up to two pairs.
 ///
 /// `(1)+(2)` becomes `1)+(2`, which is no simple default either.
-fn bare(mut text: &str) -> &str {
+fn unparenthesized(mut text: &str) -> &str {
     while let Some(inside) = text.trim().strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
         text = inside;
     }
@@ -22,7 +22,7 @@ fn bare(mut text: &str) -> &str {
 
 /// Returns true if a default is absent or NULL. Oracle's empty string is NULL.
 pub(super) fn is_null(dialect: Dialect, default: &str) -> bool {
-    let text = bare(default);
+    let text = unparenthesized(default);
     text.is_empty()
         || text.eq_ignore_ascii_case("null")
         || dialect == Dialect::Oracle && text == "''"
@@ -34,7 +34,7 @@ pub(super) fn sequence_of<'a>(
     table: &Name,
     sequences: &'a [Sequence],
 ) -> Option<&'a Sequence> {
-    let text = bare(default).replace(['"', '[', ']'], "").to_lowercase();
+    let text = unparenthesized(default).replace(['"', '[', ']'], "").to_lowercase();
     let name = match text.splitn(4, ' ').collect::<Vec<_>>()[..] {
         ["next", "value", "for", name] => name,
         _ => text.strip_suffix(".nextval")?,
@@ -65,7 +65,7 @@ fn converted_integer(text: &str) -> Option<&str> {
         text.strip_prefix("CONVERT([")?.strip_suffix(')')?.split_once("],")?;
     // A third argument is a style, which does not affect these types.
     let (value, style) = arguments.split_once(',').unwrap_or((arguments, "0"));
-    let value = bare(value).trim_end_matches('.');
+    let value = unparenthesized(value).trim_end_matches('.');
     let number = value.parse::<i64>().ok()?;
 
     let is_exact = match target {
@@ -74,13 +74,13 @@ fn converted_integer(text: &str) -> Option<&str> {
         "real" | "float" => i16::try_from(number).is_ok(),
         _ => false,
     };
-    if is_exact && bare(style) == "0" { Some(value) } else { None }
+    if is_exact && unparenthesized(style) == "0" { Some(value) } else { None }
 }
 
 /// Parses a default for a target column of type `kind`. Returns `None` unless it has the same
 /// meaning there, whatever the source's session settings are.
 pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<ParsedDefault> {
-    let text = bare(default);
+    let text = unparenthesized(default);
     let text = converted_integer(text).unwrap_or(text);
     match text.to_ascii_lowercase().replace(' ', "").as_str() {
         ROW_VERSION => return Some(ParsedDefault::RowVersion),
@@ -102,6 +102,7 @@ pub(super) fn parse(dialect: Dialect, default: &str, kind: SqlType) -> Option<Pa
         _ => {}
     }
 
+    // A literal can have a prefix, as in `N'a'` or `DATE '2020-01-01'`.
     let quote = text.find('\'').unwrap_or_default();
     let prefix = text[..quote].trim().to_ascii_lowercase();
     let value = match prefix.as_str() {

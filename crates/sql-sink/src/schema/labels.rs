@@ -14,9 +14,9 @@ use crate::types::Engine;
 const ENGINE: Engine = Engine::Postgres;
 
 /// The name of the outdated type during its replacement.
-const OUTDATED: &str = "highwater_outdated_type";
+const OUTDATED_TYPE: &str = "highwater_outdated_type";
 
-/// Replaces the `needed` types that have further labels in the target, or reports them as rejected.
+/// Replaces the `needed` types that have surplus labels in the target, or reports them as rejected.
 /// `tables` are the copies that Highwater has created.
 pub(super) async fn remove_surplus(
     runner: &mut DdlRunner<'_>,
@@ -25,8 +25,9 @@ pub(super) async fn remove_surplus(
     tables: &[&DefinedTable],
 ) -> Result<()> {
     settle_claims(runner, target).await?;
-    for actual in target.prerequisites.iter().filter(|own| !own.labels.is_empty()) {
-        let is_wanted = |own: &&&Prerequisite| own.is_same(actual) && !own.labels.is_empty();
+    for actual in target.prerequisites.iter().filter(|enum_type| !enum_type.labels.is_empty()) {
+        let is_wanted =
+            |enum_type: &&&Prerequisite| enum_type.is_same(actual) && !enum_type.labels.is_empty();
         let Some(wanted) = needed.iter().find(is_wanted) else { continue };
         let surplus = actual.labels.iter().filter(|label| !wanted.labels.contains(label));
         let surplus: Vec<_> = surplus.map(|label| literal(label)).collect();
@@ -37,11 +38,11 @@ pub(super) async fn remove_surplus(
         let name = actual.references.concat();
         let cause = if !is_replaceable(runner, actual, tables).await? {
             "Highwater did not create the type, or other objects than its tables use it".to_owned()
-        } else if is_stored(runner, &name, &surplus, tables).await? {
+        } else if is_label_stored(runner, &name, &surplus, tables).await? {
             "rows of the target still have such a label".to_owned()
         } else {
             runner.store().claim(vec![format!("type {name}")]).await?;
-            let sql = replacement(actual, wanted, tables);
+            let sql = replacement_sql(actual, wanted, tables);
             let error = runner.attempt(&sql, None).await?;
             settle_claims(runner, target).await?;
             let Some(error) = error else { continue };
@@ -57,16 +58,18 @@ pub(super) async fn remove_surplus(
 /// Records the claimed enum types by their OIDs. A claim has only a name, so it would also cover a
 /// type that the operator puts in the place of Highwater's.
 async fn settle_claims(runner: &mut DdlRunner<'_>, target: &DefinitionCatalog) -> Result<()> {
-    let enums: Vec<_> = target.prerequisites.iter().filter(|own| !own.labels.is_empty()).collect();
+    let enums: Vec<_> =
+        target.prerequisites.iter().filter(|enum_type| !enum_type.labels.is_empty()).collect();
     if enums.is_empty() {
         return Ok(());
     }
 
     let stored = runner.store().ledger().await?;
     let mut ledger = stored.clone();
-    for own in enums {
-        let name = own.references.concat();
-        let keys = [&name, &in_schema_of(own, &own.name)].map(|name| format!("type {name}"));
+    for enum_type in enums {
+        let name = enum_type.references.concat();
+        let keys =
+            [&name, &in_schema_of(enum_type, &enum_type.name)].map(|name| format!("type {name}"));
         if keys.iter().any(|key| ledger.claims.contains(key)) {
             ledger.claims.retain(|key| !keys.contains(key));
             for id in runner.target.query(&id_query(&name)).await?.concat() {
@@ -85,18 +88,18 @@ fn id_query(name: &str) -> String {
     )
 }
 
-fn in_schema_of(own: &Prerequisite, name: &str) -> String {
-    ENGINE.qualified(&TableName { schema: Some(own.schema.clone()), table: name.to_owned() })
+fn in_schema_of(enum_type: &Prerequisite, name: &str) -> String {
+    ENGINE.qualified(&TableName { schema: Some(enum_type.schema.clone()), table: name.to_owned() })
 }
 
 /// Returns true if Highwater has created a type, and only the columns of `tables` use it. Any other
 /// user would make the replacement fail after it has rewritten the tables.
 async fn is_replaceable(
     runner: &mut DdlRunner<'_>,
-    own: &Prerequisite,
+    enum_type: &Prerequisite,
     tables: &[&DefinedTable],
 ) -> Result<bool> {
-    let name = own.references.concat();
+    let name = enum_type.references.concat();
     let oid =
         |table: &&DefinedTable| format!("to_regclass({})", literal(&ENGINE.qualified(&table.name)));
     let sql = format!(
@@ -119,7 +122,7 @@ fn columns_of<'a>(
 }
 
 /// Returns true if a row has one of the `labels`. Unlike a failing replacement, this blocks no reader.
-async fn is_stored(
+async fn is_label_stored(
     runner: &mut DdlRunner<'_>,
     type_name: &str,
     labels: &[String],
@@ -141,10 +144,16 @@ async fn is_stored(
     Ok(false)
 }
 
-fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&DefinedTable]) -> String {
+/// Returns the SQL that renames the outdated type, creates the wanted one, converts the columns to it, and
+/// drops the outdated one.
+fn replacement_sql(
+    actual: &Prerequisite,
+    wanted: &Prerequisite,
+    tables: &[&DefinedTable],
+) -> String {
     let name = actual.references.concat();
     let mut statements =
-        vec![format!("ALTER TYPE {name} RENAME TO {OUTDATED}"), wanted.sql.clone()];
+        vec![format!("ALTER TYPE {name} RENAME TO {OUTDATED_TYPE}"), wanted.sql.clone()];
     for table in tables {
         let mut clauses = Vec::new();
         for column in columns_of(table, &name) {
@@ -164,6 +173,6 @@ fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&DefinedT
         }
     }
 
-    statements.push(format!("DROP TYPE {}", in_schema_of(actual, OUTDATED)));
+    statements.push(format!("DROP TYPE {}", in_schema_of(actual, OUTDATED_TYPE)));
     statements.join("; ")
 }

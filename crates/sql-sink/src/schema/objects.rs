@@ -49,7 +49,7 @@ impl SharedNames {
         let mut uses = BTreeMap::<TableName, u32>::new();
         for table in &source.tables {
             let Some(copy) = names.get(&table.name) else { continue };
-            let shared = table.objects.iter().filter(|object| is_shared(target, object));
+            let shared = table.objects.iter().filter(|object| has_schema_wide_name(target, object));
             let mut used: Vec<_> = shared.map(|object| prefixed(copy, object)).collect();
             if target == Engine::Postgres {
                 used.extend([copy.table.clone(), format!("{}_pkey", copy.table)]);
@@ -63,7 +63,7 @@ impl SharedNames {
 
     /// Returns the name that a source index or constraint gets in the target table `copy`.
     fn name(&self, target: Engine, copy: &TableName, object: &IndexOrConstraint) -> String {
-        if !is_shared(target, object) {
+        if !has_schema_wide_name(target, object) {
             return object.name.clone();
         }
         let name = prefixed(copy, object);
@@ -74,7 +74,9 @@ impl SharedNames {
     }
 }
 
-fn is_shared(target: Engine, object: &IndexOrConstraint) -> bool {
+/// Returns true if the object's name must be unique in the target's schema: that of a foreign key in
+/// MySQL, and that of any other object in PostgreSQL.
+fn has_schema_wide_name(target: Engine, object: &IndexOrConstraint) -> bool {
     (target == Engine::MySql) == (object.kind == ObjectKind::ForeignKey)
 }
 
@@ -114,19 +116,19 @@ pub(super) fn is_large(column: &DefinedColumn) -> bool {
 /// A PostgreSQL B-tree rejects long values. If MySQL indexes only a prefix of a long column, the
 /// result therefore is a hash index or indexes a `substr` of the column.
 fn postgres_index(source: &DefinedTable, index: &IndexOrConstraint) -> String {
-    let cut_length = |name: &String| {
+    let long_prefix_length = |name: &String| {
         let length = prefix_length(index, name)?;
         let is_long = index_bytes(Dialect::MySql, source.column(name)?) > POSTGRES_INDEX_BYTES;
         if is_long { Some(length) } else { None }
     };
     if let [name] = &index.columns[..]
         && index.kind == ObjectKind::Index
-        && cut_length(name).is_some()
+        && long_prefix_length(name).is_some()
     {
         return format!("USING hash ({})", Engine::Postgres.quoted(name));
     }
 
-    let part = |name: &String| match (Engine::Postgres.quoted(name), cut_length(name)) {
+    let part = |name: &String| match (Engine::Postgres.quoted(name), long_prefix_length(name)) {
         (quoted, Some(length)) => format!("substr({quoted}, 1, {length})"),
         (quoted, None) => quoted,
     };
@@ -190,7 +192,7 @@ fn mysql_parts(
     index.columns.iter().map(part).collect()
 }
 
-fn fit_into_index(parts: &[IndexPart]) -> bool {
+fn fits_into_index(parts: &[IndexPart]) -> bool {
     parts.iter().map(|part| u64::from(part.bytes)).sum::<u64>() <= u64::from(MYSQL_INDEX_BYTES)
 }
 
@@ -223,6 +225,7 @@ impl TableTranslator<'_> {
     ) -> Result<IndexOrConstraint, Reason> {
         let engine = self.target.engine;
         let kind = object.kind;
+        // A constraint needs a mirror of the source's rows, and another engine needs plain columns.
         let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
             && (self.is_same_engine() || !object.columns.is_empty())
             && !(self.has_column_rules && self.needs_hidden_column(source, object, table));
@@ -291,7 +294,8 @@ impl TableTranslator<'_> {
     /// reject values that the source accepts.
     fn mysql_columns(&self, parts: &[IndexPart], kind: ObjectKind) -> String {
         let count = u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
-        let share = MYSQL_INDEX_BYTES / if fit_into_index(parts) { 1 } else { count };
+        // If the columns do not fit together, each gets an equal share of the limit.
+        let share = MYSQL_INDEX_BYTES / if fits_into_index(parts) { 1 } else { count };
         let text = |IndexPart { name, bytes, length }: &IndexPart| match length {
             Some(length) if *bytes <= share => format!("{name}({length})"),
             None if *bytes <= share => name.clone(),
@@ -323,7 +327,7 @@ impl TableTranslator<'_> {
         let is_hashed = |index: &&IndexOrConstraint| {
             index.kind == ObjectKind::Unique
                 && mysql_parts(self.source.dialect(), source, index, table)
-                    .is_some_and(|parts| !fit_into_index(&parts))
+                    .is_some_and(|parts| !fits_into_index(&parts))
         };
         let lacks_index = |column: &&DefinedColumn| {
             let name = Some(&column.name);

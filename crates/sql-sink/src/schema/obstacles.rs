@@ -6,7 +6,7 @@
 
 use highwater_connector::Retry;
 
-use super::changes::{Created, DdlChange, TableEditor};
+use super::changes::{CreatedObjects, DdlChange, TableEditor};
 use super::links::unnarrowed;
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::objects::is_large;
@@ -32,7 +32,7 @@ pub(crate) struct Obstacles<'a> {
     level: CopyLevel,
     catalog: DefinitionCatalog,
     table: DefinedTable,
-    created: Created,
+    created: CreatedObjects,
 }
 
 fn statements(changes: impl IntoIterator<Item = DdlChange>) -> Vec<String> {
@@ -108,6 +108,8 @@ impl<'a> Obstacles<'a> {
     ) -> Result<Vec<String>> {
         let engine = self.catalog.engine;
         let is_about_null = error.cause == Cause::NotNull;
+
+        // A value that does not fit a narrowed column gives that column its original type back.
         let mut blamed = self.table.columns.iter().filter(|it| names_column(error, &it.name));
         if !is_about_null
             && Violation::of(error).is_none()
@@ -116,31 +118,33 @@ impl<'a> Obstacles<'a> {
             return self.of_narrowing(&original).await;
         }
 
-        // The guard of a MySQL upsert cannot name the index.
+        // Drop the indexes and constraints that the error names. If a MySQL upsert would have overwritten
+        // another row, the index is unknown, so all unique ones are dropped.
         let is_about_any_key = error.cause == Cause::OtherRow;
         let is_named = |object: &&IndexOrConstraint| {
             mentions(&error.server_message, &object.name)
                 || is_about_any_key && object.kind == ObjectKind::Unique
         };
-        let mut found = Vec::new();
+        let mut fixes = Vec::new();
         if !is_about_null {
             let named = self.own_objects().filter(is_named);
-            found = statements(named.map(|object| self.editor().drop_object(object)));
+            fixes = statements(named.map(|object| self.editor().drop_object(object)));
         }
-        let has_object = !found.is_empty();
+        let has_object = !fixes.is_empty();
         if engine == Engine::Postgres && error.cause == Cause::Check && !has_object {
             // The source may have dropped the row's partition since.
             let parents =
                 self.store.target.query(&partitions::lacking_spares(&self.table.name)).await?;
             if !parents.is_empty() {
-                found.push(partitions::add_spares(&self.table.name));
+                fixes.push(partitions::add_spares(&self.table.name));
             }
         }
 
         if error.cause == Cause::Check && !has_object {
-            found.extend(self.own_partitioning().await?);
+            fixes.extend(self.own_partitioning().await?);
         }
 
+        // Loosen each column whose custom type, collation, check or NOT NULL may have rejected the row.
         for old in self.table.columns.clone() {
             let cell = cells
                 .iter()
@@ -177,11 +181,11 @@ impl<'a> Obstacles<'a> {
             }
 
             if is_unfit {
-                found.extend(self.dependents(&[&old.name]).await?);
+                fixes.extend(self.dependents(&[&old.name]).await?);
             }
-            found.extend(statements(self.editor().alter_column(&old, &new)));
+            fixes.extend(statements(self.editor().alter_column(&old, &new)));
         }
-        Ok(found)
+        Ok(fixes)
     }
 
     /// Returns the statement that removes the partitions which a rehearsal has given a MySQL table.
@@ -203,7 +207,7 @@ impl<'a> Obstacles<'a> {
 
     /// Returns the statements that give a narrowed MySQL column its `original` type again.
     async fn of_narrowing(&mut self, original: &DefinedColumn) -> Result<Vec<String>> {
-        let incoming = self.foreign_keys().await?;
+        let incoming = self.incoming_key_removals().await?;
         let editor = self.editor();
         let table = &self.table;
         let outgoing = self
@@ -268,16 +272,17 @@ impl<'a> Obstacles<'a> {
     /// The statements are in groups. Groups whose objects are cheaper to recreate come first.
     pub(crate) async fn of_statement(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         let engine = self.catalog.engine;
+        // The statement's columns are found by their quoted names.
         let is_changed =
             |column: &&DefinedColumn| sql.contains(&format!(" {}", engine.quoted(&column.name)));
         let columns: Vec<_> = self.table.columns.iter().filter(is_changed).cloned().collect();
         let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
         let dependents = self.dependents(&names).await?;
-        let foreign_keys = self.foreign_keys().await?;
+        let foreign_keys = self.incoming_key_removals().await?;
         let partitioning = self.own_partitioning().await?;
         let editor = self.editor();
 
-        // MySQL rejects the removal of a key that has an auto-increment column.
+        // A statement without a column drops the key, which MySQL rejects while it has an auto-increment column.
         let has_default = |column: &&DefinedColumn| {
             self.level == CopyLevel::Full
                 && (names.contains(&&*column.name)
@@ -311,7 +316,7 @@ impl<'a> Obstacles<'a> {
     /// Returns the statements that remove the views and foreign keys that refer to the table.
     pub(crate) async fn of_removal(&mut self) -> Result<Vec<String>> {
         let views = dependents(&mut self.store, &self.table, None).await?;
-        Ok([views, self.foreign_keys().await?].concat())
+        Ok([views, self.incoming_key_removals().await?].concat())
     }
 
     /// Returns the statements that remove the views, indexes and constraints that use a column.
@@ -327,7 +332,7 @@ impl<'a> Obstacles<'a> {
         self.removals(|object| is_replaced || object.kind == ObjectKind::ForeignKey)
     }
 
-    /// Returns the statements that drop the chosen objects. A foreign key can depend on an index.
+    /// Returns the statements that drop the chosen objects, foreign keys first: they can depend on an index.
     fn removals(&self, is_chosen: impl Fn(&IndexOrConstraint) -> bool) -> Vec<String> {
         let mut objects: Vec<_> = self.own_objects().filter(|object| is_chosen(object)).collect();
         objects.sort_by_key(|object| object.kind != ObjectKind::ForeignKey);
@@ -336,7 +341,7 @@ impl<'a> Obstacles<'a> {
 
     /// Returns statements that drop the foreign keys which refer to this table, if Highwater
     /// created them.
-    async fn foreign_keys(&mut self) -> Result<Vec<String>> {
+    async fn incoming_key_removals(&mut self) -> Result<Vec<String>> {
         if self.level != CopyLevel::Full {
             return Ok(Vec::new());
         }
@@ -360,7 +365,7 @@ impl<'a> Obstacles<'a> {
 
         let rows = self.store.target.query(&sql).await?;
         let managed = self.store.managed().await?;
-        let own = |row: Vec<String>| {
+        let drop_if_own = |row: Vec<String>| {
             let [name, sql] = <[String; 2]>::try_from(row).ok()?;
             let key = IndexOrConstraint {
                 kind: ObjectKind::ForeignKey,
@@ -371,7 +376,7 @@ impl<'a> Obstacles<'a> {
             let is_own = managed.iter().any(|table| table.created.objects.contains_key(&key));
             if is_own { Some(sql) } else { None }
         };
-        Ok(rows.into_iter().filter_map(own).collect())
+        Ok(rows.into_iter().filter_map(drop_if_own).collect())
     }
 }
 
@@ -394,8 +399,11 @@ pub(super) async fn dependents(
         let names: Vec<_> = names.iter().map(|name| literal(name)).collect();
         format!("AND refobjsubid IN (SELECT attnum FROM pg_attribute WHERE attrelid = {oid} AND attname IN ({}))", names.join(", "))
     });
+
+    // `direct` has the direct dependents, and `views` follows views of views. Each row has the dump's key,
+    // the ledger's id and the DROP statement, the outermost views first.
     let sql = format!(
-        "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
+    "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
         views(oid, depth) AS (
             SELECT ev_class, 1 FROM direct JOIN pg_rewrite r ON classid = r.tableoid AND objid = r.oid WHERE rulename = '_RETURN'
             UNION SELECT ev_class, depth + 1 FROM views JOIN pg_depend ON refobjid = views.oid
@@ -416,11 +424,11 @@ pub(super) async fn dependents(
 
     // Only the ledger recognizes a trigger or a policy after its table has been renamed.
     let ledger = store.ledger().await?;
-    let own = |row: Vec<String>| {
+    let drop_if_own = |row: Vec<String>| {
         <[String; 3]>::try_from(row)
             .ok()
             .filter(|[key, id, _]| dumped.contains(key) || ledger.has_id(id))
             .map(|[.., sql]| sql)
     };
-    Ok(store.target.query(&sql).await?.into_iter().filter_map(own).collect())
+    Ok(store.target.query(&sql).await?.into_iter().filter_map(drop_if_own).collect())
 }

@@ -21,14 +21,15 @@ use crate::record::TableName;
 use crate::sql::{SinkDialect as _, literal};
 use crate::types::Engine;
 
-/// The start of the name of a partition that the source does not have.
+/// The prefix of a spare partition, which the source does not have.
 const SPARE: &str = "highwater_spare_";
 
+/// Wraps PL/pgSQL statements in a `DO` block, which declares the variables `item` and `names`.
 pub(super) fn block(body: &str) -> String {
     format!("DO {}", literal(&format!("DECLARE item record; names text; BEGIN {body} END")))
 }
 
-fn oid(table: &TableName) -> String {
+fn regclass(table: &TableName) -> String {
     format!("to_regclass({})", literal(&Engine::Postgres.qualified(table)))
 }
 
@@ -48,11 +49,11 @@ pub(super) fn lacking_spares(table: &TableName) -> String {
     format!(
         "SELECT relid, relnamespace FROM pg_partition_tree({}) JOIN pg_class c ON c.oid = relid
          JOIN pg_partitioned_table ON partrelid = relid WHERE partdefid = 0 AND partstrat <> 'h'",
-        oid(table)
+        regclass(table)
     )
 }
 
-/// Returns the statement after which `table` accepts any row.
+/// Returns the statement that adds the missing default partitions, so that `table` accepts any row.
 pub(super) fn add_spares(table: &TableName) -> String {
     block(&format!(
         "FOR item IN {} LOOP EXECUTE format('CREATE TABLE %s.{SPARE}%s_rest PARTITION OF %s DEFAULT',
@@ -95,29 +96,29 @@ pub(crate) fn departure(root: &TableName, name: &TableName, keeps_rows: bool) ->
     format!(
         "SELECT 'DO ' || quote_literal(format('{body}', relid, parentrelid, relid::oid))
          FROM pg_partition_tree({}) WHERE level > 0 AND relid = {}",
-        oid(root),
-        oid(name)
+        regclass(root),
+        regclass(name)
     )
 }
 
 /// Returns the query for the statement that gives a spare name to the partition `name` of one of `roots`.
 pub(crate) fn renaming_to_spare(roots: &BTreeSet<&TableName>, name: &TableName) -> String {
-    let roots: Vec<_> = roots.iter().copied().map(oid).collect();
+    let roots: Vec<_> = roots.iter().copied().map(regclass).collect();
     format!(
         "SELECT format('ALTER TABLE %s RENAME TO {SPARE}%s', oid::regclass, oid) FROM pg_class
          WHERE oid = {} AND relispartition AND pg_partition_root(oid) IN ({})",
-        oid(name),
+        regclass(name),
         roots.join(", ")
     )
 }
 
-/// Returns the partitions of `own` that `other` lacks, with all that they contain.
+/// Returns the partitions of `partitions` that `other` lacks, with all that they contain.
 fn unmatched<'a>(
-    own: &'a [DefinedPartition],
+    partitions: &'a [DefinedPartition],
     other: &[DefinedPartition],
 ) -> Vec<&'a DefinedPartition> {
     let mut found: Vec<&DefinedPartition> = Vec::new();
-    for partition in own {
+    for partition in partitions {
         if !other.contains(partition) || found.iter().any(|it| it.name == partition.parent) {
             found.push(partition);
         }
@@ -152,7 +153,8 @@ impl<'a> PartitionChanges<'a> {
             appended,
         };
 
-        // Otherwise the name has come to mean another table, which the sink has yet to learn.
+        // If the names or partition keys differ, the source's name now means another table, and the sink has
+        // yet to apply that change.
         if source.name != actual.name || source.partitioning != actual.partitioning {
             return layout;
         }
@@ -181,12 +183,12 @@ impl<'a> PartitionChanges<'a> {
         }
     }
 
-    /// Finds the tables that have the names of missing partitions, and that the sink has given up.
+    /// Finds the empty tables that have the names of missing partitions, and that the sink no longer writes.
     /// Somebody else's table would be filled, and later dropped with the source's partition.
     async fn find_emptied(&mut self, runner: &mut DdlRunner<'_>) -> Result<()> {
         for &new in &self.missing {
             if is_separate(runner, new).await?
-                && (runner.store().is_emptied(&oid(&new.table)).await?
+                && (runner.store().is_emptied(&regclass(&new.table)).await?
                     || runner.store().created(&new.table).await?.is_some())
                 && !runner.target.remembers(&new.table).await?
                 && runner
@@ -205,7 +207,7 @@ impl<'a> PartitionChanges<'a> {
     /// their rows and those of the default partitions.
     fn rearrangement(&self) -> String {
         let root = Engine::Postgres.qualified(&self.actual.name);
-        let oid = oid(&self.actual.name);
+        let oid = regclass(&self.actual.name);
         let is_emptied = |own: &&DefinedPartition| {
             self.outdated.contains(own)
                 || own.is_default && self.missing.iter().any(|new| new.parent == own.parent)
@@ -241,9 +243,13 @@ impl<'a> PartitionChanges<'a> {
         ))
     }
 
-    /// Changes the partitions. Empty ones are dropped only if `tidies` is true, because a batch that
+    /// Changes the partitions. Empty ones are dropped only if `drops_empty` is true, because a batch that
     /// is being retried may need them. Returns false if a later check has more to do.
-    pub(super) async fn apply(mut self, runner: &mut DdlRunner<'_>, tidies: bool) -> Result<bool> {
+    pub(super) async fn apply(
+        mut self,
+        runner: &mut DdlRunner<'_>,
+        drops_empty: bool,
+    ) -> Result<bool> {
         if let Some(clause) = &self.appended {
             let table = &self.actual.name;
             let sql = format!("ALTER TABLE {} {clause}", Engine::MySql.qualified(table));
@@ -255,11 +261,13 @@ impl<'a> PartitionChanges<'a> {
         self.find_emptied(runner).await?;
         let mut failure = None;
 
+        // Create each missing partition, or rename an outdated one with the same bounds. `missing` collects
+        // those that fail, and their subpartitions.
         for new in std::mem::take(&mut self.missing) {
-            let has_bounds = |old: &&DefinedPartition| {
+            let has_same_bounds = |old: &&DefinedPartition| {
                 old.clause == new.clause && self.outdated.iter().all(|it| it.parent != old.name)
             };
-            let renamed = self.outdated.iter().position(has_bounds);
+            let renamed = self.outdated.iter().position(has_same_bounds);
             let sql = match renamed {
                 Some(at) => {
                     Engine::Postgres.renaming(&self.outdated[at].table, &new.table).join("; ")
@@ -277,6 +285,7 @@ impl<'a> PartitionChanges<'a> {
             }
         }
 
+        // Existing rows may be in the way, so try again while moving them.
         if let Some(change) = failure {
             if let Some(error) = runner.attempt(&self.rearrangement(), None).await? {
                 runner.reject(&change, &error);
@@ -292,7 +301,7 @@ impl<'a> PartitionChanges<'a> {
                 old.parent,
                 old.removal()
             ));
-            is_complete &= tidies
+            is_complete &= drops_empty
                 && runner.target.query(&rows).await?.is_empty()
                 && runner.attempt(&sql, None).await?.is_none();
         }
@@ -304,7 +313,7 @@ impl<'a> PartitionChanges<'a> {
 async fn is_separate(runner: &mut DdlRunner<'_>, partition: &DefinedPartition) -> Result<bool> {
     let sql = format!(
         "SELECT 1 FROM pg_class WHERE oid = {} AND relkind IN ('r', 'p') AND NOT relispartition",
-        oid(&partition.table)
+        regclass(&partition.table)
     );
     Ok(!runner.target.query(&sql).await?.is_empty())
 }
@@ -323,6 +332,7 @@ pub(super) async fn extend_prepared(
     for actual in CatalogSession::Separate(session).tables(names).await? {
         let Some(source) = source.table(&actual.name) else { continue };
         let mut layout = PartitionChanges::new(source, &actual, &BTreeSet::new());
+        // The table shares a partition with its source, or has none yet.
         if layout.missing.len() < source.partitions.len() || actual.partitions.is_empty() {
             // The operator's partition may have the same bounds under another name.
             layout

@@ -1,4 +1,4 @@
-//! Records the tables that are created before the pipeline starts, and removes those whose source
+//! Records the prepared tables, which are created before the pipeline starts, and removes those whose source
 //! table is gone before their first record. `evolve` follows the other migrations of that time.
 
 use std::collections::BTreeMap;
@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use highwater_database::ReadOnlySession;
 use serde::Deserialize;
 
-use super::changes::Created;
+use super::changes::CreatedObjects;
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint};
 use super::reader::{CatalogSession, decoded};
 use super::runner::DdlRunner;
-use super::store::Managed;
+use super::store::ManagedTable;
 use super::target_catalog;
 use crate::error::Result;
 use crate::evolve::{PreparedColumn, PreparedTable, TableMapping};
@@ -20,7 +20,7 @@ use crate::sql::{Column, SinkDialect as _, Table, literal};
 use crate::types::Engine;
 
 /// The maximum size of a [`PreparedTable`] in MySQL, where it shares a `text` value with the rest of
-/// its [`Created`].
+/// its [`CreatedObjects`].
 const MYSQL_BYTES: usize = 40_000;
 
 /// Returns the record of a source table whose copy is about to be created, unless it is too large.
@@ -49,7 +49,7 @@ struct CatalogNumbers {
 /// Adds the numbers of a PostgreSQL source's tables and columns to their records.
 pub(super) async fn add_numbers(
     source: &mut ReadOnlySession,
-    tables: &mut [Created],
+    tables: &mut [CreatedObjects],
 ) -> Result<()> {
     let mut reader = CatalogSession::Separate(source);
     let names: Vec<_> = tables.iter().map(|created| &created.source).collect();
@@ -73,7 +73,7 @@ pub(super) async fn add_numbers(
             column.number = numbers.columns.get(&column.name).copied();
         }
 
-        // Otherwise the table has changed since its definition was read.
+        // A column without a number means that the table has changed since its definition was read.
         if prepared.columns.iter().all(|column| column.number.is_some()) {
             prepared.oid = Some(numbers.oid);
         }
@@ -86,10 +86,10 @@ pub(super) async fn add_numbers(
 pub(super) async fn remove_abandoned(
     runner: &mut DdlRunner<'_>,
     source: &DefinitionCatalog,
-    managed: &[Managed],
+    managed: &[ManagedTable],
 ) -> Result<Vec<String>> {
     let settings = runner.settings;
-    let is_abandoned = |table: &&Managed| {
+    let is_abandoned = |table: &&ManagedTable| {
         table.created.prepared.is_some()
             && table.delivered.is_empty()
             && source.table(&table.source).is_none()
@@ -113,8 +113,8 @@ pub(super) async fn remove_abandoned(
 }
 
 /// Drops one abandoned table, or returns the warning that it is kept.
-async fn remove(runner: &mut DdlRunner<'_>, managed: &Managed) -> Result<Option<String>> {
-    let Managed { name, source, created, .. } = managed;
+async fn remove(runner: &mut DdlRunner<'_>, managed: &ManagedTable) -> Result<Option<String>> {
+    let ManagedTable { name, source, created, .. } = managed;
     let engine = runner.settings.engine();
 
     if let Some(table) = runner.target.describe(name).await? {
@@ -144,7 +144,7 @@ async fn remove(runner: &mut DdlRunner<'_>, managed: &Managed) -> Result<Option<
 }
 
 /// Names something in a prepared table that Highwater has not put there.
-fn reason_to_keep(created: &Created, table: &Table, has_rows: bool) -> Option<String> {
+fn reason_to_keep(created: &CreatedObjects, table: &Table, has_rows: bool) -> Option<String> {
     let is_prepared = |column: &&Column| {
         let mut prepared = created.prepared.iter().flat_map(|prepared| &prepared.columns);
         created.generated.contains_key(&column.name) || prepared.any(|own| own.name == column.name)
@@ -164,7 +164,7 @@ fn reason_to_keep(created: &Created, table: &Table, has_rows: bool) -> Option<St
 /// Names an index, constraint or policy of a prepared table that Highwater has not created.
 async fn additional_object(
     runner: &mut DdlRunner<'_>,
-    managed: &Managed,
+    managed: &ManagedTable,
 ) -> Result<Option<String>> {
     let settings = runner.settings;
     let engine = settings.engine();

@@ -42,27 +42,32 @@ impl SchemaRelocation {
             .iter()
             .filter_map(|(from, to)| from.schema.as_ref().zip(to.schema.as_ref()))
             .collect();
-        for mut own in source.prerequisites.iter().cloned() {
-            if let Some(schema) = schemas
-                .get(&own.schema)
-                .filter(|schema| ***schema != own.schema && own.kind != "extension")
-            {
-                own.schema.clone_from(schema);
-                let reference =
-                    match target.prerequisites.iter().find(|known| known.has_name_of(&own)) {
-                        Some(known) => known.references.concat(),
-                        None => format!("{}.{}", ENGINE.quoted(schema), ENGINE.quoted(&own.name)),
-                    };
-                relocation.moved.insert(own.references.concat(), reference.clone());
-                own.references = vec![reference];
+        for mut prerequisite in source.prerequisites.iter().cloned() {
+            if let Some(schema) = schemas.get(&prerequisite.schema).filter(|schema| {
+                ***schema != prerequisite.schema && prerequisite.kind != "extension"
+            }) {
+                prerequisite.schema.clone_from(schema);
+                let reference = match target
+                    .prerequisites
+                    .iter()
+                    .find(|existing| existing.has_name_of(&prerequisite))
+                {
+                    Some(existing) => existing.references.concat(),
+                    None => {
+                        format!("{}.{}", ENGINE.quoted(schema), ENGINE.quoted(&prerequisite.name))
+                    }
+                };
+                relocation.moved.insert(prerequisite.references.concat(), reference.clone());
+                prerequisite.references = vec![reference];
             }
-            relocation.prerequisites.push(own);
+            relocation.prerequisites.push(prerequisite);
         }
 
-        let moved = |own: &Prerequisite| Prerequisite {
-            sql: relocation.apply(&own.sql),
-            arguments: relocation.apply(&own.arguments),
-            ..own.clone()
+        // The objects' own SQL can refer to moved objects too.
+        let moved = |prerequisite: &Prerequisite| Prerequisite {
+            sql: relocation.apply(&prerequisite.sql),
+            arguments: relocation.apply(&prerequisite.arguments),
+            ..prerequisite.clone()
         };
         let prerequisites = relocation.prerequisites.iter().map(moved).collect();
         Self { prerequisites, ..relocation }
@@ -99,15 +104,17 @@ impl SchemaRelocation {
         needed
     }
 
+    /// Adds the objects that `text` mentions, each after those that its own SQL mentions.
     fn visit<'a>(&'a self, text: &str, seen: &mut [bool], needed: &mut Vec<&'a Prerequisite>) {
-        for (at, own) in self.prerequisites.iter().enumerate() {
-            let is_mentioned = || own.references.iter().any(|reference| mentions(text, reference));
+        for (at, prerequisite) in self.prerequisites.iter().enumerate() {
+            let is_mentioned =
+                || prerequisite.references.iter().any(|reference| mentions(text, reference));
             if !seen[at] && self.needs_all {
-                needed.push(own);
+                needed.push(prerequisite);
             } else if !seen[at] && is_mentioned() {
                 seen[at] = true;
-                self.visit(&own.sql, seen, needed);
-                needed.push(own);
+                self.visit(&prerequisite.sql, seen, needed);
+                needed.push(prerequisite);
             }
         }
     }
@@ -120,17 +127,22 @@ pub(super) fn creations(
     needed: &[&Prerequisite],
     schemas: &[&str],
 ) -> Vec<DdlChange> {
-    let exists = |own: &Prerequisite| target.prerequisites.iter().any(|known| known.is_same(own));
-    let missing: Vec<_> = needed.iter().filter(|own| !exists(own)).collect();
-    let mut schemas: BTreeSet<_> =
-        missing.iter().map(|own| own.schema.as_str()).chain(schemas.iter().copied()).collect();
+    let exists = |prerequisite: &Prerequisite| {
+        target.prerequisites.iter().any(|existing| existing.is_same(prerequisite))
+    };
+    let missing: Vec<_> = needed.iter().filter(|prerequisite| !exists(prerequisite)).collect();
+    let mut schemas: BTreeSet<_> = missing
+        .iter()
+        .map(|prerequisite| prerequisite.schema.as_str())
+        .chain(schemas.iter().copied())
+        .collect();
     schemas.retain(|name| match target.engine {
         Engine::Postgres => {
             *name != "pg_catalog"
                 && !target
                     .prerequisites
                     .iter()
-                    .any(|known| known.kind == "schema" && known.name == *name)
+                    .any(|existing| existing.kind == "schema" && existing.name == *name)
         }
         Engine::MySql => *name != target.default_schema,
     });
@@ -142,43 +154,55 @@ pub(super) fn creations(
             format!("CREATE SCHEMA IF NOT EXISTS {}", target.engine.quoted(name)),
         )
     };
-    let objects =
-        missing.iter().map(|own| DdlChange::new(&own.kind, &own.name, own.sql.trim().to_owned()));
+    let objects = missing.iter().map(|prerequisite| {
+        DdlChange::new(&prerequisite.kind, &prerequisite.name, prerequisite.sql.trim().to_owned())
+    });
     schemas.into_iter().map(schema).chain(objects).collect()
 }
 
 /// Returns the ledger's keys for the `needed` objects that the target lacks.
 pub(super) fn claims(target: &DefinitionCatalog, needed: &[&Prerequisite]) -> Vec<String> {
-    let exists = |own: &Prerequisite| target.prerequisites.iter().any(|known| known.is_same(own));
-    let key = |own: &&Prerequisite| match own.kind.as_str() {
-        "extension" => format!("extension {}", own.name),
-        "function" => format!("function {}({})", own.references.concat(), own.arguments),
-        kind => format!("{kind} {}", own.references.concat()),
+    let exists = |prerequisite: &Prerequisite| {
+        target.prerequisites.iter().any(|existing| existing.is_same(prerequisite))
     };
-    needed.iter().filter(|own| !exists(own)).map(key).collect()
+    let key = |prerequisite: &&Prerequisite| match prerequisite.kind.as_str() {
+        "extension" => format!("extension {}", prerequisite.name),
+        "function" => {
+            format!("function {}({})", prerequisite.references.concat(), prerequisite.arguments)
+        }
+        kind => format!("{kind} {}", prerequisite.references.concat()),
+    };
+    needed.iter().filter(|prerequisite| !exists(prerequisite)).map(key).collect()
 }
 
 /// Returns the statements that add the source's new enum labels to the target's enum types, in the
 /// source's order.
 pub(super) fn new_labels(target: &DefinitionCatalog, needed: &[&Prerequisite]) -> Vec<DdlChange> {
     let mut changes = Vec::new();
-    for own in needed.iter().filter(|own| !own.labels.is_empty()) {
-        let Some(known) = target.prerequisites.iter().find(|known| known.is_same(own)) else {
+    for prerequisite in needed.iter().filter(|prerequisite| !prerequisite.labels.is_empty()) {
+        let Some(existing) =
+            target.prerequisites.iter().find(|existing| existing.is_same(prerequisite))
+        else {
             continue;
         };
 
-        for (at, label) in
-            own.labels.iter().enumerate().filter(|(_, label)| !known.labels.contains(label))
+        for (at, label) in prerequisite
+            .labels
+            .iter()
+            .enumerate()
+            .filter(|(_, label)| !existing.labels.contains(label))
         {
-            let next = own.labels[at..].iter().find(|later| known.labels.contains(later));
+            // The label goes before the next one that the target already has, or else last.
+            let next =
+                prerequisite.labels[at..].iter().find(|later| existing.labels.contains(later));
             let place =
                 next.map(|next| format!(" BEFORE {}", ENGINE.literal(next))).unwrap_or_default();
             let sql = format!(
                 "ALTER TYPE {} ADD VALUE IF NOT EXISTS {}{place}",
-                known.references.concat(),
+                existing.references.concat(),
                 ENGINE.literal(label)
             );
-            changes.push(DdlChange::new("label of type", &own.name, sql));
+            changes.push(DdlChange::new("label of type", &prerequisite.name, sql));
         }
     }
     changes

@@ -15,7 +15,7 @@ use super::prerequisites::{SchemaRelocation, claims, creations, new_labels};
 use super::reader::CatalogSession;
 use super::runner::DdlRunner;
 use super::shaped::alters_tables;
-use super::store::Managed;
+use super::store::ManagedTable;
 use super::wanted::{TableTranslator, WantedDefinition};
 use super::{CopyLevel, labels, obstacles, shared_engine, target_catalog};
 use crate::error::{Cause, Result};
@@ -64,13 +64,14 @@ impl<'a> TableTranslator<'a> {
         names: &'a BTreeMap<TableName, TableName>,
         has_column_rules: bool,
     ) -> Self {
-        // One renamed table does not take the types of its whole schema along.
+        // A table that a rule moves to another schema must not move the types of its whole schema.
         let mut unrenamed = names.clone();
         unrenamed.retain(|table, _| settings.selection.copy_name(&table.to_string()).is_none());
         let mut relocation = SchemaRelocation::new(source, target, &unrenamed);
 
         let is_full = settings.schema_copy.level == CopyLevel::Full;
-        // Such a source's records can lack columns even without rules.
+
+        // The records of an Oracle or SQL Server source can lack columns even without rules.
         let has_column_rules = has_column_rules
             || source.foreign.is_some()
             || settings.has_field_list()
@@ -85,7 +86,7 @@ impl<'a> TableTranslator<'a> {
         let translates_keys =
             source.dialect() != target.dialect() && is_full && write_mode == WriteMode::Mirror;
 
-        // Applications of such a source call its sequences by name.
+        // Applications of Oracle and SQL Server call sequences by name, so unmentioned ones are needed too.
         relocation.needs_all = translates_keys && source.foreign.is_some();
         Self {
             source,
@@ -106,7 +107,7 @@ impl<'a> TableTranslator<'a> {
 /// A target table that Highwater created, with its source table, its current definition and the
 /// definition that it should have.
 struct ReconciledTable<'a> {
-    managed: &'a mut Managed,
+    managed: &'a mut ManagedTable,
     source: &'a DefinedTable,
     actual: &'a DefinedTable,
     wanted: WantedDefinition,
@@ -117,27 +118,29 @@ struct ReconciledTable<'a> {
 /// Pairs each table with its definitions, and leaves out those that `scope` skips.
 fn subjects<'a>(
     translator: &TableTranslator<'a>,
-    managed: &'a mut [Managed],
+    managed: &'a mut [ManagedTable],
     scope: ReconcileScope,
     outcome: &mut ReconcileOutcome,
 ) -> Vec<ReconciledTable<'a>> {
     let TableTranslator { source, target, .. } = *translator;
     let mut subjects = Vec::new();
     for managed in managed {
-        let Some((own, actual)) = source.table(&managed.source).zip(target.table(&managed.name))
+        let Some((original, actual)) =
+            source.table(&managed.source).zip(target.table(&managed.name))
         else {
             continue;
         };
 
+        // The table has had no record yet, or its records have a column that the source no longer has.
         let is_lagging = managed.delivered.is_empty()
-            || managed.delivered.iter().any(|name| own.column(name).is_none());
+            || managed.delivered.iter().any(|name| original.column(name).is_none());
         if scope.skips_lagging && is_lagging {
             outcome.is_partial = true;
             continue;
         }
 
-        let mut wanted = translator.wanted(own, actual);
-        managed.created.keep_adopted(own, &mut wanted.table);
+        let mut wanted = translator.wanted(original, actual);
+        managed.created.keep_adopted(original, &mut wanted.table);
 
         // PostgreSQL would have to drop the adopted column for a generated one of its name.
         if target.engine == crate::types::Engine::Postgres {
@@ -152,13 +155,19 @@ fn subjects<'a>(
             it.generated.is_empty() && managed.withheld.contains(&it.name)
         };
         for column in wanted.table.columns.iter_mut().filter(is_withheld) {
-            if actual.column(&column.name).is_some_and(|own| own.is_nullable) {
+            if actual.column(&column.name).is_some_and(|original| original.is_nullable) {
                 column.is_nullable = true;
                 column.identity.clear();
             }
             column.is_nullable |= column.default.is_empty() && column.identity.is_empty();
         }
-        subjects.push(ReconciledTable { managed, source: own, actual, wanted, catalog: source });
+        subjects.push(ReconciledTable {
+            managed,
+            source: original,
+            actual,
+            wanted,
+            catalog: source,
+        });
     }
     subjects
 }
@@ -171,7 +180,7 @@ pub(super) async fn needs_loosening(
     settings: &Settings,
     session: &mut ReadOnlySession,
     source: &DefinitionCatalog,
-    managed: &mut [Managed],
+    managed: &mut [ManagedTable],
     scope: ReconcileScope,
 ) -> Result<bool> {
     let listed: Vec<_> = managed.iter().map(|table| table.name.clone()).collect();
@@ -202,11 +211,12 @@ pub(super) async fn needs_loosening(
         || subjects.iter().any(is_outdated))
 }
 
+/// Applies the source's definitions to the `managed` tables, one step at a time for all of them.
 pub(super) async fn reconcile(
     runner: &mut DdlRunner<'_>,
     session: &mut ReadOnlySession,
     source: &DefinitionCatalog,
-    managed: &mut [Managed],
+    managed: &mut [ManagedTable],
     scope: ReconcileScope,
 ) -> Result<ReconcileOutcome> {
     let settings = runner.settings;
@@ -215,6 +225,7 @@ pub(super) async fn reconcile(
     let names =
         managed.iter().map(|table| (table.source.clone(), target.full_name(&table.name))).collect();
     let mut outcome = ReconcileOutcome::default();
+    // The number of successful statements when the target's catalog was last read.
     let mut read_at = None;
     if scope.tightens {
         read_at = Some(runner.successes);
@@ -273,6 +284,7 @@ pub(super) async fn reconcile(
     Ok(outcome)
 }
 
+/// Runs one step for one table, and keeps its record of created objects current.
 async fn apply_step(
     runner: &mut DdlRunner<'_>,
     target: &DefinitionCatalog,
@@ -292,11 +304,11 @@ async fn apply_step(
 
     let mut created = comparison.claimed();
     // `pg_dump` creates the objects of a partitioned table, because it keeps the partitions' names.
-    let is_dumped = target.engine == crate::types::Engine::Postgres
+    let is_left_to_dump = target.engine == crate::types::Engine::Postgres
         && !actual.partitioning.is_empty()
         && !scope.has_column_rules;
     let missing: Vec<_> =
-        if is_dumped { Vec::new() } else { comparison.missing_objects().collect() };
+        if is_left_to_dump { Vec::new() } else { comparison.missing_objects().collect() };
     let (keys, indexes): (Vec<_>, Vec<_>) =
         missing.into_iter().partition(|object| object.kind == ObjectKind::ForeignKey);
 
@@ -349,6 +361,8 @@ async fn apply_step(
         .iter()
         .all(|own| !own.generated.is_empty() || actual.column(&own.name).is_some());
     let is_final = has_all_columns || scope.tightens && !scope.skips_lagging;
+
+    // Adjacent clauses of one `ALTER TABLE` form a group.
     for group in
         changes.chunk_by(|first, second| !first.start.is_empty() && first.start == second.start)
     {
@@ -369,7 +383,7 @@ async fn apply_step(
 /// Applies several changes to one table, and returns those that succeeded.
 ///
 /// They are first combined in one `ALTER TABLE`, so that the table is rewritten only once. If that
-/// fails, each change runs separately.
+/// fails, each change runs separately. A failed change's fallback runs only if `is_final`.
 async fn apply_group<'a>(
     runner: &mut DdlRunner<'_>,
     table: &DefinedTable,

@@ -8,7 +8,7 @@ use sha1::{Digest as _, Sha1};
 
 use super::changes::DdlChange;
 use super::model::{Omission, Reason};
-use super::store::{CreationStore, Managed};
+use super::store::{CreationStore, ManagedTable};
 use crate::error::{Cause, Result, SinkError, code};
 use crate::record::TableName;
 use crate::settings::Settings;
@@ -79,7 +79,7 @@ impl<'a> DdlRunner<'a> {
     /// Lists the partitioned tables that the operator has created, and that get new partitions.
     pub(super) async fn prepared_roots(
         &mut self,
-        managed: &[Managed],
+        managed: &[ManagedTable],
     ) -> Result<BTreeSet<TableName>> {
         match super::shared_engine(self.settings) {
             Some(Engine::Postgres) => self.store().prepared_roots(managed).await,
@@ -207,6 +207,7 @@ const TEXT_SEARCH_KINDS: [&str; 4] = [
     "text search template",
 ];
 
+/// Returns true if the error only means that the object exists already.
 fn is_duplicate(change: &DdlChange, error: &SinkError) -> bool {
     // Only an extension's owner may comment on it, and its own comment is there already.
     change.text.starts_with("COMMENT ON EXTENSION")

@@ -2,7 +2,7 @@
 
 use highwater_connector::Generation;
 
-use super::changes::{Created, DdlChange, DefinitionComparison, TableEditor};
+use super::changes::{CreatedObjects, DdlChange, DefinitionComparison, TableEditor};
 use super::dump::{DumpEntry, DumpPhase};
 use super::model::{DefinedColumn, DefinedTable, ObjectKind, Omission, OtherObject, Reason};
 use super::prerequisites::{claims, creations, new_labels};
@@ -20,10 +20,11 @@ pub(super) struct Script {
     pub(super) before: Vec<DdlChange>,
     /// The target tables that are created before the pipeline starts, each with the name of its
     /// source table.
-    pub(super) tables: Vec<Created>,
+    pub(super) tables: Vec<CreatedObjects>,
     /// The statements that the sink is expected to run itself, for tables that are not created
     /// before the pipeline starts.
     pub(super) by_sink: Vec<DdlChange>,
+    /// The statements that run after the initial snapshot.
     pub(super) after: Vec<DdlChange>,
     pub(super) at_cutover: Vec<DdlChange>,
     /// The keys under which the types and functions in `before` are recorded as created.
@@ -32,12 +33,12 @@ pub(super) struct Script {
 }
 
 impl Script {
-    /// Plans the creation of the tables that the target lacks. If `links` is true, foreign keys are
+    /// Plans the creation of the tables that the target lacks. If `adds_links_early` is true, foreign keys are
     /// created after the initial snapshot instead of at the cut-over.
     pub(super) fn of_tables(
         translator: &TableTranslator<'_>,
         others: &[OtherObject],
-        links: bool,
+        adds_links_early: bool,
     ) -> Self {
         let target = translator.target;
         let mut script = Self::default();
@@ -46,6 +47,7 @@ impl Script {
         let mut foreign_keys = Vec::new();
 
         let (sources, predicted) = missing_tables(translator);
+        // The tables are still empty, so each group of connected columns takes its best choice.
         let choices = translator.type_choices(&predicted).into_iter();
         let retypings: Vec<_> = choices.filter_map(|it| it.into_iter().next()).flatten().collect();
 
@@ -64,18 +66,19 @@ impl Script {
                     .table
                     .columns
                     .iter()
-                    .map(|column| first_form(target.engine, source, column))
+                    .map(|column| initial_definition(target.engine, source, column))
                     .collect();
             }
 
-            let first = if is_created_early { &table } else { predicted };
+            let initial = if is_created_early { &table } else { predicted };
             let change = DdlChange::new(
                 "table",
                 &name.to_string(),
-                creation(translator, source, first, is_created_early),
+                creation(translator, source, initial, is_created_early),
             );
             let editor = TableEditor { target, table: &table };
-            let created = Created { source: source.name.clone(), ..Created::default() };
+            let created =
+                CreatedObjects { source: source.name.clone(), ..CreatedObjects::default() };
             let comparison = DefinitionComparison {
                 editor,
                 wanted: &wanted.table,
@@ -87,6 +90,7 @@ impl Script {
 
             for object in comparison.missing_objects() {
                 let addition = editor.add_object(object);
+                // The index of an auto-increment column is already among the column changes.
                 if columns.iter().any(|earlier| earlier.text == addition.text) {
                     continue;
                 }
@@ -119,7 +123,7 @@ impl Script {
         script.claims = claims(target, &needed);
         script.before =
             [creations(target, &needed, &schemas), new_labels(target, &needed), tables].concat();
-        if links {
+        if adds_links_early {
             script.after.append(&mut foreign_keys);
         } else {
             script.at_cutover.append(&mut foreign_keys);
@@ -167,7 +171,8 @@ impl Script {
         for OtherObject { kind, name, definition, sql_mode, .. } in others.iter().filter(is_wanted)
         {
             let sql = moved_definition(definition, &source.default_schema, &target.default_schema);
-            let names_source = sql.is_none();
+            // The definition would still refer to the source's database.
+            let refers_to_source = sql.is_none();
             let sql = sql.unwrap_or_default();
             let change =
                 DdlChange { sql_mode: sql_mode.clone(), ..DdlChange::new(kind, name, sql) };
@@ -176,7 +181,10 @@ impl Script {
                 "sequence" if translator.keeps_sequences() => Reason::NeedsFull,
                 _ if !is_copyable || kind.starts_with("event") => Reason::Unsupported,
                 _ if !translator.is_full => Reason::NeedsFull,
-                _ if source.engine == Engine::Postgres || names_source || definition.is_empty() => {
+                _ if source.engine == Engine::Postgres
+                    || refers_to_source
+                    || definition.is_empty() =>
+                {
                     Reason::Unsupported
                 }
                 "trigger" => {
@@ -199,13 +207,13 @@ impl Script {
     }
 
     /// Builds the script from the objects in the output of `pg_dump`.
-    pub(super) fn of_dump(entries: &[DumpEntry], links: bool) -> Self {
+    pub(super) fn of_dump(entries: &[DumpEntry], adds_links_early: bool) -> Self {
         let mut script = Self::default();
         for entry in entries {
             match entry.phase {
                 DumpPhase::BeforeCopy => script.before.push(entry.change()),
                 DumpPhase::AfterCopy => script.after.push(entry.change()),
-                DumpPhase::Linking if links => script.after.push(entry.change()),
+                DumpPhase::Linking if adds_links_early => script.after.push(entry.change()),
                 DumpPhase::Linking | DumpPhase::Cutover => script.at_cutover.push(entry.change()),
                 DumpPhase::Never if entry.kind == "COMMENT" => {}
                 // A user mapping has a password.
@@ -311,7 +319,11 @@ fn gets_partitions(translator: &TableTranslator<'_>, source: &DefinedTable) -> b
 ///
 /// It omits default and identity clauses that could make the whole statement fail. Those are added
 /// after the initial snapshot.
-fn first_form(engine: Engine, source: &DefinedTable, wanted: &DefinedColumn) -> DefinedColumn {
+fn initial_definition(
+    engine: Engine,
+    source: &DefinedTable,
+    wanted: &DefinedColumn,
+) -> DefinedColumn {
     let mut column = wanted.clone();
     if engine == Engine::Postgres {
         column.default.clear();
@@ -323,6 +335,7 @@ fn first_form(engine: Engine, source: &DefinedTable, wanted: &DefinedColumn) -> 
     column
 }
 
+/// Returns the `CREATE TABLE` statement. A full MySQL copy keeps the source's own lines where they apply.
 fn creation(
     translator: &TableTranslator<'_>,
     source: &DefinedTable,

@@ -60,7 +60,8 @@ impl TableRules {
                 .extend(name.filter(|it| *it != column.name).map(|it| (column.name.clone(), it)));
         }
 
-        // If a copy merely stopped generating such a column, it would keep what the originals gave.
+        // A column that is generated from a masked or absent one is left out. As an ordinary column, it
+        // would keep the values that were computed from the originals.
         for column in &table.columns {
             if !rules.values.contains_key(&column.name) && rules.is_altered_in(&column.generated) {
                 rules.values.insert(column.name.clone(), CopiedValues::Absent);
@@ -95,6 +96,7 @@ impl TableRules {
             _ if object.columns.is_empty() => !self.is_altered_in(&object.definition),
             ObjectKind::ForeignKey => {
                 let referred = object.parent_columns.iter().map(|name| parent.values_of(name));
+                // The parent must have all its rows, and both sides the same kind of distinct values.
                 !parent.is_filtered
                     && values.zip(referred).all(|(own, referred)| {
                         !matches!(referred, Absent | Ambiguous) && (own == referred || own == Nulls)
@@ -117,6 +119,7 @@ impl TableRules {
             parent.rename(name);
         }
 
+        // The columns after `REFERENCES` get the parent's new names.
         let reference = object.definition.split_once(" REFERENCES ");
         object.definition = match reference
             .and_then(|(own, rest)| Some((own, rest.split_once(')')?)))
@@ -158,6 +161,7 @@ impl TableRules {
             expressions.extend([&mut column.default, &mut column.other_clauses]);
         }
 
+        // A string literal names no column.
         for expression in expressions.into_iter().filter(|it| !it.starts_with('\'')) {
             *expression = if self.is_altered_in(expression) {
                 String::new()
@@ -195,7 +199,7 @@ impl TableRules {
     }
 }
 
-/// Returns the bytes of the word, the quoted text or the sign with which `sql` begins.
+/// Returns the length in bytes of the word, the quoted text or the symbol with which `sql` begins.
 fn token_length(engine: Engine, sql: &str) -> usize {
     let is_in_word = |it: char| it.is_alphanumeric() || matches!(it, '_' | '$');
     let mut letters = sql.char_indices().peekable();
@@ -241,11 +245,11 @@ impl DefinitionCatalog {
             }
         });
 
-        let plain = TableRules::default();
+        let no_rules = TableRules::default();
         for table in &mut self.tables {
-            let rules = all.get(&table.name).unwrap_or(&plain);
+            let rules = all.get(&table.name).unwrap_or(&no_rules);
             for object in &mut table.objects {
-                let parent = all.get(&object.parent).unwrap_or(&plain);
+                let parent = all.get(&object.parent).unwrap_or(&no_rules);
                 rules.apply_to_object(self.engine, object, parent);
             }
 

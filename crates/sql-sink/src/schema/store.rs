@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
-use super::changes::Created;
+use super::changes::CreatedObjects;
 use super::definitions::DefinitionLedger;
 use crate::error::Result;
 use crate::evolve::{PreparedTable, TableMapping};
@@ -41,12 +41,12 @@ pub(super) struct SchemaCopyState {
     /// The routines and views that already existed in the target, with a definition that differs
     /// from the one in `pg_dump`. Highwater never replaces them.
     ///
-    /// The names are those of `Entry::replaceable_name`.
+    /// The names are those of `DumpEntry::replaceable_name`.
     pub(super) preexisting: Option<BTreeSet<String>>,
 }
 
 /// A target table that Highwater has created.
-pub(super) struct Managed {
+pub(super) struct ManagedTable {
     pub(super) source: TableName,
     /// The target table's name as the sink uses it. The schema may be omitted.
     pub(super) name: TableName,
@@ -57,12 +57,12 @@ pub(super) struct Managed {
     pub(super) withheld: Vec<String>,
     /// The names of the columns whose drop needs consent.
     pub(super) adopted: Vec<String>,
-    pub(super) created: Created,
+    pub(super) created: CreatedObjects,
     /// Whether the target has a row for `created`. A table that the sink has created starts without.
     pub(super) is_stored: bool,
 }
 
-impl Managed {
+impl ManagedTable {
     /// Returns a table that others may refer to. It counts as lagging, so it is not compared itself.
     pub(super) fn unexamined(source: TableName, name: TableName) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl Managed {
             delivered: Vec::new(),
             withheld: Vec::new(),
             adopted: Vec::new(),
-            created: Created::default(),
+            created: CreatedObjects::default(),
             is_stored: false,
         }
     }
@@ -80,7 +80,7 @@ impl Managed {
 /// Everything that is stored about the objects that one sink has created.
 #[derive(Default)]
 pub(super) struct CreationRecords {
-    pub(super) managed: Vec<Managed>,
+    pub(super) managed: Vec<ManagedTable>,
     pub(super) ledger: DefinitionLedger,
 }
 
@@ -93,18 +93,20 @@ impl CreationRecords {
         )
     }
 
-    /// Parses the result of [`Self::query`]. What is not readable counts as somebody else's.
+    /// Parses the result of [`Self::query`]. The objects of an unreadable record count as the user's.
     pub(super) fn parse(mut rows: Vec<Vec<String>>) -> Self {
         rows.sort();
         let mut documents = BTreeMap::<String, String>::new();
         for row in rows {
             let [name, json] = &row[..] else { continue };
+            // Mappings (`.`) and the ledger are stored in numbered parts, which are joined here.
             let has_parts = name.starts_with('.') || name.starts_with(LEDGER);
             let whole = name.trim_end_matches(|it: char| has_parts && it.is_ascii_digit());
             documents.entry(whole.to_owned()).or_default().push_str(json);
         }
 
         let ledger = serde_json::from_str(&documents.remove(LEDGER).unwrap_or_default());
+        // The names that begin with `.` sort after those that begin with `+`, the records of tables.
         let mappings = documents.split_off(".").into_values();
         let mappings: Vec<_> =
             mappings.filter_map(|json| serde_json::from_str(&json).ok()).collect();
@@ -159,6 +161,7 @@ impl CreationStore<'_> {
         let mut number = 0;
 
         self.target.execute("BEGIN").await?;
+        // The surplus rows of a longer, earlier ledger are emptied.
         while !rest.is_empty() || number < stored {
             let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
             self.target.store_row(&format!("'{LEDGER}{number:03}'"), part).await?;
@@ -189,7 +192,8 @@ impl CreationStore<'_> {
         let Some(created) = self.created(root).await? else { return Ok(()) };
         let source = table.clone();
         let target = table.clone();
-        self.set_created(recorded, &Created { source, target, prepared: None, ..created }).await
+        self.set_created(recorded, &CreatedObjects { source, target, prepared: None, ..created })
+            .await
     }
 
     /// Tells the running sink that the types which it has cached are about to change.
@@ -230,7 +234,7 @@ impl CreationStore<'_> {
     /// that are not among the `managed` ones.
     pub(super) async fn prepared_roots(
         &mut self,
-        managed: &[Managed],
+        managed: &[ManagedTable],
     ) -> Result<BTreeSet<TableName>> {
         let sql =
             "SELECT nspname, relname FROM pg_partitioned_table JOIN pg_class c ON c.oid = partrelid
@@ -254,7 +258,7 @@ impl CreationStore<'_> {
 
     /// Returns the record of the indexes and other objects that Highwater created for `table`.
     /// Returns `None` if the user created the table.
-    pub(super) async fn created(&mut self, table: &TableName) -> Result<Option<Created>> {
+    pub(super) async fn created(&mut self, table: &TableName) -> Result<Option<CreatedObjects>> {
         let json = self.target.own_row(&created_row(table)).await?;
         Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
     }
@@ -271,7 +275,7 @@ impl CreationStore<'_> {
     ) -> Result<Option<(TableName, PreparedTable)>> {
         let condition = format!("LIKE '+_%' AND source_name LIKE '%\"oid\":{oid},%'");
         for (row, json) in self.rows(&condition).await? {
-            if let Ok(Created { target, prepared: Some(prepared), .. }) =
+            if let Ok(CreatedObjects { target, prepared: Some(prepared), .. }) =
                 serde_json::from_str(&json)
                 && prepared.oid == Some(oid)
                 && row == format!("+{target}")
@@ -304,14 +308,18 @@ impl CreationStore<'_> {
         Ok(self.created(table).await?.is_some())
     }
 
-    pub(super) async fn set_created(&mut self, table: &TableName, created: &Created) -> Result<()> {
+    pub(super) async fn set_created(
+        &mut self,
+        table: &TableName,
+        created: &CreatedObjects,
+    ) -> Result<()> {
         self.target
             .store_row(&created_row(table), &serde_json::to_string(created).unwrap_or_default())
             .await
     }
 
     /// Lists the tables that `highwater replicate` or the sink has created.
-    pub(super) async fn managed(&mut self) -> Result<Vec<Managed>> {
+    pub(super) async fn managed(&mut self) -> Result<Vec<ManagedTable>> {
         let rows = self.rows(&format!("LIKE '+_%' AND target_table NOT LIKE '{LEDGER}%'")).await?;
         Ok(Self::combine(rows, &self.target.mappings(None).await?))
     }
@@ -320,14 +328,15 @@ impl CreationStore<'_> {
     pub(super) async fn managed_among(
         &mut self,
         mappings: &[TableMapping],
-    ) -> Result<Vec<Managed>> {
+    ) -> Result<Vec<ManagedTable>> {
         let names: Vec<_> = mappings.iter().map(|mapping| created_row(&mapping.table)).collect();
         Ok(Self::combine(self.rows(&format!("IN ({})", names.join(", "))).await?, mappings))
     }
 
-    fn combine(mut rows: BTreeMap<String, String>, mappings: &[TableMapping]) -> Vec<Managed> {
+    /// Joins the tables' records in `rows` with the sink's mappings.
+    fn combine(mut rows: BTreeMap<String, String>, mappings: &[TableMapping]) -> Vec<ManagedTable> {
         let mut managed = Vec::new();
-        let parse = |json: String| serde_json::from_str::<Created>(&json).ok();
+        let parse = |json: String| serde_json::from_str::<CreatedObjects>(&json).ok();
         for mapping in
             mappings.iter().filter(|mapping| mapping.member.is_none() && !mapping.is_dropped)
         {
@@ -335,7 +344,9 @@ impl CreationStore<'_> {
             let is_stored = stored.is_some();
             let created = match stored {
                 Some(created) => created,
-                None if mapping.is_created => Created { may_retype: true, ..Created::default() },
+                None if mapping.is_created => {
+                    CreatedObjects { may_retype: true, ..CreatedObjects::default() }
+                }
                 None => continue,
             };
 
@@ -346,7 +357,7 @@ impl CreationStore<'_> {
 
             let names = mapping.columns.iter().map(|column| column.name.clone());
             let delivered = names.filter(|name| mapping.column_named(name).is_some()).collect();
-            managed.push(Managed {
+            managed.push(ManagedTable {
                 source: source_table(origin),
                 name: mapping.table.clone(),
                 delivered,
@@ -361,6 +372,7 @@ impl CreationStore<'_> {
             rows.remove(&format!("+{}", held.table));
         }
 
+        // The remaining records are of tables that have had no change record, and so have no mapping.
         for (row, json) in rows {
             let Some(created) = parse(json).filter(|created| row == format!("+{}", created.target))
             else {
@@ -369,7 +381,7 @@ impl CreationStore<'_> {
 
             let source = created.source.clone();
             let name = created.target.clone();
-            managed.push(Managed {
+            managed.push(ManagedTable {
                 source,
                 name,
                 delivered: created.adopted_columns.clone(),

@@ -100,6 +100,7 @@ pub(super) fn replace_name(text: &str, from: &str, to: &str) -> String {
 pub(super) fn moved_definition(definition: &str, from: &str, to: &str) -> Option<String> {
     let [old, new] = [from, to].map(|name| Engine::MySql.quoted(name) + ".");
     let sql = definition.replace(&old, &new);
+    // NUL marks each remaining use of the name, so that an unquoted `from.` can be found.
     if from == to || !replace_name(&sql, from, "\0").contains("\0.") { Some(sql) } else { None }
 }
 

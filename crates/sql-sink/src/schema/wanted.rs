@@ -112,6 +112,7 @@ impl TableTranslator<'_> {
         let column = |column: &DefinedColumn| {
             let is_key = source.key.contains(&column.name);
             let mut parsed = ColumnType::parse(self.source.dialect(), &column.declared);
+            // MySQL's `time` is a duration.
             if let (Engine::MySql, SqlType::Time(digits)) = (from, parsed.kind) {
                 parsed.kind = SqlType::Interval(digits);
             }
@@ -182,6 +183,8 @@ impl TableTranslator<'_> {
         wanted
     }
 
+    /// Returns the wanted definition of one column, and records the parts that it leaves out. Returns `None`
+    /// for a column that the target lacks, unless it can be generated there.
     fn column(
         &self,
         table: &DefinedTable,
@@ -192,6 +195,7 @@ impl TableTranslator<'_> {
         let name = format!("{}.{}", table.name, source.name);
         let existing = actual.column(&source.name);
         let is_generated_already = existing.is_some_and(|column| !column.generated.is_empty());
+        // A column becomes generated only if no rule can hide its inputs, and it is no existing key column.
         let may_generate = self.is_same_engine()
             && self.write_mode != WriteMode::History
             && (is_generated_already
@@ -219,7 +223,7 @@ impl TableTranslator<'_> {
 
         // A history table has rows that contain only a key.
         column.is_nullable = source.is_nullable || self.write_mode == WriteMode::History;
-        let has_zero_default = !self.is_same_engine() && defaults::is_zero(source);
+        let has_zero_default = !self.is_same_engine() && defaults::is_zero_date_default(source);
 
         // Such a column is meant to contain zero dates, and the sink stores NULL for them.
         if has_zero_default && matches!(self.zero_dates, ZeroDates::Null | ZeroDates::NullOrEpoch) {
@@ -236,6 +240,7 @@ impl TableTranslator<'_> {
         let definition = if is_identity { &source.identity } else { &source.default };
         let has_default = !definition.is_empty() && !definition.starts_with("NULL::");
 
+        // Only a full mirror gets defaults and counters: copied within one engine, and else translated.
         if !self.is_full || !self.is_mirror() {
             if has_default {
                 let reason = if self.is_mirror() { Reason::NeedsFull } else { Reason::Unsupported };
@@ -271,7 +276,7 @@ impl TableTranslator<'_> {
             }
 
             if words(&source.other_clauses).contains(&"CHECK")
-                || behaviour::is_stamped(source) && !self.stamps_by_trigger()
+                || behaviour::is_set_on_update(source) && !self.stamps_by_trigger()
             {
                 wanted.omit(Reason::Unsupported, "column clause", name, &source.other_clauses);
             }
@@ -360,7 +365,7 @@ impl TableTranslator<'_> {
         };
         let mut enum_type = match self.target.prerequisites.iter().find(is_used) {
             Some(known) => known.clone(),
-            None => companion(&wanted.table.name, "type", &format!("{}_enum", source.name)),
+            None => helper_object(&wanted.table.name, "type", &format!("{}_enum", source.name)),
         };
         column.declared = enum_type.references.concat();
         enum_type.sql = format!("CREATE TYPE {} AS ENUM ({labels})", column.declared);
@@ -409,7 +414,7 @@ impl TableTranslator<'_> {
             // An unsigned bigint has become numeric, which cannot be an identity.
             (Engine::Postgres, _) => {
                 let mut sequence =
-                    companion(&wanted.table.name, "sequence", &format!("{}_seq", column.name));
+                    helper_object(&wanted.table.name, "sequence", &format!("{}_seq", column.name));
                 column.sequence = sequence.references.concat();
                 column.default = format!("nextval({})", engine.literal(&column.sequence));
                 sequence.sql = format!("CREATE SEQUENCE {}", column.sequence);
@@ -424,6 +429,7 @@ impl TableTranslator<'_> {
 /// Returns the column that becomes `AUTO_INCREMENT`. MySQL allows one, which cannot be NULL.
 pub(super) fn mysql_counter(source: &DefinedTable) -> Option<&DefinedColumn> {
     let counters = source.columns.iter().filter(|own| own.has_counter() && !own.is_nullable);
+    // Prefer the first column of the primary key.
     counters.min_by_key(|own| source.key.first() != Some(&own.name))
 }
 
@@ -444,7 +450,7 @@ fn step_options(step: i128, kind: SqlType) -> String {
 
 /// Returns a PostgreSQL helper object for `table`, such as a sequence. It is in the table's schema,
 /// and its name is the table's name followed by `_` and `suffix`.
-fn companion(table: &TableName, kind: &str, suffix: &str) -> Prerequisite {
+fn helper_object(table: &TableName, kind: &str, suffix: &str) -> Prerequisite {
     let name =
         TableName { table: short_name(&format!("{}_{suffix}", table.table)), ..table.clone() };
     Prerequisite {

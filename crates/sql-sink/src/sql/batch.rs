@@ -16,8 +16,8 @@ use foldhash::{HashMap, HashMapExt as _};
 use super::Binding;
 use crate::record::{Action, Cell, Row, TableName};
 
-/// The maximum number of existing statement groups that are searched for one that a row change can
-/// join. If none fits, the change starts a new group.
+/// The maximum number of existing steps that are searched for one that a row change can join. If none
+/// fits, the change starts a new step.
 const CANDIDATES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,6 +55,7 @@ impl BatchStep<'_> {
     pub(crate) fn may_cascade(&self) -> bool {
         match self.verb {
             Verb::Insert => false,
+            // The key stays, but a foreign key can also refer to another unique index.
             Verb::Upsert | Verb::Update { moves: false, .. } => self.binding.table.unique_count > 1,
             _ => true,
         }
@@ -108,6 +109,7 @@ impl BatchStep<'_> {
     }
 }
 
+/// Returns the indexes of the cells that the row has, including NULLs.
 pub(super) fn present(row: &Row) -> impl Iterator<Item = usize> {
     row.iter().enumerate().filter(|(_, cell)| **cell != Cell::Missing).map(|(at, _)| at)
 }
@@ -130,7 +132,7 @@ fn verb_and_rows<'a>(binding: &Binding, action: &'a Action) -> Option<(Verb, &'a
 #[derive(Default)]
 struct TableOrder {
     shape: Option<u64>,
-    /// The indexes, in ascending order, of the statement groups (`BatchStep`s) that use this table's
+    /// The indexes, in ascending order, of the steps that use this table's
     /// current column layout.
     steps: Vec<usize>,
 }
@@ -143,6 +145,7 @@ pub(crate) fn steps<'a>(
     let mut steps = Vec::<BatchStep<'a>>::new();
     let hasher = RandomState::default();
     let mut tables = HashMap::<(&TableName, Option<&str>), TableOrder>::new();
+    // The last step of any table with foreign keys or triggers.
     let mut last_linked = 0;
 
     // The last step that wrote each key of a table, by the key's hash. A collision only adds an
@@ -154,7 +157,8 @@ pub(crate) fn steps<'a>(
         .filter_map(|(binding, action)| Some((binding, verb_and_rows(binding, action)?)))
         .peekable();
     while let Some(&(binding, _)) = changes.peek() {
-        // Rows of different partitions can meet only in the key, unless another index is unique.
+        // Rows of different partitions can conflict only by key, so each partition has an order of its
+        // own, unless another index is unique.
         let partition = if binding.table.unique_count <= 1 {
             binding.shape.partition().map(|partition| partition.id.as_str())
         } else {
@@ -184,6 +188,8 @@ pub(crate) fn steps<'a>(
             let keys = [new_key, old_key];
             let after_keys = keys.iter().flatten().filter_map(|key| written.get(key)).max();
 
+            // The change must follow the last writes of its keys. It may join, but not precede, the last
+            // step that it may depend on.
             let after_table = if binding.table.is_linked {
                 last_linked
             } else if is_independent {
@@ -193,12 +199,14 @@ pub(crate) fn steps<'a>(
             };
             let earliest = after_keys.map_or(0, |step| step + 1).max(after_table);
 
-            let is_alone = matches!(verb, Verb::UpdateOne | Verb::DeleteOne)
+            let needs_own_step = matches!(verb, Verb::UpdateOne | Verb::DeleteOne)
                 || matches!(verb, Verb::Update { moves: true, .. }) && !is_independent;
             let first = order.steps.partition_point(|step| *step < earliest);
             let fits = |step: &usize| {
                 let step = &steps[*step];
-                !is_alone && step.verb == verb && present(new).eq(step.columns.iter().copied())
+                !needs_own_step
+                    && step.verb == verb
+                    && present(new).eq(step.columns.iter().copied())
             };
             let index = order.steps[first..]
                 .iter()

@@ -39,12 +39,12 @@ impl ChildRows<'_> {
     /// Returns the statement that deletes the child rows of the parent rows `parents`.
     pub(crate) fn delete(&self, parents: &[KeyValues]) -> String {
         let rows = self.table.rows(self.engine);
-        let condition = self.live(&self.refer_to(parents));
+        let condition = self.excluding_deleted(&self.refers_to_condition(parents));
         if self.is_soft {
             format!(
                 "UPDATE {rows} SET {} = TRUE{} WHERE {condition}",
                 self.engine.quoted(DELETED),
-                self.kept_times()
+                self.timestamp_assignments()
             )
         } else {
             format!("DELETE FROM {rows} WHERE {condition}")
@@ -59,13 +59,13 @@ impl ChildRows<'_> {
             format!("{} = {}", self.quoted(column), value.as_deref().unwrap_or("NULL"))
         });
         let rows = self.table.rows(self.engine);
-        let condition = self.live(&self.refer_to(parents));
-        format!("UPDATE {rows} SET {assignments}{} WHERE {condition}", self.kept_times())
+        let condition = self.excluding_deleted(&self.refers_to_condition(parents));
+        format!("UPDATE {rows} SET {assignments}{} WHERE {condition}", self.timestamp_assignments())
     }
 
     /// Returns the assignments that stop MySQL from updating `ON UPDATE CURRENT_TIMESTAMP` columns,
     /// each with a leading comma. A foreign key action leaves such columns unchanged.
-    fn kept_times(&self) -> String {
+    fn timestamp_assignments(&self) -> String {
         let is_automatic = |column: &&Column| {
             self.engine == Engine::MySql
                 && !column.is_generated
@@ -124,7 +124,7 @@ impl ChildRows<'_> {
         let present =
             join(wanted, "", |column| format!(" AND {} IS NOT NULL", self.quoted(column)));
         let rows = self.table.rows(self.engine);
-        let condition = self.live(&self.refer_to(parents));
+        let condition = self.excluding_deleted(&self.refers_to_condition(parents));
         format!("{list} FROM {rows} WHERE {condition}{present}")
     }
 
@@ -165,7 +165,8 @@ impl ChildRows<'_> {
             let texts: Vec<_> = parents.iter().filter_map(|parent| parent.get(at)).collect();
             self.may_resemble(column, &texts)
         });
-        let mut condition = self.live(&format!("{resembles} AND NOT {}", self.refer_to(exact)));
+        let mut condition = self
+            .excluding_deleted(&format!("{resembles} AND NOT {}", self.refers_to_condition(exact)));
         if let Some(parent) = referenced.filter(|parent| parent.is_unique()) {
             let equal = join(self.columns.iter().zip(&parent.columns), " AND ", |(own, other)| {
                 let [left, right] = [("c", own), ("p", other)].map(|(alias, column)| {
@@ -177,7 +178,7 @@ impl ChildRows<'_> {
             });
 
             let rows = parent.table.rows(self.engine);
-            let equal = self.live(&equal);
+            let equal = self.excluding_deleted(&equal);
             condition =
                 format!("{condition} AND NOT EXISTS (SELECT 1 FROM {rows} p WHERE {equal})");
         }
@@ -228,7 +229,7 @@ impl ChildRows<'_> {
     }
 
     /// Returns the SQL condition that a child row's foreign key columns equal one of `parents`.
-    fn refer_to(&self, parents: &[KeyValues]) -> String {
+    fn refers_to_condition(&self, parents: &[KeyValues]) -> String {
         let engine = self.engine;
         let column =
             |column: &&Column| KeyListColumn::new(engine, self.quoted(column), Some(*column));
@@ -243,7 +244,8 @@ impl ChildRows<'_> {
         list.condition(&parents.iter().map(literals).collect::<Vec<_>>())
     }
 
-    fn live(&self, condition: &str) -> String {
+    /// Restricts a condition to the rows that are not marked as deleted.
+    fn excluding_deleted(&self, condition: &str) -> String {
         if self.is_soft {
             format!("{condition} AND {} IS NOT TRUE", self.engine.quoted(DELETED))
         } else {

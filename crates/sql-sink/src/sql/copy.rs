@@ -49,7 +49,7 @@ impl CopyIn {
         let names = join(&listed, ", ", |at| binding.quoted(*at).to_owned());
         let format = if is_binary { " (FORMAT binary)" } else { "" };
         let sql = format!("COPY {} ({names}) FROM STDIN{format}", binding.name);
-        // No change with a row has this action.
+        // `Gap` is a dummy that no change with a row has, so `push` accepts nothing.
         Self { sql, action: discriminant(&Action::Gap), present: Vec::new(), listed }
     }
 

@@ -56,7 +56,7 @@ impl KeyList {
     /// every column.
     pub(super) fn condition(&self, keys: &[Vec<String>]) -> String {
         if let Some(column) = self.sole_column() {
-            return format!("({})", listed(column, 0, keys));
+            return format!("({})", in_list(column, 0, keys));
         }
 
         if self.engine == Engine::Postgres {
@@ -74,10 +74,10 @@ impl KeyList {
             return format!("({alternatives})");
         }
 
-        // The lists spare most rows of a table scan the alternatives. IF hides them from the
+        // In a table scan, the IN lists reject most rows before the OR list. IF hides them from the
         // optimizer, which would build a range for every combination of their values.
         let listable = self.columns.iter().enumerate().filter(|(_, column)| column.is_listable);
-        let lists = join(listable, " AND ", |(at, column)| listed(column, at, keys));
+        let lists = join(listable, " AND ", |(at, column)| in_list(column, at, keys));
         format!("(IF({lists}, 1, 0) AND ({alternatives}))")
     }
 
@@ -90,7 +90,7 @@ impl KeyList {
 }
 
 /// Returns the condition that `column` has the value at index `at` of one of `keys`.
-fn listed(column: &KeyListColumn, at: usize, keys: &[Vec<String>]) -> String {
+fn in_list(column: &KeyListColumn, at: usize, keys: &[Vec<String>]) -> String {
     let values = keys.iter().filter_map(|key| key.get(at));
     format!("{} IN ({})", column.name, join(values, ", ", String::clone))
 }

@@ -28,11 +28,11 @@ pub(crate) fn net_steps<'a>(
     changes: &[(&'a Binding, &'a Action)],
 ) -> Option<Vec<BatchStep<'a>>> {
     let (binding, _) = *changes.first()?;
-    let is_alike = |(other, _): &(&Binding, _)| other.shape.id == binding.shape.id;
+    let has_same_layout = |(other, _): &(&Binding, _)| other.shape.id == binding.shape.id;
     let finds_rows = |(_, action): &(_, &Action)| !matches!(action, Action::Insert(_));
     if !binding.shape.key.is_empty()
         || binding.needs_no_values()
-        || !changes.iter().all(is_alike)
+        || !changes.iter().all(has_same_layout)
         || changes.iter().copied().filter(finds_rows).count() < 2
     {
         return None;
@@ -53,6 +53,7 @@ pub(crate) fn net_steps<'a>(
             return None;
         }
 
+        // If an earlier change produced this old row, the two merge. A partial new row cannot replace it.
         let replaced = if new.is_none_or(is_whole) { old } else { None };
         let at = replaced.and_then(|old| by_new_row.get_mut(old)?.pop()).unwrap_or(effects.len());
         match effects.get_mut(at) {
@@ -66,12 +67,12 @@ pub(crate) fn net_steps<'a>(
     }
 
     // MySQL has no row address, so it cannot update many rows to different values in one scan.
-    let replaces = engine == Engine::MySql && !binding.has_own_columns();
+    let deletes_and_inserts = engine == Engine::MySql && !binding.has_own_columns();
     let mut steps = Vec::new();
     for NetEffect { old, new } in effects {
         let mut add = |verb, old, new| add_to_step(&mut steps, binding, verb, old, new);
         match (old, new) {
-            (Some(old), Some(new)) if replaces && is_whole(new) => {
+            (Some(old), Some(new)) if deletes_and_inserts && is_whole(new) => {
                 add(Verb::DeleteOne, old, old);
                 add(Verb::Insert, new, new);
             }
@@ -83,6 +84,7 @@ pub(crate) fn net_steps<'a>(
         }
     }
 
+    // Deletes, then updates, then inserts.
     steps.sort_by_key(|step| (step.verb != Verb::DeleteOne, step.verb == Verb::Insert));
     Some(steps)
 }

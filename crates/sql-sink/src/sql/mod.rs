@@ -132,11 +132,16 @@ impl SinkDialect for Engine {
                 if from.table == to.table {
                     return vec![moved(&old)];
                 }
-                // Either name can be taken in the other schema.
-                let passing = |name: &TableName| {
+                // The old name may be taken in the new schema, and the new name in the old one, so the
+                // table moves under a temporary name.
+                let temporary = |name: &TableName| {
                     self.qualified(&TableName { table: MOVING.to_owned(), ..name.clone() })
                 };
-                vec![renamed(&old, MOVING), moved(&passing(from)), renamed(&passing(to), &to.table)]
+                vec![
+                    renamed(&old, MOVING),
+                    moved(&temporary(from)),
+                    renamed(&temporary(to), &to.table),
+                ]
             }
             (Self::Postgres, _) => vec![renamed(&old, &to.table)],
         }

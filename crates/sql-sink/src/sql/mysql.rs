@@ -33,12 +33,13 @@ pub(super) fn typed_literal(column: &Column, text: &str) -> String {
     }
 }
 
-fn has_key(step: &BatchStep<'_>, alias: &str, row: &Row) -> String {
+fn key_condition(step: &BatchStep<'_>, alias: &str, row: &Row) -> String {
     let equal =
         |at: &usize| format!("{alias}{} = {}", step.binding.quoted(*at), compared(step, row, *at));
     format!("({})", join(&step.binding.shape.key, " AND ", equal))
 }
 
+/// Returns a cell's value in the form for a comparison, in which JSON needs a cast.
 pub(super) fn compared(step: &BatchStep<'_>, row: &Row, at: usize) -> String {
     match step.binding.column(at).map(|column| column.kind) {
         Some(SqlType::Json) => format!("CAST({} AS JSON)", value(step, row, at)),
@@ -62,7 +63,7 @@ pub(super) fn assignments(step: &BatchStep<'_>, row: &Row) -> String {
 
 /// Builds multi-row statements of the form `head item,item ... tail`, with one `item` for each new
 /// row. Starts another statement when [`STATEMENT_BYTES`] is reached.
-fn listing<'a>(
+fn multi_row_statements<'a>(
     step: &BatchStep<'_>,
     [head, tail]: [&str; 2],
     item: impl Fn(&Row) -> String,
@@ -80,7 +81,11 @@ fn listing<'a>(
 
 /// Builds statements of the form `head condition tail`, whose conditions together select the rows
 /// with the new rows' keys.
-fn by_key<'a>(step: &BatchStep<'_>, alias: &str, [head, tail]: [&str; 2]) -> Vec<Statement<'a>> {
+fn statements_by_key<'a>(
+    step: &BatchStep<'_>,
+    alias: &str,
+    [head, tail]: [&str; 2],
+) -> Vec<Statement<'a>> {
     let binding = step.binding;
     let column = |at: &usize| {
         let name = format!("{alias}{}", binding.quoted(*at));
@@ -115,8 +120,12 @@ pub(super) fn statements<'a>(
     let insert = |tail: &str| {
         let head = format!("INSERT INTO {table} ({}) VALUES ", names(step));
         let columns = step.inserted();
-        listing(step, [&head, tail], |row| format!("({})", values(step, row, &columns)))
+        multi_row_statements(step, [&head, tail], |row| {
+            format!("({})", values(step, row, &columns))
+        })
     };
+
+    // The stored list of the source partition's key values, if it has one (see `ValueList`).
     let list = step.binding.list.as_ref().and_then(|list| {
         let values =
             list.indexes(step)?.into_iter().map(|at| format!("t.{}", step.binding.quoted(at)));
@@ -130,17 +139,17 @@ pub(super) fn statements<'a>(
             step.rows.iter().flat_map(|(old, new)| update(step, old, new, moves, inserts)).collect()
         }
         Verb::Delete => {
-            // No other row has the listed values if they are the whole key.
+            // The values leave the list only if they are the whole key, so that no other row has them.
             let unlisted = list.filter(|(_, values)| values.len() == step.binding.shape.key.len());
             let unlisted = unlisted.into_iter().flat_map(|(list, values)| {
                 let joined = list.joined(Engine::MySql, &values);
                 let head = format!(
                     "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {joined} WHERE "
                 );
-                by_key(step, "t.", [&head, ""])
+                statements_by_key(step, "t.", [&head, ""])
             });
             let head = format!("DELETE FROM {table} WHERE ");
-            return unlisted.chain(by_key(step, "", [&head, ""])).collect();
+            return unlisted.chain(statements_by_key(step, "", [&head, ""])).collect();
         }
         Verb::UpdateOne | Verb::DeleteOne => {
             return step.rows.iter().map(|(old, new)| change_one(step, old, new)).collect();
@@ -149,9 +158,10 @@ pub(super) fn statements<'a>(
     if let Some((list, values)) = list {
         let [head, tail] = list.addition(Engine::MySql, &values);
         let head = format!("{head}{table} t WHERE ");
-        statements.extend(by_key(step, "t.", [&head, &tail]));
+        statements.extend(statements_by_key(step, "t.", [&head, &tail]));
     }
 
+    // During a snapshot, a written row counts as seen, so its key hash is removed.
     if let Some(keys) = keys
         && !step.binding.shape.key.is_empty()
     {
@@ -159,7 +169,7 @@ pub(super) fn statements<'a>(
             "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {} WHERE ",
             keys.joined()
         );
-        statements.extend(by_key(step, "t.", [&head, ""]));
+        statements.extend(statements_by_key(step, "t.", [&head, ""]));
     }
     statements
 }
@@ -176,7 +186,7 @@ fn on_duplicate(step: &BatchStep<'_>) -> String {
         format!("CAST({0} AS BINARY) = CAST(VALUES({0}) AS BINARY)", quoted(*at))
     });
 
-    // A generated column cannot be assigned.
+    // The guard assigns a column to itself. A generated column cannot be assigned.
     let inserted = step.inserted();
     let first = key.iter().find(|at| inserted.contains(at)).or(inserted.first());
     let first = first.map_or("", |at| quoted(*at));
@@ -194,18 +204,19 @@ fn update<'a>(
     inserts: bool,
 ) -> Vec<Statement<'a>> {
     let table = &step.binding.name;
-    let is_new = has_key(step, "", new);
+    let has_new_key = key_condition(step, "", new);
     let mut statements = Vec::new();
-    let mut condition = is_new.clone();
+    let mut condition = has_new_key.clone();
     if moves {
-        // After a replay or a soft delete, another row can have the new key.
-        let [is_new, moved, is_old] =
-            [("t.", new), ("m.", old), ("t.", old)].map(|it| has_key(step, it.0, it.1));
+        // After a replay or a soft delete, another row can have the new key. It is deleted if the row
+        // to move (`m`) still exists.
+        let [has_new_key, moved, is_old] =
+            [("t.", new), ("m.", old), ("t.", old)].map(|it| key_condition(step, it.0, it.1));
         let sql = format!(
-            "DELETE t FROM {table} t, {table} m WHERE {is_new} AND {moved} AND NOT {is_old}"
+            "DELETE t FROM {table} t, {table} m WHERE {has_new_key} AND {moved} AND NOT {is_old}"
         );
         statements.push(Statement { count: CountCheck::Displaced, ..sql.into() });
-        condition = format!("{condition} OR {}", has_key(step, "", old));
+        condition = format!("{condition} OR {}", key_condition(step, "", old));
     }
 
     let set = assignments(step, new);
@@ -215,7 +226,7 @@ fn update<'a>(
 
     if inserts {
         let sql = format!(
-            "INSERT INTO {table} ({}) SELECT {} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {is_new})",
+            "INSERT INTO {table} ({}) SELECT {} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {has_new_key})",
             names(step),
             values(step, new, &step.inserted()),
         );

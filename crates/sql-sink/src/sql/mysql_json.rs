@@ -13,7 +13,10 @@ const EXACT_DIGITS: usize = 15;
 /// Returns a MySQL expression that builds the JSON `document` without changing any of its numbers.
 pub(super) fn expression(document: &str) -> String {
     let parsed = serde_json::from_str(document).ok().filter(has_fragile_number);
-    parsed.map_or_else(|| literal(document), |value| format!("CAST({} AS JSON)", built(&value)))
+    parsed.map_or_else(
+        || literal(document),
+        |value| format!("CAST({} AS JSON)", build_expression(&value)),
+    )
 }
 
 /// Returns `number` as a double if MySQL's JSON parser might change its last digit, and `None`
@@ -34,14 +37,16 @@ fn has_fragile_number(value: &Value) -> bool {
     }
 }
 
-fn built(value: &Value) -> String {
+/// Builds a value with `JSON_ARRAY` and `JSON_OBJECT`, down to each number that the parser might change.
+fn build_expression(value: &Value) -> String {
     match value {
         Value::Array(items) if has_fragile_number(value) => {
-            format!("JSON_ARRAY({})", join(items, ",", built))
+            format!("JSON_ARRAY({})", join(items, ",", build_expression))
         }
         Value::Object(members) if has_fragile_number(value) => {
-            let member =
-                |(name, value): (&String, _)| format!("{},{}", literal(name), built(value));
+            let member = |(name, value): (&String, _)| {
+                format!("{},{}", literal(name), build_expression(value))
+            };
             format!("JSON_OBJECT({})", join(members, ",", member))
         }
         _ => match value.as_number().and_then(fragile) {

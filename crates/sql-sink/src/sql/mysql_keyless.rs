@@ -34,7 +34,7 @@ fn stored(step: &BatchStep<'_>, row: &Row, at: usize) -> String {
 }
 
 /// Returns the condition that a row has exactly the values of `old`.
-fn equals(step: &BatchStep<'_>, old: &Row) -> String {
+fn equals_condition(step: &BatchStep<'_>, old: &Row) -> String {
     join(step.matched(), " AND ", |at| {
         let name = step.binding.quoted(at);
         let value = stored(step, old, at);
@@ -73,20 +73,22 @@ fn candidates(step: &BatchStep<'_>, rows: &[&Row]) -> String {
         + "TRUE"
 }
 
-fn finds(step: &BatchStep<'_>, old: &Row) -> String {
+/// Returns the condition that finds the rows which equal `old`.
+fn find_condition(step: &BatchStep<'_>, old: &Row) -> String {
     if step.binding.needs_no_values() {
         return "TRUE".to_owned();
     }
-    format!("{} AND {}", candidates(step, &[old]), equals(step, old))
+    format!("{} AND {}", candidates(step, &[old]), equals_condition(step, old))
 }
 
 /// Returns the statement that updates or deletes one row that equals `old`.
 pub(super) fn change_one<'a>(step: &BatchStep<'_>, old: &Row, new: &Row) -> Statement<'a> {
     let table = &step.binding.name;
-    let mut condition = finds(step, old);
+    let mut condition = find_condition(step, old);
     let others = join(step.unmatched(), ", ", |name| format!("IFNULL(SHA2({name}, 256), '-')"));
     if !others.is_empty() {
-        // MySQL reads the changed table in a subquery only through a derived table.
+        // The row is changed only if all matching rows are equal in the columns that `old` lacks. MySQL
+        // reads the changed table in a subquery only through a derived table.
         let variants =
             format!("SELECT COUNT(DISTINCT {others}) AS n FROM {table} WHERE {condition}");
         condition = format!("{condition} AND (SELECT n FROM ({variants}) variants) = 1");
@@ -139,6 +141,7 @@ pub(crate) struct BulkChange<'s, 'a> {
 impl<'s, 'a> BulkChange<'s, 'a> {
     /// Splits a step into groups whose statements have a limited size.
     pub(crate) fn of(step: &'s BatchStep<'a>) -> Vec<Self> {
+        // The new rows of each distinct old row. The first occurrence of an old row takes them all.
         let mut changes = HashMap::<&Row, Vec<&Row>>::new();
         for (old, new) in &step.rows {
             changes.entry(*old).or_default().push(*new);
@@ -193,7 +196,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
     fn index_among(&self, rows: &[&Row]) -> String {
         let block = |(number, rows): (usize, &[&Row])| {
             let cases = join((number * ROWS_PER_BLOCK..).zip(rows), "", |(at, row)| {
-                format!(" WHEN {} THEN {at}", equals(self.step, row))
+                format!(" WHEN {} THEN {at}", equals_condition(self.step, row))
             });
             format!("IF({}, CASE{cases} END, NULL)", candidates(self.step, rows))
         };
@@ -208,22 +211,23 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         let counted =
             |row: &Vec<String>| Some((row.first()?.parse().ok()?, row.last()?.parse().ok()?));
         let counts: HashMap<usize, usize> = census.iter().filter_map(counted).collect();
-        let mut own = Vec::new();
+        let mut separate = Vec::new();
         let mut shared = Vec::new();
         for (at, copies) in self.rows.iter().enumerate() {
             // A row without a count may equal an earlier row in MySQL, as 1.00 equals 1.0.
             let takes_all = counts.get(&at).is_some_and(|count| *count <= copies.new.len());
+            // `is_sorted_by` with equality tests that all new rows are the same.
             if takes_all && !copies.is_produced && copies.new.is_sorted_by(PartialEq::eq) {
                 shared.push(copies);
             } else {
                 let runs = copies.new.chunk_by(PartialEq::eq);
-                own.extend(runs.map(|run| self.change_some(copies.old, run)));
+                separate.extend(runs.map(|run| self.change_some(copies.old, run)));
             }
         }
 
         // The shared statement comes first, because other updates can add copies of its rows.
         let mut statements = self.change_all(&shared);
-        statements.extend(own);
+        statements.extend(separate);
         statements
     }
 
@@ -238,7 +242,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
     /// All entries of `new` are equal.
     fn change_some(&self, old: &Row, new: &[&Row]) -> Statement<'a> {
         let table = &self.step.binding.name;
-        let condition = finds(self.step, old);
+        let condition = find_condition(self.step, old);
         let head = match (self.step.verb, new.first()) {
             (Verb::UpdateOne, Some(new)) => {
                 format!("UPDATE {table} SET {}", assignments(self.step, new))
@@ -275,6 +279,7 @@ impl<'s, 'a> BulkChange<'s, 'a> {
             let new = shared.iter().filter_map(|copies| copies.new.first()).enumerate();
             let cases =
                 join(new, "", |(nth, row)| format!(" WHEN {nth} THEN {}", branch(step, row, at)));
+            // Only the first assignment computes the index.
             let selector = std::mem::replace(&mut selector, "@highwater_row".to_owned());
             format!("{} = CASE {selector}{cases} END", step.binding.quoted(at))
         });

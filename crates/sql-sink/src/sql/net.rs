@@ -50,12 +50,16 @@ struct KeyPositions {
 }
 
 impl KeyPositions {
-    /// Returns `None` unless the records' key is the table's first, and has an exact column.
+    /// Returns `None` unless the records' key is the table's first unique key, and has an exact column: one
+    /// whose values are equal only if their texts are.
     fn of(binding: &Binding) -> Option<Self> {
         let names = binding.table.keys.first()?;
-        let own = &binding.shape.key;
+        let record_key = &binding.shape.key;
         let position = |name: &String| {
-            own.iter().copied().find(|at| binding.column(*at).is_some_and(|it| it.name == *name))
+            record_key
+                .iter()
+                .copied()
+                .find(|at| binding.column(*at).is_some_and(|it| it.name == *name))
         };
         let mut columns: Vec<_> = names.iter().map(position).collect::<Option<_>>()?;
         let is_exact = |at: &usize| {
@@ -68,9 +72,14 @@ impl KeyPositions {
         };
         columns.sort_by_key(|at| !is_exact(at));
         let exact = columns.iter().filter(|at| is_exact(at)).count();
-        if columns.len() == own.len() && exact > 0 { Some(Self { columns, exact }) } else { None }
+        if columns.len() == record_key.len() && exact > 0 {
+            Some(Self { columns, exact })
+        } else {
+            None
+        }
     }
 
+    /// Returns true if the texts of the row's exact key cells tell it apart from other rows.
     fn is_decidable(&self, binding: &Binding, row: &Row) -> bool {
         self.columns.iter().take(self.exact).all(|at| {
             binding.column(*at).zip(row[*at].text()).is_some_and(|it| is_canonical(it.0, it.1))
@@ -137,8 +146,9 @@ pub(crate) fn net_changes<'a>(
         return None;
     }
 
+    // Each table, or the group of all linked tables (`None`), has one reducer.
     let mut tables = Vec::<(&Binding, Reducer<'_, Text>)>::new();
-    let mut places = HashMap::<Option<&TableName>, usize>::new();
+    let mut reducer_indexes = HashMap::<Option<&TableName>, usize>::new();
     let mut indexes = 0..changes.len();
     for run in runs() {
         let binding = run[0].0;
@@ -146,7 +156,7 @@ pub(crate) fn net_changes<'a>(
         let is_chained = coupling == Coupling::Actions && binding.table.is_linked;
         let group = if is_chained { None } else { Some(&binding.table.name) };
 
-        let place = *places.entry(group).or_insert_with(|| {
+        let reducer_index = *reducer_indexes.entry(group).or_insert_with(|| {
             tables.push((binding, Reducer::default()));
             tables.len() - 1
         });
@@ -156,7 +166,7 @@ pub(crate) fn net_changes<'a>(
         let key =
             if is_ordered { None } else { keys.get(&binding.shape.id).and_then(Option::as_ref) };
 
-        let reducer = &mut tables[place].1;
+        let reducer = &mut tables[reducer_index].1;
         if key.is_some() {
             reducer.reserve(run.len());
         }
@@ -177,11 +187,13 @@ pub(crate) fn net_changes<'a>(
         if coupling == Coupling::Checks {
             let is_delete = |it: &&Net<Text>| matches!(changes[it.index].1, Action::Delete(_));
             let leading = net.iter().take_while(is_delete).count();
+            // Inserting at the front reverses the order of the tables.
             deletes.splice(..0, net.drain(..leading));
         }
         rest.append(&mut net);
     }
 
+    // From here on, `deletes` has all changes in their final order.
     deletes.append(&mut rest);
     let is_same = deletes.iter().map(|net| net.index).eq(0..changes.len());
     if is_same {
@@ -222,6 +234,7 @@ fn resolve<'a>(changes: &[(&'a Binding, &'a Action)], net: Net<Text>) -> NetChan
     (binding, action)
 }
 
+/// Sorts the tables by the length of their longest chain of foreign keys among these tables.
 fn put_parents_first<T>(tables: &mut [(&Binding, T)]) {
     let mut depths = HashMap::<&str, usize>::new();
     for _ in 0..MAX_DEPTH {

@@ -66,7 +66,7 @@ fn value(step: &BatchStep<'_>, side: char, at: usize) -> String {
 
 /// Returns a SQL condition that is true if the row `alias` has the change's old key (`side` is `o`)
 /// or new key (`n`).
-fn has_key(step: &BatchStep<'_>, alias: char, side: char) -> String {
+fn key_condition(step: &BatchStep<'_>, alias: char, side: char) -> String {
     let equal =
         |at: &usize| format!("{alias}.{} = {}", step.binding.quoted(*at), value(step, side, *at));
     format!("({})", join(&step.binding.shape.key, " AND ", equal))
@@ -100,7 +100,7 @@ pub(super) fn statements<'a>(
     let table = &step.binding.rows;
     let key = &step.binding.shape.key;
     let by_key = ArraySource { step, old: &[], new: key };
-    let is_new = || has_key(step, 't', 'n');
+    let is_new = || key_condition(step, 't', 'n');
     let mut statements = match step.verb {
         Verb::Insert => vec![insert(step, "", CountCheck::Ignored)],
         Verb::Upsert => {
@@ -110,7 +110,7 @@ pub(super) fn statements<'a>(
             let key = join(key, ", ", |at| step.binding.quoted(*at).to_owned());
             let upsert =
                 insert(step, &format!(" ON CONFLICT ({key}) DO {then}"), CountCheck::Ignored);
-            renumbering(step, false).into_iter().chain([upsert]).collect()
+            identity_change(step, false).into_iter().chain([upsert]).collect()
         }
         Verb::Update { moves, inserts } => update(step, moves, inserts),
         Verb::Delete => {
@@ -118,15 +118,19 @@ pub(super) fn statements<'a>(
                 format!("DELETE FROM {table} t USING {} WHERE {}", by_key.relation(), is_new());
             return [by_key.statement(sql, CountCheck::Ignored)]
                 .into_iter()
-                .chain(listing(step))
+                .chain(value_list_statement(step))
                 .collect();
         }
         Verb::UpdateOne | Verb::DeleteOne => {
-            return [change_without_key(step)].into_iter().chain(listing(step)).collect();
+            return [change_without_key(step)]
+                .into_iter()
+                .chain(value_list_statement(step))
+                .collect();
         }
     };
 
-    statements.extend(listing(step));
+    statements.extend(value_list_statement(step));
+    // During a snapshot, a written row counts as seen, so its key hash is removed.
     if let Some(keys) = keys
         && !key.is_empty()
     {
@@ -150,19 +154,20 @@ pub(super) fn statements<'a>(
 
 /// Returns the statement that stores the partition key values of these rows in a bookkeeping table.
 /// The sink later uses the values to find a source partition's rows (see `ValueList`).
-fn listing<'a>(step: &BatchStep<'a>) -> Option<Statement<'a>> {
+fn value_list_statement<'a>(step: &BatchStep<'a>) -> Option<Statement<'a>> {
     let list = step.binding.list.as_ref()?;
     let columns = list.indexes(step)?;
     let stored = |at: &usize| Some(format!("s.n{at}::{}", step.binding.column(*at)?.declared));
     let values = columns.iter().map(stored).collect::<Option<Vec<_>>>()?;
     let source = ArraySource { step, old: &[], new: &columns };
     let sql = match step.verb {
-        // No other row has the listed values if they are the whole key.
+        // The values leave the list only if they are the whole key, so that no other row has them.
         Verb::Delete if columns.len() == step.binding.shape.key.len() => {
             let joined = list.joined(Engine::Postgres, &values);
             format!("DELETE FROM {SNAPSHOT_KEYS} k USING {} WHERE {joined}", source.relation())
         }
         Verb::Delete | Verb::DeleteOne => return None,
+        // The relation goes between the head and the tail of the statement.
         _ => list.addition(Engine::Postgres, &values).join(&source.relation()),
     };
     Some(source.statement(sql, CountCheck::Ignored))
@@ -171,15 +176,16 @@ fn listing<'a>(step: &BatchStep<'a>) -> Option<Statement<'a>> {
 fn update<'a>(step: &BatchStep<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {
     let table = &step.binding.rows;
     let key = &step.binding.shape.key;
-    let is_new = has_key(step, 't', 'n');
+    let is_new = key_condition(step, 't', 'n');
     let mut statements = Vec::new();
     let mut conditions = vec![is_new.clone()];
     if moves {
-        // After a replay or a soft delete, another row can have the new key.
+        // After a replay or a soft delete, another row can have the new key. It is deleted if the row
+        // to move (`m`) still exists.
         let source = ArraySource { step, old: key, new: key };
-        let is_old = has_key(step, 't', 'o');
+        let is_old = key_condition(step, 't', 'o');
         let rows = source.relation();
-        let moved = has_key(step, 'm', 'o');
+        let moved = key_condition(step, 'm', 'o');
         let sql = format!(
             "DELETE FROM {table} t USING {table} m, {rows} WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
@@ -193,7 +199,7 @@ fn update<'a>(step: &BatchStep<'a>, moves: bool, inserts: bool) -> Vec<Statement
         };
     }
 
-    statements.extend(renumbering(step, moves));
+    statements.extend(identity_change(step, moves));
     let set = assignments(step, |at| value(step, 'n', at));
     if !set.is_empty() {
         let source = ArraySource { step, old: if moves { key } else { &[] }, new: &step.columns };
@@ -217,21 +223,22 @@ fn update<'a>(step: &BatchStep<'a>, moves: bool, inserts: bool) -> Vec<Statement
 
 /// Returns the statement that changes the values of identity columns in a table with a key. Returns
 /// `None` if these row changes cannot affect an identity column.
-fn renumbering<'a>(step: &BatchStep<'a>, moves: bool) -> Option<Statement<'a>> {
+fn identity_change<'a>(step: &BatchStep<'a>, moves: bool) -> Option<Statement<'a>> {
     let identities = step.changed().into_iter().filter(|at| step.binding.is_identity(*at));
     let differs = |at| format!("t.{} <> {}", step.binding.quoted(at), value(step, 'n', at));
     let differs = Some(join(identities, " OR ", differs)).filter(|sql| !sql.is_empty())?;
     let (old, side) = if moves { (&step.binding.shape.key[..], 'o') } else { (&[][..], 'n') };
     let source = ArraySource { step, old, new: &step.columns };
-    let found = format!("{} WHERE {} AND ({differs})", source.relation(), has_key(step, 't', side));
-    Some(source.statement(replacement(step, &found), CountCheck::Displaced))
+    let found =
+        format!("{} WHERE {} AND ({differs})", source.relation(), key_condition(step, 't', side));
+    Some(source.statement(reinsertion(step, &found), CountCheck::Displaced))
 }
 
 /// Returns a statement that updates rows by deleting and reinserting them. This is needed because
 /// `UPDATE` cannot set a `GENERATED ALWAYS AS IDENTITY` column.
 ///
 /// `found` is the SQL that joins the parameter table `s` with the rows to replace.
-fn replacement(step: &BatchStep<'_>, found: &str) -> String {
+fn reinsertion(step: &BatchStep<'_>, found: &str) -> String {
     let Binding { name, rows, table, .. } = step.binding;
     let stored = || table.columns.iter().filter(|column| !column.is_generated);
     let quoted = |column: &Column| Engine::Postgres.quoted(&column.name);
@@ -273,7 +280,7 @@ fn change_without_key<'a>(step: &BatchStep<'a>) -> Statement<'a> {
     let sql = if !is_update {
         format!("DELETE FROM {table} t USING {found}")
     } else if renumbers || set.is_empty() {
-        replacement(step, &found)
+        reinsertion(step, &found)
     } else {
         format!("UPDATE {table} t SET {set} FROM {found}")
     };
@@ -336,7 +343,8 @@ fn many_rows(source: &ArraySource<'_, '_>) -> String {
         )
     };
 
-    // A full join and IS TRUE rule out nested loops, whatever the planner estimates.
+    // The nth copy of an old row is paired with the nth equal table row. A full join and IS TRUE rule out
+    // nested loops, whatever the planner estimates.
     format!(
         "WITH wanted AS MATERIALIZED (SELECT *, row_number() OVER (PARTITION BY image) AS nth
              FROM (SELECT s.*, {} AS image FROM {}) s),

@@ -30,6 +30,7 @@ pub(crate) struct SnapshotKeys {
     table: String,
 }
 
+/// Hashes a name to a non-negative 64-bit id.
 pub(super) fn id(name: &str) -> i64 {
     let digest = Sha256::digest(name);
     i64::from_be_bytes(std::array::from_fn(|at| digest[at])) & i64::MAX
@@ -121,6 +122,8 @@ impl SnapshotKeys {
         format!("(SELECT true FROM {SNAPSHOT_KEYS} k WHERE {})", self.joined())
     }
 
+    /// Returns the statement that deletes the rows which the snapshot has not delivered, or marks them as
+    /// deleted if `is_soft`.
     pub(crate) fn sweep(&self, engine: Engine, is_soft: bool) -> String {
         let table = &self.table;
         let joined = self.joined();
@@ -157,7 +160,7 @@ pub(crate) fn removal_count(
 
 /// Returns the statements that remove all rows from the given tables. If a table comes with an SQL
 /// condition, only the matching rows are removed. Implements
-/// [`Dialect::clear`](super::Dialect::clear).
+/// [`SinkDialect::clear`](super::SinkDialect::clear).
 pub(super) fn clear(
     engine: Engine,
     tables: &[&str],
@@ -176,6 +179,7 @@ pub(super) fn clear(
 
     let statements = tables.iter().zip(scopes).map(each);
     match (engine, tables) {
+        // PostgreSQL checks foreign keys at the end of a statement, so all tables share one.
         (Engine::Postgres, [_, _, ..]) => {
             let parts = join(statements.enumerate(), ", ", |(at, sql)| format!("c{at} AS ({sql})"));
             vec![format!("WITH {parts} SELECT")]

@@ -176,13 +176,15 @@ impl Binding {
 
             let written = found.filter(|column| is_key || !column.is_generated);
             let native = wanted.column_type.native.as_ref();
-            let other = written.filter(|it| {
+            // A value can exceed a limit only if the column lacks the source's own type.
+            let retyped = written.filter(|it| {
                 native.is_none_or(|own| own.0 != engine.into() || own.1 != it.declared)
             });
-            let limit = other.and_then(|column| Limit::of(engine, &column.declared));
-            let passes = written.is_some_and(|it| takes_verbatim(engine, &wanted.column_type, it));
+            let limit = retyped.and_then(|column| Limit::of(engine, &column.declared));
+            let is_unconverted =
+                written.is_some_and(|it| takes_verbatim(engine, &wanted.column_type, it));
             limits.push(limit);
-            is_verbatim.push(passes && limit.is_none());
+            is_verbatim.push(is_unconverted && limit.is_none());
             columns.push(written.map(|column| (engine.quoted(&column.name), column.clone())));
         }
 
@@ -208,8 +210,8 @@ impl Binding {
         })
     }
 
-    /// Checks that the target table can accept updates. Fails if a non-key column is an identity
-    /// column, or if the table's primary key conflicts with the source's key.
+    /// Checks that the target table can accept updates. Fails if the table's primary key conflicts
+    /// with the source's key.
     pub(crate) fn check_updates(&self, engine: Engine) -> Result<()> {
         let key = &self.shape.key;
         let table = &self.table.name;
@@ -393,6 +395,7 @@ fn takes_verbatim(engine: Engine, source: &ColumnType, target: &Column) -> bool 
         && passes_unchanged(source.kind, target.kind)
 }
 
+/// Returns true if the column is a MySQL `enum` or `set`, and `text` is not one of its labels.
 fn lacks_label(column: &Column, text: &str) -> bool {
     let has_labels = column.declared.starts_with("enum(") || column.declared.starts_with("set(");
     has_labels && !column.declared.contains(&literal(text))
@@ -432,10 +435,12 @@ fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> SinkError {
 /// Returns true if a row could come close to MySQL's size limits: 65,535 bytes in total, and in
 /// InnoDB 8,126 bytes for columns of up to 255 bytes.
 fn exceeds_row_size(shape: &Shape) -> bool {
+    // An estimate: four bytes for each character of a short text, and 20 bytes for any other column.
     let sizes = shape.columns.iter().map(|column| match column.column_type.kind {
         SqlType::Text(Some(length @ ..=255)) => length * 4,
         _ => 20,
     });
+    // InnoDB can store a longer column outside the page, where it then takes at most 40 bytes.
     let in_page: u32 = sizes.clone().map(|size| if size > 255 { 40 } else { size }).sum();
     in_page > 7_000 || sizes.sum::<u32>() > 55_000
 }
@@ -559,8 +564,8 @@ pub(crate) fn alterations(
             continue;
         }
 
-        let is_indexed = table.keys.iter().find(|key| key.contains(&column.name));
-        let key_columns = is_indexed.map_or(key_columns, Vec::len);
+        let unique_key = table.keys.iter().find(|key| key.contains(&column.name));
+        let key_columns = unique_key.map_or(key_columns, Vec::len);
         let wider = wider(engine, column, &wanted.column_type, key_columns);
         clauses.extend(wider.map(|wider| match (engine, engine.quoted(&column.name)) {
             (Engine::Postgres, name) => format!("ALTER COLUMN {name} TYPE {wider}"),
@@ -584,7 +589,7 @@ fn wider(
     key_columns: usize,
 ) -> Option<String> {
     let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
-    let holds = |a: SqlType, b| a.union(b) == Some(a);
+    let can_store = |a: SqlType, b| a.union(b) == Some(a);
     let declared = declare(engine, source, key_columns);
     if let Some((old, new)) = column.declared.strip_suffix("[]").zip(declared.strip_suffix("[]")) {
         let item = Column { kind: kind_of(old), declared: old.to_owned(), ..column.clone() };
@@ -592,7 +597,8 @@ fn wider(
             .map(|item| item + "[]");
     }
 
-    let is_enough = holds(column.kind, source.kind) || holds(column.kind, kind_of(&declared));
+    let is_enough =
+        can_store(column.kind, source.kind) || can_store(column.kind, kind_of(&declared));
     if is_enough || !column.can_widen || matches!(source.kind, SqlType::Unknown | SqlType::Other) {
         return None;
     }
@@ -604,5 +610,5 @@ fn wider(
     let loses_sign = wider.contains("unsigned") && !column.declared.contains("unsigned");
     let wider = if loses_sign { declare(engine, &union.into(), key_columns) } else { wider };
     let kind = kind_of(&wider);
-    if kind != column.kind && holds(kind, column.kind) { Some(wider) } else { None }
+    if kind != column.kind && can_store(kind, column.kind) { Some(wider) } else { None }
 }

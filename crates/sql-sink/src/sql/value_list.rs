@@ -49,6 +49,7 @@ impl ValueList {
         )
     }
 
+    /// Returns the statement that deletes this partition's values from the stored list.
     pub(crate) fn discard(&self) -> String {
         format!(
             "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {} AND connector_id = {}",
@@ -71,7 +72,7 @@ impl ValueList {
     pub(crate) fn addition(&self, engine: Engine, values: &[String]) -> [String; 2] {
         let Self { list_id, partition_id, .. } = self;
         let hash = row_hash(engine, values);
-        let otherwise = match engine {
+        let on_conflict = match engine {
             Engine::Postgres => format!(
                 " ON CONFLICT (table_id, key_hash) DO UPDATE SET connector_id = {partition_id} \
                  WHERE {SNAPSHOT_KEYS}.connector_id <> {partition_id}"
@@ -85,7 +86,7 @@ impl ValueList {
             format!(
                 "INSERT INTO {SNAPSHOT_KEYS} SELECT DISTINCT {partition_id}, {list_id}, {hash} FROM "
             ),
-            otherwise,
+            on_conflict,
         ]
     }
 

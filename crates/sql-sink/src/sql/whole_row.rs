@@ -41,7 +41,7 @@ fn literal_of(engine: Engine, column: &Column, value: Option<&str>) -> String {
 }
 
 /// Returns the condition that the row aliased `t` has these values in the key's columns.
-fn has_key(engine: Engine, table: &Table, key: &NamedValues) -> String {
+fn key_condition(engine: Engine, table: &Table, key: &NamedValues) -> String {
     let equal = |column: &Column| {
         let name = engine.quoted(&column.name);
         Some(match key.get(&column.name)? {
@@ -68,7 +68,7 @@ pub(crate) fn select(engine: Engine, table: &Table, key: &NamedValues) -> String
         format!("CONCAT('{PRESENT}', {value})")
     };
     let fields = join(stored_columns(table), ", ", text);
-    let condition = has_key(engine, table, key);
+    let condition = key_condition(engine, table, key);
     format!("SELECT {fields} FROM {} t WHERE {condition} FOR UPDATE", table.rows(engine))
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn keep(
     let columns = table.keys.first()?.iter().map(|name| format!("t.{}", engine.quoted(name)));
     let hash = row_hash(engine, &columns.collect::<Vec<_>>());
     let rows = table.rows(engine);
-    let condition = has_key(engine, table, key);
+    let condition = key_condition(engine, table, key);
     Some(format!(
         "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {table_id} \
          AND key_hash = (SELECT {hash} FROM {rows} t WHERE {condition} LIMIT 1)"
@@ -140,7 +140,7 @@ impl PartitionListing {
         // The other columns of a row without a key may have no equality operator.
         let mut key = key.clone();
         key.retain(|name, _| self.columns.contains(name) || table.keys.concat().contains(name));
-        let rows = format!("{} t WHERE {}", table.rows(engine), has_key(engine, table, &key));
+        let rows = format!("{} t WHERE {}", table.rows(engine), key_condition(engine, table, &key));
         self.list.addition(engine, &listed).join(&rows)
     }
 }

@@ -76,6 +76,7 @@ fn or_null(text: Option<impl ToString>) -> String {
 }
 
 impl Target {
+    /// Creates the bookkeeping tables that do not exist yet.
     pub(super) async fn prepare_own_tables(&mut self) -> Result<()> {
         let (hash, options) = match self.engine() {
             Engine::Postgres => ("bytea", ""),
@@ -92,7 +93,7 @@ impl Target {
         Ok(())
     }
 
-    fn row_of(&self, partition: &TopicPartition) -> String {
+    fn row_condition(&self, partition: &TopicPartition) -> String {
         let connector = literal(&self.connector);
         let topic = literal(&partition.topic);
         format!(
@@ -109,10 +110,10 @@ impl Target {
         columns: &str,
         values: &str,
     ) -> Result<u64> {
-        let otherwise = self.unless_present();
+        let on_conflict = self.keep_existing_clause();
         let connector = literal(&self.connector);
         self.execute(format!(
-            "INSERT INTO {table} (connector, {columns}) VALUES ({connector}, {values}) {otherwise}"
+            "INSERT INTO {table} (connector, {columns}) VALUES ({connector}, {values}) {on_conflict}"
         ))
         .await
     }
@@ -120,7 +121,7 @@ impl Target {
     /// Makes this task the owner of a topic partition's checkpoint, and returns the checkpoint. The
     /// previous owner can no longer commit.
     pub(crate) async fn claim(&mut self, partition: &TopicPartition) -> Result<Checkpoint> {
-        let row = self.row_of(partition);
+        let row = self.row_condition(partition);
         let owner = literal(&self.owner);
         // A stalled task would otherwise keep its locks.
         let sql = format!("SELECT owner FROM {OFFSETS} WHERE {row} AND owner <> {owner}");
@@ -135,12 +136,12 @@ impl Target {
         ))
         .await?;
         let condition = format!("{row} AND owner = {owner}");
-        self.read_checkpoint(partition, &condition).await?.ok_or_else(|| fenced(partition))
+        self.read_checkpoint(partition, &condition).await?.ok_or_else(|| fenced_error(partition))
     }
 
     /// Returns a topic partition's checkpoint without claiming it.
     pub(crate) async fn peek(&mut self, partition: &TopicPartition) -> Result<Option<Checkpoint>> {
-        self.read_checkpoint(partition, &self.row_of(partition)).await
+        self.read_checkpoint(partition, &self.row_condition(partition)).await
     }
 
     async fn read_checkpoint(
@@ -195,7 +196,7 @@ impl Target {
                 or_null(last_record.map(|last| last.timestamp)),
                 or_null(marks.generation),
                 or_null(serde_json::to_string(&StoredMarks::of(marks)).ok()),
-                self.row_of(partition),
+                self.row_condition(partition),
                 literal(&self.owner),
             ))
         };
@@ -203,7 +204,7 @@ impl Target {
         let statements: Vec<_> = checkpoints.iter().map(store).collect();
         let counts = self.run(&statements).await?;
         match checkpoints.iter().zip(counts).find(|(_, count)| *count != 1) {
-            Some(((partition, _), _)) => Err(fenced(partition)),
+            Some(((partition, _), _)) => Err(fenced_error(partition)),
             None => self.execute("COMMIT").await.map(drop),
         }
     }
@@ -215,11 +216,11 @@ impl Target {
         partition: &TopicPartition,
         checkpoint: &Checkpoint,
     ) -> Result<()> {
-        let row = self.row_of(partition);
+        let row = self.row_condition(partition);
         let owner = literal(&self.owner);
         let sql = format!("SELECT commits FROM {OFFSETS} WHERE {row} AND owner = {owner}");
         let is_stored = self.query(&sql).await?.concat() == [checkpoint.commits.to_string()];
-        if is_stored { Ok(()) } else { Err(fenced(partition)) }
+        if is_stored { Ok(()) } else { Err(fenced_error(partition)) }
     }
 
     pub(crate) fn fence(&self, partition: &TopicPartition) -> Fence {
@@ -229,14 +230,14 @@ impl Target {
     /// Fails if another task has claimed the checkpoint. Otherwise, a claim waits until the open
     /// transaction ends.
     pub(crate) async fn hold(&mut self, Fence { partition, owner }: &Fence) -> Result<()> {
-        let row = self.row_of(partition);
+        let row = self.row_condition(partition);
         let owner = literal(owner);
         let lock = match self.engine() {
             Engine::Postgres => "FOR SHARE",
             Engine::MySql => "LOCK IN SHARE MODE",
         };
         let sql = format!("SELECT 1 FROM {OFFSETS} WHERE {row} AND owner = {owner} {lock}");
-        if self.query(&sql).await?.is_empty() { Err(fenced(partition)) } else { Ok(()) }
+        if self.query(&sql).await?.is_empty() { Err(fenced_error(partition)) } else { Ok(()) }
     }
 
     /// Updates the checkpoints to the offsets that an operator has set.
@@ -253,7 +254,7 @@ impl Target {
                 // This also replaces marks that are not readable.
                 self.execute(format!(
                     "UPDATE {OFFSETS} SET lane_marks = NULL WHERE {}",
-                    self.row_of(partition)
+                    self.row_condition(partition)
                 ))
                 .await?;
             }
@@ -304,11 +305,12 @@ impl Target {
     ) -> Result<()> {
         let (server, source) = origin;
         let name = literal(&table.to_string());
-        let mut is_known = false;
+        let mut is_reserved = false;
         for row in self.named_rows(&name).await? {
             let [connector, other_server, other] = &row[..] else { continue };
             let is_own = *connector == self.connector;
-            is_known |= is_own;
+            is_reserved |= is_own;
+            // Another connector may read the same source table from another server, but this one may not.
             if other == source && (!is_own || other_server == server) {
                 continue;
             }
@@ -328,7 +330,7 @@ impl Target {
             return Err(stop(code::TABLE, what, remedy));
         }
 
-        if !is_known {
+        if !is_reserved {
             self.remember(table, origin).await?;
         }
         Ok(())
@@ -359,7 +361,7 @@ impl Target {
     }
 }
 
-fn fenced(partition: &TopicPartition) -> SinkError {
+fn fenced_error(partition: &TopicPartition) -> SinkError {
     let mut error = retry(
         code::FENCED,
         format!(

@@ -59,7 +59,7 @@ enum CleanupOutcome<'a> {
 /// partitions.
 ///
 /// A partition is excluded if a different source table is replicated to it.
-const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
+const OWN_TABLES_CTE: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
     tree AS (SELECT id FROM named UNION SELECT relid FROM named, pg_partition_tree(id)),
     copies AS (SELECT id FROM tree JOIN pg_catalog.pg_class c ON c.oid = id
         JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
@@ -92,6 +92,8 @@ const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT curren
         AND ev_enabled::text IN ('A', {enabled})
     ) links(rank, description, removal, reaches, is_late, can_suspend) ORDER BY rank, description";
 
+/// An SQL expression for the `tgenabled` or `ev_enabled` value of the triggers and rules that fire in this
+/// session. Those with the value `A` fire in every session.
 const ENABLED: &str =
     "CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END";
 
@@ -130,9 +132,10 @@ impl Target {
     ) -> Result<u64> {
         self.check_descriptions(cleanup.tables, Assumption::Inheritance).await?;
         match self.engine() {
-            Engine::Postgres if settings.cleanup_cascades => self.removed_rows(cleanup).await,
+            Engine::Postgres if settings.cleanup_cascades => self.run_removals(cleanup).await,
             Engine::Postgres => self.clean_up_postgres(settings, cleanup).await,
             Engine::MySql => {
+                // Without foreign key checks, MySQL also runs no cascading action.
                 let suspends =
                     settings.checks_foreign_keys && (cleanup.empties || !settings.cleanup_cascades);
                 if !suspends {
@@ -146,7 +149,7 @@ impl Target {
         }
     }
 
-    async fn removed_rows(&mut self, cleanup: &Cleanup<'_>) -> Result<u64> {
+    async fn run_removals(&mut self, cleanup: &Cleanup<'_>) -> Result<u64> {
         Ok(self.run(cleanup.statements).await?.into_iter().sum())
     }
 
@@ -160,7 +163,7 @@ impl Target {
 
     async fn clean_up_mysql(&mut self, settings: &Settings, cleanup: &Cleanup<'_>) -> Result<u64> {
         let before: u64 = self.counters(WRITES).await?.values().sum();
-        let rows = self.removed_rows(cleanup).await?;
+        let rows = self.run_removals(cleanup).await?;
         let after: u64 = self.counters(WRITES).await?.values().sum();
         if settings.cleanup_cascades || after <= before + cleanup.statements.len() as u64 {
             return Ok(rows);
@@ -180,7 +183,7 @@ impl Target {
             is_unmeasured: false,
             can_suspend: false,
         };
-        Err(reaches_other_table(cleanup, links.first().unwrap_or(&unnamed), ""))
+        Err(other_table_error(cleanup, links.first().unwrap_or(&unnamed), ""))
     }
 
     /// Runs the row removal statements of `cleanup` on PostgreSQL, and returns the number of
@@ -201,21 +204,21 @@ impl Target {
         let locked = list(|binding| binding.rows.clone());
         self.execute(format!("LOCK TABLE {locked} IN ROW EXCLUSIVE MODE")).await?;
         let tables = list(|binding| format!("to_regclass({})", literal(&binding.name)));
-        let own = OWN.replace("{registry}", TABLES).replace("{tables}", &tables);
+        let own = OWN_TABLES_CTE.replace("{registry}", TABLES).replace("{tables}", &tables);
         let links = self.links(&own).await?;
         if links.is_empty() {
-            return self.removed_rows(cleanup).await;
+            return self.run_removals(cleanup).await;
         }
 
         self.execute("SAVEPOINT cleanup").await?;
-        let rows = match self.measured(cleanup, &own, &links).await? {
+        let rows = match self.run_measured(cleanup, &own, &links).await? {
             CleanupOutcome::Removed(rows) => rows,
             CleanupOutcome::RolledBack(link)
                 if link.can_suspend && settings.checks_foreign_keys =>
             {
-                self.suspended(cleanup, &own, link).await?
+                self.run_suspended(cleanup, &own, link).await?
             }
-            CleanupOutcome::RolledBack(link) => return Err(reaches_other_table(cleanup, link, "")),
+            CleanupOutcome::RolledBack(link) => return Err(other_table_error(cleanup, link, "")),
         };
         self.execute("RELEASE SAVEPOINT cleanup").await.map(|_| rows)
     }
@@ -227,7 +230,7 @@ impl Target {
 
     /// Runs the cleanup's statements, and rolls them back if they changed, or may have changed,
     /// another table.
-    async fn measured<'a>(
+    async fn run_measured<'a>(
         &mut self,
         cleanup: &Cleanup<'_>,
         own: &str,
@@ -235,8 +238,9 @@ impl Target {
     ) -> Result<CleanupOutcome<'a>> {
         let sql = format!("{own} {CHANGED_ROWS}");
         let before = self.counters(&sql).await?;
-        let rows = self.removed_rows(cleanup).await?;
+        let rows = self.run_removals(cleanup).await?;
         let mut changed = self.counters(&sql).await?;
+        // The empty name stands for the cleaned tables. They count only if more rows changed than were removed.
         changed.retain(|table, count| {
             let count = count.saturating_sub(before.get(table).copied().unwrap_or(0));
             if table.is_empty() { !cleanup.empties && count > rows } else { count > 0 }
@@ -248,10 +252,12 @@ impl Target {
         let is_unmeasured = |link: &&CleanupLink| {
             link.is_unmeasured && rows > 0 || holds_lock && link.reaches.is_empty()
         };
+
+        // Blame the link that leads to a changed table, or else a trigger or rule, whose target is unknown.
         let unmeasured = links.iter().find(is_unmeasured);
-        let measured = links.iter().find(|link| changed.contains_key(&link.reaches));
+        let direct = links.iter().find(|link| changed.contains_key(&link.reaches));
         let indirect = || links.iter().find(|link| link.reaches.is_empty()).or(links.first());
-        let affected = if changed.is_empty() { None } else { measured.or_else(indirect) };
+        let affected = if changed.is_empty() { None } else { direct.or_else(indirect) };
 
         match affected.or(unmeasured) {
             Some(link) => self.execute(UNDO).await.map(|_| CleanupOutcome::RolledBack(link)),
@@ -261,7 +267,7 @@ impl Target {
 
     /// Runs the cleanup's statements with foreign keys, triggers and rules disabled. This requires
     /// the privilege to set `session_replication_role`.
-    async fn suspended(
+    async fn run_suspended(
         &mut self,
         cleanup: &Cleanup<'_>,
         own: &str,
@@ -273,13 +279,13 @@ impl Target {
                 let sql = "SELECT format('GRANT SET ON PARAMETER session_replication_role TO %I',
                     current_user) WHERE current_setting('server_version_num')::int >= 150000";
                 let grant = self.query(sql).await?.concat().concat();
-                return Err(reaches_other_table(cleanup, link, &grant));
+                return Err(other_table_error(cleanup, link, &grant));
             }
             other => other?,
         };
         let links = self.links(own).await?;
-        match self.measured(cleanup, own, &links).await? {
-            CleanupOutcome::RolledBack(link) => Err(reaches_other_table(cleanup, link, "")),
+        match self.run_measured(cleanup, own, &links).await? {
+            CleanupOutcome::RolledBack(link) => Err(other_table_error(cleanup, link, "")),
             CleanupOutcome::Removed(rows) => {
                 tracing::warn!(
                     connector = self.connector,
@@ -302,7 +308,7 @@ fn names(cleanup: &Cleanup<'_>) -> String {
 /// trigger `link`.
 ///
 /// `grant` is the `GRANT` statement that would let the sink disable the link, or an empty string.
-fn reaches_other_table(cleanup: &Cleanup<'_>, link: &CleanupLink, grant: &str) -> SinkError {
+fn other_table_error(cleanup: &Cleanup<'_>, link: &CleanupLink, grant: &str) -> SinkError {
     let what = format!(
         "removing old rows of {} would also change other rows, because {} acts on them",
         names(cleanup),

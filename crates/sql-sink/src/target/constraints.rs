@@ -84,6 +84,7 @@ impl Target {
         Ok(())
     }
 
+    /// Returns the `FROM` and `WHERE` clauses for this connector's bookkeeping rows whose key matches `pattern`.
     fn named_like(&self, pattern: &str) -> String {
         let connector = literal(&self.connector);
         format!("FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{pattern}'")

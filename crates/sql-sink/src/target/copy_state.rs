@@ -103,6 +103,7 @@ impl Shape {
     }
 }
 
+/// The stored record of whether a target table matches its source table, and of its running snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CopyState {
@@ -132,6 +133,7 @@ impl CopyState {
                 self.kept = None;
                 self.snapshot.take_if(|snapshot| *snapshot == SnapshotStage::Running);
             }
+            // A snapshot that awaited the table now runs. Without a snapshot, nothing changes.
             CopyEvent::Created => self.snapshot = self.snapshot.and(Some(SnapshotStage::Running)),
             CopyEvent::SnapshotBegin { has_table } => {
                 self.declines_snapshot = false;
@@ -143,6 +145,7 @@ impl CopyState {
             }
             CopyEvent::SnapshotEnd => {
                 self.declines_snapshot = false;
+                // An incomplete snapshot has no stage, so it clears no defect.
                 if let Some(ended) = self.snapshot.take() {
                     self.lacks_snapshot = false;
                     self = self.after(CopyEvent::RowsAccepted);
@@ -182,6 +185,7 @@ impl CopyState {
         self.snapshot.is_some()
     }
 
+    /// Returns true if the state says anything that is worth storing.
     const fn needs_row(&self) -> bool {
         self.is_written || self.defect.is_some() || self.snapshot.is_some()
     }
@@ -200,6 +204,7 @@ pub(crate) fn dismissal(table: &str) -> String {
     format!("DELETE FROM {TABLES} WHERE target_table = {}", row_name(table))
 }
 
+/// Returns the key of a table's state row as an SQL literal.
 pub(super) fn row_name(table: &str) -> String {
     literal(&format!("#{table}"))
 }
@@ -222,6 +227,7 @@ impl Target {
 
     pub(crate) async fn copy_state(&mut self, table: &TableName) -> Result<CopyState> {
         let rows = self.named_rows(&row_name(&table.to_string())).await?;
+        // A state row has an empty `source_table`, which is the last field.
         let rows: super::Rows =
             rows.into_iter().filter(|row| row.last().is_some_and(String::is_empty)).collect();
         Ok(self.own_text(&rows).map(|json| CopyState::parse(json)).unwrap_or_default())

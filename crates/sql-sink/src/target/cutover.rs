@@ -44,6 +44,7 @@ impl Target {
 
         match protection.own_cutover(&sink) {
             OwnCutover::Applying(until) if !has_new_topic => return Ok(Some(until)),
+            // A sink that has already run stays exempt from other sinks' cut-overs of an older release.
             OwnCutover::None if protection.lacks_exemption_row(&sink) => {
                 let sql = format!("SELECT 1 FROM {OFFSETS} WHERE connector = {}", literal(&sink));
                 let has_run = !self.query(&sql).await?.is_empty();
@@ -68,7 +69,7 @@ impl Target {
         advice: &str,
     ) -> Result<()> {
         if !protection.has_grant(SystemTime::now()) {
-            return Err(live_target(protection, what, advice));
+            return Err(live_target_error(protection, what, advice));
         }
         tracing::warn!(
             connector = self.connector,
@@ -83,7 +84,7 @@ impl Target {
     }
 }
 
-fn live_target(protection: &Protection, what: &str, advice: &str) -> SinkError {
+fn live_target_error(protection: &Protection, what: &str, advice: &str) -> SinkError {
     let remedy = format!(
         "{advice}; or, to let the source replace the applications' rows, run highwater allow-overwrite \
          TARGET_URL --confirm {}, and then {RESTART}",

@@ -12,6 +12,7 @@ use crate::error::{Cause, Result};
 use crate::sql::{Binding, created_row, literal};
 use crate::types::Engine;
 
+/// The key of the row that holds a [`DroppedKey`], as an SQL literal.
 pub(crate) const ROW: &str = "'^key'";
 
 /// Finds a primary key that its definition alone recreates, and that nobody downstream observes.
@@ -23,11 +24,12 @@ const PLAIN_KEY: &str = "SELECT quote_ident(conname), pg_get_constraintdef(k.oid
       AND obj_description(k.oid, 'pg_constraint') IS NULL AND obj_description(x.oid, 'pg_class') IS NULL
       AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication)";
 
-/// A stored format: fields may only be added.
+/// A primary key that is dropped during a copy. This is a stored format, so fields may only be added.
 #[derive(Serialize, Deserialize)]
 struct DroppedKey {
     /// The table's quoted name.
     relation: String,
+    /// The statement that restores the key.
     statement: String,
     /// The quoted names of the key's columns, separated by commas.
     #[serde(default)]
@@ -128,10 +130,12 @@ impl Target {
 
         // A mask or the target's type has made different keys equal. The table was empty before the
         // copy, which is not confirmed yet, so the source sends these rows again.
-        let shared =
+        let duplicate_keys =
             format!("SELECT {columns} FROM ONLY {relation} GROUP BY {columns} HAVING count(*) > 1");
-        self.execute(format!("DELETE FROM ONLY {relation} WHERE ({columns}) IN ({shared})"))
-            .await?;
+        self.execute(format!(
+            "DELETE FROM ONLY {relation} WHERE ({columns}) IN ({duplicate_keys})"
+        ))
+        .await?;
         self.execute(statement).await.map(|_| KeyRestoration::WithoutDuplicates)
     }
 }

@@ -7,7 +7,7 @@
 const LISTING_MARIADB: [u32; 2] = [10, 11];
 
 /// Kinds of object that `information_schema` lists only to some users.
-pub(crate) struct Guarded {
+pub(crate) struct GuardedKind {
     pub(crate) label: &'static str,
     pub(crate) kinds: &'static [&'static str],
     /// The privileges on a database, each of which shows all such objects in it.
@@ -16,26 +16,26 @@ pub(crate) struct Guarded {
     is_shown_to_readers: bool,
 }
 
-const GUARDED: [Guarded; 4] = [
-    Guarded {
+const GUARDED: [GuardedKind; 4] = [
+    GuardedKind {
         label: "triggers",
         kinds: &["trigger"],
         privileges: &["TRIGGER"],
         is_shown_to_readers: false,
     },
-    Guarded {
+    GuardedKind {
         label: "events",
         kinds: &["event"],
         privileges: &["EVENT"],
         is_shown_to_readers: false,
     },
-    Guarded {
+    GuardedKind {
         label: "views",
         kinds: &["view", "sequence"],
         privileges: &["SELECT"],
         is_shown_to_readers: true,
     },
-    Guarded {
+    GuardedKind {
         label: "routines",
         kinds: &["function", "procedure", "package", "package body"],
         privileges: &["EXECUTE", "ALTER ROUTINE", "CREATE ROUTINE", "SHOW_ROUTINE"],
@@ -66,21 +66,23 @@ impl ShownGrants {
     }
 
     /// Lists the kinds of which a database may have objects that the user does not see.
-    pub(crate) fn hidden_kinds(&self, database: &str) -> impl Iterator<Item = Guarded> {
+    pub(crate) fn hidden_kinds(&self, database: &str) -> impl Iterator<Item = GuardedKind> {
         // No database and no table has an empty name, so only a wider grant covers it.
-        GUARDED.into_iter().filter(move |own| {
+        GUARDED.into_iter().filter(move |guarded| {
             let reads_all = self.has("SELECT", "", "") && self.has("SELECT", database, "");
-            !(own.is_shown_to_readers && reads_all
-                || own.privileges.iter().any(|privilege| self.has(privilege, database, "")))
+            !(guarded.is_shown_to_readers && reads_all
+                || guarded.privileges.iter().any(|privilege| self.has(privilege, database, "")))
         })
     }
 
+    /// Returns true if the user has a privilege for a table, its database or the whole server.
     fn has(&self, privilege: &str, database: &str, table: &str) -> bool {
         let folded = |name: &str| if self.folds_case { name.to_lowercase() } else { name.into() };
         let mut is_global = false;
         let mut is_revoked = false;
         for line in &self.lines {
-            let Some((verb, schema, name)) = parse(line, privilege) else { continue };
+            // `None` stands for `*`, that is, for all databases or all tables.
+            let Some((verb, schema, name)) = parse_grant(line, privilege) else { continue };
             let is_covered = match (&schema, name) {
                 (None, _) => true,
                 (Some(schema), None) => matches(&folded(schema), &folded(database)),
@@ -103,19 +105,22 @@ impl ShownGrants {
 
 /// Parses a line of SHOW GRANTS that concerns a privilege. Returns its first word, its
 /// database and its table. `None` stands for `*`.
-fn parse<'a>(line: &'a str, privilege: &str) -> Option<(&'a str, Option<String>, Option<String>)> {
+fn parse_grant<'a>(
+    line: &'a str,
+    privilege: &str,
+) -> Option<(&'a str, Option<String>, Option<String>)> {
     let (verb, rest) = line.split_once(' ')?;
     let (privileges, object) = rest.split_once(" ON ")?;
     if !privileges.split(',').any(|name| [privilege, "ALL PRIVILEGES"].contains(&name.trim())) {
         return None;
     }
-    let (schema, rest) = identifier(object)?;
-    let (table, _) = identifier(rest.strip_prefix('.')?)?;
+    let (schema, rest) = split_identifier(object)?;
+    let (table, _) = split_identifier(rest.strip_prefix('.')?)?;
     Some((verb, schema, table))
 }
 
 /// Splits a quoted identifier or `*` from the start of `text`.
-fn identifier(text: &str) -> Option<(Option<String>, &str)> {
+fn split_identifier(text: &str) -> Option<(Option<String>, &str)> {
     if let Some(rest) = text.strip_prefix('*') {
         return Some((None, rest));
     }

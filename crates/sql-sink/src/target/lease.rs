@@ -11,6 +11,7 @@ use super::{Target, TargetSession};
 use crate::error::Result;
 use crate::sql::literal;
 
+/// The key of the lease's row, as an SQL literal. Its `source_name` is the holder's name, a space and the time.
 const ROW: &str = "'^lease'";
 
 /// The time after its last renewal at which a lease can be taken over.
@@ -41,6 +42,7 @@ impl Target {
     pub(crate) async fn try_lease(&mut self, key: &str) -> Result<bool> {
         let connector = literal(&self.connector);
         let holder = format!("concat({}, ' ', {NOW})", literal(&self.owner));
+        // This writes no row if another transaction has the lock, or if the stored lease has not expired.
         let acquisition = format!(
             "INSERT INTO {TABLES} AS held (connector, target_table, source_name, source_table)
              SELECT {connector}, {ROW}, {holder}, '' WHERE pg_try_advisory_xact_lock({key})
@@ -54,7 +56,7 @@ impl Target {
             return Ok(false);
         }
 
-        let row = self.lease_row(&self.owner);
+        let row = self.lease_condition(&self.owner);
         self.set_lease(Some(SchemaLease {
             guard: format!("SELECT pg_advisory_xact_lock({key})"),
             renewal: format!("UPDATE {TABLES} SET source_name = {holder} WHERE {row}"),
@@ -71,12 +73,12 @@ impl Target {
 
     /// Deletes the lease if the connection named `owner` holds it.
     pub(super) async fn revoke_lease(&mut self, owner: &str) -> Result<()> {
-        self.execute(format!("DELETE FROM {TABLES} WHERE {}", self.lease_row(owner)))
+        self.execute(format!("DELETE FROM {TABLES} WHERE {}", self.lease_condition(owner)))
             .await
             .map(drop)
     }
 
-    fn lease_row(&self, owner: &str) -> String {
+    fn lease_condition(&self, owner: &str) -> String {
         format!(
             "target_table = {ROW} AND connector = {} AND split_part(source_name, ' ', 1) = {}",
             literal(&self.connector),

@@ -18,7 +18,8 @@ use crate::types::Engine;
 /// type holds 65,535 bytes.
 const PART_BYTES: usize = 60_000;
 
-/// The first character in the name of a row that holds an omission.
+/// The first character in the name of a row that holds an omission, which records what the sink's
+/// selection of tables and columns has left out.
 pub(crate) const OMISSION: char = '-';
 
 /// Returns the name prefix of the `highwater_tables` rows that store one `TableMapping`. Its JSON is
@@ -59,12 +60,14 @@ impl Target {
         let rows = self.query(&sql).await?.into_iter().filter_map(|row| row.try_into().ok());
         let mut parts: Vec<[String; 2]> = rows.collect();
         parts.sort();
-        let start =
+
+        // The parts of one mapping have the same name up to the last dot.
+        let prefix_of =
             |name: &str| name.rsplit_once('.').map_or(String::new(), |(start, _)| start.to_owned());
         let parse = |parts: &[[String; 2]]| {
             let json: String = parts.iter().map(|[_, json]| json.as_str()).collect();
             serde_json::from_str(&json).map_err(|_| {
-                let rows = literal(&format!("{}.%", start(&parts[0][0])));
+                let rows = literal(&format!("{}.%", prefix_of(&parts[0][0])));
                 let remedy = format!(
                     "let the sink match that table by name: DELETE FROM {TABLES} WHERE connector = {connector} AND \
                      target_table LIKE {rows}"
@@ -72,7 +75,7 @@ impl Target {
                 stop(code::TABLE, format!("the ids of a table in {TABLES} are not readable"), remedy)
             })
         };
-        parts.chunk_by(|[a, _], [b, _]| start(a) == start(b)).map(parse).collect()
+        parts.chunk_by(|[a, _], [b, _]| prefix_of(a) == prefix_of(b)).map(parse).collect()
     }
 
     /// Stores a mapping, in the open transaction if there is one.
@@ -90,13 +93,14 @@ impl Target {
             rest = tail;
         }
 
+        // An earlier version may have left more parts, unless the mapping is known to have only one.
         if self.prefetched_mapping(&mapping.id).is_some() {
             return Ok(());
         }
 
-        let others =
+        let stale_parts =
             format!("target_table LIKE '{start}%' AND target_table NOT IN ({})", names.join(", "));
-        self.execute(format!("DELETE FROM {TABLES} WHERE {own} AND {others}")).await.map(drop)
+        self.execute(format!("DELETE FROM {TABLES} WHERE {own} AND {stale_parts}")).await.map(drop)
     }
 
     /// Reads the task's record of what its selection has left out.

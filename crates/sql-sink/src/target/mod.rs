@@ -103,6 +103,7 @@ impl Target {
             })
         };
 
+        // The first argument is the size of the request in bytes.
         let (session, has_url_schema) = watchdog.watch(|| 0, Box::pin(open)).await?;
         let connector = settings.connector.clone();
         let mut target = Self {
@@ -135,7 +136,7 @@ impl Target {
     }
 
     /// Returns the clause that makes an insert into a bookkeeping table keep an existing row.
-    const fn unless_present(&self) -> &'static str {
+    const fn keep_existing_clause(&self) -> &'static str {
         match self.engine() {
             Engine::Postgres => "ON CONFLICT DO NOTHING",
             Engine::MySql => "ON DUPLICATE KEY UPDATE connector = connector",
@@ -290,6 +291,7 @@ impl Target {
         Err(retry(code::INTERRUPTED, what))
     }
 
+    /// Terminates the connection named `owner`, if the sink's user may do so.
     async fn end_session(&mut self, owner: &str) -> Result<()> {
         let work = async {
             match &mut self.session {
@@ -297,10 +299,10 @@ impl Target {
                 TargetSession::MySql(session) => session.end_session(owner).await,
             }
         };
-        let ended = self.watchdog.watch(|| 0, Box::pin(work)).await;
+        let outcome = self.watchdog.watch(|| 0, Box::pin(work)).await;
 
         // Another user's session cannot be ended. The epoch still fences it.
-        ended.or_else(|error| if error.retry == Retry::Never { Ok(()) } else { Err(error) })?;
+        outcome.or_else(|error| if error.retry == Retry::Never { Ok(()) } else { Err(error) })?;
 
         if self.is_pooled() {
             self.revoke_lease(owner).await?;
@@ -339,6 +341,7 @@ fn not_connected(error: ConnectorError) -> SinkError {
     }
 }
 
+/// Rewrites the error of the DDL statement `sql`. An error that can be retried is returned unchanged.
 pub(crate) fn not_defined(error: SinkError, sql: &str) -> SinkError {
     let what = format!("a definition cannot be changed: {}", error.what);
     let remedy =

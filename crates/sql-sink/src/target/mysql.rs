@@ -79,11 +79,11 @@ impl MySql {
             "SELECT @@max_allowed_packet, @@lower_case_table_names, VERSION(), GET_LOCK({}, 0)",
             literal(owner)
         );
-        let facts = connection.row(&sql).await.map_err(classified)?;
-        let max_packet = facts.number::<usize>(0);
-        let folds_case = facts.text(1) != "0";
+        let server = connection.row(&sql).await.map_err(classified)?;
+        let max_packet = server.number::<usize>(0);
+        let folds_case = server.text(1) != "0";
         let mut grants = None;
-        if ShownGrants::are_needed(facts.text(2)) {
+        if ShownGrants::are_needed(server.text(2)) {
             let rows = connection.optional("SHOW GRANTS").await.map_err(classified)?;
             let lines = rows.iter().flatten().map(|row| row.text(0).to_owned()).collect();
             grants = Some(ShownGrants::new(lines, folds_case));
@@ -158,6 +158,7 @@ impl MySql {
             }
 
             let outcome = self.execute(&sql, &mut counts).await;
+            // The statements without a count did not succeed. Only a final DDL statement is tried again.
             match (outcome, texts.get(counts.len()..)) {
                 (Err(ClientError::Server(ROW_TOO_LARGE, _)), Some([last]))
                     if is_table_ddl(last) =>
@@ -190,6 +191,7 @@ impl MySql {
         self.connection.command(COM_QUERY, sql.as_bytes()).await?;
         loop {
             let packet = self.connection.next_row().await?.unwrap_or_default();
+            // An OK packet starts with 0. The row count, the last insert id and the status flags follow.
             let [0, fields @ ..] = &packet[..] else {
                 return Err(Malformed("a statement returned rows").into());
             };
@@ -202,6 +204,7 @@ impl MySql {
         }
     }
 
+    /// Kills the session that holds the lock named `owner`, which each session takes when it connects.
     pub(super) async fn end_session(&mut self, owner: &str) -> Result<()> {
         let sql = format!("SELECT IS_USED_LOCK({})", literal(owner));
         match self.connection.row(&sql).await.map_err(classified)?.number::<u64>(0) {
@@ -232,6 +235,7 @@ impl MySql {
 /// The server stops at the first statement that fails. Separate requests cannot be sent together,
 /// because those after a deadlock would run outside the transaction.
 async fn allow_several_statements(connection: &mut Connection) -> Result<bool> {
+    // Option 0 is MYSQL_OPTION_MULTI_STATEMENTS_ON.
     connection.command(COM_SET_OPTION, &[0, 0]).await.map_err(classified)?;
     match connection.next_row().await {
         Ok(_) => Ok(true),
@@ -266,13 +270,17 @@ const fn cause(number: u16) -> Cause {
         1062 => Cause::Unique,
         1242 => Cause::OtherRow,
         1216 | 1217 | 1451 | 1452 => Cause::ForeignKey,
+        // A column is NULL, or is omitted and has no default.
         1048 | 1364 => Cause::NotNull,
+        // No partition accepts the row.
         1526 => Cause::Check,
+        // A table, a routine or a trigger already exists.
         1050 | 1304 | 1359 => Cause::DuplicateObject,
         _ => Cause::Other,
     }
 }
 
+/// Converts a client error into the sink's error, which says whether to retry or to reject the record.
 pub(super) fn classified(error: ClientError) -> SinkError {
     let is_transient = error.is_transient();
     let (number, message) = match error {
@@ -286,11 +294,13 @@ pub(super) fn classified(error: ClientError) -> SinkError {
         _ if cause == Cause::OtherRow => return bad_record(OTHER_ROW).caused_by(cause),
         _ if cause == Cause::ForeignKey => foreign_key_error(what(message)),
         _ if BAD_VALUE.contains(&number) => bad_record(what(row_data(message))),
+        // These are a lock wait timeout (1205), a deadlock (1213) and a changed table definition (1412).
         // MariaDB reports 1020 for a lock on a row that is newer than the transaction's snapshot.
         1020 | 1205 | 1213 | 1412 => retry(code::INTERRUPTED, what(message)),
         // The table is full, or the server is read-only during a failover.
         1114 | 1290 | 1792 | 1836 => retry(code::CONNECTION, what(message)),
         _ if is_transient => retry(code::CONNECTION, what(message)),
+        // The message of a syntax error quotes the statement, which can contain row values.
         1064 => statement_error(what(row_data(message))),
         _ => statement_error(what(message)),
     };

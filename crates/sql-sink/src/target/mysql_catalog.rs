@@ -37,11 +37,13 @@ fn literals(name: &TableName) -> [String; 2] {
     [name.schema.as_deref().map_or("DATABASE()".to_owned(), literal), literal(&name.table)]
 }
 
+/// Returns the `FROM` item and the `WHERE` clause for a table's rows in a view of `information_schema`.
 fn own_rows(view: &str, name: &TableName) -> String {
     let [schema, table] = literals(name);
     format!("information_schema.{view} WHERE table_schema = {schema} AND table_name = {table}")
 }
 
+/// Returns the `FROM` item and the `WHERE` clause for a table's triggers.
 fn own_triggers(name: &TableName) -> String {
     let [schema, table] = literals(name);
     format!(
@@ -86,10 +88,11 @@ fn foreign_keys(names: &[&TableName]) -> String {
     )
 }
 
-fn column(row: &[String], created: &str) -> Option<Column> {
+/// Parses a row of `information_schema.columns`. `create_sql` is the output of SHOW CREATE TABLE.
+fn column(row: &[String], create_sql: &str) -> Option<Column> {
     let [name, declared, nullable, expression, number, _] = row else { return None };
     let start = format!("  {} {declared}", Engine::MySql.quoted(name));
-    let detail = created.lines().find_map(|line| line.strip_prefix(&start));
+    let detail = create_sql.lines().find_map(|line| line.strip_prefix(&start));
     let is_generated = !expression.is_empty();
 
     // SHOW CREATE TABLE escapes with backslashes, which this session reads as text.
@@ -112,6 +115,7 @@ fn column(row: &[String], created: &str) -> Option<Column> {
     })
 }
 
+/// Returns the column's name if it is a `char` or `varchar` with a binary collation.
 fn exact_text(row: &[String]) -> Option<String> {
     let [name, declared, .., collation] = row else { return None };
     let is_text = declared.starts_with("varchar") || declared.starts_with("char");
@@ -151,9 +155,10 @@ impl MySql {
         &self,
         name: &TableName,
         results: &[Rows; 4],
-        foreign: &[MySqlForeignKey],
+        foreign_keys: &[MySqlForeignKey],
     ) -> Result<Table> {
-        let [created, facts, columns, parts] = results;
+        let [create_sql, facts, columns, index_parts] = results;
+        // The facts are: 0 transaction support, 1 storage engine, 2 existence of triggers, 3 comment, 4 table type.
         let fact = |at: usize| facts.first().and_then(|row| row.get(at)).map_or("", String::as_str);
         if fact(0) != "YES" {
             let kind = Some(fact(1)).filter(|it| !it.is_empty()).unwrap_or("a view");
@@ -165,20 +170,21 @@ impl MySql {
             return Err(stop(code::TABLE, what, remedy));
         }
 
-        let created = created.first().and_then(|row| row.get(1)).map_or("", String::as_str);
-        let indexes = parts.chunk_by(|a, b| a.first() == b.first());
+        let create_sql = create_sql.first().and_then(|row| row.get(1)).map_or("", String::as_str);
+        let indexes = index_parts.chunk_by(|a, b| a.first() == b.first());
         let mut keys: Vec<Vec<_>> =
             indexes.map(|it| it.iter().filter_map(|row| row.last().cloned()).collect()).collect();
         let unique_count = keys.len();
         let has_primary =
-            parts.first().and_then(|row| row.first()).is_some_and(|it| it == "PRIMARY");
+            index_parts.first().and_then(|row| row.first()).is_some_and(|it| it == "PRIMARY");
         let primary = if has_primary { keys.first().cloned() } else { None };
         let comment = Some(fact(3)).filter(|comment| comment.starts_with(MARKER));
 
         // A part that is an expression has no column name.
         keys.retain(|key| key.iter().all(|column| !column.is_empty()));
         let has_triggers = fact(2) == "1";
-        let by_keys = self.key_coupling(name, foreign);
+        let by_keys = self.key_coupling(name, foreign_keys);
+        // Triggers and system versioning see every intermediate state of a row.
         let is_observed =
             has_triggers || fact(4) == "SYSTEM VERSIONED" || self.hides_triggers(name);
         let coupling = if is_observed {
@@ -189,7 +195,8 @@ impl MySql {
             Coupling::None
         };
 
-        let own_keys = foreign.iter().filter(|key| self.is_table(name, &key.schema, &key.child));
+        let own_keys =
+            foreign_keys.iter().filter(|key| self.is_table(name, &key.schema, &key.child));
         let reordering = Reordering {
             coupling,
             parents: own_keys.map(|key| key.parent.clone()).collect(),
@@ -199,7 +206,7 @@ impl MySql {
 
         Ok(Table {
             name: name.clone(),
-            columns: columns.iter().filter_map(|row| column(row, created)).collect(),
+            columns: columns.iter().filter_map(|row| column(row, create_sql)).collect(),
             keys,
             unique_count,
             is_linked: has_triggers || by_keys > Coupling::None,
@@ -246,7 +253,8 @@ impl MySql {
         assumption: super::Assumption,
     ) -> Result<Option<String>> {
         let is_about_links = assumption == super::Assumption::Links;
-        let limit = |table: &Table| {
+        // The strongest coupling that a table may have without breaking the assumption.
+        let allowed_coupling = |table: &Table| {
             if !is_about_links {
                 table.reordering.coupling
             } else if table.is_linked {
@@ -255,13 +263,14 @@ impl MySql {
                 Coupling::None
             }
         };
-        let limited: Vec<_> = tables.iter().filter(|it| limit(it) < Coupling::Triggers).collect();
-        if assumption == super::Assumption::Inheritance || limited.is_empty() {
+        let suspects: Vec<_> =
+            tables.iter().filter(|it| allowed_coupling(it) < Coupling::Triggers).collect();
+        if assumption == super::Assumption::Inheritance || suspects.is_empty() {
             return Ok(None);
         }
 
         let triggers = |table: &&&Table| format!("SELECT 1, 1 FROM {}", own_triggers(&table.name));
-        let mut queries: Vec<_> = limited.iter().map(triggers).collect();
+        let mut queries: Vec<_> = suspects.iter().map(triggers).collect();
         if is_about_links || self.checks_foreign_keys {
             for table in tables {
                 let [schema, name] = literals(&table.name);
@@ -271,16 +280,16 @@ impl MySql {
         }
 
         let mut results = self.results(&queries).await.map_err(classified)?;
-        let rows = results.split_off(limited.len().min(results.len())).into_iter().flatten();
+        let rows = results.split_off(suspects.len().min(results.len())).into_iter().flatten();
         let mut keys: Vec<_> = rows.filter_map(MySqlForeignKey::read).collect();
 
         // A new description might not find a key from another database, and would fail again.
         let is_local = tables.iter().any(|table| table.name.schema.is_none());
         keys.retain(|key| !is_local || key.schema == key.parent_schema);
         let is_changed = |(table, triggers): &(&&Table, Rows)| {
-            !triggers.is_empty() || self.key_coupling(&table.name, &keys) > limit(table)
+            !triggers.is_empty() || self.key_coupling(&table.name, &keys) > allowed_coupling(table)
         };
-        Ok(limited.into_iter().zip(results).find(is_changed).map(|it| it.0.name.to_string()))
+        Ok(suspects.into_iter().zip(results).find(is_changed).map(|it| it.0.name.to_string()))
     }
 }
 
@@ -295,7 +304,7 @@ pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> S
 }
 
 /// Returns a query for the triggers that fire when a row of the table is deleted or marked as
-/// deleted. Each result row has the fields of a `cleanup::Link`.
+/// deleted. Each result row has the fields of a `CleanupLink`.
 pub(super) fn removal_triggers(name: &TableName) -> String {
     format!(
         "SELECT CONCAT('trigger ', trigger_name, ' of table ', event_object_table),

@@ -37,8 +37,8 @@ fn spellings(table: &TableName, default_schema: &str) -> Vec<TableName> {
 }
 
 impl Target {
-    /// Stores the progress that the target's other sinks have made, at this sink's first start. One
-    /// that never makes more has only left its entries behind.
+    /// Stores the commit counts of the target's other sinks, at this sink's first start. A sink whose
+    /// count never grows afterwards may be a predecessor that has only left its entries behind.
     pub(crate) async fn note_earlier_sinks(&mut self) -> Result<()> {
         let commits = self.other_commits().await?;
         if commits.is_empty() {
@@ -88,11 +88,12 @@ impl Target {
         let own_source = shape.source.as_ref().map(|(_, table)| table);
         let writer = |row: Vec<String>| {
             let [connector, state, reserved] = row.try_into().ok()?;
+            // A row without a `source_table` is a state row, whose JSON names the source table.
             let source =
                 if reserved.is_empty() { CopyState::parse(&state).source } else { Some(reserved) };
             let has_same_source = source.is_some() && source.as_ref() == own_source;
-            let is_silent = commits.get(&connector) == earlier.get(&connector);
-            Some(OtherWriter { connector, may_be_predecessor: has_same_source && is_silent })
+            let is_idle = commits.get(&connector) == earlier.get(&connector);
+            Some(OtherWriter { connector, may_be_predecessor: has_same_source && is_idle })
         };
         Ok(self.query(&sql).await?.into_iter().filter_map(writer).collect())
     }

@@ -73,6 +73,7 @@ fn configuration(owner: &str, is_replica: bool, is_local: bool) -> String {
         settings.push("session_replication_role = replica".to_owned());
     }
 
+    // The locale C is used for `money` only if the server's own locale also has two decimal places.
     let statements: Vec<_> = settings.iter().map(|setting| format!("{set} {setting}; ")).collect();
     format!(
         "{}SELECT set_config('lc_monetary', 'C', {is_local}) WHERE scale(1::money::numeric) = 2; ",
@@ -82,15 +83,16 @@ fn configuration(owner: &str, is_replica: bool, is_local: bool) -> String {
 
 impl Postgres {
     pub(super) async fn connect(login: &Login, settings: &Settings, owner: &str) -> Result<Self> {
-        let late = |limit: Duration| {
+        let timeout_error = |limit: Duration| {
             retry(
                 code::CONNECTION,
                 format!("the login to {login:?} took more than {} s", limit.as_secs()),
             )
         };
         let limit = login.connect_timeout;
-        let opened =
-            tokio::time::timeout(limit, Session::open(login)).await.map_err(|_| late(limit))?;
+        let opened = tokio::time::timeout(limit, Session::open(login))
+            .await
+            .map_err(|_| timeout_error(limit))?;
         let session = opened.map_err(|error| match error {
             LoginError::Transport(error) => not_connected(error),
             LoginError::Server(error) => match classified(&error) {
@@ -139,14 +141,15 @@ impl Postgres {
     /// Release 0.2.0 ignored the `schema` parameter. A sink that already has a checkpoint on the
     /// default search path therefore keeps that path.
     pub(super) async fn select_schema(&mut self, settings: &Settings) -> Result<bool> {
-        const HOLDER: &str = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        // Finds the schema that has the checkpoint table on the default search path.
+        const OWN_SCHEMA: &str = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
             WHERE c.oid = to_regclass('highwater_offsets') AND has_table_privilege(c.oid, 'SELECT')";
         let Some(schemas) = &settings.schema else { return Ok(false) };
         let wanted = schemas.names().into_iter().next();
         let connector = &settings.connector;
         let is_default = wanted == self.query("SELECT current_schema()").await?.concat().pop();
         if schemas.parameter == SchemaParameter::Schema
-            && let Some(schema) = self.query(HOLDER).await?.concat().pop()
+            && let Some(schema) = self.query(OWN_SCHEMA).await?.concat().pop()
             && Some(&schema) != wanted.as_ref()
         {
             let own =
@@ -242,6 +245,7 @@ impl Postgres {
 
     async fn run_pooled(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
         let is_plain = |statement: &Statement<'_>| TransactionControl::of(&statement.sql).is_none();
+        // A statement that begins or ends a transaction forms a group of its own.
         let groups: Vec<_> = statements.chunk_by(|a, b| is_plain(a) && is_plain(b)).collect();
         let mut counts = Vec::with_capacity(statements.len());
 
@@ -274,7 +278,7 @@ impl Postgres {
     async fn run_together(&self, mut statements: &[Statement<'_>]) -> Result<Vec<u64>> {
         let mut counts = Vec::with_capacity(statements.len());
         // In a shared server session, another client may have used a statement's name.
-        let texts = if self.is_pooled() { Vec::new() } else { repeated(statements) };
+        let texts = if self.is_pooled() { Vec::new() } else { repeated_texts(statements) };
 
         // A failure to prepare aborts the transaction, so a leading SAVEPOINT must exist by then.
         if let [first, rest @ ..] = statements
@@ -341,7 +345,7 @@ impl Postgres {
 }
 
 /// Returns the texts that so many of `statements` share that one plan is worth a round trip.
-fn repeated<'a>(statements: &'a [Statement<'_>]) -> Vec<&'a str> {
+fn repeated_texts<'a>(statements: &'a [Statement<'_>]) -> Vec<&'a str> {
     let mut uses = HashMap::<&str, usize>::new();
     for statement in statements.iter().filter(|it| !it.arrays.is_empty()) {
         *uses.entry(&statement.sql).or_default() += 1;
@@ -390,13 +394,17 @@ fn rejected_transaction(error: &tokio_postgres::Error) -> SinkError {
 
 fn cause(state: &str) -> Cause {
     match state {
+        // A unique index or an exclusion constraint is violated.
         "23505" | "23P01" => Cause::Unique,
         "23503" => Cause::ForeignKey,
         "23001" => Cause::Restrict,
         "23502" => Cause::NotNull,
         "23514" => Cause::Check,
+        // The first four mean a duplicate schema, table, object or function. The others mean an invalid
+        // table definition, such as a second primary key, and an object in the wrong state.
         "42P06" | "42P07" | "42710" | "42723" | "42P16" | "55000" => Cause::DuplicateObject,
         "42809" => Cause::WrongObjectType,
+        // A feature is not supported, or dependent objects still exist.
         "0A000" | "2BP01" => Cause::DependentObjects,
         _ => Cause::Other,
     }
@@ -415,19 +423,21 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
     let state = answer.code().code();
     let what = |message| format!("the target reported SQLSTATE {state}: {message}");
     let plain = what(answer.message().to_owned());
-    let hidden = what(row_data(answer.message()));
+    let with_row_data = what(row_data(answer.message()));
     let error = match (state, state.get(..2).unwrap_or_default()) {
         ("23503", _) => foreign_key_error(plain),
+        // A constraint, cardinality or check option is violated, or a value exceeds a size limit.
         (_, "23" | "21" | "44") | ("54000", _) => bad_record(plain),
         // Data exceptions and triggers quote values.
-        (_, "22" | "P0") => bad_record(hidden),
+        (_, "22" | "P0") => bad_record(with_row_data),
         // The input functions of tsvector and others report a syntax error.
-        ("42601", _) if answer.position().is_none() => bad_record(hidden),
+        ("42601", _) if answer.position().is_none() => bad_record(with_row_data),
         ("428C9", _) => stop(
             code::TABLE,
             plain,
             "change the column from GENERATED ALWAYS to GENERATED BY DEFAULT",
         ),
+        // 55P03 is a lock timeout, and class 40 a rollback such as a deadlock.
         // 42P05: another client of a pooler has left a statement with the name that COPY wanted.
         ("55P03" | "42P05", _) | (_, "40") => retry(code::INTERRUPTED, plain),
         ("53300", _) => {
@@ -438,6 +448,8 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
             let what = format!("a connection limit is reached: {plain}");
             retry(code::CONNECTION, what).with_remedy(remedy)
         }
+        // A read-only server or a transaction timeout. The classes mean a failed connection, a lack of
+        // resources, an operator's intervention and a system error.
         ("25006" | "25P03" | "25P04", _) | (_, "08" | "53" | "57" | "58") => {
             retry(code::CONNECTION, plain)
         }

@@ -55,7 +55,8 @@ const TEMPORAL_KEYS: &str =
         WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])))
     FROM pg_catalog.pg_index WHERE indrelid = c.oid AND indisunique AND indisexclusion";
 
-/// Returns the SQL expression for the [`Coupling`] of the table `c`, as a number.
+/// Returns the SQL expression for the [`Coupling`] of the table `c`, as a number: 0 for none, 1 for
+/// checks, 2 for foreign key actions, and 3 for triggers or rules.
 fn coupling() -> String {
     format!(
         "CASE WHEN NOT ({LINKED}) THEN 0
@@ -68,7 +69,7 @@ fn coupling() -> String {
 }
 
 #[derive(Deserialize)]
-struct FoundColumn {
+struct CatalogColumnJson {
     name: String,
     declared: String,
     detail: String,
@@ -82,7 +83,7 @@ struct FoundColumn {
 }
 
 #[derive(Deserialize)]
-struct FoundTable {
+struct CatalogTableJson {
     /// The table's position among the wanted names, from 1.
     place: usize,
     kind: String,
@@ -93,7 +94,7 @@ struct FoundTable {
     primary_key: Option<Vec<String>>,
     scope: Option<String>,
     oid: String,
-    columns: Option<Vec<FoundColumn>>,
+    columns: Option<Vec<CatalogColumnJson>>,
     keys: Option<Vec<Option<Vec<String>>>>,
     temporal_keys: Option<Vec<Vec<String>>>,
     coupling: u8,
@@ -102,8 +103,9 @@ struct FoundTable {
     has_inexact_index: bool,
 }
 
-impl FoundTable {
+impl CatalogTableJson {
     fn into_table(self, name: &TableName) -> Result<Table> {
+        // The kinds `r` and `p` are ordinary and partitioned tables. Persistence `p` is permanent, `u` unlogged.
         if !matches!(&*self.kind, "r" | "p") || self.persistence != "p" {
             let what = format!(
                 "{name} is a view, a foreign table or an unlogged table, so it cannot commit with the checkpoint"
@@ -133,7 +135,7 @@ impl FoundTable {
             exact_texts: exact.map(|column| column.name.clone()).collect(),
         };
 
-        let column = |found: FoundColumn| Column {
+        let column = |found: CatalogColumnJson| Column {
             kind: ColumnType::parse(Origin::Postgres, &found.declared).kind,
             name: found.name,
             declared: found.declared,
@@ -192,7 +194,7 @@ impl Postgres {
         );
 
         let table = |json: &String| {
-            let found = serde_json::from_str::<FoundTable>(json).ok();
+            let found = serde_json::from_str::<CatalogTableJson>(json).ok();
             let name = found.as_ref().and_then(|found| names.get(found.place.checked_sub(1)?));
             let (name, found) = name.zip(found).ok_or_else(|| {
                 let what = "the target's catalog has an unexpected form";

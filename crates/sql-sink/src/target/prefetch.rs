@@ -22,7 +22,7 @@ pub(crate) struct PrefetchRequest {
     pub(crate) tables: BTreeSet<TableName>,
     /// The tables whose `CopyState`s are needed.
     pub(crate) states: BTreeSet<TableName>,
-    /// The ids of the source tables whose `Mapping`s are needed.
+    /// The ids of the source tables whose `TableMapping`s are needed.
     pub(crate) mappings: BTreeSet<String>,
 }
 
@@ -39,14 +39,18 @@ pub(super) struct Prefetched {
 }
 
 impl Target {
-    /// Starts a prefetch, which the caller must end. `is_open` is true inside a transaction.
-    pub(crate) async fn prefetch(&mut self, wanted: &PrefetchRequest, is_open: bool) -> Result<()> {
+    /// Starts a prefetch, which the caller must end.
+    pub(crate) async fn prefetch(
+        &mut self,
+        wanted: &PrefetchRequest,
+        is_in_transaction: bool,
+    ) -> Result<()> {
         self.end_prefetch().await?;
         // The rows are read first, because another task creates a table before it lists the table.
         let rows = self.read_rows(wanted).await?;
         let mut prefetched = Prefetched { rows, ..Prefetched::default() };
         if !wanted.tables.is_empty() {
-            if is_open {
+            if is_in_transaction {
                 self.execute("SAVEPOINT prefetch").await?;
             }
 
@@ -56,7 +60,7 @@ impl Target {
                 Err(error) if error.retry == Retry::Never => "ROLLBACK TO SAVEPOINT prefetch",
                 Err(error) => return Err(error),
             };
-            if is_open {
+            if is_in_transaction {
                 self.execute(end).await?;
             }
         }
@@ -79,13 +83,14 @@ impl Target {
             "SELECT target_table, connector, source_name, source_table FROM {TABLES} WHERE target_table IN ({})",
             names.join(", ")
         );
-        let mut known: HashMap<_, _> = names.into_iter().map(|name| (name, Rows::new())).collect();
+        let mut rows_by_name: HashMap<_, _> =
+            names.into_iter().map(|name| (name, Rows::new())).collect();
         for row in self.query(&sql).await? {
             if let [name, rest @ ..] = &row[..] {
-                known.entry(literal(name)).or_default().push(rest.to_vec());
+                rows_by_name.entry(literal(name)).or_default().push(rest.to_vec());
             }
         }
-        Ok(known)
+        Ok(rows_by_name)
     }
 
     async fn read_catalog(
@@ -131,6 +136,7 @@ impl Target {
 
     /// Makes every later request fail with `error`, so that the open transaction cannot commit.
     pub(crate) fn give_up(&mut self, mut error: SinkError) -> SinkError {
+        // The failure must not be treated as that of a single record.
         if error.code == code::RECORD {
             error.code = code::TABLE;
         }
@@ -207,10 +213,10 @@ impl Target {
     pub(crate) fn row_insertion(&self, name: &str, texts: [&str; 2]) -> Statement<'static> {
         let [text, table] = texts.map(literal);
         let connector = literal(&self.connector);
-        let otherwise = self.unless_present();
+        let on_conflict = self.keep_existing_clause();
         format!(
             "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) \
-             VALUES ({connector}, {name}, {text}, {table}) {otherwise}"
+             VALUES ({connector}, {name}, {text}, {table}) {on_conflict}"
         )
         .into()
     }

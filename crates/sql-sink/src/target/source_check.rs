@@ -44,6 +44,7 @@ impl Target {
             Some(row) => row.clone(),
             None => self.locations(&[table]).await?.concat(),
         };
+        // `first` is the database in PostgreSQL, and `lower_case_table_names` in MySQL.
         let [first, schema] = &row[..] else { return Ok(false) };
         let own =
             TableName { schema: table.schema.clone().or(Some(schema.clone())), ..table.clone() };
@@ -77,11 +78,11 @@ impl Target {
     /// [`Self::is_namesake`] returned true for the table.
     pub(crate) async fn likeness(&mut self, source: &Provenance) -> Result<SourceLikeness> {
         let name = self.engine().qualified(&source.table);
-        let mut is_used = format!("SELECT 1 WHERE EXISTS (SELECT 1 FROM {name})");
+        let mut usage_query = format!("SELECT 1 WHERE EXISTS (SELECT 1 FROM {name})");
         let is_same_server = match self.engine() {
             Engine::Postgres => {
                 let oid = format!("to_regclass({})", literal(&name));
-                is_used = format!("{is_used} OR pg_stat_get_tuples_inserted({oid}) > 0");
+                usage_query = format!("{usage_query} OR pg_stat_get_tuples_inserted({oid}) > 0");
                 !self.query(&SLOTS.replace("$1", &source.position.to_string())).await?.is_empty()
             }
             Engine::MySql => self.binary_log().await?.has_written(source),
@@ -89,7 +90,7 @@ impl Target {
 
         if !is_same_server {
             Ok(SourceLikeness::OtherServer)
-        } else if self.query(&is_used).await?.is_empty() {
+        } else if self.query(&usage_query).await?.is_empty() {
             Ok(SourceLikeness::Empty)
         } else {
             Ok(SourceLikeness::Source)
@@ -155,6 +156,7 @@ fn file_number(file: &str) -> Option<u64> {
 }
 
 impl BinaryLog {
+    /// Returns true if the record's GTID or log position appears to come from this binary log.
     fn has_written(&self, source: &Provenance) -> bool {
         if source.gtid.split_once(':').is_some_and(|(uuid, _)| uuid == self.uuid) {
             return true;

@@ -20,6 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(15);
 /// The time without a sign of work after which the connection is given up.
 const SILENCE: Duration = Duration::from_secs(40);
 
+/// The pause before a rejected login is repeated once with the same new secrets.
 const SECOND_TRY_PAUSE: Duration = Duration::from_mins(15);
 
 /// The slowest upload that is awaited, in bytes per second. A session looks idle until it has
@@ -87,7 +88,7 @@ impl Watchdog {
             }
         }
         self.has_given_up = true;
-        Err(silent())
+        Err(silence_error())
     }
 
     /// Completes when the session has been silent for too long.
@@ -146,7 +147,7 @@ fn allowed_silence(sent: usize) -> Duration {
     SILENCE + Duration::from_secs((sent / SLOWEST_UPLOAD) as u64)
 }
 
-fn silent() -> SinkError {
+fn silence_error() -> SinkError {
     let what = format!(
         "the target has not answered for {} s, and is not working on the sink's statement",
         SILENCE.as_secs()
@@ -154,7 +155,7 @@ fn silent() -> SinkError {
     retry(code::CONNECTION, what)
 }
 
-const fn of_count(working_sessions: usize) -> ProbedActivity {
+const fn activity_of_count(working_sessions: usize) -> ProbedActivity {
     if working_sessions == 0 { ProbedActivity::Silent } else { ProbedActivity::Working }
 }
 
@@ -166,7 +167,7 @@ async fn probe_postgres(login: &postgres::Login, owner: &str) -> ProbedActivity 
     );
     let rows = async { Session::open(login).await?.rows(&sql).await.map_err(LoginError::Server) };
     match rows.await {
-        Ok(rows) => of_count(rows.len()),
+        Ok(rows) => activity_of_count(rows.len()),
         Err(LoginError::Transport(error)) if error.retry == Retry::Never => {
             ProbedActivity::Rejected
         }

@@ -30,6 +30,7 @@ const LANGUAGES: [[&str; 2]; 20] = [
 /// The result never ignores trailing spaces, because that could merge two keys.
 pub(crate) fn nearest_collation(name: &str, known: &[String]) -> Option<String> {
     let (_, rest) = name.split_once('_')?;
+    // `ai` and `as` mean accent-insensitive and accent-sensitive. `ci` and `cs` mean the same for case.
     let strength = match ["ai_ci", "as_ci", "as_cs"].into_iter().find(|it| rest.contains(it)) {
         Some(strength) => strength,
         None if rest.ends_with("_ai_cs") => "as_cs",

@@ -76,7 +76,8 @@ pub(crate) struct Unconverted {
 /// A configuration key and its value.
 type Setting = (&'static str, &'static str);
 
-type Outcome = Result<Option<Converted>, Unconverted>;
+/// The result of checking one value. `Ok(None)` means that the value needs no conversion.
+type ConversionOutcome = Result<Option<Converted>, Unconverted>;
 
 /// The properties of a target column that determine whether a value must be converted before it is
 /// stored.
@@ -91,15 +92,21 @@ pub(crate) struct Destination<'a> {
 
 const STORE_NULL: &str = "store NULL instead";
 
-fn converted(rule: Rule, value: Option<String>) -> Outcome {
+fn converted(rule: Rule, value: Option<String>) -> ConversionOutcome {
     Ok(Some(Converted { rule, value }))
 }
 
-const fn needs(reason: &'static str, effect: &'static str, setting: Setting) -> Outcome {
+/// Returns the failure for a value that `setting` would convert.
+const fn needs_setting(
+    reason: &'static str,
+    effect: &'static str,
+    setting: Setting,
+) -> ConversionOutcome {
     Err(Unconverted { reason, setting: Some(setting), effect })
 }
 
-const fn no_rule(reason: &'static str) -> Outcome {
+/// Returns the failure for a value that no setting can convert.
+const fn no_rule(reason: &'static str) -> ConversionOutcome {
     Err(Unconverted { reason, setting: None, effect: "" })
 }
 
@@ -107,7 +114,12 @@ const fn no_rule(reason: &'static str) -> Outcome {
 /// Returns `None` if no conversion is needed.
 ///
 /// Key columns are never converted, because two different keys could become equal.
-pub(crate) fn convert(rules: &Rules, text: &str, source: T, column: Destination<'_>) -> Outcome {
+pub(crate) fn convert(
+    rules: &Rules,
+    text: &str,
+    source: T,
+    column: Destination<'_>,
+) -> ConversionOutcome {
     let rules = if column.is_key { &Rules::default() } else { rules };
     let is_date = matches!(column.kind, T::Date | T::Timestamp(_) | T::ZonedTimestamp(_));
     let outcome = match (column.engine, column.kind) {
@@ -126,7 +138,9 @@ pub(crate) fn convert(rules: &Rules, text: &str, source: T, column: Destination<
             infinity(rules, text, column)
         }
         (Engine::MySql, T::Json) if has_long_json_number(text) => match rules.long_decimals {
-            LongDecimals::Error => needs("a number in it would be rounded", "round it", ROUND),
+            LongDecimals::Error => {
+                needs_setting("a number in it would be rounded", "round it", ROUND)
+            }
             _ => converted(Rule::LongDecimal, Some(rules.converted_json(text, Engine::MySql))),
         },
         (_, T::Decimal(Some((precision, scale)))) if !is_short_decimal(text, precision, scale) => {
@@ -146,10 +160,10 @@ fn has_json_nul(document: &str) -> bool {
         && replace_json_nul(document, "") != document
 }
 
-fn without_nul(rules: &Rules, replaced: impl Fn(&str) -> String) -> Outcome {
+fn without_nul(rules: &Rules, replaced: impl Fn(&str) -> String) -> ConversionOutcome {
     match rules.nul.replacement() {
         Some(replacement) => converted(Rule::Nul, Some(replaced(replacement))),
-        None => needs(
+        None => needs_setting(
             "it has a NUL character",
             "remove such characters",
             ("convert.nul.characters", "remove"),
@@ -176,7 +190,7 @@ pub(crate) fn is_zero_date(text: &str) -> bool {
         && (year == 0 || jiff::civil::Date::new(year, month as i8, day as i8).is_err())
 }
 
-fn zero_date(rules: &Rules, column: Destination<'_>) -> Outcome {
+fn zero_date(rules: &Rules, column: Destination<'_>) -> ConversionOutcome {
     let reason = "the calendar has no such date";
     let epoch = if column.kind == T::Date { "1970-01-01" } else { "1970-01-01 00:00:00" };
     match (rules.zero_dates, column.is_nullable) {
@@ -184,8 +198,10 @@ fn zero_date(rules: &Rules, column: Destination<'_>) -> Outcome {
         (ZeroDates::Epoch | ZeroDates::NullOrEpoch, _) => {
             converted(Rule::ZeroDate, Some(epoch.to_owned()))
         }
-        (ZeroDates::Error, true) => needs(reason, STORE_NULL, ("convert.zero.dates", "null")),
-        (ZeroDates::Error | ZeroDates::Null, false) => needs(
+        (ZeroDates::Error, true) => {
+            needs_setting(reason, STORE_NULL, ("convert.zero.dates", "null"))
+        }
+        (ZeroDates::Error | ZeroDates::Null, false) => needs_setting(
             reason,
             "store NULL instead, or 1970-01-01 in a NOT NULL column like this one",
             ("convert.zero.dates", "null_or_epoch"),
@@ -193,12 +209,12 @@ fn zero_date(rules: &Rules, column: Destination<'_>) -> Outcome {
     }
 }
 
-fn boolean(rules: &Rules, text: &str) -> Outcome {
+fn boolean(rules: &Rules, text: &str) -> ConversionOutcome {
     match text.parse::<i64>() {
         Ok(number) if rules.tinyint_as_boolean => {
             converted(Rule::Boolean, Some((number != 0).to_string()))
         }
-        Ok(..0 | 2..) => needs(
+        Ok(..0 | 2..) => needs_setting(
             "it is neither 0 nor 1",
             "store true for every number except 0",
             ("convert.tinyint.as.boolean", "true"),
@@ -212,7 +228,7 @@ fn is_not_finite(text: &str) -> bool {
     ["infinity", "inf", "nan"].iter().any(|word| unsigned.eq_ignore_ascii_case(word))
 }
 
-fn infinity(rules: &Rules, text: &str, column: Destination<'_>) -> Outcome {
+fn infinity(rules: &Rules, text: &str, column: Destination<'_>) -> ConversionOutcome {
     let reason = "it is not a value of that type";
     let extreme = extreme(column, text.starts_with('-'));
     let extreme = extreme.filter(|_| !text.eq_ignore_ascii_case("nan"));
@@ -221,13 +237,13 @@ fn infinity(rules: &Rules, text: &str, column: Destination<'_>) -> Outcome {
         (Infinities::Null | Infinities::Clamp, _) if column.is_nullable => {
             converted(Rule::Infinity, None)
         }
-        (_, Some(_)) => needs(
+        (_, Some(_)) => needs_setting(
             reason,
             "store the column's largest or smallest value for an infinity, and NULL for NaN",
             ("convert.infinities", "clamp"),
         ),
         (_, None) if column.is_nullable => {
-            needs(reason, STORE_NULL, ("convert.infinities", "null"))
+            needs_setting(reason, STORE_NULL, ("convert.infinities", "null"))
         }
         (_, None) => no_rule(reason),
     }
@@ -262,25 +278,28 @@ fn decimal(
     precision: u32,
     scale: u32,
     column: Destination<'_>,
-) -> Outcome {
+) -> ConversionOutcome {
     let Some(([whole, fraction], power)) = significant(text) else { return Ok(None) };
     // The number of digits that the value has after a multiplication by 10 to the power of `scale`.
     let length = (whole.len() + fraction.len()) as i64;
-    let kept = if length == 0 { 0 } else { length + power + i64::from(scale) };
-    if kept <= i64::from(precision) && kept >= length {
+    let scaled_length = if length == 0 { 0 } else { length + power + i64::from(scale) };
+    // The value fits if it is in range and loses no significant digit.
+    if scaled_length <= i64::from(precision) && scaled_length >= length {
         return Ok(None);
     }
 
-    let digits = (kept <= i64::from(precision)).then(|| rounded(&[whole, fraction].concat(), kept));
+    // Rounding up can add a digit, so the range is checked again. `None` means out of range.
+    let digits = (scaled_length <= i64::from(precision))
+        .then(|| rounded(&[whole, fraction].concat(), scaled_length));
     match (digits.filter(|digits| digits.len() <= precision as usize), rules.long_decimals) {
-        (Some(_), LongDecimals::Error) => needs("it would be rounded", "round it", ROUND),
+        (Some(_), LongDecimals::Error) => needs_setting("it would be rounded", "round it", ROUND),
         (Some(digits), _) => {
             let sign = if text.starts_with('-') && digits != "0" { "-" } else { "" };
             converted(Rule::LongDecimal, Some(with_point(sign, &digits, scale as usize)))
         }
         (None, _) if !column.is_nullable => no_rule("it is out of range"),
         (None, LongDecimals::RoundOrNull) => converted(Rule::LongDecimal, None),
-        (None, _) => needs(
+        (None, _) => needs_setting(
             "it is out of range",
             "store NULL for such numbers, and round long fractions",
             ("convert.long.decimals", "round_or_null"),

@@ -31,6 +31,7 @@ pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -
         (Engine::MySql, Some(native)) if key_columns == 0 || !is_large => native.clone(),
         (Engine::MySql, _) if key_columns == 0 => mysql(column.kind, None),
         (Engine::MySql, _) => {
+            // The key's columns share the length of the index equally.
             let share = MYSQL_INDEX / u32::try_from(key_columns).unwrap_or(MYSQL_INDEX);
             mysql(column.kind, Some(share))
         }
@@ -43,7 +44,7 @@ fn postgres(kind: T) -> String {
         T::Integer(..=16) => "smallint".into(),
         T::Integer(..=32) => "integer".into(),
         T::Integer(_) => "bigint".into(),
-        T::Decimal(Some((all @ 1..=1000, scale))) => format!("numeric({all},{scale})"),
+        T::Decimal(Some((precision @ 1..=1000, scale))) => format!("numeric({precision},{scale})"),
         T::Decimal(_) => "numeric".into(),
         T::Float32 => "real".into(),
         T::Float64 => "double precision".into(),
@@ -65,7 +66,9 @@ fn postgres(kind: T) -> String {
 /// column.
 fn mysql(kind: T, key_length: Option<u32>) -> String {
     let sized = |length: Option<u32>, short: &str, long: &str| match (key_length, length) {
-        (Some(most), _) => format!("{short}({})", length.unwrap_or(most).clamp(1, most.max(1))),
+        (Some(max_length), _) => {
+            format!("{short}({})", length.unwrap_or(max_length).clamp(1, max_length.max(1)))
+        }
         (None, Some(length @ 1..=MYSQL_INLINE)) => format!("{short}({length})"),
         (None, _) => long.to_owned(),
     };
@@ -74,7 +77,9 @@ fn mysql(kind: T, key_length: Option<u32>) -> String {
         T::Integer(..=16) => "smallint".into(),
         T::Integer(..=32) => "int".into(),
         T::Integer(_) => "bigint".into(),
-        T::Decimal(Some((all @ 1..=65, scale @ ..=30))) => format!("decimal({all},{scale})"),
+        T::Decimal(Some((precision @ 1..=65, scale @ ..=30))) => {
+            format!("decimal({precision},{scale})")
+        }
         T::Decimal(_) => "decimal(65,30)".into(),
         T::Float32 => "float".into(),
         T::Float64 => "double".into(),

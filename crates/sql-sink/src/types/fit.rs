@@ -40,15 +40,15 @@ pub(crate) fn fit(
     }
 
     let is_mysql = engine == Engine::MySql;
-    let check = |holds: bool, unfit| if holds { Ok(()) } else { Err(unfit) };
+    let check = |is_valid: bool, unfit| if is_valid { Ok(()) } else { Err(unfit) };
     match target {
         _ if is_mysql && target.is_numeric() && !is_number(text) => Err(INVALID),
         T::Integer(_) | T::Decimal(_) if matches!(source, T::Integer(_)) => Ok(()),
         T::Integer(_) => check(scale(text) == 0, ROUNDED),
-        T::Decimal(Some((precision, most))) if is_short_decimal(text, precision, most) => Ok(()),
-        T::Decimal(Some((_, most))) => check(scale(text) <= i64::from(most), ROUNDED),
+        T::Decimal(Some((precision, limit))) if is_short_decimal(text, precision, limit) => Ok(()),
+        T::Decimal(Some((_, limit))) => check(scale(text) <= i64::from(limit), ROUNDED),
         T::Float32 => {
-            check(source == target || survives::<f32>(text), ROUNDED)?;
+            check(source == target || survives_round_trip::<f32>(text), ROUNDED)?;
             // MySQL reads a double, which must equal the stored float and be within its range.
             if is_mysql && let Ok(float) = text.parse::<f32>() {
                 *text = format_compact!("{:e}", f64::from(float));
@@ -56,10 +56,10 @@ pub(crate) fn fit(
             Ok(())
         }
         T::Float64 if !matches!(source, T::Float32 | T::Float64) => {
-            check(survives::<f64>(text), ROUNDED)
+            check(survives_round_trip::<f64>(text), ROUNDED)
         }
-        T::Text(Some(most)) if text.len() > most as usize => {
-            check(text.chars().count() <= most as usize, Unfit::Other("it is too long"))
+        T::Text(Some(limit)) if text.len() > limit as usize => {
+            check(text.chars().count() <= limit as usize, Unfit::Other("it is too long"))
         }
         T::Binary(_) => {
             if !text.starts_with("\\x") {
@@ -100,6 +100,7 @@ pub(crate) fn fit_items(array: &str, item: T, limit: Option<Limit>) -> Result<()
     let may_round = !matches!(item, T::Text(_) | T::Binary(_) | T::Date);
     // The bounds of an array precede its first brace.
     let items = array.split_once('{').map_or(array, |(_, items)| items).split(['{', '}', ',', '"']);
+    // An array of a type that never rounds has no items to check.
     let mut items = items.filter(|it| may_round && !matches!(*it, "" | "NULL"));
     let fits = |text: &str| {
         let mut text = Text::new(text);
@@ -124,12 +125,14 @@ fn fit_time(text: &mut Text, target: T, is_mysql: bool, truncates: bool) -> Resu
         return Err(INVALID);
     }
 
+    // The first character is skipped, because it may be the sign of a negative time.
     let has_date = || text.get(1..).is_some_and(|rest| rest.matches('-').count() >= 2);
     match target {
         T::Time(_) if has_date() => Err(Unfit::Other("its date would be lost")),
         T::Time(digits) | T::Timestamp(digits) | T::ZonedTimestamp(digits) => {
             fit_fraction(text, digits as usize, truncates)
         }
+        // The target is a date, which accepts only the time 00:00:00.
         _ => match text.split_once([' ', 'T']) {
             Some((_, time)) if time.contains(|digit| ('1'..='9').contains(&digit)) => {
                 Err(Unfit::Other("its time would be lost"))
@@ -139,15 +142,20 @@ fn fit_time(text: &mut Text, target: T, is_mysql: bool, truncates: bool) -> Resu
     }
 }
 
-pub(super) fn fit_fraction(text: &mut Text, most: usize, truncates: bool) -> Result<(), Unfit> {
+/// Cuts fractional seconds to `max_digits`. Fails if that would lose a non-zero digit, unless `truncates` is true.
+pub(super) fn fit_fraction(
+    text: &mut Text,
+    max_digits: usize,
+    truncates: bool,
+) -> Result<(), Unfit> {
     let Some(point) = text.bytes().position(|byte| byte == b'.') else { return Ok(()) };
     let digits = text[point + 1..].bytes().take_while(u8::is_ascii_digit).count();
-    if digits > most {
-        let excess = point + 1 + most..point + 1 + digits;
+    if digits > max_digits {
+        let excess = point + 1 + max_digits..point + 1 + digits;
         if !truncates && text[excess.clone()].bytes().any(|digit| digit != b'0') {
             return Err(Unfit::FractionalSeconds);
         }
-        text.replace_range(if most == 0 { point..excess.end } else { excess }, "");
+        text.replace_range(if max_digits == 0 { point..excess.end } else { excess }, "");
     }
     Ok(())
 }
@@ -156,10 +164,11 @@ pub(super) fn fit_fraction(text: &mut Text, most: usize, truncates: bool) -> Res
 /// if the text has no offset or cannot be converted.
 fn in_utc(text: &str) -> Option<String> {
     let (time, era) = text.strip_suffix(" BC").map_or((text, ""), |time| (time, " BC"));
-    let clock = time.find(':')?;
-    let (local, offset) = time.split_at(clock + time[clock..].find(['+', '-', 'Z'])?);
+    let first_colon = time.find(':')?;
+    let (local, offset) = time.split_at(first_colon + time[first_colon..].find(['+', '-', 'Z'])?);
     let parts = offset[1..].split(':').filter(|part| !part.is_empty()).zip([3600, 60, 1]);
     let seconds = parts.map(|(part, unit)| Some(i64::from(part.parse::<u8>().ok()?) * unit));
+    // The offset is subtracted to get UTC.
     let seconds = seconds.sum::<Option<i64>>()? * if offset.starts_with('-') { 1 } else { -1 };
     if seconds == 0 {
         return Some(local.replace('T', " ") + era);
@@ -194,7 +203,7 @@ pub(super) fn scale(text: &str) -> i64 {
 
 /// Returns true if the decimal number `text` keeps all its digits when it is stored as the
 /// floating-point type `F` and read back.
-fn survives<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
+fn survives_round_trip<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
     let Some((digits, power)) = significant(text) else { return true };
     let stored = text.parse::<F>().map(|float| format!("{float:e}")).unwrap_or_default();
     significant(&stored).is_some_and(|read| (read.0.concat(), read.1) == (digits.concat(), power))
@@ -205,7 +214,7 @@ fn survives<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
 pub(super) fn keeps_numbers(document: &Value) -> bool {
     match document {
         Value::Number(number) => {
-            number.is_i64() || number.is_u64() || survives::<f64>(number.as_str())
+            number.is_i64() || number.is_u64() || survives_round_trip::<f64>(number.as_str())
         }
         Value::Array(items) => items.iter().all(keeps_numbers),
         Value::Object(members) => members.values().all(keeps_numbers),

@@ -50,21 +50,22 @@ impl Limit {
     }
 
     pub(crate) fn check(self, text: &mut Text, truncates_times: bool) -> Result<(), Unfit> {
-        let (holds, unfit) = match self {
-            Self::Bytes(most) => (text.len() <= most, Unfit::Other("it is too long")),
-            Self::Scale(most) => {
-                let is_exact = |(digits, power)| digits == ["", ""] || power >= -most;
+        let (fits, unfit) = match self {
+            Self::Bytes(max) => (text.len() <= max, Unfit::Other("it is too long")),
+            Self::Scale(max) => {
+                // Zero has no significant digits. `power` is the power of ten of the last one.
+                let is_exact = |(digits, power)| digits == ["", ""] || power >= -max;
                 (significant(text).is_none_or(is_exact), ROUNDED)
             }
             Self::Money => (scale(&text.replace(['$', ',', '(', ')', ' '], "")) <= 2, ROUNDED),
-            Self::FractionalSeconds(most) => return fit_fraction(text, most, truncates_times),
+            Self::FractionalSeconds(max) => return fit_fraction(text, max, truncates_times),
             Self::LastField(last) => (smallest_field(text) <= last, ROUNDED),
             Self::Year => {
                 let is_short = text.parse().is_ok_and(|year: f64| year > 0.0 && year < 100.0);
                 (!is_short, Unfit::Other("a century would be added"))
             }
         };
-        if holds { Ok(()) } else { Err(unfit) }
+        if fits { Ok(()) } else { Err(unfit) }
     }
 }
 
@@ -80,11 +81,13 @@ fn smallest_field(interval: &str) -> usize {
         let is_time = time_start.is_some_and(|at| at < interval.len() - rest.len() + start);
         let (number, tail) = rest[start..]
             .split_at(rest[start..].find(|it| !is_number(it)).unwrap_or(rest.len() - start));
+        // The numbers are indexes into `FIELDS`. A clock time such as `02:00:00` starts with the hour.
         let unit = match tail.trim_start().as_bytes() {
             _ if number.contains(':') => 3,
             [b'y', ..] => 0,
             [b'm', b'o', ..] => 1,
             [b'm', b'i', b'n', ..] => 4,
+            // In ISO 8601, `M` means months before the `T` and minutes after it.
             [b'm', ..] if interval.starts_with('p') => 1 + 3 * usize::from(is_time),
             [b'd' | b'w', ..] => 2,
             [b'h', ..] => 3,

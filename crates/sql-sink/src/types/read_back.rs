@@ -26,16 +26,18 @@ pub(crate) fn reads_back(
         return if source.is_numeric() && is_temporal { Err(CHANGED) } else { Ok(()) };
     }
 
-    let fraction = || text.split_once('.').map_or(0, |(_, digits)| digits.len());
+    let fraction_digits = || text.split_once('.').map_or(0, |(_, digits)| digits.len());
     let is_same = match target {
         // The source's own types, such as a domain, print their values as their base types do.
         _ if target.is_numeric() && (!is_described || source == T::Other) => !has_padding(text),
         _ if !is_described || source == T::Other => true,
-        T::Integer(_) => is_plain_number(text) && fraction() == 0,
-        T::Decimal(Some((_, scale))) => is_plain_number(text) && fraction() == scale as usize,
+        T::Integer(_) => is_plain_number(text) && fraction_digits() == 0,
+        T::Decimal(Some((_, scale))) => {
+            is_plain_number(text) && fraction_digits() == scale as usize
+        }
         T::Decimal(None) => is_plain_number(text),
         T::Float32 | T::Float64 => {
-            is_plain_number(text) && !(fraction() > 0 && text.ends_with('0'))
+            is_plain_number(text) && !(fraction_digits() > 0 && text.ends_with('0'))
         }
         T::Boolean => matches!(text, "true" | "false"),
         T::Uuid => has_pattern(text, "ffffffff-ffff-ffff-ffff-ffffffffffff"),
@@ -79,6 +81,7 @@ fn has_pattern(text: &str, pattern: &str) -> bool {
 
 /// Returns true if `text` matches a time `pattern`, optionally followed by fractional seconds.
 fn has_clock(text: &str, pattern: &str) -> bool {
+    // A fraction must not end in zero. The stand-in "1" lets a text without one pass that check.
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "1"));
     has_pattern(whole, pattern)
         && fraction.bytes().all(|byte| byte.is_ascii_digit())

@@ -56,6 +56,7 @@ impl Applier {
         let shape = &change.shape;
         self.editor.begin(&mut self.session, is_open).await?;
 
+        // Rows that were postponed after a unique violation must follow the schema change too.
         let released = match self.row_retry() {
             Some(mut retry) => retry.release(shape).await?,
             None => ReleasedRows::default(),
@@ -158,6 +159,7 @@ impl Applier {
                 count_applied(&mut self.rows.counts, entries);
                 continue;
             };
+            // Try the parts of a rejected group separately, until the record at fault is alone.
             if error.retry == Retry::Never && groups.split(batch, range) {
                 continue;
             }
@@ -186,6 +188,7 @@ impl Applier {
         let Some(first) = entries.first() else { return Ok(()) };
         let Self { session, tables, rows, .. } = self;
 
+        // After a skipped record, no running snapshot is complete.
         if first.follows_skip {
             note_unread(session, &tables.mappings).await?;
             tables.snapshots.void_all(session).await?;

@@ -41,6 +41,7 @@ pub(super) fn convert_entry(settings: &Settings, entry: &mut Item) {
                 Err(error) => entry.problem = Some(Box::new(error)),
             }
         }
+        // The target table is absent. The change keeps a shape that names it.
         (None, Some(shape)) if change.action != Action::Alter => change.shape = shape,
         (None, _) => entry.change = None,
     }
@@ -50,6 +51,7 @@ fn fit_action(settings: &Settings, binding: &Binding, action: &mut Action) -> Re
     let (old, new) = action.rows_mut();
     let mut conversions = Conversions::default();
 
+    // Only the conversions of the new row are counted.
     for (row, is_old) in [(old, true), (new, false)] {
         let Some(row) = row else { continue };
         let converted = binding.fit(settings, row, is_old)?;

@@ -35,6 +35,7 @@ impl EntryKind {
 /// Returns the table of a snapshot's row, if that table has no key.
 pub(super) fn keyless_read(entry: &Entry) -> Option<&Binding> {
     let binding = entry.binding.as_deref().filter(|binding| binding.shape.key.is_empty())?;
+    // Only a change from the source's log has a lane.
     let is_read = entry.hw.as_ref().is_some_and(|hw| hw.lane.is_none());
     let has_row = entry.change.as_ref().is_some_and(|change| change.action.row().is_some());
     (is_read && has_row).then_some(binding)

@@ -21,12 +21,13 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [Entry { item: create, .. }, ..]) = batch.split_at_mut(at) else { continue };
         let Some(id) = &create.key_change else { continue };
+        // A create that lacks values was decoded as a partial update without an old row.
         let Some(Change { shape, action, is_partial: true }) = &mut create.change else { continue };
         let Action::Update { before: before @ None, inserts, .. } = action else { continue };
 
         match take_old_key(earlier, id, shape) {
             Some(key) => *before = Some(key),
-            None => create.problem = inserts.then(|| Box::new(value_lost())),
+            None => create.problem = inserts.then(|| Box::new(lost_value_error())),
         }
     }
 }
@@ -60,7 +61,8 @@ pub(super) fn join_whole_rows(batch: &mut [Entry]) {
 /// SQL Server logs some updates as a delete and an insert. Such a delete does not affect child
 /// rows.
 pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
-    let mut written = HashSet::new();
+    // The batch is read backwards, so this holds the keys that are written after the current entry.
+    let mut written_later = HashSet::new();
     for Entry { hw, item: Item { change, is_replaced, .. }, .. } in batch.iter_mut().rev() {
         let Some(Change { shape, action, .. }) = &*change else { continue };
         let Some(row) = action.row() else { continue };
@@ -71,8 +73,8 @@ pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
         let key: Vec<_> = shape.key.iter().map(|at| &row[*at]).collect();
         let identity = (&shape.table, hw.as_ref().map(|hw| &hw.position), key);
         match action {
-            Action::Delete(_) => *is_replaced = written.contains(&identity),
-            _ => drop(written.insert(identity)),
+            Action::Delete(_) => *is_replaced = written_later.contains(&identity),
+            _ => drop(written_later.insert(identity)),
         }
     }
 }
@@ -96,7 +98,7 @@ fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
     Some(key)
 }
 
-fn value_lost() -> SinkError {
+fn lost_value_error() -> SinkError {
     let what = "it changes the key and lacks an unchanged value, which cannot be taken from the old row \
                 because the delete is in another partition or is not applied with it";
     let remedy = format!(

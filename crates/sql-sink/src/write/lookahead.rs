@@ -12,12 +12,13 @@ use crate::target::{PrefetchRequest, Target};
 use crate::types::Engine;
 
 /// The maximum number of tables that one query asks about.
-const TABLES: usize = 500;
+const MAX_TABLES: usize = 500;
 
 /// The maximum number of snapshot marks whose states are read together. Many statements discard
 /// what was read ahead, so a larger number could be read again for each mark.
-const MARKS: usize = 100;
+const MAX_MARKS: usize = 100;
 
+/// Returns the table whose snapshot the entry begins or ends, if it is such a mark.
 fn marked_table(entry: &Entry) -> Option<&Shape> {
     let change = entry.change.as_ref()?;
     matches!(change.action, Action::SnapshotBegin | Action::SnapshotEnd).then_some(&*change.shape)
@@ -75,7 +76,7 @@ fn unbound_tables(
         }
 
         // The batch usually ends at a schema change.
-        if is_alter || wanted.tables.len() >= TABLES {
+        if is_alter || wanted.tables.len() >= MAX_TABLES {
             break;
         }
     }
@@ -90,7 +91,7 @@ pub(super) async fn read_states(target: &mut Target, entries: &[Entry]) -> Resul
         return Ok(());
     }
 
-    let marked = entries.iter().filter_map(marked_table).take(MARKS);
+    let marked = entries.iter().filter_map(marked_table).take(MAX_MARKS);
     let states = marked.map(|shape| shape.copy_name().table).collect();
     target.prefetch(&PrefetchRequest { states, ..PrefetchRequest::default() }, true).await
 }

@@ -34,6 +34,7 @@ pub(super) async fn note_unread(session: &mut WriteSession, mappings: &MappingSt
         let has_copy =
             !mapping.is_dropped && !mapping.columns.is_empty() && !mapping.has_aside_name();
         let defect = reported.get(&mapping.table.to_string()).and_then(|state| state.defect);
+        // A table that already has this defect or a worse one needs no write.
         if has_copy && defect < Some(Defect::MissedChanges) {
             mappings.note_copy(session, mapping, CopyEvent::MissedChange).await?;
         }

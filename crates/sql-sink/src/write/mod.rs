@@ -139,6 +139,7 @@ fn is_cleanup(entry: &Entry) -> bool {
             || is_repair(entry))
 }
 
+/// Returns true if the source wrote the record to repair a row that differs in the copy.
 fn is_repair(entry: &Entry) -> bool {
     entry.record.headers.iter().any(|(name, _)| name == repair::HEADER)
 }

@@ -35,18 +35,19 @@ impl BadRecords {
         entry: &Entry,
         mut error: SinkError,
     ) -> Result<()> {
-        let is_removable = self.meets_obstacle(session, entry, &error).await?;
+        let is_removable = self.has_removable_cause(session, entry, &error).await?;
         error.what = format!("{} cannot be written: {}", describe_record(entry), error.what);
         if is_removable {
             return Err(error);
         }
 
         let record = SinkRecord::raw(entry.record.clone());
+        // The report fails unless `errors.tolerance` lets the sink skip the record.
         let reported = session.context.report(&record, error.into()).await;
         reported.or_else(|error| session.rebuilds.excuse(&entry.record, error))?;
         note_skipped(session, &tables.mappings, entry).await?;
 
-        // A snapshot that lacks a row must not sweep that row's old version.
+        // A snapshot that lacks a row must not delete that row's old version at its end.
         let snapshots = &mut tables.snapshots;
         let Some(binding) = entry.binding.as_deref() else {
             return snapshots.void_all(session).await;
@@ -62,7 +63,7 @@ impl BadRecords {
     ///
     /// In that case the batch must be aborted with `error`. [`Self::remove_obstacles`] then removes
     /// the definition.
-    async fn meets_obstacle(
+    async fn has_removable_cause(
         &mut self,
         session: &mut WriteSession,
         entry: &Entry,
@@ -76,6 +77,7 @@ impl BadRecords {
         let names = shape.columns.iter().map(|column| column.name.as_str());
         let cells: Vec<_> = names.zip(action.row().into_iter().flatten()).collect();
         let statements = obstacles.of_row(&cells, error).await?;
+        // A row for which no partition exists fails like a check constraint.
         let lacks_partition = obstacles.is_partitioned() && error.cause == Cause::Check;
 
         // The command line may have changed the table since the sink described it.
@@ -106,19 +108,19 @@ impl BadRecords {
             return error;
         }
 
-        match self.loosen(session, follower).await {
+        match self.relax_definitions(session, follower).await {
             Ok(true) => retry(
                 code::INTERRUPTED,
                 "the target's schema has followed the source's, so the transaction starts again",
             ),
-            Err(lost) if lost.retry == Retry::Backoff => lost,
+            Err(transient) if transient.retry == Retry::Backoff => transient,
             _ => error,
         }
     }
 
     /// Rolls back the failed transaction, and updates or removes the target definitions that
     /// rejected it. Returns true if the transaction should be retried.
-    async fn loosen(
+    async fn relax_definitions(
         &mut self,
         session: &mut WriteSession,
         follower: &mut Follower,
@@ -145,17 +147,17 @@ impl BadRecords {
 
 /// Names a record by its offset, and by its table and key if they are known.
 fn describe_record(entry: &Entry) -> String {
-    let place = format!("the record at offset {} of {}", entry.record.offset, entry.record.from);
-    let Some(Change { shape, action, .. }) = &entry.change else { return place };
+    let location = format!("the record at offset {} of {}", entry.record.offset, entry.record.from);
+    let Some(Change { shape, action, .. }) = &entry.change else { return location };
 
     let table = &shape.table;
     let key = action.row().map(|row| shape.key_text(row)).unwrap_or_default();
     if key.is_empty() {
-        return format!("{place} for table {table}");
+        return format!("{location} for table {table}");
     }
 
     let key = row_data(key.chars().take(MAX_KEY_CHARS).collect::<String>());
-    format!("{place} for table {table}, key {key},")
+    format!("{location} for table {table}, key {key},")
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Removes the rows that no source change deletes one by one. Each removal first passes the guard of
-//! `highwater_destination`.
+//! Removes rows in bulk, as after a truncate or a snapshot. The guard of `highwater_destination` first
+//! reviews each removal, and can decide that the rows must stay.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(super) async fn may_truncate(session: &mut WriteSession, binding: &Binding) 
         return Ok(true);
     }
 
-    let removal = measure(session, binding, None, "TRUE").await?;
+    let removal = measure_removal(session, binding, None, "TRUE").await?;
     let Some(kept) = review_truncation(&*session.context, &removal).await else { return Ok(true) };
     if removal.rows > 0 {
         report_kept(session, &binding.shape, kept).await?;
@@ -58,7 +58,7 @@ pub(super) async fn check_emptying(
     let Some((trail, source)) = &binding.shape.source else { return Ok(()) };
 
     let state = session.target.copy_state(&binding.shape.copy_name().table).await?;
-    let mut removal = measure(session, &binding, None, "TRUE").await?;
+    let mut removal = measure_removal(session, &binding, None, "TRUE").await?;
     removal.has_known_extra_rows = state.kept.is_some();
 
     let read = ReplacingRead::after_migration(trail, &source_table(source).to_string());
@@ -77,7 +77,7 @@ pub(super) async fn check_emptying(
 }
 
 /// Counts the rows within `scope`, and those of them that meet the SQL condition `is_removed`.
-pub(super) async fn measure(
+pub(super) async fn measure_removal(
     session: &mut WriteSession,
     binding: &Binding,
     scope: Option<&str>,
@@ -143,6 +143,7 @@ pub(super) async fn empty_table(
     let columns = table.keys.concat();
     let mut removals = Vec::new();
     if table.is_linked && !columns.is_empty() {
+        // Only the foreign keys of other tables are wanted.
         removals = session.target.foreign_key_removals(&table.name, &columns, false).await?;
     }
 

@@ -2,13 +2,13 @@
 //! skipped a change.
 //!
 //! A snapshot replaces a table's rows. In a table with a key, the rows that it did not deliver are
-//! swept at its end. A table without a key is emptied at its beginning.
+//! deleted (swept) at its end. A table without a key is emptied at its beginning.
 
 use highwater_destination::internal::{ReplacingRead, review};
 
 use super::grouping::keyless_read;
 use super::migration::has_defaults;
-use super::removal::{clear_where, measure, report_kept};
+use super::removal::{clear_where, measure_removal, report_kept};
 use super::rows::RowWriter;
 use super::session::WriteSession;
 use super::tables::TargetTables;
@@ -42,6 +42,7 @@ pub(super) async fn apply_mark(
             CopyEvent::SnapshotEnd
         }
         _ => {
+            // This is a gap record.
             if has_defaults(session, &tables.mappings, entry, shape).await? {
                 return Ok(());
             }
@@ -115,6 +116,7 @@ impl SnapshotMark<'_> {
         }
 
         let scope = self.scope().await?;
+        // A table without old rows can be loaded with `COPY`.
         if !self.tables.snapshots.begin(self.session, &keys, scope.as_deref()).await? {
             self.rows.loads.begin(self.session.engine(), binding);
         }
@@ -131,7 +133,8 @@ impl SnapshotMark<'_> {
 
         let scope = self.scope().await?;
         let session = &mut *self.session;
-        let mut removal = measure(session, binding, scope.as_deref(), &keys.is_unseen()).await?;
+        let mut removal =
+            measure_removal(session, binding, scope.as_deref(), &keys.is_unseen()).await?;
         removal.has_known_extra_rows = has_kept_rows;
 
         let read = ReplacingRead::of_mark(&self.entry.record);
@@ -155,7 +158,7 @@ impl SnapshotMark<'_> {
 
         let scope = self.scope().await?;
         let session = &mut *self.session;
-        let mut removal = measure(session, binding, scope.as_deref(), "TRUE").await?;
+        let mut removal = measure_removal(session, binding, scope.as_deref(), "TRUE").await?;
         removal.has_known_extra_rows = session.target.copy_state(&name.table).await?.kept.is_some();
 
         let read = ReplacingRead::of_mark(&self.entry.record);
@@ -180,19 +183,19 @@ impl SnapshotMark<'_> {
             && has_second_unique_index(binding);
 
         // An enforced foreign key may still need the rows that keep their keys.
-        let is_needed = binding.table.is_linked && self.session.settings.checks_foreign_keys;
+        let is_referenced = binding.table.is_linked && self.session.settings.checks_foreign_keys;
         let table = source_table(&binding.shape.copy_name().source.unwrap_or_default()).to_string();
 
         would_wait
-            && !is_needed
+            && !is_referenced
             && self.session.rebuilds.begins_at(&table, self.entry.record.offset)
     }
 
-    /// Empties the table before such a rebuild, unless its rows must stay.
+    /// Empties the table before a rebuild that gives all rows new keys, unless its rows must stay.
     async fn remove_rekeyed_rows(&mut self) -> Result<()> {
         let scope = self.scope().await?;
         let session = &mut *self.session;
-        let removal = measure(session, self.binding, scope.as_deref(), "TRUE").await?;
+        let removal = measure_removal(session, self.binding, scope.as_deref(), "TRUE").await?;
 
         let read = ReplacingRead::of_mark(&self.entry.record);
         if removal.rows > 0 && review(&*session.context, &read, &removal).await?.is_none() {

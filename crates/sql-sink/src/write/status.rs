@@ -19,9 +19,11 @@ pub(crate) struct Counts {
     pub(super) incomplete: u64,
     /// The number of changes that matched no row in a table without a key.
     pub(super) not_found: u64,
+    /// The number of rows that were deleted because a snapshot did not deliver them.
     pub(super) swept: u64,
     /// The number of rows that repairs have removed one by one.
     pub(super) repaired: u64,
+    /// The number of changes that the source has reported as skipped.
     pub(super) gaps: u64,
     /// The number of records that were written without foreign key checks after a violation.
     pub(super) unchecked: u64,
@@ -85,6 +87,7 @@ impl WriterStatus {
             .collect()
     }
 
+    /// Returns the warning about waiting rows, or else the one about the table with the worst defect.
     fn warning(&self) -> Option<String> {
         if let Some((_, table)) = self.waiting_rows.as_ref() {
             return Some(format!(
@@ -95,6 +98,7 @@ impl WriterStatus {
 
         // The remedy below would remove kept rows without showing them.
         let others = self.defects.iter().filter(|(_, state)| state.kept.is_none());
+        // `max_by_key` returns the last of equal items, so the reversal selects the first table by name.
         let (table, state) = others.rev().max_by_key(|(_, state)| state.defect)?;
         let cause = match state.defect? {
             Defect::KeptRows => return None,
@@ -125,7 +129,7 @@ impl WriterStatus {
             unchecked,
             conversions,
         } = self.counts;
-        let rare = [
+        let counters = [
             (SWEPT_ROWS_FACT, swept),
             (REPAIRED_ROWS_FACT, repaired),
             ("rows_incomplete", incomplete),
@@ -134,7 +138,8 @@ impl WriterStatus {
             ("rows_without_foreign_key_checks", unchecked),
             ("rows_waiting", self.waiting_rows.as_ref().map_or(0, |(count, _)| *count)),
         ];
-        let counted = rare.into_iter().chain(conversions.facts()).filter(|(_, count)| *count > 0);
+        let counted =
+            counters.into_iter().chain(conversions.facts()).filter(|(_, count)| *count > 0);
         let mut facts: Vec<Fact> = counted.map(|(name, count)| (name, count.to_string())).collect();
 
         if let Some((_, table)) = &self.waiting_rows {

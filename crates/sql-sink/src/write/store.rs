@@ -115,6 +115,7 @@ impl Store for SqlStore {
 
         let has_new_topic = previews.iter().flatten().any(|preview| preview.is_recreated);
         let end_offset = target.refuse_live_target(has_new_topic).await?;
+        // Without a checkpoint, this is the sink's first start.
         if previews.iter().all(Option::is_none) {
             target.note_earlier_sinks().await?;
         }

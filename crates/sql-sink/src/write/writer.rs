@@ -38,7 +38,7 @@ pub(crate) struct Writer {
     /// The checkpoints as of the last commit.
     checkpoints: Checkpoints,
     /// The time of the last check for target tables that were dropped and recreated.
-    checked: Option<Instant>,
+    copies_checked_at: Option<Instant>,
     replacements: ReplacementSearch,
     /// Whether the last batch had the end of a snapshot in the task's only partition.
     has_snapshot_end: bool,
@@ -65,7 +65,7 @@ impl Writer {
         Self {
             applier,
             checkpoints,
-            checked: None,
+            copies_checked_at: None,
             replacements: ReplacementSearch::default(),
             has_snapshot_end: false,
             loaded: None,
@@ -152,10 +152,10 @@ impl Writer {
     /// Looks for target tables that somebody has dropped and created again, at most once per
     /// `CHECK_INTERVAL`.
     async fn check_copies(&mut self) -> Result<()> {
-        if self.checked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+        if self.copies_checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
-        self.checked = Some(Instant::now());
+        self.copies_checked_at = Some(Instant::now());
 
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.report_held_drops().await?;
@@ -281,8 +281,8 @@ impl Writer {
         let settings = &self.applier.session.settings;
         let may_wait = self.applier.rows.waiting.is_some();
         let is_checked = settings.engine() == Engine::Postgres && settings.checks_foreign_keys;
-        let is_whole = !is_open && batch.last().is_none_or(|entry| entry.is_boundary);
-        if !(is_checked && is_whole && (may_wait || settings.suspends_foreign_keys)) {
+        let is_whole_transaction = !is_open && batch.last().is_none_or(|entry| entry.is_boundary);
+        if !(is_checked && is_whole_transaction && (may_wait || settings.suspends_foreign_keys)) {
             return Ok(None);
         }
 
@@ -296,12 +296,12 @@ impl Writer {
 
         // The second transaction only tests the privilege to suspend foreign keys.
         self.applier.session.target.execute("ROLLBACK; BEGIN").await?;
-        let can_pass = match kind {
+        let can_work_around = match kind {
             Violation::Unique => may_wait,
             Violation::ForeignKey => self.applier.session.suspend_foreign_keys().await?,
         };
         self.applier.session.target.execute("ROLLBACK").await?;
-        if can_pass { Ok(Some(kind)) } else { Err(untolerated(error)) }
+        if can_work_around { Ok(Some(kind)) } else { Err(untolerated(error)) }
     }
 }
 
@@ -374,6 +374,8 @@ impl Destination for Writer {
         if end > 0 || batch.is_empty() {
             return self.prepare_tables(&mut batch[..end], round).await;
         }
+
+        // A task with several partitions counts as being in a transaction, so that it declines the offer.
         let is_open = round.is_open() || self.checkpoints.len() > 1;
         if let Some(offer) = self.applier.take_offer(&mut batch[0], is_open).await? {
             self.offered_at = Some(Instant::now());
@@ -391,7 +393,9 @@ impl Destination for Writer {
         round: &mut Round,
     ) -> Result<Written, ConnectorError> {
         let mut attempt = 1;
-        let mut stopped = None;
+        // The error that stops the task once the earlier source transactions have been written.
+        let mut stop_error = None;
+        // The kinds of deferred constraint that this attempt checks for each row.
         let mut immediate = Vec::new();
         loop {
             if !round.is_open() {
@@ -413,7 +417,9 @@ impl Destination for Writer {
                 continue;
             };
 
-            if round.is_open() || error.code == code::CONNECTION || stopped.is_some() {
+            // The batch cannot be tried again if the transaction has earlier batches, the connection has
+            // failed, or the batch was already cut short.
+            if round.is_open() || error.code == code::CONNECTION || stop_error.is_some() {
                 return Err(error.into());
             }
 
@@ -429,7 +435,7 @@ impl Destination for Writer {
                 return Err(error.into());
             };
             batch.truncate(end + 1);
-            stopped = Some(error.into());
+            stop_error = Some(error.into());
         }
 
         advance_sequences(&mut self.applier.session, batch).await.map_err(untolerated)?;
@@ -437,7 +443,7 @@ impl Destination for Writer {
         let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
         self.has_snapshot_end =
             self.checkpoints.len() == 1 && (self.loaded.is_some() || batch.iter().any(is_end));
-        Ok(stopped.map_or(Written::All, Written::Until))
+        Ok(stop_error.map_or(Written::All, Written::Until))
     }
 
     async fn commit(&mut self, round: &Round) -> Result<(), ConnectorError> {

@@ -9,15 +9,16 @@ use highwater_control::text::safe;
 use highwater_verify::{Database, Engine};
 
 use super::{SqlCutover, behaviour};
-use crate::kind::access::{AccessSides, is_copied};
+use crate::kind::access::{AccessSides, is_access_copied};
 use crate::kind::schema::LEVEL;
 use crate::privileges::{self, Fix};
 
-/// A change of owner merges privileges, and a new definer drops them, so a further round corrects them.
+/// The most rounds of corrections. A change of owner merges privileges, and a new definer drops them, so
+/// one round is not enough.
 const ROUNDS: usize = 3;
 
 impl SqlCutover<'_> {
-    async fn sides(&self, pipeline: &Pipeline) -> Result<AccessSides, CommandError> {
+    async fn connect_sides(&self, pipeline: &Pipeline) -> Result<AccessSides, CommandError> {
         let addresses = [self.source.address(), self.target.address()];
         let mut sides = AccessSides::connect(addresses, self.timeout).await?;
         sides.select_pipeline(pipeline, &self.narrowing).await?;
@@ -25,15 +26,15 @@ impl SqlCutover<'_> {
         Ok(sides)
     }
 
-    /// Adds to the scope the privileges that, by the operator's word, were revoked only for the pause.
-    /// Returns the other revocations that look like a freeze.
+    /// Adds to the scope the privileges that the operator has declared a freeze: revoked only to stop
+    /// writes during the cut-over. Returns the undeclared revocations that look like a freeze.
     async fn lift_freezes(
         &self,
         pipeline: &Pipeline,
         sides: &mut AccessSides,
     ) -> Result<Vec<Difference>, CommandError> {
         let mut questions = Vec::new();
-        if !is_copied([&self.source, &self.target], &pipeline.sink) {
+        if !is_access_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(questions);
         }
 
@@ -51,9 +52,11 @@ impl SqlCutover<'_> {
         for mut loss in losses {
             let is_permanent = self.log.accepts(&loss.revocation());
             // The operator may correct an earlier answer.
-            if loss.holdings.iter().all(|own| own.is_revoked) && self.log.accepts(&loss.freeze()) {
-                for own in loss.holdings.iter_mut() {
-                    own.is_revoked = false;
+            if loss.holdings.iter().all(|holding| holding.is_revoked)
+                && self.log.accepts(&loss.freeze())
+            {
+                for holding in loss.holdings.iter_mut() {
+                    holding.is_revoked = false;
                 }
             }
             if let Some(unrelated) = loss.split_unrelated() {
@@ -77,7 +80,7 @@ impl SqlCutover<'_> {
     }
 
     /// Returns true if the cut-over removes a difference. One that the operator has accepted stays.
-    fn applies(&self, fix: &Fix) -> bool {
+    fn should_apply(&self, fix: &Fix) -> bool {
         !fix.statements.is_empty() && !self.log.accepts(&fix.difference.name)
     }
 
@@ -103,7 +106,7 @@ impl SqlCutover<'_> {
     /// its user may lose the right to alter the tables.
     pub(super) async fn copy_access(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
         let engine = self.target.engine;
-        if !is_copied([&self.source, &self.target], &pipeline.sink) {
+        if !is_access_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(());
         }
 
@@ -113,11 +116,11 @@ impl SqlCutover<'_> {
         let mut names = BTreeSet::new();
         for round in 0..ROUNDS {
             // Only a new session has the new search path.
-            let mut sides = self.sides(pipeline).await?;
+            let mut sides = self.connect_sides(pipeline).await?;
             self.lift_freezes(pipeline, &mut sides).await?;
             let AccessSides { mut source, mut target, scope } = sides;
             let mut fixes = privileges::plan(&mut source, &mut target, &scope).await?.fixes;
-            fixes.retain(|fix| self.applies(fix));
+            fixes.retain(|fix| self.should_apply(fix));
             if fixes.is_empty() || fixes == previous {
                 break;
             }
@@ -149,7 +152,7 @@ impl SqlCutover<'_> {
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<Vec<Difference>, CommandError> {
-        let mut sides = self.sides(pipeline).await?;
+        let mut sides = self.connect_sides(pipeline).await?;
         let mut differences = self.lift_freezes(pipeline, &mut sides).await?;
         let AccessSides { mut source, mut target, scope } = sides;
         let found =
@@ -169,7 +172,7 @@ impl SqlCutover<'_> {
         }
         let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
         for mut fix in plan.fixes.into_iter().chain(plan.unread) {
-            if is_full && !is_sink_stopped && self.applies(&fix) {
+            if is_full && !is_sink_stopped && self.should_apply(&fix) {
                 fix.difference.impact = Impact::Pending;
             } else if !is_full && !fix.is_more_open {
                 fix.difference.impact = Impact::Minor;

@@ -9,7 +9,8 @@ use highwater_verify::{Database, Engine, Error, TableName};
 use crate::kind::obstacles::listed;
 
 /// The fields of a [`Column`] after its name. Any trigger before an update may set the time, and any
-/// trigger before an insert may supply a value.
+/// trigger before an insert may supply a value. The bits of `tgtype` are 1 for a row trigger, 2 for
+/// `BEFORE`, 4 for `INSERT` and 16 for `UPDATE`.
 const POSTGRES_DETAILS: [&str; 5] = [
     "''",
     "(atttypid IN (SELECT oid FROM pg_type WHERE typname = 'citext')
@@ -34,14 +35,14 @@ struct Column {
     collation: String,
     ignores_case: bool,
     /// Whether an update sets the column to the current time.
-    is_stamped: bool,
+    is_set_on_update: bool,
     is_generated: bool,
     /// Whether an insert that omits the column fails.
     is_required: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct BehaviourFindings {
     pub(super) differences: Vec<Difference>,
     /// The differences that come with the choice of the target's engine.
     pub(super) notes: Vec<String>,
@@ -52,12 +53,12 @@ async fn read(database: &mut Database) -> Result<BTreeMap<TableName, Vec<Column>
 
     let mut tables = BTreeMap::<_, Vec<_>>::new();
     for ColumnRow { table, name, details } in query.read(database).await? {
-        let [collation, ignores_case, is_stamped, is_generated, is_required] = details;
+        let [collation, ignores_case, is_set_on_update, is_generated, is_required] = details;
         let column = Column {
             name,
             collation,
             ignores_case: ignores_case == "1",
-            is_stamped: is_stamped == "1",
+            is_set_on_update: is_set_on_update == "1",
             is_generated: is_generated == "1",
             is_required: is_required == "1",
         };
@@ -72,14 +73,14 @@ pub(super) async fn compare(
     target: &mut Database,
     copies: &BTreeMap<TableName, TableName>,
     is_sink_stopped: bool,
-) -> Result<Findings, Error> {
+) -> Result<BehaviourFindings, Error> {
     let engines = [source.engine, target.engine];
-    let mut findings = Findings::default();
+    let mut findings = BehaviourFindings::default();
     if engines == [Engine::Postgres; 2] {
         return Ok(findings);
     }
 
-    let folds = engines == [Engine::MySql, Engine::Postgres];
+    let is_mysql_to_postgres = engines == [Engine::MySql, Engine::Postgres];
     let originals = read(source).await?;
     let existing = read(target).await?;
     let mut groups = BTreeMap::<String, Vec<String>>::new();
@@ -89,19 +90,19 @@ pub(super) async fn compare(
         "queries must quote these names, because PostgreSQL folds the others to lower case";
 
     for (table, copy) in copies {
-        let Some((columns, others)) = originals.get(table).zip(existing.get(copy)) else {
+        let Some((columns, target_columns)) = originals.get(table).zip(existing.get(copy)) else {
             continue;
         };
-        if folds && copy.table != copy.table.to_ascii_lowercase() {
+        if is_mysql_to_postgres && copy.table != copy.table.to_ascii_lowercase() {
             note(needs_quotes, &copy.to_string());
         }
 
         for column in columns {
             let lower = column.name.to_lowercase();
-            let named = |name: &str| others.iter().find(|other| other.name == name);
-            let Some(other) = named(&column.name).or_else(|| named(&lower)) else { continue };
-            let name = format!("{copy}.{}", other.name);
-            if folds && other.name != lower && named(&lower).is_some() {
+            let named = |name: &str| target_columns.iter().find(|copied| copied.name == name);
+            let Some(copied) = named(&column.name).or_else(|| named(&lower)) else { continue };
+            let name = format!("{copy}.{}", copied.name);
+            if is_mysql_to_postgres && copied.name != lower && named(&lower).is_some() {
                 let what =
                     format!("has the source's values, but a query without quotes reads {lower}");
                 findings.differences.push(Difference::new(
@@ -109,23 +110,27 @@ pub(super) async fn compare(
                     what,
                     Impact::Essential,
                 ));
-            } else if folds && other.name != other.name.to_ascii_lowercase() {
+            } else if is_mysql_to_postgres && copied.name != copied.name.to_ascii_lowercase() {
                 note(needs_quotes, &name);
             }
 
             // Within one engine, the comparison of definitions finds this.
-            if source.engine != target.engine && column.is_generated && other.is_required {
-                findings.differences.push(lost_expression(copy, other));
+            if source.engine != target.engine && column.is_generated && copied.is_required {
+                findings.differences.push(lost_expression(copy, copied));
             }
 
-            if folds && is_sink_stopped && column.is_stamped && !other.is_stamped {
+            if is_mysql_to_postgres
+                && is_sink_stopped
+                && column.is_set_on_update
+                && !copied.is_set_on_update
+            {
                 note(
                     "the target has no trigger in place of ON UPDATE CURRENT_TIMESTAMP for",
                     &name,
                 );
             }
 
-            if let Some(what) = comparison_change(column, other) {
+            if let Some(what) = comparison_change(column, copied) {
                 note(&what, &name);
             }
         }

@@ -21,7 +21,7 @@ use sha2::{Digest as _, Sha256};
 use crate::kind::document::StoredDocument;
 
 const ENGINE: Engine = Engine::Postgres;
-const WRITING: &str = "SELECT, INSERT, UPDATE, DELETE";
+const WRITE_PRIVILEGES: &str = "SELECT, INSERT, UPDATE, DELETE";
 
 /// The most rows of one table. They are held in memory.
 const MAX_ROWS: usize = 100_000;
@@ -32,10 +32,11 @@ const SCHEDULERS: [&str; 3] = ["pg_cron", "pg_partman", "pgagent"];
 /// The extensions whose rows need a restore procedure of their own.
 const UNSUPPORTED: [&str; 1] = ["timescaledb"];
 
-/// The beginnings of the settings that may hide values.
-const RULES: [&str; 4] = ["column.", "field.", "transforms", shape::SETTING];
+/// The prefixes of the settings that may hide values.
+const HIDING_PREFIXES: [&str; 4] = ["column.", "field.", "transforms", shape::SETTING];
 
-const TABLES: &str = "SELECT json_build_object('extension', extname, 'schema', nspname, 'table', relname,
+/// Lists the extensions' configuration tables, each as the JSON of a [`ConfigurationTable`].
+const CONFIGURATION_TABLES: &str = "SELECT json_build_object('extension', extname, 'schema', nspname, 'table', relname,
         'condition', condition, 'is_empty', pg_relation_size(c.oid) = 0, 'user', quote_ident(current_user),
         'columns', (SELECT coalesce(json_object_agg(quote_ident(attname), format_type(atttypid, -1)), '{}')
             FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''),
@@ -57,7 +58,7 @@ fn joined<T>(items: impl IntoIterator<Item = T>, each: impl FnMut(T) -> String) 
 }
 
 /// Returns the rows of `own` that `other` lacks. A table without a key can have equal rows.
-fn without(own: &[String], other: &[String]) -> Vec<String> {
+fn subtract_rows(own: &[String], other: &[String]) -> Vec<String> {
     let mut counts = BTreeMap::<&String, isize>::new();
     for row in other.iter() {
         *counts.entry(row).or_default() += 1;
@@ -95,7 +96,7 @@ impl ConfigurationTable {
         if database.engine != ENGINE {
             return Ok(Vec::new());
         }
-        let rows = database.rows(TABLES).await?.concat();
+        let rows = database.rows(CONFIGURATION_TABLES).await?.concat();
         let tables: Result<_, _> = rows.iter().map(|json| serde_json::from_str(json)).collect();
         Ok(tables.map_err(std::io::Error::from)?)
     }
@@ -156,7 +157,7 @@ struct OutdatedTable<'a> {
 
 impl OutdatedTable<'_> {
     /// Returns the parts of a `WITH` clause that change the rows. Their names end with `number`.
-    fn changes(&self, number: usize) -> String {
+    fn change_clauses(&self, number: usize) -> String {
         let Self { source, copy, .. } = self;
         let name = copy.name().quoted(ENGINE);
         let array = |rows: &[String]| {
@@ -209,10 +210,12 @@ struct ExtensionCopy<'a> {
 }
 
 impl ExtensionCopy<'_> {
+    /// Returns the reason why a table's rows must not be copied, if there is one.
     fn obstacle(&self, table: &ConfigurationTable) -> Option<&'static str> {
         let configs = [&self.pipeline.source.config, &self.pipeline.sink.config];
         let settings = configs.into_iter().filter_map(|it| it.as_object()).flatten();
-        let mut rules = settings.filter(|(key, _)| RULES.iter().any(|it| key.starts_with(it)));
+        let mut rules =
+            settings.filter(|(key, _)| HIDING_PREFIXES.iter().any(|it| key.starts_with(it)));
 
         if rules.any(|(_, value)| !plain(value).trim().is_empty()) {
             Some(
@@ -225,6 +228,7 @@ impl ExtensionCopy<'_> {
         }
     }
 
+    /// Remembers the source's rows, so that a later copy may delete those that the source no longer has.
     fn record(&mut self, table: &ConfigurationTable, rows: &[String]) {
         // The hash of a hidden value could be guessed.
         if self.obstacle(table).is_none() {
@@ -232,19 +236,21 @@ impl ExtensionCopy<'_> {
         }
     }
 
-    /// Returns the rows to change, or the reason that they cannot be changed.
+    /// Returns the rows to change (`None` if there are none), or as the inner error the reason that they
+    /// cannot be changed.
     async fn compare<'t>(
         &mut self,
         source: &'t ConfigurationTable,
         copy: Option<&'t ConfigurationTable>,
     ) -> Result<Result<Option<OutdatedTable<'t>>, Difference>, Error> {
-        let known = self.copied.get(&source.name().to_string()).cloned().unwrap_or_default();
+        let copied_hashes =
+            self.copied.get(&source.name().to_string()).cloned().unwrap_or_default();
         let wanted = match source.rows(&mut self.source).await {
             Err(error) if source.is_empty && error.cause == Cause::Denied => Vec::new(),
             Err(error) => return source.failure(error, "SELECT").map(Err),
             Ok(rows) => rows,
         };
-        if wanted.is_empty() && known.is_empty() {
+        if wanted.is_empty() && copied_hashes.is_empty() {
             return Ok(Ok(None));
         }
 
@@ -253,7 +259,7 @@ impl ExtensionCopy<'_> {
         };
 
         let present = match source.rows(&mut self.target).await {
-            Err(error) => return copy.failure(error, WRITING).map(Err),
+            Err(error) => return copy.failure(error, WRITE_PRIVILEGES).map(Err),
             Ok(rows) => rows,
         };
         if wanted.len().max(present.len()) > MAX_ROWS {
@@ -263,10 +269,10 @@ impl ExtensionCopy<'_> {
         }
 
         // The deletion takes all equal rows, so those that remain are inserted again.
-        let surplus = without(&present, &wanted).into_iter();
-        let stale: BTreeSet<_> = surplus.filter(|row| known.contains(&hash(row))).collect();
-        let kept: Vec<_> = present.into_iter().filter(|row| !stale.contains(row)).collect();
-        let missing = without(&wanted, &kept);
+        let surplus = subtract_rows(&present, &wanted).into_iter();
+        let stale: BTreeSet<_> = surplus.filter(|row| copied_hashes.contains(&hash(row))).collect();
+        let remaining: Vec<_> = present.into_iter().filter(|row| !stale.contains(row)).collect();
+        let missing = subtract_rows(&wanted, &remaining);
         if missing.is_empty() && stale.is_empty() {
             self.record(source, &wanted);
             return Ok(Ok(None));
@@ -286,8 +292,10 @@ impl ExtensionCopy<'_> {
 
     /// Changes the tables of one extension in one statement, at whose end their foreign keys are checked.
     async fn write(&mut self, tables: &[OutdatedTable<'_>]) -> Result<(), Error> {
-        let mut sql =
-            format!("WITH {} SELECT", joined(tables.iter().enumerate(), |(at, it)| it.changes(at)));
+        let mut sql = format!(
+            "WITH {} SELECT",
+            joined(tables.iter().enumerate(), |(at, it)| it.change_clauses(at))
+        );
         if is_set(&self.pipeline.sink.config, "foreign.key.checks", "false") {
             sql.insert_str(0, "SET LOCAL session_replication_role = replica; ");
         }
@@ -295,12 +303,12 @@ impl ExtensionCopy<'_> {
 
         for OutdatedTable { source, copy, wanted, .. } in tables {
             if let Err(error) = &outcome {
-                self.differences.push(copy.failure(error.clone(), WRITING)?);
+                self.differences.push(copy.failure(error.clone(), WRITE_PRIVILEGES)?);
                 continue;
             }
 
             self.record(source, wanted);
-            if !without(wanted, &source.rows(&mut self.target).await?).is_empty() {
+            if !subtract_rows(wanted, &source.rows(&mut self.target).await?).is_empty() {
                 let cause = "the target has rows of its own with their keys";
                 self.differences.push(source.difference(cause, Impact::Essential));
             }

@@ -1,4 +1,6 @@
 //! Makes the old database usable again, without any access to the new one.
+//!
+//! The way back is the pipeline from the new database to the old one. For it, the old database is the target.
 
 use async_trait::async_trait;
 use highwater_control::connector::Pipeline;
@@ -21,7 +23,7 @@ const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events 
                                WHERE event_schema = DATABASE() AND status = 'DISABLED'";
 
 /// Names the data of a PostgreSQL database that only a cut-over with its source copies.
-const UNFOLLOWED: &str = "\
+const UNREPLICATED_DATA: &str = "\
     SELECT 'unlogged table ' || oid::regclass FROM pg_class WHERE relkind = 'r' AND relpersistence = 'u'
     UNION SELECT 'materialized view ' || oid::regclass FROM pg_class WHERE relkind = 'm'
     UNION SELECT 'the large objects' WHERE EXISTS (SELECT FROM pg_largeobject_metadata) ORDER BY 1";
@@ -91,7 +93,7 @@ impl FallbackTarget for SqlCutover<'_> {
         let mut old = self.connect_target().await?;
         self.warn_of_held_drops(&mut old, &way_back.sink.name).await?;
         if old.engine == Engine::Postgres {
-            let names = old.rows(UNFOLLOWED).await?.concat().join(", ");
+            let names = old.rows(UNREPLICATED_DATA).await?.concat().join(", ");
             if !names.is_empty() {
                 self.log.warn(&format!("these have not followed the lost database: {names}"));
             }
@@ -144,6 +146,7 @@ impl SqlCutover<'_> {
 
     /// Prints the drops that still waited for consent, which the stopped sink can no longer run.
     async fn warn_of_held_drops(&self, old: &mut Database, sink: &str) -> Result<(), CommandError> {
+        // The rows whose names begin with a dot hold the JSON of the table mappings, in parts.
         let sql = format!(
             "SELECT source_name FROM {TABLES} WHERE connector = {} AND target_table LIKE '.%' ORDER BY target_table",
             old.engine.literal(sink)

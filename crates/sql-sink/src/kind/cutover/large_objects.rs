@@ -17,7 +17,7 @@ const PART_BYTES: usize = 1 << 20;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// The result of copying large objects to the target database.
-pub(super) struct Copied {
+pub(super) struct CopiedLargeObjects {
     /// The number of large objects that were written to the target database.
     pub(super) written: u64,
     /// A hash of the source's large objects at the time when they were compared with the target's.
@@ -65,7 +65,7 @@ pub(super) async fn copy(
     writer: &mut WritableSession,
     selection: &LargeObjectSelection,
     may_replace: bool,
-) -> Result<Copied, CommandError> {
+) -> Result<CopiedLargeObjects, CommandError> {
     let mut hash = LargeObjectHash::new();
     let mut written = 0;
     let mut previous = None;
@@ -100,7 +100,7 @@ pub(super) async fn copy(
         writer.rows(&batch).await?;
         previous = Some(page);
     }
-    Ok(Copied { written, fingerprint: hash.text() })
+    Ok(CopiedLargeObjects { written, fingerprint: hash.text() })
 }
 
 /// Returns true if one of `tables` has a column that can refer to a large object.

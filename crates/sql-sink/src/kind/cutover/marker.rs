@@ -60,13 +60,13 @@ pub(super) async fn store_row(
 ) -> Result<(), CommandError> {
     let engine = target.engine;
     let json = engine.literal(&serde_json::to_string(value).unwrap_or_default());
-    let otherwise = match engine {
+    let on_conflict = match engine {
         Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
         Engine::MySql => "ON DUPLICATE KEY UPDATE",
     };
     let sql = format!(
         "INSERT INTO highwater_tables (connector, target_table, source_name, source_table) \
-             VALUES ({}, {row}, {json}, '') {otherwise} source_name = {json}",
+             VALUES ({}, {row}, {json}, '') {on_conflict} source_name = {json}",
         engine.literal(sink)
     );
     target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
@@ -83,6 +83,7 @@ pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CommandE
     Ok(())
 }
 
+/// Returns true if a cut-over of `sink` has reached a final phase.
 pub(crate) async fn has_stopped(target: &mut Database, sink: &str) -> Result<bool, CommandError> {
     Ok(read_all(target).await?.iter().any(|marker| marker.sink == sink && marker.is_final()))
 }

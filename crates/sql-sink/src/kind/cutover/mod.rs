@@ -6,7 +6,8 @@
 //! `steps`, `views` and `large_objects` prepare the target, `marker` stores the progress in it, and
 //! `privileges` builds the SQL for administrators. `rehearsal` works while the source is written.
 //! `extension_rows` copies what users have added to the tables of extensions.
-//! `reversal` prepares the way back. `saved_triggers` and `standby` store in the old database what
+//! `reversal` prepares the way back, which is a pipeline from the new database to the old one.
+//! `saved_triggers` and `standby` store in the old database what
 //! `fallback` needs when the new one is lost.
 
 mod access;

@@ -78,6 +78,8 @@ impl RehearsalTarget for SqlCutover<'_> {
         let published = BTreeSet::from_iter(table_names(&mut source, &sql).await?);
         let mut unrecorded = self.unlogged_tables().await?;
         unrecorded.extend(source.partly_published(name).await?);
+
+        // The trail misses changes of a table that is unlogged, partly published or not published.
         for table in tables.iter().filter(|table| !table.is_partitioned) {
             let lineage = || table.ancestors.iter().chain([&table.name]);
             if lineage().any(|name| unrecorded.contains(name))
@@ -117,12 +119,12 @@ impl RehearsalTarget for SqlCutover<'_> {
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
 
-        let open = Unchecked::of(&mut sessions.target, &copies, scope, options).await?;
+        let unchecked = Unchecked::of(&mut sessions.target, &copies, scope, options).await?;
         let results = [
             self.log.settle(&differences),
             self.set_counters(&mut sessions, scope).await,
-            self.check_foreign_keys(&mut sessions.target, &open.foreign_keys, false).await,
-            self.refresh_statistics(&mut sessions.writer, &open.tables).await,
+            self.check_foreign_keys(&mut sessions.target, &unchecked.foreign_keys, false).await,
+            self.refresh_statistics(&mut sessions.writer, &unchecked.tables).await,
         ];
 
         let endpoints = [&self.source, &self.target];
@@ -242,21 +244,25 @@ async fn add_cascades(
                WHERE constraint_schema = DATABASE() AND update_rule IN ('RESTRICT', 'NO ACTION')";
     let rules = source.rows(sql).await?;
 
-    let acts = |key: &ForeignKey, changes: &Changes| {
+    // `rules` has the delete rule of each key that has no action for updates. A key may have acted if
+    // its parent is not captured, or has had a change that triggers the action.
+    let may_have_acted = |key: &ForeignKey, changes: &Changes| {
         let name = [&key.table.schema, &key.table.table, &key.name];
 
         let rule = rules.iter().find(|row| row.iter().take(3).eq(name)).and_then(|row| row.last());
-        let least = match rule.map(String::as_str) {
+        let triggering_effect = match rule.map(String::as_str) {
             Some("RESTRICT" | "NO ACTION") => return false,
             Some(_) => RowEffect::Removed,
             // The key has an action for updates, or MariaDB hides its rules from this user.
             None => RowEffect::Updated,
         };
-        !captured.contains(&key.parent) || changes.effect(&key.parent) >= Some(least)
+        !captured.contains(&key.parent) || changes.effect(&key.parent) >= Some(triggering_effect)
     };
 
     // An action can trigger another one, so the search repeats until it finds no further table.
-    while let Some(key) = keys.iter().find(|it| !changes.is_whole(&it.table) && acts(it, changes)) {
+    while let Some(key) =
+        keys.iter().find(|it| !changes.is_whole(&it.table) && may_have_acted(it, changes))
+    {
         changes.add_table(&key.table);
     }
     Ok(())

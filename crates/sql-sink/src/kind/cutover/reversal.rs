@@ -23,10 +23,10 @@ use crate::kind::schema::LEVEL;
 use crate::kind::stored::forget_at;
 use crate::privileges::ROLE_MAP;
 
-const OMIT: &str = "omit --reverse";
+const OMIT_REVERSE: &str = "omit --reverse";
 
-/// The beginnings of the settings under which a copy lacks some of the source's data.
-const LOSSY: [&str; 9] = [
+/// The prefixes of the settings under which a copy lacks some of the source's data.
+const LOSSY_PREFIXES: [&str; 9] = [
     "column.include.",
     "column.exclude.",
     "column.mask.",
@@ -39,7 +39,7 @@ const LOSSY: [&str; 9] = [
 ];
 
 /// The values with which such a setting loses nothing. `trim` applies only to another type.
-const HARMLESS: [&str; 5] = ["", "error", "false", "keep", "trim"];
+const LOSSLESS_VALUES: [&str; 5] = ["", "error", "false", "keep", "trim"];
 
 const MYSQL_TRIGGERS: &str = "SELECT trigger_name, event_object_table FROM information_schema.triggers \
                               WHERE trigger_schema = DATABASE()";
@@ -56,7 +56,7 @@ impl ReversalTarget for SqlCutover<'_> {
         mut options: CopyOptions,
     ) -> Result<Reversal, CommandError> {
         if self.source.engine != self.target.engine {
-            return Err(refused("--reverse needs two databases of one engine", OMIT));
+            return Err(refused("--reverse needs two databases of one engine", OMIT_REVERSE));
         }
 
         configure_comparison(&pipeline.sink, &mut options);
@@ -64,21 +64,22 @@ impl ReversalTarget for SqlCutover<'_> {
             let what = format!(
                 "the copy hides or converts values ({cause}), so --reverse would destroy the originals"
             );
-            return Err(refused(&what, OMIT));
+            return Err(refused(&what, OMIT_REVERSE));
         }
 
         let captured = self.captured(pipeline, all, &options).await?;
         let scope = captured.scope();
         let mut old = self.connect_source().await?;
         let mut new = self.connect_target().await?;
-        let back = old.target_names(&new, None).await?;
+        let reverse_names = old.target_names(&new, None).await?;
         let is_renamed = |name: &TableName| {
             let copy = scope.names.of(name);
-            back.of(&copy) != *name || new.engine == Engine::MySql && copy.schema != new.name
+            reverse_names.of(&copy) != *name
+                || new.engine == Engine::MySql && copy.schema != new.name
         };
 
         if options.folds_names || lineages(scope).any(is_renamed) {
-            return Err(refused("--reverse needs the same names in both databases", OMIT));
+            return Err(refused("--reverse needs the same names in both databases", OMIT_REVERSE));
         }
 
         let mut plan = Reversal::default();
@@ -100,14 +101,15 @@ impl ReversalTarget for SqlCutover<'_> {
         let level = Some(pipeline.sink.setting(LEVEL)).filter(|level| !level.is_empty());
         plan.sink_settings.insert(LEVEL.to_owned(), level.as_deref().unwrap_or("none").into());
 
-        let merged =
-            || refused("--reverse cannot tell apart the roles that were mapped to one", OMIT);
+        let merged = || {
+            refused("--reverse cannot tell apart the roles that were mapped to one", OMIT_REVERSE)
+        };
         let roles = role_map(&pipeline.sink)?.inverted().ok_or_else(merged)?;
         if !roles.is_empty() {
             plan.sink_settings.insert(ROLE_MAP.to_owned(), roles.into());
         }
 
-        // The old tables have the names, and perhaps the server id, by which a sink knows its source.
+        // The sink would mistake the old tables for its source: they have its names, and perhaps its server id.
         plan.sink_settings.insert("source.check.enabled".to_owned(), "false".into());
         if old.engine == Engine::MySql {
             self.require_writable(&mut old, scope).await?;
@@ -182,7 +184,7 @@ impl ReversalTarget for SqlCutover<'_> {
 
     async fn releasing_sql(&mut self) -> Result<Vec<String>, CommandError> {
         let mut target = self.connect_target().await?;
-        let (is_guarded, sql) = match target.engine {
+        let (is_read_only_query, sql) = match target.engine {
             Engine::Postgres => (
                 "SELECT 1 FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) s \
                  WHERE datname = current_database() AND setrole = 0 \
@@ -197,7 +199,7 @@ impl ReversalTarget for SqlCutover<'_> {
                 "SET GLOBAL read_only = OFF;".to_owned(),
             ),
         };
-        if target.value(is_guarded).await? == "1" { Ok(vec![sql]) } else { Ok(Vec::new()) }
+        if target.value(is_read_only_query).await? == "1" { Ok(vec![sql]) } else { Ok(Vec::new()) }
     }
 }
 
@@ -215,7 +217,7 @@ impl SqlCutover<'_> {
         }
     }
 
-    /// Fails if the way in which a MySQL source was frozen also binds its user.
+    /// Fails if the MySQL source was made read-only in a way that also blocks the pipeline's user.
     async fn require_writable(
         &self,
         old: &mut Database,
@@ -258,8 +260,8 @@ fn lossy_setting(pipeline: &Pipeline) -> Option<&String> {
     let configs = [&pipeline.source.config, &pipeline.sink.config];
     let mut settings = configs.into_iter().filter_map(|config| config.as_object()).flatten();
     let found = settings.find(|(key, value)| {
-        LOSSY.iter().any(|start| key.starts_with(start))
-            && !HARMLESS.contains(&plain(value).trim().to_lowercase().as_str())
+        LOSSY_PREFIXES.iter().any(|start| key.starts_with(start))
+            && !LOSSLESS_VALUES.contains(&plain(value).trim().to_lowercase().as_str())
     });
     found.map(|(key, _)| key)
 }

@@ -1,4 +1,5 @@
-//! Keeps the definitions of the MySQL triggers that a way back drops, in their own database.
+//! Saves the definitions of the old MySQL database's triggers in that database, before they are dropped
+//! for the way back (the pipeline from the new database to the old one).
 
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;

@@ -1,4 +1,5 @@
-//! Gives the old database what the way back's trail lacks, while the new database can be read.
+//! Keeps the old database ready for a fallback. The way back (the pipeline from the new database to the
+//! old one) carries neither sequences nor triggers, so they are read while the new database is reachable.
 
 use highwater_control::connector::Pipeline;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
@@ -15,7 +16,7 @@ use crate::kind::config::as_settings;
 use crate::kind::document::StoredDocument;
 use crate::kind::stored::{has_table, target_of};
 
-/// The values by which each sequence is ahead, for transactions that never reach the trail.
+/// The number of values by which each sequence is kept ahead, for transactions that never reach the trail.
 pub(super) const LOST_VALUES: u64 = 1_000;
 
 /// The last observation of the new database. The old one stores it.

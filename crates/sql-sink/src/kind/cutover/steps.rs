@@ -65,8 +65,8 @@ impl SqlCutover<'_> {
         let names = self.connect_target().await?.target_names(&source, format).await?;
         let names = names.folded(options.folds_names);
 
-        let own = all.iter().map(|table| &table.name);
-        let left_out = own
+        let all_names = all.iter().map(|table| &table.name);
+        let left_out = all_names
             .filter(|name| source.engine == Engine::Postgres || name.schema == source.name)
             .filter(|name| !tables.iter().chain(&of_extensions).any(|table| table.name == **name))
             .collect();
@@ -118,16 +118,19 @@ impl SqlCutover<'_> {
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
         let (copies, others): (Vec<_>, Vec<_>) = existing.partition(|name| wanted.contains(name));
         let sinks = sinks_of(&mut sessions.target).await;
+
+        // Large objects may be replaced only if no other sink and no other table can refer to them.
         let owns_target = sinks.iter().all(|sink| *sink == marker.sink)
             && !large_objects::are_used_by(&mut sessions.target, &others).await?;
 
         self.set_counters(&mut sessions, captured.scope()).await?;
         self.copy_large_objects(&mut sessions, captured.scope(), options, marker, owns_target)
             .await?;
-        let open = Unchecked::of(&mut sessions.target, &copies, captured.scope(), options).await?;
-        self.check_foreign_keys(&mut sessions.target, &open.foreign_keys, marker.is_final())
+        let unchecked =
+            Unchecked::of(&mut sessions.target, &copies, captured.scope(), options).await?;
+        self.check_foreign_keys(&mut sessions.target, &unchecked.foreign_keys, marker.is_final())
             .await?;
-        self.refresh_statistics(&mut sessions.writer, &open.tables).await
+        self.refresh_statistics(&mut sessions.writer, &unchecked.tables).await
     }
 
     pub(super) async fn set_counters(
@@ -139,9 +142,9 @@ impl SqlCutover<'_> {
         let mut count = 0;
         let mut source_grants = Vec::new();
         let mut target_grants = Vec::new();
-        let reading =
+        let read_privileges =
             if source.engine == Engine::Postgres { "SELECT ON SEQUENCE" } else { "SELECT ON" };
-        let writing = match target.engine {
+        let write_privileges = match target.engine {
             Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
             Engine::MySql => "SELECT, INSERT, ALTER ON",
         };
@@ -151,6 +154,7 @@ impl SqlCutover<'_> {
                 CounterGap::Behind { object, statement, .. } => match writer.rows(&statement).await
                 {
                     Err(error) if error.cause == Cause::Denied => target_grants.push(object),
+                    // Count a success, and return any other error.
                     set => count += set.map(|_| 1)?,
                 },
                 CounterGap::Unreadable { role: "source", object } => source_grants.push(object),
@@ -161,9 +165,10 @@ impl SqlCutover<'_> {
         }
 
         let mut remedy = String::new();
-        for (role, database, privileges, objects) in
-            [("source", source, reading, source_grants), ("target", target, writing, target_grants)]
-        {
+        for (role, database, privileges, objects) in [
+            ("source", source, read_privileges, source_grants),
+            ("target", target, write_privileges, target_grants),
+        ] {
             if !objects.is_empty() {
                 let user = grantee(database).await?;
                 let grant = |object| format!("GRANT {privileges} {object} TO {user};");

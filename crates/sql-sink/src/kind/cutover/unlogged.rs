@@ -1,4 +1,5 @@
-//! Copies PostgreSQL's unlogged tables during the pause, because their changes are not in the WAL.
+//! Copies PostgreSQL's unlogged tables while the applications pause for the cut-over, because their
+//! changes are not in the WAL.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ const PAGE_ROWS: usize = 500;
 /// The length of SQL text at which the collected rows are sent to the target.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The settings from which a rename can release a table.
+/// The exclusion lists, which a table escapes if it is renamed.
 const EXCLUSIONS: [&str; 2] = ["table.exclude.list", "schema.exclude.list"];
 
 /// Lists the unlogged tables of a source.
@@ -76,7 +77,7 @@ struct UnloggedColumn {
 
 impl UnloggedColumn {
     /// Returns the expression for the text that the target's engine accepts.
-    fn selection(&self, target: Engine) -> String {
+    fn select_expression(&self, target: Engine) -> String {
         let name = Engine::Postgres.quoted(&self.name);
         match (target, self.parsed.kind) {
             (Engine::MySql, SqlType::Boolean) => format!("{name}::int"),
@@ -132,7 +133,7 @@ impl UnloggedTable {
     }
 
     /// Returns the statement for a copy that the schema level has not created.
-    fn creation(&self, engine: Engine, collation: &str) -> String {
+    fn create_table_sql(&self, engine: Engine, collation: &str) -> String {
         let mut key: Vec<_> = self.columns.iter().filter(|column| column.key.is_some()).collect();
         key.sort_by_key(|column| column.key);
         let definition = |column: &UnloggedColumn| {
@@ -167,7 +168,7 @@ impl UnloggedTable {
             self.columns.iter().map(part).collect::<Vec<_>>().join(", ")
         };
 
-        let selection = list(&|it| it.selection(engine));
+        let selection = list(&|it| it.select_expression(engine));
         let from = self.name.quoted(Engine::Postgres);
         reader.rows(&format!("DECLARE unlogged NO SCROLL CURSOR WITH HOLD FOR SELECT {selection} FROM ONLY {from}")).await?;
         let start = format!(
@@ -202,7 +203,7 @@ impl UnloggedTable {
 }
 
 /// Returns a connector's column rules, unless they may miss a value that should be hidden.
-fn rules_of(connector: &Connector, table: &TableName) -> Result<ColumnRules, CommandError> {
+fn column_rules(connector: &Connector, table: &TableName) -> Result<ColumnRules, CommandError> {
     let refusal = |cause: String| {
         refused(
             &format!(
@@ -233,13 +234,15 @@ fn rules_of(connector: &Connector, table: &TableName) -> Result<ColumnRules, Com
 }
 
 /// Reads the columns that the rules let through, and tells the comparison to ignore the hidden ones.
-async fn columns(
+async fn read_columns(
     source: &mut Database,
     table: &TableName,
     rules: &[ColumnRules; 2],
     options: &mut CopyOptions,
 ) -> Result<Vec<UnloggedColumn>, Error> {
     let id = format!("{}::regclass::oid", source.engine.literal(&table.quoted(source.engine)));
+    // List the table and its ancestors. The second column is true for the table itself and for its
+    // partitioned parents, and false for parents by inheritance.
     let parents = format!(
         "WITH RECURSIVE up(id) AS (SELECT {id} UNION SELECT inhparent FROM up JOIN pg_inherits ON inhrelid = id)
          SELECT nspname || '.' || relname, relkind = 'p' OR id = {id} FROM up JOIN pg_class c ON c.oid = id
@@ -274,20 +277,20 @@ async fn columns(
             SqlType::Binary(_) => (LogicalType::Binary, None),
             _ => (LogicalType::Other, None),
         };
-        let [own, of_sink] = rules.each_ref().map(|rules| {
+        let [by_source, by_sink] = rules.each_ref().map(|rules| {
             let mut column = ColumnSchema::new(&name, kind.clone(), true);
             rules.apply_any(&names, &related, &mut column, length);
             column
         });
 
-        let is_left_out = own.is_excluded
-            || of_sink.is_excluded
-            || match own.mask {
+        let is_left_out = by_source.is_excluded
+            || by_sink.is_excluded
+            || match by_source.mask {
                 // Masked text does not fit any other type.
                 Some(_) => kind == LogicalType::Other,
                 None => options.ignores(table, &name),
             };
-        if is_left_out || own.mask.is_some() {
+        if is_left_out || by_source.mask.is_some() {
             has_whole_key &= key.is_empty();
             options
                 .base
@@ -296,7 +299,12 @@ async fn columns(
         }
 
         if !is_left_out {
-            columns.push(UnloggedColumn { name, parsed, key: key.parse().ok(), mask: own.mask });
+            columns.push(UnloggedColumn {
+                name,
+                parsed,
+                key: key.parse().ok(),
+                mask: by_source.mask,
+            });
         }
     }
 
@@ -321,7 +329,7 @@ impl SqlCutover<'_> {
         let Some(first) = tables.first() else { return Ok(()) };
 
         for connector in [&pipeline.source, &pipeline.sink] {
-            hides_columns |= !rules_of(connector, &first.name)?.is_empty();
+            hides_columns |= !column_rules(connector, &first.name)?.is_empty();
             hides_tables |= EXCLUSIONS.iter().any(|key| !connector.setting(key).is_empty());
         }
 
@@ -329,24 +337,24 @@ impl SqlCutover<'_> {
         let mut target = self.connect_target().await?;
         let proven =
             unlogged_names::unchanged(&mut source, &mut target, &pipeline.sink.name).await?;
-        let doubts: Vec<_> = tables
+        let unproven_names: Vec<_> = tables
             .iter()
             .filter(|table| hides_columns || hides_tables && !proven.contains_key(&table.name))
             .filter_map(|table| table.unproven(proven.get(&table.name)))
             .filter(|name| !self.log.accepts(name))
             .collect();
 
-        if doubts.is_empty() {
+        if unproven_names.is_empty() {
             return Ok(());
         }
 
         let what = format!(
             "exclusions and masks do not follow renames in unlogged tables, and no record from the pipeline's creation \
              shows that these have kept their names: {}",
-            doubts.join("; ")
+            unproven_names.join("; ")
         );
         let flags: String =
-            doubts.iter().map(|it| format!(" --accept {}", shell_word(it))).collect();
+            unproven_names.iter().map(|it| format!(" --accept {}", shell_word(it))).collect();
         Err(refused(
             &what,
             format!("exclude what must stay hidden, then {RETRY}. To copy them, add{flags}"),
@@ -363,12 +371,13 @@ impl SqlCutover<'_> {
         let mut target = self.connect_target().await?;
         let engine = target.engine;
         let condition = format!("target_table = {ROW} AND connector = {}", engine.literal(sink));
-        let claimed = marker::read_rows::<Vec<String>>(&mut target, &condition).await?.concat();
+        let filled_earlier =
+            marker::read_rows::<Vec<String>>(&mut target, &condition).await?.concat();
 
         let mut filled = Vec::new();
         for UnloggedTable { copy, .. } in tables {
             let name = copy.quoted(engine);
-            if !claimed.contains(&name)
+            if !filled_earlier.contains(&name)
                 && existing.iter().any(|table| table.name == *copy)
                 && !target.rows(&format!("SELECT 1 FROM {name} LIMIT 1")).await?.is_empty()
             {
@@ -390,7 +399,7 @@ impl SqlCutover<'_> {
         let mut names = tables(&mut source).await?;
         names.retain(|name| scope.tables.iter().any(|table| table.name == *name));
         let Some(first) = names.first() else { return Ok(Vec::new()) };
-        let rules = [rules_of(&pipeline.source, first)?, rules_of(&pipeline.sink, first)?];
+        let rules = [column_rules(&pipeline.source, first)?, column_rules(&pipeline.sink, first)?];
 
         let existing = self.connect_target().await?.tables().await?;
         let exists = |copy: &TableName| existing.iter().any(|table| table.name == *copy);
@@ -405,7 +414,7 @@ impl SqlCutover<'_> {
                     format!("the unlogged partition {name} has no table of its own in the target");
                 return Err(refused(&what, format!("alter it with SET LOGGED, then {RETRY}")));
             }
-            let columns = columns(&mut source, &name, &rules, options).await?;
+            let columns = read_columns(&mut source, &name, &rules, options).await?;
             if !columns.is_empty() {
                 tables.push(UnloggedTable { name, copy, columns });
             }
@@ -469,8 +478,9 @@ impl SqlCutover<'_> {
         self.refuse_renames(pipeline, &tables).await?;
         self.refuse_foreign_rows(&marker.sink, &tables, &existing).await?;
 
-        let claims: Vec<_> = tables.iter().map(|it| it.copy.quoted(self.target.engine)).collect();
-        marker::store_row(&self.target, ROW, &marker.sink, &claims).await?;
+        let copy_names: Vec<_> =
+            tables.iter().map(|it| it.copy.quoted(self.target.engine)).collect();
+        marker::store_row(&self.target, ROW, &marker.sink, &copy_names).await?;
 
         let mut source = self.connect_source().await?;
         for UnloggedTable { name, .. } in &tables {
@@ -492,24 +502,26 @@ impl SqlCutover<'_> {
             prefix = "SET LOCAL session_replication_role = replica; ";
         }
 
+        // Without the prefix, the target's triggers fire.
         if prefix.is_empty() {
             // A trigger of the target may write to rows that a rehearsal has compared.
             options.changes = None;
         }
 
         let only = if engine == Engine::Postgres { "ONLY " } else { "" };
+        // Empty the copies in reverse order, so that a referencing table usually comes before its parent.
         for table in tables.iter().rev() {
             let schema = engine.quoted(&table.copy.schema);
-            let absence =
+            let missing_schema_query =
                 format!("SELECT WHERE to_regnamespace({}) IS NULL", engine.literal(&schema));
-            if engine == Engine::Postgres && !writer.rows(&absence).await?.is_empty() {
+            if engine == Engine::Postgres && !writer.rows(&missing_schema_query).await?.is_empty() {
                 writer.rows(&format!("CREATE SCHEMA {schema}")).await?;
             }
 
             let sql = if exists(&table.copy) {
                 format!("{prefix}DELETE FROM {only}{}", table.copy.quoted(engine))
             } else {
-                table.creation(engine, collation)
+                table.create_table_sql(engine, collation)
             };
             writer.rows(&sql).await?;
         }

@@ -9,7 +9,11 @@ use super::SqlCutover;
 
 /// Lists the populated views, each after those that it reads. The second column is true if the owner
 /// of the view, or of a plain view inside it, may not read a relation.
-const POPULATED: &str = "WITH RECURSIVE reads AS (
+///
+/// `reads` has the relations in each view's query. `tree` follows them from each materialized view (`top`),
+/// and `runs` stays true through plain views, whose queries run during the refresh. A view depends on more
+/// relations than any view that it reads, which gives the order.
+const POPULATED_VIEWS: &str = "WITH RECURSIVE reads AS (
         SELECT DISTINCT ev_class AS reader, c.oid AS relation, c.relkind = 'v' AS is_plain,
             c.relkind IN ('r', 'p', 'v', 'm') AND NOT has_any_column_privilege(v.relowner, c.oid, 'SELECT')
                 AND concat(v.reloptions) !~ 'security_invoker' AS is_denied
@@ -21,10 +25,10 @@ const POPULATED: &str = "WITH RECURSIVE reads AS (
     SELECT format('%I.%I', nspname, relname), bool_or(fails) FROM tree JOIN pg_class c ON c.oid = top
     JOIN pg_namespace n ON n.oid = relnamespace GROUP BY 1, top ORDER BY count(DISTINCT relation), top";
 
-const ALL: &str = "SELECT format('%I.%I', schemaname, matviewname) FROM pg_matviews";
+const ALL_VIEWS: &str = "SELECT format('%I.%I', schemaname, matviewname) FROM pg_matviews";
 
 /// Replaces the settings of Highwater's session with those that an application gets.
-const SETTINGS: &str = "SET LOCAL TimeZone TO DEFAULT; SET LOCAL DateStyle TO DEFAULT;
+const DEFAULT_SETTINGS: &str = "SET LOCAL TimeZone TO DEFAULT; SET LOCAL DateStyle TO DEFAULT;
     SET LOCAL IntervalStyle TO DEFAULT; SET LOCAL extra_float_digits TO DEFAULT;
     SET LOCAL bytea_output TO DEFAULT; SET LOCAL lc_monetary TO DEFAULT;
     SET LOCAL row_security TO DEFAULT";
@@ -43,13 +47,14 @@ impl SqlCutover<'_> {
         }
 
         let mut source = Database::connect(self.source.address(), "source", self.timeout).await?;
-        let rows = source.rows(POPULATED).await?.into_iter().flat_map(<[String; 2]>::try_from);
+        let rows =
+            source.rows(POPULATED_VIEWS).await?.into_iter().flat_map(<[String; 2]>::try_from);
         let mut views: Vec<_> =
             rows.map(|[name, fails]| CopiedView { name, is_denied: fails == "t" }).collect();
         if !views.is_empty() {
             let mut target =
                 Database::connect(self.target.address(), "target", self.timeout).await?;
-            let copies = target.rows(ALL).await?.concat();
+            let copies = target.rows(ALL_VIEWS).await?.concat();
             views.retain(|view| copies.contains(&view.name));
         }
         Ok(views)
@@ -61,7 +66,7 @@ impl SqlCutover<'_> {
     }
 
     /// Warns of a view that cannot be refreshed, and returns the name that `--accept` takes.
-    fn unfilled(&self, name: &str, cause: &str) -> String {
+    fn warn_unfilled(&self, name: &str, cause: &str) -> String {
         self.warn_once(&format!(
             "materialized view {name} cannot be refreshed, and so is unreadable or outdated after the cut-over: {cause}"
         ));
@@ -73,7 +78,7 @@ impl SqlCutover<'_> {
         let cause =
             "in the source, its owner or that of a view inside it lacks SELECT on what it reads";
         let denied = self.views().await?.into_iter().filter(|view| view.is_denied);
-        Ok(denied.map(|view| self.unfilled(&view.name, cause)).collect())
+        Ok(denied.map(|view| self.warn_unfilled(&view.name, cause)).collect())
     }
 
     /// Refreshes the views that are populated in the source. Returns a name for each failure.
@@ -84,11 +89,15 @@ impl SqlCutover<'_> {
         }
 
         let mut writer = self.target.connect_writable(self.timeout).await?;
-        // The order does not cover a view that reads an unpopulated one through a function.
+        // The order does not cover a view that reads an unpopulated one through a function, so failures are
+        // retried until a round makes no progress.
         loop {
             let mut failures = Vec::new();
             for name in &waiting {
-                match writer.rows(&format!("{SETTINGS}; REFRESH MATERIALIZED VIEW {name}")).await {
+                match writer
+                    .rows(&format!("{DEFAULT_SETTINGS}; REFRESH MATERIALIZED VIEW {name}"))
+                    .await
+                {
                     Err(error) if error.cause == Cause::Connection => return Err(error.into()),
                     Err(error) => failures.push((name.clone(), error.what)),
                     Ok(_) => {}
@@ -98,7 +107,7 @@ impl SqlCutover<'_> {
             if failures.len() == waiting.len() {
                 return Ok(failures
                     .iter()
-                    .map(|(name, cause)| self.unfilled(name, cause))
+                    .map(|(name, cause)| self.warn_unfilled(name, cause))
                     .collect());
             }
             waiting = failures.into_iter().map(|(name, _)| name).collect();

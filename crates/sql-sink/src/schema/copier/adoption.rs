@@ -1,10 +1,10 @@
 //! Takes over the definitions that an existing target shares with its source, so that they follow
-//! the source as if Highwater had created them. What only the target has stays the operator's.
+//! the source as if Highwater had created them. Objects that only the target has are left alone.
 
 use super::Copier;
 use crate::error::Result;
 use crate::record::target_table;
-use crate::schema::changes::{Created, DefinitionComparison, TableEditor};
+use crate::schema::changes::{CreatedObjects, DefinitionComparison, TableEditor};
 use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
 use crate::schema::reader::CatalogSession;
 use crate::schema::runner::DdlRunner;
@@ -50,7 +50,7 @@ impl Copier {
         for (name, copy) in &names {
             let Some((own, actual)) = source.table(name).zip(target.table(copy)) else { continue };
             let wanted = translator.wanted(own, actual).table;
-            if let Some(part) = other_design(own, &wanted, actual) {
+            if let Some(part) = find_design_difference(own, &wanted, actual) {
                 warnings.push(format!(
                     "the two databases differ in {part} of {copy}, so change that table's indexes, \
                      constraints and enum labels in both"
@@ -70,8 +70,8 @@ impl Copier {
     }
 }
 
-/// Names a part of `actual` that would be rewritten only to resemble the source.
-fn other_design(
+/// Names a part of `actual` that differs from the source by design, so that adoption would rewrite it.
+fn find_design_difference(
     source: &DefinedTable,
     wanted: &DefinedTable,
     actual: &DefinedTable,
@@ -99,9 +99,14 @@ fn other_design(
     if has_own_partitions { Some("the partitions".to_owned()) } else { None }
 }
 
-fn shared_parts(editor: TableEditor<'_>, source: &DefinedTable, wanted: &DefinedTable) -> Created {
+/// Returns the record that claims the parts which the target table has in common with its source.
+fn shared_parts(
+    editor: TableEditor<'_>,
+    source: &DefinedTable,
+    wanted: &DefinedTable,
+) -> CreatedObjects {
     let actual = editor.table;
-    let mut created = Created { source: source.name.clone(), ..Created::default() };
+    let mut created = CreatedObjects { source: source.name.clone(), ..CreatedObjects::default() };
 
     // Two servers can print one expression differently, which must not rewrite the table.
     for column in wanted.columns.iter().filter(|column| !column.generated.is_empty()) {

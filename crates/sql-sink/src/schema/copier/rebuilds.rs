@@ -18,7 +18,7 @@ impl Copier {
             && self.settings.schema_copy.level == CopyLevel::Full
     }
 
-    /// Does what [`Self::finish`] does while the sink runs, and then [`Self::rebuild_tables`].
+    /// Runs [`Self::finish`] for a running sink, and then [`Self::rebuild_tables`].
     pub(crate) async fn finish_and_rebuild(&self) -> Result<Vec<Omission>, ConnectorError> {
         let omissions = Box::pin(self.finish(Stage::CaughtUp)).await?;
 

@@ -24,6 +24,7 @@ impl DefinitionGap<'_> {
         match (self, self.item().kind.as_str()) {
             (_, "option" | "clauses of column" | "check constraint") => true,
             (Self::Changed { source, target }, "column") => {
+                // Equal types with other collations, or MariaDB's `json`, which is another type there.
                 let types =
                     [&source.content, &target.content].map(|it| it.split(" COLLATE ").next());
                 types[0] == types[1] || types.contains(&Some("json"))
@@ -100,7 +101,7 @@ impl DefinitionSurvey {
         item.root.as_ref().is_some_and(|root| self.managed.contains_key(root))
     }
 
-    /// Returns true if Highwater has created an item of the target.
+    /// Returns true if Highwater created this item of the target.
     pub(super) fn owns(&self, item: &DefinitionItem) -> bool {
         let created = item.root.as_ref().and_then(|root| self.managed.get(root));
         self.ledger.owns(item)
@@ -111,8 +112,9 @@ impl DefinitionSurvey {
             })
     }
 
-    /// Removes the schemas that a relocation has changed, and renames the copies to their tables.
-    fn restored<'a>(&'a self, tokens: &[&'a str]) -> Vec<&'a str> {
+    /// Makes tokens comparable across a relocation (see [`Self::is_relocated`]): removes the schemas, and
+    /// gives each copy the name of its source table.
+    fn without_relocation<'a>(&'a self, tokens: &[&'a str]) -> Vec<&'a str> {
         let names = &self.extent.names;
         let is_schema = |token: &str| {
             let name = Some(token.trim_matches(['"', '`']));
@@ -123,6 +125,7 @@ impl DefinitionSurvey {
             let name = tokens[at].trim_matches(['"', '`']);
             let table = names.iter().find(|(_, copy)| copy.table == name);
             tokens[at] = match tokens[at..] {
+                // The literal of a `regclass` cast has its schema inside the token.
                 [_, ":", ":", "regclass", ..] => name.rsplit('.').next().unwrap_or(name),
                 _ => table.map_or(name, |(table, _)| &table.table),
             };
@@ -133,18 +136,19 @@ impl DefinitionSurvey {
     pub(super) fn is_equal(&self, source: &DefinitionItem, target: &DefinitionItem) -> bool {
         let class = source.class();
         if class == ItemClass::TriggerOrder {
+            // The triggers that both sides have must be in the same order.
             let place = |name| target.fields.iter().position(|own| own == name);
             return source.fields.iter().filter_map(place).is_sorted();
         }
 
-        let spelled = |item: &DefinitionItem| {
+        let canonical_text = |item: &DefinitionItem| {
             let mut tokens = tokens(&item.content, self.engine == Engine::MySql);
             if let Some(alias) = only_alias(&tokens)
                 && class == ItemClass::View
             {
                 tokens = unqualified(&tokens, |name| name == alias);
             }
-            canonical(&if self.is_relocated() { self.restored(&tokens) } else { tokens })
+            canonical(&if self.is_relocated() { self.without_relocation(&tokens) } else { tokens })
         };
 
         // These contents are not SQL that the server has printed, so that a space can matter.
@@ -162,10 +166,10 @@ impl DefinitionSurvey {
         !(source.is_unreadable || target.is_unreadable)
             && (source.content == target.content
                 || self.ledger.has_spelling(source, target)
-                || !is_verbatim() && spelled(source) == spelled(target))
+                || !is_verbatim() && canonical_text(source) == canonical_text(target))
     }
 
-    /// Lists the differences. An item that only one side has stands for its parts.
+    /// Lists the differences. If only one side has an item, its parts are not listed separately.
     pub(super) fn gaps(&self) -> Vec<DefinitionGap<'_>> {
         let copies: BTreeSet<_> = self.extent.names.values().collect();
         let mut unpaired: BTreeMap<_, _> =
@@ -191,6 +195,8 @@ impl DefinitionSurvey {
             unpaired.remove(&item.key());
         }
 
+        // An item that only the target has counts if it belongs to a copy or Highwater created it, or if the
+        // whole database is copied.
         let is_relevant = |item: &&DefinitionItem| match &item.root {
             Some(root) => {
                 copies.contains(root) || self.extent.is_whole && item.class() == ItemClass::Table
@@ -199,12 +205,14 @@ impl DefinitionSurvey {
         };
         gaps.extend(unpaired.into_values().filter(is_relevant).map(DefinitionGap::Surplus));
 
-        let lone = gaps.iter().filter(|gap| !matches!(gap, DefinitionGap::Changed { .. }));
-        let lone: BTreeSet<_> = lone.map(|gap| gap.item().key()).collect();
+        // Drop the missing and surplus items whose containers are missing or surplus too, and those that
+        // matter only when both sides have them.
+        let one_sided = gaps.iter().filter(|gap| !matches!(gap, DefinitionGap::Changed { .. }));
+        let one_sided: BTreeSet<_> = one_sided.map(|gap| gap.item().key()).collect();
         gaps.retain(|gap| {
             matches!(gap, DefinitionGap::Changed { .. })
                 || !matches!(gap.item().class(), ItemClass::Name | ItemClass::TriggerOrder)
-                    && !gap.item().containers().iter().any(|key| lone.contains(key))
+                    && !gap.item().containers().iter().any(|key| one_sided.contains(key))
         });
         if self.source.is_mariadb != self.target.is_mariadb {
             gaps.retain(|gap| !gap.may_be_translation());
@@ -223,7 +231,9 @@ impl DefinitionSurvey {
         let keys = |side: &DefinitionInventory| {
             let keys =
                 side.items.iter().filter(|it| it.relation.is_none()).map(DefinitionItem::key);
-            let pair = |key: String| (self.restored(&tokens(&key, false)).join(" "), key.clone());
+            let pair = |key: String| {
+                (self.without_relocation(&tokens(&key, false)).join(" "), key.clone())
+            };
             keys.map(pair).collect::<BTreeMap<_, _>>()
         };
         let mut target = keys(&self.target);

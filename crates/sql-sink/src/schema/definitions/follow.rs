@@ -69,7 +69,7 @@ impl CopierPass {
 
     /// Removes the outdated objects whose names the copier may need.
     pub(in crate::schema) async fn clear_way(&mut self, runner: &mut DdlRunner<'_>) -> Result<()> {
-        self.round(runner, RepairMoment::First).await.map(drop)
+        self.repair_round(runner, RepairMoment::First).await.map(drop)
     }
 
     /// Removes the differences that the copier has left. Returns true if the target has changed, so
@@ -81,7 +81,7 @@ impl CopierPass {
     ) -> Result<bool> {
         let moment =
             if stage == Stage::Cutover { RepairMoment::Stopped } else { RepairMoment::Later };
-        self.round(runner, moment).await
+        self.repair_round(runner, moment).await
     }
 
     /// Corrects the reason why a MySQL table has no partitions, if the cut-over adds them.
@@ -95,20 +95,26 @@ impl CopierPass {
 
     /// Records what has been created, and reports the failed repairs as rejected.
     pub(in crate::schema) async fn end(mut self, runner: &mut DdlRunner<'_>) -> Result<()> {
-        let name = |own: &Omission| format!("{} {}", own.kind, own.name);
+        let name = |omission: &Omission| format!("{} {}", omission.kind, omission.name);
         let reported: BTreeSet<_> = runner.rejected.iter().map(name).collect();
-        self.failures.retain(|own| !reported.contains(&name(own)));
+        self.failures.retain(|omission| !reported.contains(&name(omission)));
         runner.rejected.append(&mut self.failures);
         self.survey.ledger.settle(&self.survey.target.items);
         runner.store().set_ledger(&self.survey.ledger).await
     }
 
-    async fn round(&mut self, runner: &mut DdlRunner<'_>, moment: RepairMoment) -> Result<bool> {
+    /// Repairs the differences that are due at `moment`. Returns true if a statement has succeeded.
+    async fn repair_round(
+        &mut self,
+        runner: &mut DdlRunner<'_>,
+        moment: RepairMoment,
+    ) -> Result<bool> {
         let successes = runner.successes;
         let mut planner = RepairPlanner::new(&self.survey);
         planner.may_restart = moment == RepairMoment::Later;
         let mut gaps = self.survey.gaps();
         gaps.retain(|gap| planner.moment(gap) <= moment);
+        // Surplus items are removed first.
         gaps.sort_by_key(|gap| !matches!(gap, DefinitionGap::Surplus(_)));
 
         let mut rewritten = Vec::new();
@@ -135,18 +141,19 @@ impl CopierPass {
 
             let obstacle = plan.obstacle.map(|key| format!("the target's own {key} depends on it"));
             let mut failure = obstacle.map(|cause| omission(item, cause, String::new()));
+            // The attempts are alternatives. If none succeeds, the first error is reported.
             for attempt in plan.attempts {
-                if let Some(error) = run(runner, &attempt, item).await? {
+                if let Some(error) = run_attempt(runner, &attempt, item).await? {
                     let sql = attempt.statements.join("; ");
                     failure.get_or_insert_with(|| omission(item, error.what.clone(), sql));
                     continue;
                 }
 
                 failure = None;
-                planner.gone.extend(attempt.dropped);
+                planner.dropped_ids.extend(attempt.dropped);
                 if is_changed {
                     self.repaired.insert(item.key());
-                    if is_respelled(item) {
+                    if may_print_differently(item) {
                         rewritten.push(item.clone());
                     }
                 }
@@ -160,7 +167,7 @@ impl CopierPass {
         Ok(runner.successes > successes)
     }
 
-    /// Records how the target prints the items that it has just received in the source's words.
+    /// Records how the target prints the items that were just created from the source's text.
     async fn record_spellings(&mut self, originals: &[DefinitionItem]) -> Result<()> {
         if !originals.is_empty() {
             self.refresh().await?;
@@ -192,7 +199,7 @@ async fn forget_marker(
 }
 
 /// Returns true if a server may print the item differently from the statement that created it.
-fn is_respelled(item: &DefinitionItem) -> bool {
+fn may_print_differently(item: &DefinitionItem) -> bool {
     use ItemClass as C;
     let has_expressions = matches!(
         item.class(),
@@ -211,7 +218,7 @@ fn is_respelled(item: &DefinitionItem) -> bool {
 }
 
 /// Runs the statements, in PostgreSQL as one transaction. Returns the target's rejection.
-async fn run(
+async fn run_attempt(
     runner: &mut DdlRunner<'_>,
     attempt: &RepairAttempt,
     item: &DefinitionItem,
@@ -228,6 +235,7 @@ async fn run(
 }
 
 fn omission(item: &DefinitionItem, cause: String, definition: String) -> Omission {
+    // The key is the kind, a space and the name.
     let name = item.key().split_off(item.kind.len() + 1);
     Omission { reason: Reason::Rejected(cause), kind: item.kind.clone(), name, definition }
 }

@@ -10,7 +10,7 @@ const COMMENT: &str = "comment on ";
 /// The kinds whose items are named by their relation alone.
 const RELATIONS: [&str; 4] = ["table", "view", "materialized view", "foreign table"];
 
-/// A group of kinds that are judged and repaired alike.
+/// A group of kinds whose differences are rated and repaired alike.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ItemClass {
     Table,

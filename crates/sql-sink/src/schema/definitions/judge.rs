@@ -1,4 +1,4 @@
-//! Decides how much each difference matters, without I/O.
+//! Decides how much each difference (gap) between two databases' definitions matters, without I/O.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ impl DefinitionSurvey {
         let mut keys = BTreeSet::new();
         for gap in gaps {
             let DefinitionGap::Surplus(target) = gap else { continue };
-            let is_twin = |gap: &&DefinitionGap<'_>| {
+            let is_same_but_for_name = |gap: &&DefinitionGap<'_>| {
                 matches!(gap, DefinitionGap::Missing(source) if source.kind == target.kind
                     && source.relation == target.relation
                     && self.is_equal(source, target))
@@ -67,22 +67,25 @@ impl DefinitionSurvey {
             if matches!(
                 target.class(),
                 ItemClass::Index | ItemClass::Unique | ItemClass::Constraint
-            ) && let Some(twin) = gaps.iter().find(is_twin)
+            ) && let Some(missing) = gaps.iter().find(is_same_but_for_name)
             {
-                keys.extend([target.key(), twin.item().key()]);
+                keys.extend([target.key(), missing.item().key()]);
             }
         }
         keys
     }
 
+    /// Returns true if the gap is reported at all.
     fn is_listed(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (gap, item.class()) {
+            // The sink's marker in a table's comment matters only if it displaces the source's comment.
             (DefinitionGap::Changed { target, .. }, _) if target.is_marker => {
                 !item.content.is_empty()
             }
             (_, ItemClass::Name) => self.ledger.copies_all && self.is_managed(item),
             (_, ItemClass::Container) if self.is_relocated() => item.kind != "schema",
+            // The sink adds this column for soft deletes.
             (DefinitionGap::Surplus(_), ItemClass::Column) => item.name != DELETED,
             (DefinitionGap::Missing(_), _) if item.root.is_none() => {
                 self.extent.is_whole || self.extent.level.is_some()
@@ -117,6 +120,8 @@ impl DefinitionSurvey {
     fn is_left_out(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (self.extent.level, gap, item.class()) {
+            // A full copy, or an unknown sink, leaves nothing out. The level `none` creates only columns and
+            // keys, and `tables` also indexes, NOT NULL and generated columns.
             (None | Some(CopyLevel::Full), ..) | (.., ItemClass::Local) => false,
             (Some(CopyLevel::None), DefinitionGap::Missing(_), _) => !self.fails_inserts(item),
             (
@@ -160,6 +165,7 @@ impl DefinitionSurvey {
         ) && self.excluded.iter().any(is_needed)
     }
 
+    /// Returns true if the gap can change what applications read or write.
     fn is_essential(&self, gap: &DefinitionGap<'_>) -> bool {
         let item = gap.item();
         match (gap, item.class()) {

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::item::{DefinitionItem, ItemClass};
 
-/// Complements the `Created` record of each table.
+/// Complements the `CreatedObjects` record of each table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::schema) struct DefinitionLedger {
@@ -31,6 +31,7 @@ fn digest(source: &DefinitionItem, target: &DefinitionItem) -> String {
     base16ct::lower::encode_string(&hash[..16])
 }
 
+/// Returns true if the ledger tracks the items of this class.
 fn is_recorded(item: &DefinitionItem) -> bool {
     use ItemClass::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
     !matches!(item.class(), Table | Column | ColumnRule | Name | Uncopied | Local | TriggerOrder)
@@ -67,14 +68,14 @@ impl DefinitionLedger {
         self.claims.clear();
     }
 
-    /// Claims what a pass may create: the items that the target lacks, and those that it may drop
+    /// Claims the items that the copier may create: the items that the target lacks, and those that it may drop
     /// and create again.
     pub(super) fn claim(&mut self, source: &[DefinitionItem], target: &[DefinitionItem]) {
         self.settle(target);
-        let foreign: BTreeSet<_> =
+        let not_owned: BTreeSet<_> =
             target.iter().filter(|item| !self.owns(item)).map(DefinitionItem::key).collect();
         let keys = source.iter().filter(|item| is_recorded(item)).map(DefinitionItem::key);
-        self.claims = keys.filter(|key| !foreign.contains(key)).collect();
+        self.claims = keys.filter(|key| !not_owned.contains(key)).collect();
     }
 
     pub(super) fn record_spelling(&mut self, source: &DefinitionItem, target: &DefinitionItem) {

@@ -28,7 +28,7 @@ use sha2::{Digest as _, Sha256};
 pub(super) use self::follow::CopierPass;
 use self::item::DefinitionItem;
 pub(super) use self::ledger::DefinitionLedger;
-use super::changes::Created;
+use super::changes::CreatedObjects;
 use super::read_only;
 use super::reader::{CatalogSession, unreadable_catalog};
 use super::store::CreationRecords;
@@ -73,7 +73,7 @@ struct DefinitionSurvey {
     excluded: Vec<DefinitionItem>,
     ledger: DefinitionLedger,
     /// The tables that Highwater has created.
-    managed: BTreeMap<TableName, Created>,
+    managed: BTreeMap<TableName, CreatedObjects>,
     /// The columns of those tables for which the sink receives values.
     delivered: BTreeMap<TableName, Vec<String>>,
 }
@@ -101,6 +101,7 @@ impl DefinitionSurvey {
         }
     }
 
+    /// Reads one database. `names` maps its tables to their copies, and `roles` is the role map to apply.
     async fn read(
         &self,
         session: &mut ReadOnlySession,

@@ -35,20 +35,19 @@ pub(super) async fn read(
          AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')"
     );
 
-    // Such a server lists a table under another name than the one that it was given.
-
+    // A server that ignores case may list a table in another case than `names` has.
     let ignores_case = reader.rows("SELECT @@lower_case_table_names").await?.concat() != ["0"];
     let folded = |name: &TableName| name.to_string().to_lowercase();
-    let mut given = BTreeMap::new();
+    let mut names_by_lower_case = BTreeMap::new();
     if ignores_case {
-        given.extend(names.keys().map(|name| (folded(name), name)));
+        names_by_lower_case.extend(names.keys().map(|name| (folded(name), name)));
     }
 
     let mut items = Vec::new();
     for row in reader.rows(&sql).await? {
         let [schema, table, facts @ ..] = &row[..] else { continue };
         let name = &TableName { schema: Some(schema.clone()), table: table.clone() };
-        let name = given.get(&folded(name)).copied().unwrap_or(name);
+        let name = names_by_lower_case.get(&folded(name)).copied().unwrap_or(name);
         let parts = TableItems { name, copy: names.get(name).unwrap_or(name) };
         items.push(parts.item("table", "", ""));
         items.extend(parts.options(facts));
@@ -62,7 +61,7 @@ pub(super) async fn read(
     }
 
     let others = reader.others().await?;
-    items.extend(others.into_iter().map(|it| other(it, &catalog.default_schema, destination)));
+    items.extend(others.into_iter().map(|it| other_item(it, &catalog.default_schema, destination)));
     items.extend(trigger_orders(reader).await?);
 
     let grants = ShownGrants::new(reader.rows("SHOW GRANTS").await?.concat(), ignores_case);
@@ -117,10 +116,12 @@ impl TableItems<'_> {
         format!("ALTER TABLE {} {clause}", ENGINE.qualified(self.copy))
     }
 
+    /// Returns `item` with the `ALTER TABLE` clause that both creates and changes it.
     fn set_by(&self, clause: &str, item: DefinitionItem) -> DefinitionItem {
         DefinitionItem { creation: self.alter(clause), alteration: self.alter(clause), ..item }
     }
 
+    /// Returns the items for a table's type, engine, collation, comment and options, in that order in `facts`.
     fn options(&self, facts: &[String]) -> Vec<DefinitionItem> {
         let [kind, engine, collation, comment, options] = facts else { return Vec::new() };
         // The sink recognizes its tables by such a comment.
@@ -149,6 +150,7 @@ impl TableItems<'_> {
 
     fn column(&self, column: &DefinedColumn) -> Vec<DefinitionItem> {
         let mut clauses = words(&column.other_clauses);
+        // Take `COMMENT` and its text out of the clauses.
         let comment = match clauses.iter().position(|word| *word == "COMMENT") {
             Some(at) => clauses.drain(at..clauses.len().min(at + 2)).collect(),
             None => String::new(),
@@ -173,6 +175,7 @@ impl TableItems<'_> {
         contents.iter().filter(|(_, content)| !content.is_empty()).map(item).collect()
     }
 
+    /// Returns the items for the primary key, the indexes, the constraints and the partitioning.
     fn structure(&self, catalog: &DefinitionCatalog, table: &DefinedTable) -> Vec<DefinitionItem> {
         let copy = DefinedTable { name: self.copy.clone(), ..DefinedTable::default() };
         let editor = TableEditor { target: catalog, table: &copy };
@@ -228,13 +231,16 @@ fn portable_value(value: &str) -> String {
     }
 }
 
-fn other(other: OtherObject, database: &str, destination: &str) -> DefinitionItem {
+/// Returns the item for a view, routine, trigger or other object that is no part of a table.
+fn other_item(other: OtherObject, database: &str, destination: &str) -> DefinitionItem {
     let OtherObject { kind, name, table, definition, sql_mode, .. } = other;
-    let own = unqualified(&tokens(&definition, true), |it| identifier(it) == database);
+    let unqualified_tokens =
+        unqualified(&tokens(&definition, true), |it| identifier(it) == database);
+    // The compared content is the `sql_mode` and the definition without the database's name.
     let modes = sql_mode.iter().flat_map(|modes| modes.split(','));
     let modes = modes.filter(|mode| *mode != "NO_AUTO_CREATE_USER");
 
-    let content = modes.chain(own).collect::<Vec<_>>().join(" ");
+    let content = modes.chain(unqualified_tokens).collect::<Vec<_>>().join(" ");
     let creation = moved_definition(&definition, database, destination).unwrap_or_default();
     let alteration = match kind.as_str() {
         "view" => creation.replacen("CREATE", "CREATE OR REPLACE", 1),

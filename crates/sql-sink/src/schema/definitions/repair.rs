@@ -49,9 +49,10 @@ pub(super) struct RepairPlanner<'a> {
     survey: &'a DefinitionSurvey,
     /// The target's items that can depend on others, by their addresses.
     objects: BTreeMap<&'a str, &'a DefinitionItem>,
+    /// Whether the sink's level and table names allow any repair.
     is_enabled: bool,
     /// The ids of the items that have been dropped since the target was read.
-    pub(super) gone: BTreeSet<String>,
+    pub(super) dropped_ids: BTreeSet<String>,
     /// Whether the cut-over has yet to set the sequences.
     pub(super) may_restart: bool,
 }
@@ -79,7 +80,7 @@ impl<'a> RepairPlanner<'a> {
 
         let is_enabled = matches!(survey.extent.level, Some(CopyLevel::Tables | CopyLevel::Full))
             && !survey.is_relocated();
-        Self { survey, objects, is_enabled, gone: BTreeSet::new(), may_restart: false }
+        Self { survey, objects, is_enabled, dropped_ids: BTreeSet::new(), may_restart: false }
     }
 
     pub(super) fn moment(&self, gap: &DefinitionGap<'_>) -> RepairMoment {
@@ -108,8 +109,9 @@ impl<'a> RepairPlanner<'a> {
         let mut plan = PlannedRepairs::default();
         match gap {
             _ if !self.is_enabled || gap.item().is_unreadable => {}
+            // An earlier repair has dropped the item as a dependent.
             DefinitionGap::Surplus(target) | DefinitionGap::Changed { target, .. }
-                if self.gone.contains(&target.id()) => {}
+                if self.dropped_ids.contains(&target.id()) => {}
             DefinitionGap::Missing(source) => self.create(source, &mut plan),
             DefinitionGap::Surplus(target) => self.remove(target, &mut plan),
             DefinitionGap::Changed { source, target } => self.change(source, target, &mut plan),
@@ -118,7 +120,7 @@ impl<'a> RepairPlanner<'a> {
     }
 
     /// Returns true for a part of a table's own definition, which follows the source with its table.
-    fn follows(&self, item: &DefinitionItem) -> bool {
+    fn follows_table(&self, item: &DefinitionItem) -> bool {
         use ItemClass as C;
         let is_part = matches!(
             item.class(),
@@ -173,7 +175,7 @@ impl<'a> RepairPlanner<'a> {
     }
 
     fn create(&self, source: &DefinitionItem, plan: &mut PlannedRepairs) {
-        let is_due = self.follows(source) || self.is_inline_check(source);
+        let is_due = self.follows_table(source) || self.is_inline_check(source);
         if is_due && source.class() != ItemClass::Column && !source.creation.is_empty() {
             plan.add(source.creation.clone());
         }
@@ -189,8 +191,9 @@ impl<'a> RepairPlanner<'a> {
         }
 
         if !target.removal.is_empty() {
-            self.after_dependents(target, &[&target.removal], plan);
+            self.add_attempt_after_dependents(target, &[&target.removal], plan);
         } else if *engine == Engine::MySql && target.column.is_some() {
+            // MySQL removes a column's property by restating the source's whole column.
             let is_column = |own: &&DefinitionItem| {
                 own.relation == target.relation && own.column == target.column
             };
@@ -201,7 +204,7 @@ impl<'a> RepairPlanner<'a> {
     }
 
     fn change(&self, source: &DefinitionItem, target: &DefinitionItem, plan: &mut PlannedRepairs) {
-        if !(self.may_change(target) || target.root.is_some() && self.follows(source)) {
+        if !(self.may_change(target) || target.root.is_some() && self.follows_table(source)) {
             return;
         }
 
@@ -219,6 +222,7 @@ impl<'a> RepairPlanner<'a> {
             plan.add(alteration.clone());
         }
 
+        // The fallback, if the alteration fails or there is none.
         match source.class() {
             // The present value can be outside the new limits.
             ItemClass::Sequence | ItemClass::Identity if self.may_restart => {
@@ -229,7 +233,7 @@ impl<'a> RepairPlanner<'a> {
             | ItemClass::Container
             | ItemClass::Detail => {}
             ItemClass::Column if self.survey.engine == Engine::Postgres => {
-                self.after_dependents(target, &[&alteration], plan);
+                self.add_attempt_after_dependents(target, &[&alteration], plan);
             }
             ItemClass::Type
                 if !target.fields.is_empty() && source.fields.starts_with(&target.fields) =>
@@ -241,23 +245,28 @@ impl<'a> RepairPlanner<'a> {
             ItemClass::PrimaryKey | ItemClass::Partitioning
                 if self.survey.engine == Engine::MySql => {}
             _ if target.removal.is_empty() => {}
-            _ => self.after_dependents(target, &[&target.removal, &source.creation], plan),
+            _ => self.add_attempt_after_dependents(
+                target,
+                &[&target.removal, &source.creation],
+                plan,
+            ),
         }
     }
 
     /// Adds the attempt that runs `statements` after removing whatever depends on `target`.
-    fn after_dependents(
+    fn add_attempt_after_dependents(
         &self,
         target: &DefinitionItem,
         statements: &[&String],
         plan: &mut PlannedRepairs,
     ) {
         let mut attempt = RepairAttempt::default();
+        // A property that shares its object's address has no dependents of its own.
         let is_object =
             |address: &&str| self.objects.get(address).is_some_and(|own| own.kind == target.kind);
         if let Some(address) = target.address.as_deref().filter(is_object) {
             let mut seen = BTreeSet::from([address.to_owned()]);
-            if let Err(obstacle) = self.release(address, &mut seen, &mut attempt) {
+            if let Err(obstacle) = self.remove_dependents(address, &mut seen, &mut attempt) {
                 plan.obstacle = Some(obstacle.key());
                 return;
             }
@@ -273,7 +282,7 @@ impl<'a> RepairPlanner<'a> {
 
     /// Adds the statements that remove the dependents of an object, the last ones first. Fails with a
     /// dependent that must stay.
-    fn release(
+    fn remove_dependents(
         &self,
         address: &str,
         seen: &mut BTreeSet<String>,
@@ -287,12 +296,12 @@ impl<'a> RepairPlanner<'a> {
 
             let Some(&item) = self.objects.get(dependent.as_str()) else {
                 // An implicit object, such as an array type, goes with its owner.
-                self.release(dependent, seen, attempt)?;
+                self.remove_dependents(dependent, seen, attempt)?;
                 continue;
             };
 
             let sql = match item.class() {
-                _ if self.gone.contains(&item.id()) => continue,
+                _ if self.dropped_ids.contains(&item.id()) => continue,
                 // These hold data. The server adapts them, or rejects the statement.
                 ItemClass::Table
                 | ItemClass::Sequence
@@ -301,7 +310,7 @@ impl<'a> RepairPlanner<'a> {
                 ItemClass::Column if is_column => continue,
                 // The column of a partition, which changes with that of its table.
                 ItemClass::ColumnRule => {
-                    self.release(dependent, seen, attempt)?;
+                    self.remove_dependents(dependent, seen, attempt)?;
                     continue;
                 }
                 // The values wait as text until the copier has created their type again.
@@ -312,7 +321,7 @@ impl<'a> RepairPlanner<'a> {
                 _ => return Err(item),
             };
 
-            self.release(dependent, seen, attempt)?;
+            self.remove_dependents(dependent, seen, attempt)?;
             attempt.statements.push(sql);
             attempt.dropped.push(item.id());
         }

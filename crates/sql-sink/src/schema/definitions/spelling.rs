@@ -19,6 +19,7 @@ pub(super) fn tokens(mut text: &str, has_escapes: bool) -> Vec<&str> {
     }
 }
 
+/// Returns the length of the quoted text at the start, with its quotes. A doubled quote does not end it.
 fn quoted_length(text: &[u8], has_escapes: bool) -> usize {
     let mut at = 1;
     while let Some(letter) = text.get(at) {
@@ -40,8 +41,9 @@ struct BracketGroup {
 }
 
 impl BracketGroup {
+    /// Returns the parts, without the parentheses around the first one if they are redundant.
     fn flattened(mut self) -> Vec<String> {
-        // The parser joins `(a AND b) AND c`, which is how BETWEEN is printed at first.
+        // BETWEEN is first printed as `(a AND b) AND c`, and a restore turns that into `a AND b AND c`.
         let joins = |word: &str, other: &str| {
             self.parts.get(1).is_some_and(|it| it == word)
                 && self.first.iter().any(|it| it == word)
@@ -57,6 +59,7 @@ impl BracketGroup {
 
 /// Returns one text for the equivalent ways in which a server prints an expression or a query.
 pub(super) fn canonical(tokens: &[&str]) -> String {
+    // `group` collects the innermost open parentheses, and `outer` is the stack of those around it.
     let mut outer: Vec<BracketGroup> = Vec::new();
     let mut group = BracketGroup::default();
     for token in with_element_casts(tokens) {
@@ -125,6 +128,7 @@ pub(super) fn only_alias<'a>(query: &[&'a str]) -> Option<&'a str> {
     let is_keyword = |token: &str| token.starts_with(|it: char| it.is_ascii_uppercase());
     let parts: Vec<_> = query.split(|it| *it == "FROM").collect();
     let [_, from] = parts[..] else { return None };
+    // The clause is `schema.table` or `schema.table alias`.
     match from.split(|it| is_keyword(it)).next()? {
         [_, ".", alias] | [_, ".", _, alias] => Some(alias),
         _ => None,

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::choice::Retyping;
 use crate::error::Result;
 use crate::record::TableName;
-use crate::schema::changes::{Created, DdlChange, TableEditor};
+use crate::schema::changes::{CreatedObjects, DdlChange, TableEditor};
 use crate::schema::model::{DefinitionCatalog, ObjectKind};
 use crate::schema::runner::DdlRunner;
-use crate::schema::store::Managed;
+use crate::schema::store::ManagedTable;
 use crate::schema::wanted::TableTranslator;
 use crate::types::Engine;
 
@@ -18,7 +18,7 @@ use crate::types::Engine;
 pub(in crate::schema) async fn align(
     runner: &mut DdlRunner<'_>,
     translator: &TableTranslator<'_>,
-    managed: &[Managed],
+    managed: &[ManagedTable],
 ) -> Result<()> {
     let target = translator.target;
     let records: BTreeMap<_, _> =
@@ -55,7 +55,7 @@ pub(in crate::schema) async fn align(
 /// Runs each group of statements in one transaction. If a view blocks the change of one column, the
 /// others keep their types and their foreign keys.
 async fn run_atomically(runner: &mut DdlRunner<'_>, groups: Vec<Vec<DdlChange>>) -> Result<()> {
-    // The removal of a composite key is in several groups.
+    // Several groups can drop the same composite foreign key, so each statement runs only once.
     let mut done = BTreeSet::<String>::new();
     for mut changes in groups {
         let pending: Vec<_> =
@@ -71,11 +71,11 @@ async fn run_atomically(runner: &mut DdlRunner<'_>, groups: Vec<Vec<DdlChange>>)
     Ok(())
 }
 
-/// Returns false if `choice` would change a table of an earlier release in a way that that release
-/// would not.
+/// Returns true if `choice` may be applied. A table that an earlier release created may change only
+/// between integer types.
 pub(super) fn is_allowed(
     target: &DefinitionCatalog,
-    records: &BTreeMap<TableName, &Created>,
+    records: &BTreeMap<TableName, &CreatedObjects>,
     choice: &[Retyping<'_>],
 ) -> bool {
     choice.iter().all(|change| {
@@ -84,6 +84,7 @@ pub(super) fn is_allowed(
     })
 }
 
+/// Returns true if every existing value fits its column's new type.
 async fn keeps_values(runner: &mut DdlRunner<'_>, choice: &[Retyping<'_>]) -> Result<bool> {
     for change in choice {
         let Some(sql) = change.loss_query(runner.settings.engine()) else { continue };
@@ -100,7 +101,7 @@ async fn keeps_values(runner: &mut DdlRunner<'_>, choice: &[Retyping<'_>]) -> Re
 /// Returns the removals of the affected foreign keys, and then one statement for each table.
 fn statements(
     target: &DefinitionCatalog,
-    records: &BTreeMap<TableName, &Created>,
+    records: &BTreeMap<TableName, &CreatedObjects>,
     chosen: &[Retyping<'_>],
 ) -> Vec<DdlChange> {
     let changed: BTreeSet<_> = chosen.iter().map(|it| (&it.table.name, &it.old.name)).collect();

@@ -29,7 +29,7 @@ impl Retyping<'_> {
     /// Returns a query for a row that the change would alter, unless there can be none.
     pub(super) fn loss_query(&self, engine: Engine) -> Option<String> {
         let kind = kind_of(engine, &self.new);
-        if holds(kind, kind_of(engine, self.old)) {
+        if can_store(kind, kind_of(engine, self.old)) {
             return None;
         }
 
@@ -89,7 +89,8 @@ impl TableEditor<'_> {
     }
 }
 
-/// Returns a narrowed column with the type that it had before, and `None` for any other column.
+/// Returns a narrowed column with the type that it had before, and `None` for any other column. The
+/// column's comment records that type.
 pub(in crate::schema) fn unnarrowed(column: &DefinedColumn) -> Option<DefinedColumn> {
     let declared = column.other_clauses.strip_prefix(NARROWED)?.strip_suffix('\'')?;
     Some(DefinedColumn {
@@ -105,7 +106,8 @@ fn kind_of(engine: Engine, column: &DefinedColumn) -> SqlType {
     ColumnType::parse(engine.into(), &column.declared).kind
 }
 
-fn holds(wider: SqlType, other: SqlType) -> bool {
+/// Returns true if `wider` can store every value of `other`.
+fn can_store(wider: SqlType, other: SqlType) -> bool {
     wider.union(other) == Some(wider)
 }
 
@@ -116,6 +118,7 @@ struct LinkedColumn<'a> {
     /// The column before any narrowing.
     original: DefinedColumn,
     source_kind: SqlType,
+    /// The number of columns in its widest foreign key, or 0 if it has none.
     key_width: usize,
     /// Whether MySQL is to number the table's new rows in this column.
     is_counter: bool,
@@ -133,7 +136,8 @@ impl<'a> LinkedColumn<'a> {
             new.identity.clear();
         }
 
-        if !holds(kind, kind_of(engine, &self.original)) {
+        // Record the original type of a narrowed column, or remove that record if it is wide again.
+        if !can_store(kind, kind_of(engine, &self.original)) {
             new.other_clauses = format!("{NARROWED}{}'", self.original.declared);
         } else if unnarrowed(self.actual).is_some() {
             new.other_clauses.clear();
@@ -193,6 +197,7 @@ impl TableTranslator<'_> {
     }
 }
 
+/// Returns the ways to give one group of columns compatible types, the best one first.
 fn choices<'a>(engine: Engine, columns: &[LinkedColumn<'a>]) -> Vec<TypeChoice<'a>> {
     let kinds: Vec<_> = columns.iter().map(|it| kind_of(engine, &it.original)).collect();
     let union =

@@ -47,10 +47,10 @@ impl<'a> KeyLinks<'a> {
 
             for key in child.objects.iter().filter(|object| object.kind == ObjectKind::ForeignKey) {
                 let Some(parent) = source.table(&key.parent) else { continue };
-                for (own, referenced) in key.columns.iter().zip(&key.parent_columns) {
-                    let own = KeyedColumnName { table: &child.name, column: own };
+                for (child_column, referenced) in key.columns.iter().zip(&key.parent_columns) {
+                    let child_column = KeyedColumnName { table: &child.name, column: child_column };
                     let referenced = KeyedColumnName { table: &parent.name, column: referenced };
-                    for [from, to] in [[own, referenced], [referenced, own]] {
+                    for [from, to] in [[child_column, referenced], [referenced, child_column]] {
                         neighbours.entry(from).or_default().push(to);
                         let width = key_widths.entry(from).or_insert(0);
                         *width = key.columns.len().max(*width);
@@ -91,17 +91,19 @@ impl<'a> KeyLinks<'a> {
             Some(ColumnType::parse(source.dialect(), &column.declared).kind)
         };
         let is_key = |name: &&KeyedColumnName<'_>| {
-            source.table(name.table).is_some_and(|own| own.key.iter().any(|it| it == name.column))
+            source
+                .table(name.table)
+                .is_some_and(|column_name| column_name.key.iter().any(|it| it == name.column))
         };
 
         let mut columns = BTreeSet::new();
         for group in &self.groups {
-            for own in group.iter().filter(|name| name.table == table && !is_key(name)) {
-                let kind = kind_of(own);
+            for column_name in group.iter().filter(|name| name.table == table && !is_key(name)) {
+                let kind = kind_of(column_name);
                 if kind.is_some_and(is_finer_than_microseconds)
                     && group.iter().filter(is_key).any(|key| kind_of(key) == kind)
                 {
-                    columns.insert(own.column.to_owned());
+                    columns.insert(column_name.column.to_owned());
                 }
             }
         }

@@ -2,7 +2,7 @@ use highwater_connector::Dialect;
 
 use super::alignment::is_allowed;
 use super::*;
-use crate::schema::changes::Created;
+use crate::schema::changes::CreatedObjects;
 use crate::schema::model::{DefinedColumn, DefinedTable, IndexOrConstraint};
 use crate::schema::wanted::TableTranslator;
 use crate::settings::WriteMode;
@@ -55,7 +55,7 @@ fn cycle(types: &[&str]) -> DefinitionCatalog {
 }
 
 /// Returns the types of the copies of a cycle, whose tables all have the stored `record`.
-fn aligned(engine: Engine, types: &[&str], record: &Created) -> String {
+fn aligned(engine: Engine, types: &[&str], record: &CreatedObjects) -> String {
     let source = cycle(types);
     let target = catalog(engine, None, Vec::new());
     let names = source.tables.iter().map(|it| (it.name.clone(), it.name.clone())).collect();
@@ -88,7 +88,7 @@ fn aligned(engine: Engine, types: &[&str], record: &Created) -> String {
 
 #[test]
 fn connected_columns_get_compatible_types() {
-    let record = Created { may_retype: true, ..Created::default() };
+    let record = CreatedObjects { may_retype: true, ..CreatedObjects::default() };
     for (engine, types, expected) in [
         (Postgres, &["NUMBER(10)", "NUMBER(4)", "NUMBER"][..], "numeric numeric numeric"),
         (Postgres, &["NUMBER(10)", "NUMBER(4)"], "bigint smallint"),

@@ -1,4 +1,4 @@
-//! Plans the changes to a MySQL table's list of partitions that spare it a rebuild. No I/O.
+//! Plans the changes to a MySQL table's list of partitions that avoid a rebuild of the table. No I/O.
 //!
 //! `DROP PARTITION` deletes rows, and so does `REORGANIZE PARTITION` under `LIST`. Neither is used.
 
@@ -73,6 +73,7 @@ pub(in crate::schema) fn adjustments(actual: &str, wanted: &str) -> Option<Vec<S
     Some(clauses)
 }
 
+/// Returns the positions in both lists of the first `old` partition that `new` has too.
 fn first_shared(old: &[&str], new: &[&str]) -> Option<(usize, usize)> {
     old.iter().enumerate().find_map(|(at, own)| Some((at, new.iter().position(|it| it == own)?)))
 }

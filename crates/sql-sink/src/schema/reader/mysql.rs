@@ -38,12 +38,13 @@ pub(super) async fn tables(
         let quoted = Engine::MySql.qualified(name);
         let created = show(reader, &format!("TABLE {quoted}")).await?;
         let Some(mut table) = created.get(1).and_then(|text| parse(name, text)) else { continue };
-        let [schema, own] = [name.schema.as_deref().unwrap_or_default(), name.table.as_str()]
-            .map(|part| reader.literal(part));
+        let [schema, table_name] =
+            [name.schema.as_deref().unwrap_or_default(), name.table.as_str()]
+                .map(|part| reader.literal(part));
 
         let sql = format!(
             "SELECT column_name, collation_name FROM information_schema.columns
-             WHERE table_schema = {schema} AND table_name = {own} AND collation_name IS NOT NULL"
+             WHERE table_schema = {schema} AND table_name = {table_name} AND collation_name IS NOT NULL"
         );
 
         for row in reader.rows(&sql).await? {
@@ -78,9 +79,10 @@ fn parse(name: &TableName, text: &str) -> Option<DefinedTable> {
         }
     }
 
-    let is_start = |word: &&str| *word == "PARTITION" || word.starts_with("/*!50");
+    // The partitioning follows the options. MySQL prints it inside a versioned comment.
+    let starts_partitioning = |word: &&str| *word == "PARTITION" || word.starts_with("/*!50");
     let (options, partitioning) =
-        rest.split_at(rest.iter().position(is_start).unwrap_or(rest.len()));
+        rest.split_at(rest.iter().position(starts_partitioning).unwrap_or(rest.len()));
     let is_kept = |word: &&str| {
         ["DEFAULT", "CHARSET=", "COLLATE=", "COMMENT="].iter().any(|start| word.starts_with(start))
     };
@@ -106,6 +108,7 @@ fn column(line: &str, parts: &[&str]) -> Option<DefinedColumn> {
     }
 
     let mut others = Vec::new();
+    // Each arm returns the number of words that it has consumed.
     while !rest.is_empty() {
         let used = match rest {
             [word @ ("unsigned" | "zerofill"), ..] => {
@@ -166,6 +169,7 @@ fn object(table: &TableName, line: &str, parts: &[&str]) -> Option<IndexOrConstr
     Some(match parts {
         ["KEY", name, list, ..] => named(ObjectKind::Index, name, column_list(list)),
         ["UNIQUE", "KEY", name, list, ..] => named(ObjectKind::Unique, name, column_list(list)),
+        // A FULLTEXT or SPATIAL index.
         [_, "KEY", name, ..] => named(ObjectKind::Index, name, Vec::new()),
         [
             "CONSTRAINT",
@@ -215,6 +219,7 @@ pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherO
         for row in reader.rows(sql).await? {
             let Ok([kind, name, table, schema]) = <[String; 4]>::try_from(row) else { continue };
             let created = show(reader, &format!("{kind} {}", Engine::MySql.quoted(&name))).await?;
+            // The columns of `SHOW CREATE` depend on the kind.
             let (sql_mode, definition) = match kind.as_str() {
                 "view" | "sequence" => (None, created.get(1)),
                 "event" => (created.get(1), created.get(3)),

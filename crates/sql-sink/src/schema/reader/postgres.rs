@@ -43,6 +43,7 @@ fn labels(enum_type: &str) -> String {
     )
 }
 
+/// Returns an SQL expression for a foreign key's `ON event` clause, which is NULL for `NO ACTION`.
 fn action(event: &str, code: &str) -> String {
     format!(
         "' ON {event} ' || CASE {code} WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL' WHEN 'd' THEN 'SET DEFAULT'
@@ -53,7 +54,7 @@ fn action(event: &str, code: &str) -> String {
 const SEQUENCE_OPTIONS: &str = "format('INCREMENT %s MINVALUE %s MAXVALUE %s START %s CACHE %s%s',
     seqincrement, seqmin, seqmax, seqstart, seqcache, CASE WHEN seqcycle THEN ' CYCLE' END)";
 
-async fn parsed<T: DeserializeOwned>(
+async fn query_json<T: DeserializeOwned>(
     reader: &mut CatalogSession<'_>,
     query: &str,
 ) -> Result<Vec<T>> {
@@ -74,6 +75,8 @@ pub(in crate::schema) fn decoded<T: DeserializeOwned>(rows: &[String]) -> Result
     rows.iter().map(parse).collect()
 }
 
+/// Returns the subquery for the [`DefinedColumn`](crate::schema::model::DefinedColumn)s of the table `c`.
+/// `owned` is a column's sequence, and `base` follows domains to their base type.
 fn columns() -> String {
     let collation = collate("attcollation", "t.typcollation");
     let labels = labels("base.type");
@@ -100,6 +103,7 @@ fn columns() -> String {
     )
 }
 
+/// Returns the subquery for the indexes and constraints of the table `c`, except its primary key.
 fn objects() -> String {
     let indexed = column_names("c.oid", "(indkey::int2[])[0:indnkeyatts - 1]");
     let own = column_names("c.oid", "conkey");
@@ -153,12 +157,13 @@ pub(super) async fn tables(
         JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = wanted.table AND c.relkind IN ('r', 'p')
         LEFT JOIN pg_constraint pk ON pk.conrelid = c.oid AND pk.contype = 'p' ORDER BY n.nspname, c.relname"
     );
-    parsed(reader, &query).await
+    query_json(reader, &query).await
 }
 
 pub(super) async fn prerequisites(reader: &mut CatalogSession<'_>) -> Result<Vec<Prerequisite>> {
     let [types, functions, collations, sequences] =
         ["pg_type", "pg_proc", "pg_collation", "pg_class"].map(is_standalone);
+    // 100 is the OID of the default collation.
     let own_collation = collate("o.typcollation", "100");
     let field_collation = collate("attcollation", "100");
     let labels = labels("o.oid");
@@ -208,7 +213,7 @@ pub(super) async fn prerequisites(reader: &mut CatalogSession<'_>) -> Result<Vec
         FROM pg_sequence JOIN pg_class o ON o.oid = seqrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE {sequences}
         ORDER BY 1, 2, 3, 6"
     );
-    parsed(reader, &query).await
+    query_json(reader, &query).await
 }
 
 pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherObject>> {
@@ -246,5 +251,5 @@ pub(super) async fn others(reader: &mut CatalogSession<'_>) -> Result<Vec<OtherO
         FROM pg_event_trigger
         ORDER BY 1, 2"
     );
-    parsed(reader, &query).await
+    query_json(reader, &query).await
 }

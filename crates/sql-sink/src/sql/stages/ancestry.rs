@@ -4,7 +4,8 @@
 //! The graph has all of these references, so it holds in every order of the changes. The caller
 //! reads the stored ones, which are few because the search goes upwards from the changed rows.
 //!
-//! Every function returns `None` if the dependencies cannot be decided.
+//! A link is a foreign key whose actions the sink replays ([`ReplayedKey`]). Every function returns `None`
+//! if the dependencies cannot be decided.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -249,7 +250,8 @@ fn values(binding: &Binding, row: &Row, columns: &TableColumns) -> Option<Vec<Op
     columns.columns.iter().map(value).collect()
 }
 
-/// Returns a text that all values share which the source or the target may treat as equal.
+/// Returns a normalized text, which is the same for all values that the source or the target may treat as
+/// equal.
 fn fold(column: &Column, text: &str) -> Option<String> {
     let folded = text.to_ascii_lowercase();
     let is_decidable = match column.kind {

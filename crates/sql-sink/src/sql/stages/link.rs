@@ -59,6 +59,7 @@ pub(super) fn changes_identities(links: &[ReplayedKey], changes: &[OrderedChange
 
     for at in &setting {
         let link = &links[*at];
+        // Two keys of one child table interfere if they share a column, or both set referenced columns.
         for (other_at, other) in links.iter().enumerate() {
             let is_sibling = other_at != *at && other.child.is_in(&link.child.table);
             let both_set_references =
@@ -68,13 +69,15 @@ pub(super) fn changes_identities(links: &[ReplayedKey], changes: &[OrderedChange
             }
         }
 
+        // If the action sets a key or a referenced column, no change may concern a table below it.
         let key = TableColumns::key_of(&link.child.table);
         let sets_identity = is_referenced(link) || key.is_some_and(|key| key.overlaps(&link.child));
         if !sets_identity {
             continue;
         }
 
-        let below = reached(links, vec![*at], |link, next| next.parent.is_in(&link.child.table));
+        let below =
+            reachable_links(links, vec![*at], |link, next| next.parent.is_in(&link.child.table));
         let is_below = |table: &Table| below.iter().any(|at| links[*at].child.is_in(table));
         if changes.iter().any(|change| is_below(&change.binding.table)) {
             return true;
@@ -85,6 +88,8 @@ pub(super) fn changes_identities(links: &[ReplayedKey], changes: &[OrderedChange
 
 /// Returns the indexes of the links whose actions may set columns of child rows.
 fn setting_links(links: &[ReplayedKey], changes: &[OrderedChange<'_>]) -> Vec<usize> {
+    // Start with the links of updated parents and those with ON DELETE SET NULL. Then follow the update
+    // actions that the set columns trigger.
     let parents = changes.iter().filter_map(|change| change.parent.as_ref());
     let updates = parents.filter(|parent| parent.is_update);
     let mut first: Vec<_> = updates.flat_map(|it| &it.old_values).map(|(at, _)| *at).collect();
@@ -92,13 +97,13 @@ fn setting_links(links: &[ReplayedKey], changes: &[OrderedChange<'_>]) -> Vec<us
     first.sort_unstable();
     first.dedup();
 
-    reached(links, first, |link, next| {
+    reachable_links(links, first, |link, next| {
         next.on_update != KeyAction::None && next.parent.overlaps(&link.child)
     })
 }
 
 /// Extends `found` with every link to which one of its links leads, directly or indirectly.
-fn reached(
+fn reachable_links(
     links: &[ReplayedKey],
     mut found: Vec<usize>,
     leads_to: impl Fn(&ReplayedKey, &ReplayedKey) -> bool,

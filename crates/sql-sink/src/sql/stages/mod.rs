@@ -1,4 +1,5 @@
-//! Sorts a batch's row changes into a few stages, although unlogged foreign key actions divide them.
+//! Sorts a batch's row changes into a few stages, although the sink must replay foreign key actions
+//! between them, which MySQL does not log.
 //!
 //! A stage has either plain changes, or similar changes of parent rows, whose actions are replayed
 //! together. A change joins an earlier stage only if it is independent of the changes that it passes.
@@ -48,7 +49,7 @@ enum OrderedResource<'a> {
 
 /// The resources by which one change is ordered.
 #[derive(Default)]
-struct Claims<'a> {
+struct OrderingClaims<'a> {
     /// Conflicts with every other use.
     written: Vec<OrderedResource<'a>>,
     /// Conflicts with writes.
@@ -57,7 +58,7 @@ struct Claims<'a> {
     sequences: Vec<OrderedResource<'a>>,
 }
 
-impl<'a> Claims<'a> {
+impl<'a> OrderingClaims<'a> {
     fn of(change: &OrderedChange<'a>, is_in_family: bool, footprint: Option<&Footprint>) -> Self {
         let mut claims = Self::default();
         if let Some(footprint) = footprint {
@@ -114,11 +115,13 @@ pub(crate) fn stages(
     let mut last_read = HashMap::<OrderedResource<'_>, usize>::new();
     for (index, change) in changes.iter().enumerate() {
         let is_in_family = family.contains(&change.binding.table.name);
-        let claims = Claims::of(change, is_in_family, footprints.and_then(|all| all.get(index)));
+        let claims =
+            OrderingClaims::of(change, is_in_family, footprints.and_then(|all| all.get(index)));
 
         let writers = claims.written.iter().chain(&claims.read).filter_map(|it| last_write.get(it));
         let readers = claims.written.iter().filter_map(|it| last_read.get(it));
-        // A stage's actions are planned before it is written, so its updates must be independent.
+        // A stage's actions are planned before it is written, so a parent's update needs a later stage
+        // than the changes that it conflicts with. Other changes can share that stage.
         let gap = usize::from(change.updates_parent());
         let conflict = writers.chain(readers).max().map(|stage| stage + gap);
 
@@ -129,6 +132,7 @@ pub(crate) fn stages(
         }
         let earliest = conflict.max(preceding.copied()).unwrap_or(0);
 
+        // Join the first stage of the same group that is not too early, or else begin one.
         let group = change.parent.as_ref().map(|parent| parent.group);
         let candidates = stages_of_group.entry(group).or_default();
         let first = candidates.partition_point(|stage| *stage < earliest);

@@ -17,7 +17,8 @@ use crate::write::migration::link_existing_table;
 use crate::write::session::WriteSession;
 use crate::write::tables::{MappingStore, TargetTables, check_names};
 
-/// Binds all tables in one transaction, unless the sink has a mapping already.
+/// Binds all tables in one transaction, unless the sink has a mapping already. `is_open` is true if the
+/// caller has begun that transaction.
 pub(crate) async fn bind_adopted(
     session: &mut WriteSession,
     tables: &mut TargetTables,
@@ -51,7 +52,8 @@ pub(crate) async fn bind_adopted(
     Ok(())
 }
 
-/// Returns the shape and the generation of a record that comes from a trail.
+/// Returns the shape and the generation of a record that comes from a trail, the one topic that holds the
+/// changes of all of a source's tables.
 fn trail_shape(entry: &Entry) -> Option<(&Shape, String)> {
     let change = entry.change.as_ref()?;
     let is_trail = match &change.shape.identity {

@@ -124,6 +124,7 @@ async fn find_held(
     let Some(mut mapping) = tables.mappings.get(&held.mapping_id).cloned() else { return Ok(None) };
     let engine = session.engine();
     let found = session.target.describe(&held.table).await?;
+    // Another table that has taken the name does not count.
     let found = found.filter(|table| mapping.recognizes(table) != Some(false));
 
     match (found, &held.column) {
@@ -132,8 +133,8 @@ async fn find_held(
         }
         (None, None) => {
             // MySQL has committed a rename that the sink has yet to record.
-            let aside = mapping.aside_name();
-            if aside != held.table && session.target.describe(&aside).await?.is_some() {
+            let placeholder = mapping.placeholder_table_name();
+            if placeholder != held.table && session.target.describe(&placeholder).await?.is_some() {
                 return Ok(None);
             }
 

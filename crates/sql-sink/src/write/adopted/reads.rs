@@ -16,7 +16,8 @@ use crate::write::session::WriteSession;
 use crate::write::snapshots::tracked_keys;
 use crate::write::tables::{MappingStore, TargetTables};
 
-/// Returns true if `entry` is a mark that [`hold_before_mark`] must see before it is applied.
+/// Returns true if `entry` marks the beginning or end of a snapshot, and [`hold_before_mark`] must see it
+/// before it is applied.
 pub(crate) fn may_remove_adopted(
     settings: &Settings,
     mappings: &MappingStore,
@@ -33,11 +34,11 @@ pub(crate) fn may_remove_adopted(
 }
 
 fn adopted_mapping<'a>(mappings: &'a MappingStore, binding: &Binding) -> Option<&'a TableMapping> {
-    let is_written = |mapping: &&TableMapping| match binding.shape.partition() {
+    let is_bound = |mapping: &&TableMapping| match binding.shape.partition() {
         Some(partition) => mapping.id == partition.id,
         None => mapping.table == binding.shape.table,
     };
-    mappings.iter().filter(|mapping| mapping.is_adopted && !mapping.is_dropped).find(is_written)
+    mappings.iter().filter(|mapping| mapping.is_adopted && !mapping.is_dropped).find(is_bound)
 }
 
 /// Saves the rows that `mark` is about to remove. All earlier records must have been written. If
@@ -50,18 +51,20 @@ pub(crate) async fn hold_before_mark(
     is_open: bool,
 ) -> Result<()> {
     let Some((binding, action)) = mark.action() else { return Ok(()) };
-    let Some(own) = adopted_mapping(&tables.mappings, binding).cloned() else { return Ok(()) };
+    let Some(mapping) = adopted_mapping(&tables.mappings, binding).cloned() else { return Ok(()) };
     let occasion = format!("{} {}", mark.record.offset, mark.record.timestamp);
-    let held = TableMapping::held(&own.wanted, &occasion);
+    let held = TableMapping::held(&mapping.wanted, &occasion);
 
     editor.begin(session, is_open).await?;
 
     // The source describes no columns of a table that it no longer has.
-    if binding.shape.columns.is_empty() && own.member.is_none() {
-        hold_departed(session, tables, editor, own, held).await?;
+    if binding.shape.columns.is_empty() && mapping.member.is_none() {
+        hold_departed(session, tables, editor, mapping, held).await?;
         mark.binding = None;
         mark.change = None;
-    } else if let Some(removed) = removed_rows(session, &tables.mappings, binding, action).await? {
+    } else if let Some(removed) =
+        removal_condition(session, &tables.mappings, binding, action).await?
+    {
         hold_rows(session, &mut tables.mappings, editor, held, &binding.table, &removed).await?;
     }
 
@@ -69,13 +72,15 @@ pub(crate) async fn hold_before_mark(
 }
 
 /// Returns the condition for the rows that a mark removes, if it may remove any.
-async fn removed_rows(
+async fn removal_condition(
     session: &mut WriteSession,
     mappings: &MappingStore,
     binding: &Binding,
     mark: &Action,
 ) -> Result<Option<String>> {
     let keys = tracked_keys(&session.settings, binding);
+    // Without tracked keys, a snapshot clears the table at its start. With them, it removes at its end the
+    // rows that it has not delivered.
     match (mark, keys) {
         (Action::SnapshotBegin, None) => {
             let scope = mappings.scope(session, binding).await?;

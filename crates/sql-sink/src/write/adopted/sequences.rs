@@ -10,9 +10,11 @@ use crate::types::{Engine, SqlType};
 use crate::write::Entry;
 use crate::write::session::WriteSession;
 
-/// Follows a list `written` of tables, columns and their lowest and highest values. A value near the
-/// end of a sequence or a type is an application's own choice, and would exhaust the sequence.
-/// A restarted sequence shows its position only to `nextval`.
+/// Advances the sequence of each identity or `nextval` column to the furthest value that was written. The
+/// caller defines `written`, which lists tables, columns and their lowest and highest values.
+///
+/// A value in the last tenth of a sequence or a type is ignored. It is an application's own choice, and
+/// would exhaust the sequence. A restarted sequence shows its position only to `nextval`.
 const ADVANCE: &str = "
     SELECT CASE WHEN has_sequence_privilege(seqrelid, 'SELECT') AND has_sequence_privilege(seqrelid, 'UPDATE') THEN
         CASE WHEN (value - coalesce(pg_sequence_last_value(seqrelid), nextval(seqrelid))) * seqincrement > 0
@@ -30,22 +32,24 @@ const ADVANCE: &str = "
     WHERE value BETWEEN seqmin AND seqmax AND abs(bound - value) > (seqmax::numeric - seqmin) / 10
         AND abs(value) < 0.9 * 2 ^ (attlen * 8 - 1)";
 
-/// Returns the places of the integer columns that a sequence may fill.
-fn counted_columns(binding: &Binding) -> Vec<usize> {
-    let is_counted = |at: &usize| {
+/// Returns the indexes of the integer columns that a sequence may fill.
+fn sequence_columns(binding: &Binding) -> Vec<usize> {
+    let may_have_sequence = |at: &usize| {
         let column = binding.table.column(Engine::Postgres, &binding.shape.columns[*at].name);
         column.is_some_and(|it| it.has_default && matches!(it.kind, SqlType::Integer(_)))
     };
-    (0..binding.shape.columns.len()).filter(is_counted).collect()
+    (0..binding.shape.columns.len()).filter(may_have_sequence).collect()
 }
 
-/// Returns a row of `written` for each such column that `batch` has values for.
+/// Returns a row of `written` for each of the [`sequence_columns`] that `batch` has values for.
 fn written_ranges(batch: &[Entry]) -> Vec<String> {
-    let mut places = BTreeMap::new();
+    let mut columns_by_shape = BTreeMap::new();
     let mut ranges = BTreeMap::<(&str, &str), [i64; 2]>::new();
     for (binding, action) in batch.iter().filter_map(|entry| entry.action()) {
         let Some(row) = action.row() else { continue };
-        for &at in &*places.entry(binding.shape.id).or_insert_with(|| counted_columns(binding)) {
+        for &at in
+            &*columns_by_shape.entry(binding.shape.id).or_insert_with(|| sequence_columns(binding))
+        {
             let text = row.get(at).and_then(Cell::text);
             let Some(value) = text.and_then(|it| it.parse::<i64>().ok()) else { continue };
 

@@ -144,10 +144,10 @@ pub(super) async fn report_children(
     change: &ParentChange,
     failed: HashSet<usize>,
 ) -> Result<()> {
-    let reached: HashSet<_> =
+    let affected_keys: HashSet<_> =
         failed.into_iter().flat_map(|key| change.cascades.reached_from(key)).collect();
 
-    for key in reached {
+    for key in affected_keys {
         let key = &change.cascades.keys[key];
         let Some(child) = find_child(session, tables, key, change.is_trail).await? else {
             continue;

@@ -80,6 +80,7 @@ pub(super) fn first_effects(
     first: &ParentChange,
     failed: &mut HashSet<usize>,
 ) -> Vec<KeyEffect> {
+    // Actions cannot be replayed on tables that only get new rows, or from per-table topics.
     let appends = settings.write_mode == WriteMode::History
         || settings.insert_mode == InsertMode::Insert
         || settings.key_mode == KeyMode::Kafka;
@@ -123,15 +124,16 @@ pub(super) fn first_effects(
 /// by deleting or updating its child rows.
 pub(super) fn next_keys(cascades: &Cascades, effect: &KeyEffect) -> Vec<usize> {
     let key = &cascades.keys[effect.key].source;
-    let acts = |SourceForeignKey { source: next, .. }: &SourceForeignKey| match effect.values {
-        None => next.on_delete != KeyAction::None,
-        Some(_) => {
-            next.on_update != KeyAction::None
-                && next.parent_columns.iter().any(|column| key.columns.contains(column))
-        }
-    };
+    let is_triggered =
+        |SourceForeignKey { source: next, .. }: &SourceForeignKey| match effect.values {
+            None => next.on_delete != KeyAction::None,
+            Some(_) => {
+                next.on_update != KeyAction::None
+                    && next.parent_columns.iter().any(|column| key.columns.contains(column))
+            }
+        };
 
-    let next = cascades.referring_to(&key.table_id).filter(|(_, next)| acts(next));
+    let next = cascades.referring_to(&key.table_id).filter(|(_, next)| is_triggered(next));
     next.map(|(index, _)| index).collect()
 }
 
@@ -152,6 +154,7 @@ pub(super) fn next_effects(
     let changed = &cascades.keys[effect.key].source.columns;
     let referenced = &cascades.keys[next].source.parent_columns;
     let updated = |old: KeyValues| {
+        // A referenced column takes its new value if `effect` sets it, and otherwise keeps the old one.
         let value = |(column, old): (&CascadeColumn, &String)| {
             let index = changed.iter().position(|changed| changed == column);
             index.and_then(|index| values.get(index).cloned()).unwrap_or_else(|| Some(old.clone()))

@@ -63,7 +63,8 @@ async fn write_parents(
     let waiting = rows.waiting.as_ref();
     let mut plan = CascadePlanner { session, tables, waiting, group, first }.plan().await?;
 
-    // This order satisfies foreign keys of the target that have no actions of their own.
+    // A delete removes the deepest children first, and an update changes the parent first. This order
+    // satisfies foreign keys of the target that have no actions of their own.
     if first.new.is_none() {
         plan.statements.reverse();
         run_actions(session, &mut plan, first, order).await?;

@@ -89,6 +89,7 @@ impl NearMatchSearch<'_> {
     }
 }
 
+/// Scans a child table for the kinds of characters that one of its columns holds.
 async fn scan_spelling(
     target: &mut Target,
     rows: &ChildRows<'_>,

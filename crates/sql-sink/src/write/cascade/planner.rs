@@ -36,7 +36,7 @@ pub(super) struct CascadePlan {
     followed_rows: usize,
 }
 
-/// As many of an effect's parent rows as one statement can name.
+/// An effect with as many of its parent rows as one statement can name.
 #[derive(Clone, Copy)]
 struct EffectPart<'a> {
     effect: &'a KeyEffect,
@@ -106,7 +106,7 @@ impl CascadePlanner<'_> {
             _ => None,
         };
 
-        let parts = divide(effects);
+        let parts = split_effects(effects);
         for &EffectPart { effect, parents } in &parts {
             let values = effect.values.as_deref();
             plan.statements.push(match values {
@@ -155,10 +155,11 @@ impl CascadePlanner<'_> {
         wanted: &[&Column],
     ) -> Result<Vec<KeyEffect>> {
         let lists: Vec<_> = parts.iter().map(|part| part.parents).collect();
-        let room = MAX_FOLLOWED_ROWS - plan.followed_rows;
-        let found = self.session.target.query(&rows.select_each(&lists, wanted, room)).await?;
+        let rows_left = MAX_FOLLOWED_ROWS - plan.followed_rows;
+        let found = self.session.target.query(&rows.select_each(&lists, wanted, rows_left)).await?;
 
-        if found.len() >= room {
+        if found.len() >= rows_left {
+            // A smaller group may stay within the limit.
             if self.group.len() > 1 {
                 return Err(must_split());
             }
@@ -175,7 +176,7 @@ impl CascadePlanner<'_> {
     }
 }
 
-fn divide(effects: &[KeyEffect]) -> Vec<EffectPart<'_>> {
+fn split_effects(effects: &[KeyEffect]) -> Vec<EffectPart<'_>> {
     let mut parts = Vec::new();
     for effect in effects {
         parts.extend(effect.parents.chunks(MAX_KEYS).map(|parents| EffectPart { effect, parents }));

@@ -82,13 +82,14 @@ fn link_of(
     };
 
     let child = columns_of(settings, child, &key.source.columns)?;
-    let is_whole = child.columns.len() == parent.columns.len();
+    let has_all_columns = child.columns.len() == parent.columns.len();
     let on_delete = key.source.on_delete;
     let on_update = key.source.on_update;
-    is_whole.then_some(ReplayedKey { child, parent, on_delete, on_update })
+    has_all_columns.then_some(ReplayedKey { child, parent, on_delete, on_update })
 }
 
 impl KeyFamily {
+    /// Adds a link unless it is known, and returns its index in `links`.
     fn add_link(&mut self, link: ReplayedKey) -> usize {
         let known = self.links.iter().position(|other| *other == link);
         known.unwrap_or_else(|| {
@@ -97,6 +98,7 @@ impl KeyFamily {
         })
     }
 
+    /// Describes a parent change by the old values that each triggered foreign key references.
     fn effect(
         &mut self,
         settings: &Settings,
@@ -182,9 +184,9 @@ impl KeyFamily {
                 for values in lookup.values.chunks(MAX_KEYS) {
                     let sql = rows.select(values, &wanted, MAX_FOUND_ROWS);
                     let found = session.target.query(&sql).await?;
-                    let is_decided = found.len() < MAX_FOUND_ROWS
+                    let is_conclusive = found.len() < MAX_FOUND_ROWS
                         && found.into_iter().all(|row| ancestry.add_stored(lookup, row).is_some());
-                    if !is_decided {
+                    if !is_conclusive {
                         return Ok(None);
                     }
                 }
@@ -239,6 +241,7 @@ async fn plan_stages(
 
     for (at, entry) in batch.iter().enumerate() {
         let parent_change = entry.parent_change.as_deref();
+        // A parent change without an action, or from a per-table topic, rules out any reordering.
         let (binding, action) = match entry.action() {
             Some(found) if parent_change.is_none_or(|change| change.is_trail) => found,
             None if parent_change.is_none() => continue,
@@ -269,6 +272,7 @@ async fn plan_stages(
 
     let footprints = family.read_footprints(session, &changes).await?;
     let mut planned = stages(&changes, &family.tables, footprints.as_deref());
+    // The stages index `changes`, which omits some entries of the batch.
     for index in planned.iter_mut().flatten() {
         *index = positions[*index];
     }

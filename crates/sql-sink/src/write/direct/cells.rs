@@ -1,5 +1,5 @@
-//! Converts batches of cells as the trail converts a snapshot's rows, and formats them for the target's
-//! bulk path. No I/O.
+//! Converts the batches of a direct copy in the same way as a snapshot's rows from the trail, and formats
+//! them for `COPY` or a multi-row `INSERT`. No I/O.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ enum BulkPath {
 pub(super) struct CellConverter {
     settings: Arc<Settings>,
     binding: Arc<Binding>,
-    /// The column of each cell, unless the sink's field lists leave it out.
-    places: Vec<Option<usize>>,
+    /// For each cell, the index of its column in the shape. `None` if the sink's field lists leave it out.
+    column_indexes: Vec<Option<usize>>,
     /// A row with only the values that the sink adds.
     template: Row,
     path: BulkPath,
@@ -44,18 +44,20 @@ impl CellConverter {
         names: &[String],
     ) -> Result<Self, String> {
         let shape = &binding.shape;
-        let mut places = Vec::new();
+        let mut column_indexes = Vec::new();
         for name in names {
-            let place = (0..shape.columns.len()).find(|at| shape.field(*at) == Some(name.as_str()));
-            if place.is_none() && settings.writes(topic, name) {
+            let column_index =
+                (0..shape.columns.len()).find(|at| shape.field(*at) == Some(name.as_str()));
+            if column_index.is_none() && settings.writes(topic, name) {
                 return Err(format!(
                     "the sink transforms its rows, or does not know column {name}"
                 ));
             }
-            places.push(place);
+            column_indexes.push(column_index);
         }
 
         let mut template = vec![Cell::Missing; shape.columns.len()];
+        // The last column is then `__source_partition`.
         if let Some(partition) = shape.partition()
             && partition.membership == Membership::Column
             && let Some(last) = template.last_mut()
@@ -63,7 +65,8 @@ impl CellConverter {
             *last = Cell::Text(partition.id.as_str().into());
         }
 
-        let has_value = |at: &usize| places.contains(&Some(*at)) || !template[*at].is_missing();
+        let has_value =
+            |at: &usize| column_indexes.contains(&Some(*at)) || !template[*at].is_missing();
         let is_stored = |at: &usize| binding.column(*at).is_some_and(|it| !it.is_generated);
         let listed: Vec<_> = binding.written().filter(has_value).filter(is_stored).collect();
         if listed.is_empty() {
@@ -80,7 +83,7 @@ impl CellConverter {
 
         let settings = Arc::clone(settings);
         let binding = Arc::clone(binding);
-        Ok(Self { settings, binding, places, template, path })
+        Ok(Self { settings, binding, column_indexes, template, path })
     }
 
     /// Converts a batch, or returns the reason that the table must take the trail.
@@ -88,31 +91,33 @@ impl CellConverter {
         match &self.path {
             BulkPath::Copy(copy) => {
                 let mut data = Vec::with_capacity(batch.len());
-                let counts = self.each_row(batch, |row| copy.push_row(&mut data, row))?;
+                let counts = self.convert_rows(batch, |row| copy.push_row(&mut data, row))?;
                 let copy = Arc::clone(copy);
                 Ok((Chunk::Copy { copy, data: data.into(), is_binary: false }, counts))
             }
             BulkPath::Insert(insert) => {
                 let mut statements = Vec::new();
-                let counts = self.each_row(batch, |row| insert.push_row(&mut statements, row))?;
+                let counts =
+                    self.convert_rows(batch, |row| insert.push_row(&mut statements, row))?;
                 Ok((Chunk::Inserts(statements), counts))
             }
         }
     }
 
-    fn each_row(&self, batch: &[u8], mut write: impl FnMut(&Row)) -> Result<Counts, String> {
-        let mut reader =
-            CellReader::new(batch, self.places.len()).map_err(|invalid| invalid.to_string())?;
+    /// Converts each row of a batch to the target's types, and passes it to `write`.
+    fn convert_rows(&self, batch: &[u8], mut write: impl FnMut(&Row)) -> Result<Counts, String> {
+        let mut reader = CellReader::new(batch, self.column_indexes.len())
+            .map_err(|invalid| invalid.to_string())?;
         let mut counts = Counts::default();
         let mut row = self.template.clone();
 
         loop {
-            let take = |index: usize, cell: Cell| {
-                if let Some(at) = self.places[index] {
+            let store_cell = |index: usize, cell: Cell| {
+                if let Some(at) = self.column_indexes[index] {
                     row[at] = cell;
                 }
             };
-            if !reader.next_row::<Text, Text>(take).map_err(|invalid| invalid.to_string())? {
+            if !reader.next_row::<Text, Text>(store_cell).map_err(|invalid| invalid.to_string())? {
                 return Ok(counts);
             }
 

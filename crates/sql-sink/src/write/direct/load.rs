@@ -23,15 +23,15 @@ use crate::write::status::Counts;
 /// The size of one protocol message. The target loads one while the next is being sent.
 const MESSAGE_BYTES: usize = 64 << 10;
 
-/// The end of a load that has not committed all rows.
-pub(super) enum Failure {
-    /// The table must take the trail, for this reason.
+/// The reason that a load has not committed all rows.
+pub(super) enum LoadFailure {
+    /// The table must be copied by a snapshot through the trail instead, for this reason.
     Rejected(String),
     /// The writer must stop.
     Fatal(SinkError),
 }
 
-impl From<SinkError> for Failure {
+impl From<SinkError> for LoadFailure {
     /// Classifies an error of the target. Its message can quote values, so only the trail reports it.
     fn from(error: SinkError) -> Self {
         let reason = match Violation::of(&error) {
@@ -63,7 +63,7 @@ impl TableLoad<'_> {
         mut sessions: Vec<&mut Target>,
         settings: &Settings,
         follower: &Follower,
-    ) -> Result<Counts, Failure> {
+    ) -> Result<Counts, LoadFailure> {
         let Self { binding, transfer, rows, fence, reporter } = self;
         let mut is_unchecked = false;
         for session in &mut sessions {
@@ -75,8 +75,8 @@ impl TableLoad<'_> {
         let queue = Mutex::new(receiver);
         let writers = join_all(sessions.iter_mut().map(|it| write_all(it, &queue, reporter)));
         let (converted, written) = join(convert_all(rows, &transfer, sender), writers).await;
-        written.into_iter().collect::<Result<(), Failure>>()?;
-        let mut counts = converted.map_err(Failure::Rejected)?;
+        written.into_iter().collect::<Result<(), LoadFailure>>()?;
+        let mut counts = converted.map_err(LoadFailure::Rejected)?;
 
         // A task that claims the checkpoint now waits for the commits, and then sees the rows.
         try_join_all(sessions.iter_mut().map(|session| session.hold(fence))).await?;
@@ -97,7 +97,7 @@ impl TableLoad<'_> {
 /// Begins a session's transaction. Returns true if foreign keys are suspended in it.
 async fn begin(session: &mut Target, settings: &Settings, binding: &Binding) -> Result<bool> {
     let begin = match settings.engine() {
-        // The next owner ends only the first session of a stalled task.
+        // The timeout ends the additional sessions of a stalled task. The next owner ends only the first.
         Engine::Postgres => {
             "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '5min'; SET CONSTRAINTS ALL DEFERRED"
         }
@@ -105,8 +105,8 @@ async fn begin(session: &mut Target, settings: &Settings, binding: &Binding) -> 
     };
     session.execute(begin).await?;
 
-    // The trail suspends them after a violation, but a load cannot repeat a batch. PostgreSQL would
-    // suspend triggers too.
+    // Foreign keys are normally suspended only after a violation, but a load cannot repeat a batch. A table
+    // with triggers is exempt, because PostgreSQL would suspend those too.
     let Reordering { coupling, parents, .. } = &binding.table.reordering;
     let has_only_foreign_keys = matches!(coupling, Coupling::Checks | Coupling::Actions);
     if settings.suspends_foreign_keys && has_only_foreign_keys && !parents.is_empty() {
@@ -121,13 +121,13 @@ async fn convert_all(
     transfer: &Transfer,
     queue: mpsc::Sender<Chunk>,
 ) -> Result<Counts, String> {
-    let ended = || "a session of the load has ended".to_owned();
+    let session_ended = || "a session of the load has ended".to_owned();
     let mut total = Counts::default();
 
     loop {
         let next = tokio::select! {
             next = rows.next() => next?,
-            () = queue.closed() => return Err(ended()),
+            () = queue.closed() => return Err(session_ended()),
         };
 
         let chunk = match (next, transfer) {
@@ -147,7 +147,7 @@ async fn convert_all(
                 chunk
             }
         };
-        queue.send(chunk).await.map_err(|_| ended())?;
+        queue.send(chunk).await.map_err(|_| session_ended())?;
     }
 }
 
@@ -156,13 +156,15 @@ async fn write_all(
     session: &mut Target,
     queue: &Mutex<mpsc::Receiver<Chunk>>,
     reporter: &Reporter,
-) -> Result<(), Failure> {
+) -> Result<(), LoadFailure> {
     loop {
         let next = queue.lock().await.recv().await;
         let Some(chunk) = next else { return Ok(()) };
 
-        let written = write_chunk(session, chunk).await.map_err(Failure::from).and_then(|()| {
-            reporter.step().map_err(|error| Failure::Fatal(retry(code::INTERRUPTED, error.what)))
+        let written = write_chunk(session, chunk).await.map_err(LoadFailure::from).and_then(|()| {
+            reporter
+                .step()
+                .map_err(|error| LoadFailure::Fatal(retry(code::INTERRUPTED, error.what)))
         });
         if written.is_err() {
             queue.lock().await.close();

@@ -1,5 +1,7 @@
 //! Takes a table's rows directly from its source; see [`highwater_cdc::direct`].
 //!
+//! The source announces such a copy with a record, the offer, which the sink accepts or declines.
+//!
 //! `plan` decides whether and how a table is loaded, `cells` converts the rows, and `load` writes them.
 //!
 //! Only an empty table is loaded. The sessions commit after the last row, so an interruption normally
@@ -20,7 +22,7 @@ use highwater_destination::Reporter;
 use highwater_destination::internal::{Receipt, Sequel, TableOffer, TakenOffer, offer_id};
 use jiff::Timestamp;
 
-use self::load::{Failure, TableLoad};
+use self::load::{LoadFailure, TableLoad};
 use self::plan::{Transfer, is_plain_copy, needs_one_session};
 use super::Entry;
 use super::apply::Applier;
@@ -53,6 +55,7 @@ impl Applier {
         is_open: bool,
     ) -> Result<Option<TableOffer>> {
         let is_between_transactions = entry.is_boundary && !is_open;
+        // `sequel` says what follows if the rows are not copied directly.
         let sequel = match TakenOffer::of(entry, &self.session.settings.connector) {
             TakenOffer::Unwanted => {
                 entry.change = None;
@@ -92,8 +95,9 @@ impl Applier {
             }
         };
 
-        let is_alone = needs_one_session(&binding, &transfer) || self.session.target.is_pooled();
-        let sessions = if is_alone { 1 } else { offer.connections() };
+        let is_single_session =
+            needs_one_session(&binding, &transfer) || self.session.target.is_pooled();
+        let sessions = if is_single_session { 1 } else { offer.connections() };
         let (rows, receipt) = match &transfer {
             Transfer::CopyData { columns, is_binary, .. } => {
                 offer.accept_copy_data(columns.clone(), *is_binary)
@@ -109,10 +113,10 @@ impl Applier {
                 self.note_loaded(&binding, &entry.record.from).await?;
                 Ok(Some(Loaded { counts, receipt }))
             }
-            Err(Failure::Rejected(reason)) => {
+            Err(LoadFailure::Rejected(reason)) => {
                 self.forgo_offer(entry, receipt.reject(reason)).await.map(|()| None)
             }
-            Err(Failure::Fatal(error)) => Err(error),
+            Err(LoadFailure::Fatal(error)) => Err(error),
         }
     }
 
@@ -182,33 +186,36 @@ impl Applier {
         &mut self,
         load: TableLoad<'_>,
         sessions: usize,
-    ) -> Result<Counts, Failure> {
-        self.drop_own_key(load.binding, load.fence).await.map_err(Failure::Fatal)?;
+    ) -> Result<Counts, LoadFailure> {
+        self.drop_own_key(load.binding, load.fence).await.map_err(LoadFailure::Fatal)?;
 
-        let mut helpers: Vec<_> = (1..sessions).map_while(|_| self.spare_sessions.take()).collect();
+        let mut extra_sessions: Vec<_> =
+            (1..sessions).map_while(|_| self.spare_sessions.take()).collect();
+        // Sessions that cannot connect are left out, and the load uses fewer.
         let missing =
-            (1 + helpers.len()..sessions).map(|_| Target::connect(&self.session.settings));
-        helpers.extend(join_all(missing).await.into_iter().flatten());
+            (1 + extra_sessions.len()..sessions).map(|_| Target::connect(&self.session.settings));
+        extra_sessions.extend(join_all(missing).await.into_iter().flatten());
 
-        let sessions = std::iter::once(&mut self.session.target).chain(&mut helpers).collect();
+        let sessions =
+            std::iter::once(&mut self.session.target).chain(&mut extra_sessions).collect();
         let loaded = load.run(sessions, &self.session.settings, &self.editor.follower).await;
         if loaded.is_err() {
-            // Closing their connections rolls the helpers back.
-            helpers.clear();
+            // Closing their connections rolls their transactions back.
+            extra_sessions.clear();
         }
-        for helper in helpers {
-            self.spare_sessions.keep(helper);
+        for extra_session in extra_sessions {
+            self.spare_sessions.keep(extra_session);
         }
-        if matches!(loaded, Err(Failure::Fatal(_))) {
+        if matches!(loaded, Err(LoadFailure::Fatal(_))) {
             return loaded;
         }
 
         self.tables.forget_all();
-        let restoration = self.end_load(loaded.is_err()).await.map_err(Failure::Fatal)?;
+        let restoration = self.end_load(loaded.is_err()).await.map_err(LoadFailure::Fatal)?;
         match restoration {
             KeyRestoration::Complete => loaded,
             KeyRestoration::WithoutDuplicates => {
-                Err(Failure::Rejected("two rows have the same key in the target".to_owned()))
+                Err(LoadFailure::Rejected("two rows have the same key in the target".to_owned()))
             }
         }
     }

@@ -46,6 +46,7 @@ impl Transfer {
         Ok(Self::Cells(Arc::new(converter)))
     }
 
+    /// Returns the transfer as `COPY` data, unless a column is not offered or its values would change.
     fn copy_data(settings: &Settings, binding: &Binding, offered: &[&Column]) -> Option<Self> {
         if settings.engine() != Engine::Postgres {
             return None;
@@ -83,12 +84,12 @@ impl Transfer {
 /// Returns true if a value of the source's type is stored unchanged in the target's, or is rejected.
 fn keeps_values(source: &str, target: &str) -> bool {
     // The source qualifies the name of every type that is not built in.
-    let own_name = |declared: &str| declared.rsplit('.').next().map(str::to_owned);
-    let is_defined = source.contains('.');
+    let unqualified = |declared: &str| declared.rsplit('.').next().map(str::to_owned);
+    let is_user_defined = source.contains('.');
     let is_varchar = source.split('(').next() == Some("character varying");
     source == target
-        || is_defined && own_name(source) == own_name(target)
-        || target == "text" && (is_defined || is_varchar)
+        || is_user_defined && unqualified(source) == unqualified(target)
+        || target == "text" && (is_user_defined || is_varchar)
         || matches!((source, target), ("smallint", "integer" | "bigint") | ("integer", "bigint"))
 }
 

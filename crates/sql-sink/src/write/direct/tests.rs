@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::direct;
 
 use super::cells::Chunk;
-use super::load::Failure;
+use super::load::LoadFailure;
 use super::plan::{Transfer, is_plain_copy, needs_one_session};
 use crate::error::{Cause, bad_record, code, retry};
 use crate::record::Shape;
@@ -189,8 +189,7 @@ fn only_a_lost_connection_or_checkpoint_stops_the_writer() {
         (retry(code::CONNECTION, "gone"), false),
         (retry(code::FENCED, "taken"), false),
     ] {
-        let is_safe =
-            matches!(Failure::from(error), Failure::Rejected(reason) if !reason.contains("secret"));
+        let is_safe = matches!(LoadFailure::from(error), LoadFailure::Rejected(reason) if !reason.contains("secret"));
         assert_eq!(is_safe, is_rejection);
     }
 }

@@ -229,6 +229,7 @@ async fn table_for(
         tables.forget_definitions();
     }
 
+    // The statement that alters or creates the table.
     let sql = if let Some(table) = found {
         if !tables.may_write(session, shape, action).await? {
             return Ok(None);
@@ -251,8 +252,8 @@ async fn table_for(
 
     // MySQL's DDL would commit the first part of the source transaction, and PostgreSQL cannot
     // alter a table whose deferred constraints are pending.
-    let restarts = is_open && (settings.engine() == Engine::MySql || !creates);
-    if restarts {
+    let must_restart = is_open && (settings.engine() == Engine::MySql || !creates);
+    if must_restart {
         session.target.execute("ROLLBACK").await?;
     }
     if creates {
@@ -261,7 +262,7 @@ async fn table_for(
 
     let is_done = |table: &Table| alterations(&settings, "", shape, table).is_none();
     let table = Arc::new(session.target.define(name, &sql, is_done).await?);
-    if restarts {
+    if must_restart {
         let what = format!("table {name} changed, so the transaction starts again");
         return Err(retry(code::INTERRUPTED, what));
     }
@@ -316,13 +317,13 @@ async fn find_table(target: &mut Target, shape: &Shape, is_open: bool) -> Result
     }
 
     // The fact must outlast a rollback of the open transaction.
-    let restarts = is_open && state.defect != Some(Defect::Dropped);
-    if restarts {
+    let must_restart = is_open && state.defect != Some(Defect::Dropped);
+    if must_restart {
         target.execute("ROLLBACK").await?;
     }
     target.note(shape, CopyEvent::Missing).await?;
 
-    if restarts {
+    if must_restart {
         let what = format!("table {name} was dropped, so the transaction starts again");
         return Err(retry(code::INTERRUPTED, what));
     }

@@ -33,15 +33,17 @@ pub(super) async fn follow_columns(
         mapping.columns.clear();
         mapping.marker = None;
         mapping.table = mapping.wanted.clone();
-        return Ok(mapped(request, mapping, false));
+        return Ok(final_placement(request, mapping, false));
     };
 
     let is_new = mapping.columns.is_empty();
     let is_outdated = is_outdated(request, &mapping);
+    // A passive record is written, but its description does not alter the table.
     let is_passive = is_passive(request, &mapping) && !begins_rebuild(session, request);
-    let discards = !identity.exposed.is_empty() && follows_tables(&settings, identity);
-    let changes_rows = discards || !identity.defaults.is_empty();
-    let applied = mapping.clone();
+    let erases_columns =
+        !identity.columns_to_erase.is_empty() && follows_tables(&settings, identity);
+    let changes_rows = erases_columns || !identity.defaults.is_empty();
+    let stored_mapping = mapping.clone();
     let mut defaults = DefaultFiller::default();
 
     for _ in 0..MAX_STEPS {
@@ -72,8 +74,11 @@ pub(super) async fn follow_columns(
             planner.next_step(&mut mapping)?
         };
 
-        // A change that somebody has made already also waits, or a replay would undo it.
-        if request.is_probe() && (step.is_some() || changes_rows || mapping.contradicts(&applied)) {
+        // A probe changes nothing, and only reports that a schema change is due. That includes a change
+        // that somebody has already made in the target, because a replay would otherwise undo it.
+        if request.is_probe()
+            && (step.is_some() || changes_rows || mapping.contradicts(&stored_mapping))
+        {
             return Ok(Placement::Due);
         }
 
@@ -81,10 +86,10 @@ pub(super) async fn follow_columns(
             if !identity.defaults.is_empty() {
                 defaults.finish(session, editor, &planner, &mut mapping).await?;
             }
-            if discards {
-                discard_exposed(session, editor, &planner, &mut mapping).await?;
+            if erases_columns {
+                erase_exposed_columns(session, editor, &planner, &mut mapping).await?;
             }
-            return Ok(mapped(request, mapping, is_passive));
+            return Ok(final_placement(request, mapping, is_passive));
         };
 
         if let EvolutionStep::AddKey { names } = &mut step {
@@ -135,14 +140,14 @@ fn begins_rebuild(session: &WriteSession, request: PlacementRequest<'_>) -> bool
 ///
 /// The target still has the unmasked values from before the rename. Only a snapshot can supply the
 /// masked values.
-async fn discard_exposed(
+async fn erase_exposed_columns(
     session: &mut WriteSession,
     editor: &mut SchemaEditor,
     planner: &EvolutionPlanner<'_>,
     mapping: &mut TableMapping,
 ) -> Result<()> {
     let engine = session.engine();
-    for id in &planner.identity.exposed {
+    for id in &planner.identity.columns_to_erase {
         let column = mapping.column(id).and_then(|own| planner.table.column(engine, &own.name));
         let Some(column) = column.filter(|column| !column.is_generated) else { continue };
 
@@ -163,7 +168,11 @@ async fn discard_exposed(
 /// Returns the placement of a record whose target table needs no further schema change.
 ///
 /// If `is_passive` is true, the record's description is not recorded in the mapping as applied.
-fn mapped(request: PlacementRequest<'_>, mut mapping: TableMapping, is_passive: bool) -> Placement {
+fn final_placement(
+    request: PlacementRequest<'_>,
+    mut mapping: TableMapping,
+    is_passive: bool,
+) -> Placement {
     let PlacementRequest { shape, identity, action, .. } = request;
     if !is_passive {
         // Partitions have revisions of their own, and only per-table topics need them.

@@ -8,7 +8,7 @@ use highwater_connector::remedy::internal::DISCARDS;
 
 use super::{PlacementRequest, SchemaEditor, follows_tables};
 use crate::error::{Result, SinkError, code, stop};
-use crate::evolve::{EvolutionPlanner, TableMapping, set_aside};
+use crate::evolve::{EvolutionPlanner, TableMapping, placeholder_name};
 use crate::record::{Action, Shape, SourceIdentity, TableName, source_table};
 use crate::settings::Settings;
 use crate::sql::{SinkDialect as _, Table, literal};
@@ -77,7 +77,7 @@ pub(super) async fn find_copy(
     // The copy may have the record's name, its placeholder name, or any name that a user gave it.
     let mappings = &mut tables.mappings;
     if follows_tables(&session.settings, request.identity) && mappings.contains(&mapping.id) {
-        let mut names = vec![request.shape.table.clone(), mapping.aside_name()];
+        let mut names = vec![request.shape.table.clone(), mapping.placeholder_table_name()];
         let is_replaced = found.as_ref().is_some_and(|table| !mappings.is_copy(table));
         if !is_replaced && let Some(marker) = &mapping.marker {
             names.extend(session.target.find_marker(marker).await?);
@@ -112,7 +112,7 @@ async fn record_move(
 ) -> Result<()> {
     // After a swap by hand, the records under the new name are those of the other table.
     if let Some(mut other) = mappings.occupant(&to, &mapping.id).cloned() {
-        other.table = other.aside_name();
+        other.table = other.placeholder_table_name();
         session.target.move_records(&to, &other.table, None).await?;
         mappings.store(session, &other).await?;
     }
@@ -280,15 +280,15 @@ async fn vacate(
     let is_shared = other.is_shared || is_written_by_another(session, shape).await?;
     let is_copy =
         !is_shared && table.as_ref().is_some_and(|table| other.recognizes(table) != Some(false));
-    let aside = other.aside_name();
+    let placeholder = other.placeholder_table_name();
     if is_copy {
         if other.is_held {
             editor.isolate(session, name, true).await?;
         }
-        rename_table(session, editor, name, &aside).await?;
+        rename_table(session, editor, name, &placeholder).await?;
     }
 
-    record_move(session, mappings, &mut other, aside, None).await?;
+    record_move(session, mappings, &mut other, placeholder, None).await?;
     Ok(if is_copy { None } else { table })
 }
 
@@ -302,8 +302,8 @@ fn name_collision(name: &TableName) -> SinkError {
 
 /// Returns the error for a rename of `copy` to `name`, which a table of the user has.
 fn name_taken(engine: Engine, name: &TableName, copy: &TableName) -> SinkError {
-    let aside = TableName { table: set_aside(&name.table, ""), ..name.clone() };
-    let sql = engine.renaming(name, &aside).join("; ");
+    let placeholder = TableName { table: placeholder_name(&name.table, ""), ..name.clone() };
+    let sql = engine.renaming(name, &placeholder).join("; ");
 
     let what = format!(
         "the source has renamed the table of {copy}, but the target has another table named {name}"
@@ -339,6 +339,7 @@ pub(super) async fn claim_name(
     if !request.is_probe() && must_vacate(&session.settings, mappings, request) {
         vacate(session, mappings, editor, request).await?;
     } else if let Some(mut other) = mappings.occupant(&shape.table, &identity.table_id).cloned() {
+        // A rival is a different source table that still exists, and whose copy has this name.
         let is_rival = !other.is_dropped && other.origin != shape.source;
         if is_rival && !session.settings.deletes_rows() {
             other.is_shared = true;
@@ -354,6 +355,7 @@ pub(super) async fn claim_name(
             return Ok(None);
         }
 
+        // The source table takes over the other's target table.
         mapping.inherit(&other);
         mapping.drops_inherited = drops_inherited_columns(&session.settings, request, &other);
         lacks_rows |= !other.is_dropped;
@@ -363,6 +365,7 @@ pub(super) async fn claim_name(
     }
 
     if lacks_rows && identity.is_trail {
+        // The table's own id in `unfilled` means that whole rows are missing.
         mapping.unfilled = previous.map(|previous| previous.unfilled.clone()).unwrap_or_default();
         mapping.unfilled.push(mapping.id.clone());
     }
@@ -404,7 +407,7 @@ pub(super) async fn record_split(
 
     let mut mapping =
         TableMapping { is_split: true, is_shared: true, ..TableMapping::new(id, root) };
-    mapping.table = mapping.aside_name();
+    mapping.table = mapping.placeholder_table_name();
     mappings.store(session, &mapping).await
 }
 

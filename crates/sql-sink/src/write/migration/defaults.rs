@@ -60,8 +60,8 @@ impl DefaultFiller {
 
         // The columns are added in the source's order, including those without a default.
         let at = missing[0];
-        let plain = addition(engine, collation, &shape, at, table);
-        let place = position(settings, &shape, at, table);
+        let add_sql = addition(engine, collation, &shape, at, table);
+        let position_sql = position(settings, &shape, at, table);
 
         if let Some((id, text)) = default_of(at) {
             let declared = declared_type(engine, &shape, at);
@@ -71,8 +71,12 @@ impl DefaultFiller {
                 Err(_) => Vec::new(),
             };
 
+            // If the target rejects every clause, the column is added without a default, and `finish` fills it.
             for clause in clauses {
-                match editor.alter(session, &format!("{plain} DEFAULT {clause}{place}")).await {
+                match editor
+                    .alter(session, &format!("{add_sql} DEFAULT {clause}{position_sql}"))
+                    .await
+                {
                     Ok(()) => {
                         self.filled.push(id.clone());
                         return Ok(true);
@@ -88,7 +92,7 @@ impl DefaultFiller {
             }
         }
 
-        editor.alter_or_stop(session, &format!("{plain}{place}")).await?;
+        editor.alter_or_stop(session, &format!("{add_sql}{position_sql}")).await?;
         Ok(true)
     }
 
@@ -103,7 +107,8 @@ impl DefaultFiller {
     ) -> Result<()> {
         let EvolutionPlanner { settings, collation, identity, table, .. } = *planner;
 
-        // A snapshot follows, or a gap record that finds the columns missing from `defaulted`.
+        // The columns stay unfilled. Either a snapshot follows, or a gap record does, which then finds that
+        // `mapping.defaulted` lacks them.
         if !settings.applies_defaults() {
             mapping.unfilled.extend(identity.defaults.keys().cloned());
             return Ok(());
@@ -138,7 +143,7 @@ impl DefaultFiller {
                     let sql = fill_statement(engine, table, column, &value);
                     editor.alter_or_stop(session, &sql).await?;
                 }
-                // No row may keep the value, so it must not stop the other tables.
+                // It may be that no row keeps this value, so the error must not stop the other tables.
                 Err(error) => {
                     if session.has_rows(table).await? {
                         let what = &error.what;
@@ -153,7 +158,7 @@ impl DefaultFiller {
     }
 }
 
-/// Returns true if `gap` represents defaults that the target's rows have.
+/// Returns true if the gap record `gap` only reports column defaults that the target's rows already have.
 ///
 /// The present settings do not prove that. When the sink read the `ddl` record, it may have had a
 /// transform, a list of columns or another write mode.
@@ -197,11 +202,11 @@ fn missing_default_query(
         }
     };
 
-    let tests: Vec<_> = ids.iter().filter(is_unproven).map(lacks_value).collect();
-    if tests.is_empty() {
+    let conditions: Vec<_> = ids.iter().filter(is_unproven).map(lacks_value).collect();
+    if conditions.is_empty() {
         return None;
     }
-    Some(format!("SELECT 1 FROM {} WHERE {} LIMIT 1", binding.rows, tests.join(" OR ")))
+    Some(format!("SELECT 1 FROM {} WHERE {} LIMIT 1", binding.rows, conditions.join(" OR ")))
 }
 
 /// Returns a column as the sink is about to create it.
@@ -278,11 +283,11 @@ fn fill_statement(engine: Engine, table: &Table, column: &Column, value: &str) -
         Engine::Postgres => {
             format!(" WHERE {name}::text IS DISTINCT FROM {value}::{}::text", column.detail)
         }
-        // MySQL skips unchanged rows by itself. A column that is assigned keeps its time.
+        // MySQL skips unchanged rows by itself. Assigning an ON UPDATE column to itself keeps its timestamp.
         Engine::MySql => {
-            let is_stamped =
+            let is_set_on_update =
                 |other: &&Column| *other != column && other.detail.contains(" ON UPDATE ");
-            let stamped = table.columns.iter().filter(is_stamped);
+            let stamped = table.columns.iter().filter(is_set_on_update);
             stamped.map(|other| format!(", {0} = {0}", engine.quoted(&other.name))).collect()
         }
     };

@@ -1,5 +1,5 @@
 //! Removes the rows of a detached or dropped partition from the target table of its partitioned
-//! table.
+//! table. That table is called the root, and its tracked partitions are its members.
 
 use highwater_connector::{Generation, Parent};
 
@@ -37,7 +37,7 @@ pub(super) async fn leave_root(
         ..TableMapping::new(&own.id, request.shape)
     };
     // Until it has a table, the name may be that of another copy.
-    own.table = own.aside_name();
+    own.table = own.placeholder_table_name();
 
     mappings.store(session, own).await?;
     Ok(had_rows)
@@ -187,18 +187,19 @@ async fn free_name(
     }
     let name = identity.root.as_ref().map_or(&shape.table, |root| &root.table);
 
-    // A tracked partition's records move from its aside name, and replace those under its own.
+    // A tracked partition's bookkeeping rows later move from its placeholder name, and replace those under
+    // its own name.
     let own = mappings.read(session, &identity.table_id).await?;
     let is_tracked = own.is_some_and(|own| own.member.is_some() || own.has_aside_name());
-    let recorded = if identity.root.is_none() && is_tracked {
-        TableMapping::new(&identity.table_id, shape).aside_name()
+    let recorded_name = if identity.root.is_none() && is_tracked {
+        TableMapping::new(&identity.table_id, shape).placeholder_table_name()
     } else {
         name.clone()
     };
 
     for sql in session.target.query(&departure(&root.name, name, keeps_rows)).await?.concat() {
         editor.alter_or_stop(session, &sql).await?;
-        session.schema_store().inherit(&root.name, name, &recorded).await?;
+        session.schema_store().inherit(&root.name, name, &recorded_name).await?;
         editor.follower.invalidate();
     }
     Ok(())

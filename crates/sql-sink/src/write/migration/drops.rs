@@ -37,6 +37,7 @@ pub(super) async fn drop_copy(
 
     if is_held {
         mapping.is_held = true;
+        // A copy that has lost its name has been replaced by another table.
         editor.isolate(session, &mapping.table, mapping.table != mapping.wanted).await?;
         session.target.move_state(&mapping.table, None, None).await?;
     } else {
@@ -59,9 +60,10 @@ pub(super) async fn discard_copy(
     request: PlacementRequest<'_>,
     mapping: &mut TableMapping,
 ) -> Result<bool> {
-    let is_known = tables.mappings.contains(&mapping.id);
-    if !is_known && tables.mappings.occupant(&mapping.table, &mapping.id).is_some() {
-        mapping.table = mapping.aside_name();
+    // An unmapped source table must not affect a copy that has its name but belongs to another.
+    let is_mapped = tables.mappings.contains(&mapping.id);
+    if !is_mapped && tables.mappings.occupant(&mapping.table, &mapping.id).is_some() {
+        mapping.table = mapping.placeholder_table_name();
     }
 
     let shape = &under_current_name(request.shape, mapping);
@@ -72,7 +74,7 @@ pub(super) async fn discard_copy(
         return Ok(false);
     };
 
-    if !is_known || !follows_drops(&session.settings, request) {
+    if !is_mapped || !follows_drops(&session.settings, request) {
         return Ok(false);
     }
     let binding = bare_binding(session.engine(), shape, &table)?;

@@ -162,7 +162,7 @@ impl SchemaEditor {
 
     /// Drops objects that Highwater created, such as views, which may have blocked the DDL
     /// statement `sql`. Returns false if no such object is left.
-    pub(super) async fn clear_way(
+    pub(super) async fn remove_blockers(
         &mut self,
         session: &mut WriteSession,
         table: &Table,
@@ -222,10 +222,11 @@ impl SchemaEditor {
         };
 
         // The links and generated columns that Highwater has copied are no evidence of a user's data.
-        let mut copied = Table { is_linked: table.is_linked && !is_full, ..table.clone() };
-        copied.columns.retain(|column| !obstacles.is_generated(&column.name));
+        let mut without_copied_parts =
+            Table { is_linked: table.is_linked && !is_full, ..table.clone() };
+        without_copied_parts.columns.retain(|column| !obstacles.is_generated(&column.name));
         let created = TableMapping { is_created: true, ..mapping.clone() };
-        if !created.owns(&copied) {
+        if !created.owns(&without_copied_parts) {
             return Ok(false);
         }
 

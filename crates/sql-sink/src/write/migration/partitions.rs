@@ -1,5 +1,8 @@
 //! Writes the partitions of a source table into one target table, under the partitioned table's
 //! name.
+//!
+//! The partitioned table is called the root, and the partitions that are written to its copy are its
+//! members. A mark is a control record, such as the beginning or the end of a snapshot.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,6 +43,7 @@ pub(super) async fn place_partition(
 
     let mappings = &mut tables.mappings;
     let mut own = mappings.read(session, &identity.table_id).await?;
+    // A row under the id of a partitioned table means that the source no longer names its partitions.
     let has_members = mappings.members(&identity.table_id).next().is_some();
     if action.row().is_some() && has_members {
         if request.is_probe() {
@@ -78,6 +82,7 @@ pub(super) async fn place_partition(
         }
     }
 
+    // Without a root, the table is not, or no longer, a partition.
     let Some((root, partition)) = root.zip(wanted) else {
         if lacks_rows && let Some(mut own) = own {
             own.unfilled.push(own.id.clone());
@@ -145,7 +150,10 @@ async fn forget_members(
 
         session.target.move_state(&partition.name, None, None).await?;
         mappings
-            .store(session, &TableMapping { member: None, table: own.aside_name(), ..own })
+            .store(
+                session,
+                &TableMapping { member: None, table: own.placeholder_table_name(), ..own },
+            )
             .await?;
     }
     Ok(())
@@ -227,6 +235,7 @@ async fn join_root(
         remove_rows(session, root, table, &stale.all).await?;
     }
 
+    // A mark may be outdated, so it does not change a known partition.
     if known.is_none() || !request.is_mark() {
         if let Some(known) = known.filter(|known| known.partition.name != partition.name) {
             let source = partition.source.as_deref();
@@ -255,7 +264,7 @@ async fn join_root(
     }
 }
 
-/// Returns a partition with its place among those of its table. A new partition comes last.
+/// Returns a partition with its sequence number among those of its table. A new partition comes last.
 fn member_of(mappings: &MappingStore, partition: &MergedPartition) -> MappedPartition {
     let known = mappings.get(&partition.id).and_then(|own| own.member.as_ref());
     let last = mappings.members(&partition.root).map(|member| member.sequence).max().unwrap_or(0);

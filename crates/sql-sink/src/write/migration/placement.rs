@@ -217,9 +217,14 @@ fn place_outdated_mark(
     }
 
     // Only an exact copy has lost its rows already.
-    let is_done = follows_tables(settings, identity) && (!is_gone || settings.is_exact_copy());
+    let is_already_applied =
+        follows_tables(settings, identity) && (!is_gone || settings.is_exact_copy());
     let is_known = stored.is_some_and(|own| !own.is_shared);
-    Some(if is_done && is_known { Placement::Nowhere } else { Placement::ByName(shape.bare()) })
+    Some(if is_already_applied && is_known {
+        Placement::Nowhere
+    } else {
+        Placement::ByName(shape.bare())
+    })
 }
 
 /// Returns true if a partition's record uses a name for its partitioned table that the sink has
@@ -248,6 +253,7 @@ fn masks_key(settings: &Settings, shape: &Shape) -> bool {
     masked.filter_map(|column| column.target.as_deref()).any(|name| key.contains(&name))
 }
 
+/// Returns the placement by name. A schema change is ignored, because only a mapping can follow it.
 fn by_name(request: PlacementRequest<'_>) -> Placement {
     match request.action {
         Action::Alter => Placement::Nowhere,

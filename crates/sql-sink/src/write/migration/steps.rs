@@ -29,6 +29,7 @@ impl StepRunner<'_> {
         let table = self.planner.table;
         let sql = step.sql(self.planner);
 
+        // This step is a query. If the column already has values, they may be wrong until a snapshot.
         if let EvolutionStep::Inspect { id, name } = step {
             self.editor.accept_values(self.session, table, name).await?;
             if self.session.finds_row(&sql).await? {
@@ -37,9 +38,9 @@ impl StepRunner<'_> {
         } else if let Err(error) = self.editor.alter(self.session, &sql).await {
             if error.retry == Retry::Never {
                 // The statement of a previous task may have completed meanwhile.
-                let now = self.session.target.described(&mapping.table).await?;
-                if now.columns != table.columns
-                    || self.editor.clear_way(self.session, table, &sql).await?
+                let current = self.session.target.described(&mapping.table).await?;
+                if current.columns != table.columns
+                    || self.editor.remove_blockers(self.session, table, &sql).await?
                 {
                     return Ok(());
                 }

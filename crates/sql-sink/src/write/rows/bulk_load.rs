@@ -36,6 +36,7 @@ enum BulkLoadState {
     /// The first rows use the usual statements, which report a missing privilege as such. The driver
     /// loses its connection if the server rejects a `COPY` before its data.
     Begun,
+    /// The target has accepted the usual statements, so `COPY` may follow.
     Writable,
 }
 

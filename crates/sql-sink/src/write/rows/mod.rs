@@ -38,7 +38,7 @@ pub(crate) struct RowWriter {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangeOrder {
     Source,
-    /// The changes pass records that are independent of them.
+    /// The changes are written before earlier records that are independent of them.
     Ahead,
     /// The changes have been reduced to one per key.
     Net,
@@ -124,6 +124,7 @@ impl RowWriter {
         entries: &[&Entry],
         mut error: SinkError,
     ) -> Result<()> {
+        // Checks are suspended only for a single record or for snapshot rows. The caller splits other groups.
         if Violation::of(&error) == Some(Violation::ForeignKey)
             && (entries.len() == 1 || entries.iter().all(|entry| is_from_snapshot(entry)))
             && session.suspend_foreign_keys().await?
@@ -165,7 +166,7 @@ impl RowWriter {
         let grouped = GroupedSteps::new(&session.settings, may_wait, changes).merged(true);
 
         match self.write_grouped(session, tables, entries, &grouped, order).await {
-            // A row without a key may have been updated twice.
+            // A row without a key may have been updated twice, so try again without merging updates.
             Err(error) if grouped.has_merged_updates && error.cause == Cause::MustSplit => {
                 let grouped = GroupedSteps::new(&session.settings, may_wait, changes).merged(false);
                 self.write_grouped(session, tables, entries, &grouped, order).await

@@ -44,6 +44,7 @@ impl RowWriter {
             return Ok(false);
         }
 
+        // The second attempt runs only if the first violates a unique index.
         for unique_values in [UniqueValues::Stay, UniqueValues::Move] {
             let Some(net) = net_changes(&changes, unique_values) else { break };
             let net: Vec<_> = net.iter().map(|(binding, action)| (*binding, &**action)).collect();
@@ -111,11 +112,11 @@ fn independent_changes(mappings: &MappingStore, batch: &[Entry]) -> Vec<usize> {
     }
 
     let blocked = blocked_tables(mappings, batch);
-    let is_free = |entry: &Entry| {
+    let is_independent = |entry: &Entry| {
         coupling(entry) == Some(Coupling::None)
             && entry.action().is_some_and(|(binding, _)| !blocked.contains(&binding.table.name))
     };
-    (0..batch.len()).filter(|at| is_free(&batch[*at])).collect()
+    (0..batch.len()).filter(|at| is_independent(&batch[*at])).collect()
 }
 
 /// Returns the target tables that the special records of `batch` can read or change.
@@ -134,6 +135,8 @@ fn blocked_tables<'a>(mappings: &'a MappingStore, batch: &'a [Entry]) -> HashSet
     names
 }
 
+/// Returns true for a row change that may be reordered and triggers no foreign key action. Every other
+/// record is called special.
 fn is_plain(entry: &Entry) -> bool {
     is_movable(entry) && entry.parent_change.is_none()
 }

@@ -48,21 +48,26 @@ impl<'a> GroupedSteps<'a> {
         }
 
         // MySQL cannot suspend triggers, but highwater replicate rejects a target that has any.
-        let is_unlinked = !settings.checks_foreign_keys && (engine == Engine::Postgres || may_wait);
-        let mut all = Vec::new();
+        let ignores_links =
+            !settings.checks_foreign_keys && (engine == Engine::Postgres || may_wait);
+        let mut all_steps = Vec::new();
         let mut netted_tables = BTreeSet::new();
         let mut is_reordered = false;
-        for (name, own) in by_table {
-            let may_reorder = is_unlinked || own.iter().all(|(it, _)| !it.table.is_linked);
-            if may_reorder && let Some(netted) = net_steps(engine, &own) {
-                is_reordered |= own.iter().any(|(_, action)| !matches!(action, Action::Delete(_)));
-                all.extend(netted);
+        // Reduce the changes of each table without a key to their net effect, where reordering is safe.
+        for (name, table_changes) in by_table {
+            let may_reorder =
+                ignores_links || table_changes.iter().all(|(it, _)| !it.table.is_linked);
+            if may_reorder && let Some(netted) = net_steps(engine, &table_changes) {
+                is_reordered |=
+                    table_changes.iter().any(|(_, action)| !matches!(action, Action::Delete(_)));
+                all_steps.extend(netted);
                 netted_tables.insert(name);
             }
         }
 
-        all.extend(steps(changes().filter(|(it, _)| !netted_tables.contains(&it.table.name))));
-        Self { steps: all, is_reordered, has_merged_updates: false }
+        all_steps
+            .extend(steps(changes().filter(|(it, _)| !netted_tables.contains(&it.table.name))));
+        Self { steps: all_steps, is_reordered, has_merged_updates: false }
     }
 
     /// Merges consecutive steps of a table without a key. Updates are merged only on request.
@@ -104,7 +109,8 @@ pub(super) async fn execute<'a>(
     let is_cleanup = entries.first().is_some_and(|entry| is_cleanup(entry));
 
     // A step that counts its rows first must see the results of all earlier steps.
-    let parts: Vec<_> = grouped.steps.chunk_by(|_, next| !counts_copies(engine, next)).collect();
+    let parts: Vec<_> =
+        grouped.steps.chunk_by(|_, next| !needs_duplicate_count(engine, next)).collect();
     let mut undo_parts = Vec::new();
     if parts.len() > 1 {
         session.target.execute("SAVEPOINT parts").await?;
@@ -143,7 +149,7 @@ pub(super) async fn execute<'a>(
 
 /// Returns true if the sink must count the duplicates of each old row in the target before it can
 /// build the statements for `step`.
-fn counts_copies(engine: Engine, step: &BatchStep<'_>) -> bool {
+fn needs_duplicate_count(engine: Engine, step: &BatchStep<'_>) -> bool {
     let has_no_key = matches!(step.verb, Verb::UpdateOne | Verb::DeleteOne);
     engine == Engine::MySql && has_no_key && step.rows.len() > 1
 }
@@ -159,7 +165,7 @@ async fn plan_steps<'a>(
     let mut plan = StatementPlan::default();
 
     for step in steps {
-        if counts_copies(engine, step) {
+        if needs_duplicate_count(engine, step) {
             for changes in BulkChange::of(step) {
                 let census = session.target.query(&changes.census()).await?;
                 plan.statements.extend(changes.statements(&census));
@@ -182,7 +188,7 @@ async fn plan_steps<'a>(
 /// unchanged value of a `NOT NULL` column.
 fn cannot_insert(entries: &[&Entry], step: &BatchStep<'_>) -> bool {
     let binding = step.binding;
-    let is_needed = |at: usize| {
+    let lacks_required_value = |at: usize| {
         !step.columns.contains(&at)
             && binding.column(at).is_some_and(|it| !it.is_nullable && !it.has_default)
     };
@@ -193,7 +199,7 @@ fn cannot_insert(entries: &[&Entry], step: &BatchStep<'_>) -> bool {
     // The PostgreSQL source also reads a row whose key moves into the finished range.
     entries.iter().all(is_partial_change)
         && binding.shape.is_from_postgres()
-        && (0..binding.shape.columns.len()).any(is_needed)
+        && (0..binding.shape.columns.len()).any(lacks_required_value)
 }
 
 /// Removes the inserts of incomplete rows from `plan`, if a running snapshot will deliver the whole
@@ -230,6 +236,7 @@ impl StatementPlan<'_> {
         }
 
         // The savepoint shares the round trip. So does its release, unless the counts can undo it.
+        // A statement displaces a row if it removes the one that already has a changed key's new value.
         let may_displace = self.statements.iter().any(|it| it.count == CountCheck::Displaced);
         let may_undo = may_displace || must_find_rows;
         let count = self.statements.len();
@@ -242,6 +249,7 @@ impl StatementPlan<'_> {
         };
         self.statements.remove(0);
         self.statements.truncate(count);
+        // Drop the counts of the savepoint statements.
         let changed: Vec<_> = changed?.into_iter().skip(1).take(count).collect();
 
         if must_find_rows && self.has_missed_rows(&changed) {
@@ -306,7 +314,7 @@ impl ExecutedStatements<'_> {
     ) -> Result<Counts> {
         check_assumptions(&mut session.target, entries, steps, order).await?;
 
-        let (counts, incomplete_tables) = self.shortfall(entries);
+        let (counts, incomplete_tables) = self.count_incomplete(entries);
         for binding in incomplete_tables {
             session.target.note(&binding.shape, CopyEvent::MissedChange).await?;
         }
@@ -314,7 +322,7 @@ impl ExecutedStatements<'_> {
     }
 
     /// Counts the changes that lacked a value or a row, and returns their tables.
-    fn shortfall<'a>(&'a self, entries: &[&'a Entry]) -> (Counts, Vec<&'a Binding>) {
+    fn count_incomplete<'a>(&'a self, entries: &[&'a Entry]) -> (Counts, Vec<&'a Binding>) {
         let incomplete = entries.iter().copied().filter(|entry| is_incomplete(entry));
         let mut tables: Vec<_> = incomplete.filter_map(|it| it.item.binding.as_deref()).collect();
         let mut counts = Counts { incomplete: tables.len() as u64, ..Counts::default() };
@@ -435,7 +443,7 @@ mod tests {
         };
         let executed = ExecutedStatements { plan, changed: vec![1, 2, 4] };
 
-        let (counts, reported) = executed.shortfall(&[]);
+        let (counts, reported) = executed.count_incomplete(&[]);
 
         assert_eq!(counts.not_found, 2);
         assert_eq!(counts.incomplete, 4);

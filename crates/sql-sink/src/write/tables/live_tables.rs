@@ -39,7 +39,7 @@ impl LiveTableGuard {
         }
 
         for table in tables {
-            let (key, protections) = self.binding_protections(session, &table).await?;
+            let (key, protections) = self.applicable_protections(session, &table).await?;
             for protection in protections {
                 if protection.is_moved(&session.settings.connector, &key) {
                     self.require_grant(&mut session.target, &protection, &table).await?;
@@ -58,7 +58,7 @@ impl LiveTableGuard {
         shape: &Shape,
     ) -> Result<()> {
         let table = &shape.table;
-        let (_, protections) = self.binding_protections(session, table).await?;
+        let (_, protections) = self.applicable_protections(session, table).await?;
         if protections.is_empty() {
             return Ok(());
         }
@@ -80,6 +80,7 @@ impl LiveTableGuard {
         Ok(())
     }
 
+    /// Fails unless an operator has allowed the overwrite. Using that grant outdates the cache.
     async fn require_grant(
         &mut self,
         target: &mut Target,
@@ -93,7 +94,7 @@ impl LiveTableGuard {
     }
 
     /// Returns a table's key, and the protections from which this sink is not exempt.
-    async fn binding_protections(
+    async fn applicable_protections(
         &mut self,
         session: &mut WriteSession,
         table: &TableName,
@@ -105,7 +106,7 @@ impl LiveTableGuard {
         let own_schema = table.schema.as_deref().unwrap_or(&default_schema);
         let key = ProtectedName::new(own_schema, &table.table);
 
-        let mut binding = Vec::new();
+        let mut applicable = Vec::new();
         for schema in guarding_schemas(session.engine(), &default_schema, own_schema) {
             let protection = self.protection(&mut session.target, schema).await?;
             let sink = &session.settings.connector;
@@ -115,10 +116,10 @@ impl LiveTableGuard {
                 return Ok((key, Vec::new()));
             }
             if protection.is_live(sink) {
-                binding.push(protection);
+                applicable.push(protection);
             }
         }
-        Ok((key, binding))
+        Ok((key, applicable))
     }
 
     async fn protection(&mut self, target: &mut Target, schema: &str) -> Result<Arc<Protection>> {

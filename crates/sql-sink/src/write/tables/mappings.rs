@@ -51,10 +51,10 @@ impl MappingStore {
     /// Returns the mapping of another source table (not `own_id`) that uses the target table
     /// `name`. If there are several, one whose source table still exists is preferred.
     pub(crate) fn occupant(&self, name: &TableName, own_id: &str) -> Option<&TableMapping> {
-        let is_there = |other: &&TableMapping| {
+        let uses_name = |other: &&TableMapping| {
             other.table == *name && other.id != own_id && other.member.is_none()
         };
-        self.iter().filter(is_there).min_by_key(|other| other.is_dropped)
+        self.iter().filter(uses_name).min_by_key(|other| other.is_dropped)
     }
 
     /// Returns true if another source table (not `own_id`) still needs the target table `name`.
@@ -82,7 +82,7 @@ impl MappingStore {
         let identity = shape.identity.as_ref()?;
         let mapping = self.get(&identity.table_id)?;
 
-        let is_alone = identity.root.is_none()
+        let involves_no_other_table = identity.root.is_none()
             && identity.partition.is_none()
             && identity.former_parents.is_none()
             && identity.replaces.is_none()
@@ -91,7 +91,7 @@ impl MappingStore {
             && mapping.wanted == shape.table
             && mapping.origin == shape.source;
 
-        (is_alone && keeps_name && mapping.has_own_table()).then_some(mapping)
+        (involves_no_other_table && keeps_name && mapping.has_own_table()).then_some(mapping)
     }
 
     /// Returns the partitions whose rows are in the target table of the source table `root_id`.
@@ -238,7 +238,7 @@ impl TableMapping {
     }
 
     pub(in crate::write) fn has_aside_name(&self) -> bool {
-        self.table == self.aside_name()
+        self.table == self.placeholder_table_name()
     }
 
     /// Forgets a target table that no longer exists. The mapping keeps the table's name.
@@ -250,7 +250,7 @@ impl TableMapping {
 
     /// Gives up the target table and its name, which another source table can then take.
     pub(in crate::write) fn release_copy(&mut self) {
-        self.table = self.aside_name();
+        self.table = self.placeholder_table_name();
         self.marker = None;
         self.columns.clear();
     }

@@ -42,7 +42,8 @@ impl ReplacementSearch {
         Ok(())
     }
 
-    /// Returns the next mappings whose tables have a marker. After the last ones, it starts again.
+    /// Returns the next mappings whose tables have a marker, that is, an OID or a table comment that
+    /// identifies them. After the last ones, it starts again.
     fn next_group<'a>(&mut self, mappings: &'a MappingStore) -> Vec<&'a TableMapping> {
         let is_marked = |own: &&TableMapping| {
             !own.is_dropped && own.marker.as_ref().is_some_and(|marker| !marker.table.is_empty())
@@ -50,6 +51,7 @@ impl ReplacementSearch {
         let later = mappings.iter().filter(|own| own.id > self.last_checked);
         let group: Vec<_> = later.filter(is_marked).take(CHECKED_AT_ONCE).collect();
 
+        // A group that is not full was the last one, so the next search starts from the beginning.
         let last = group.get(CHECKED_AT_ONCE - 1);
         self.last_checked = last.map(|own| own.id.clone()).unwrap_or_default();
         group

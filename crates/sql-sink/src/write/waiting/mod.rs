@@ -124,8 +124,10 @@ impl WaitingRow {
     /// Returns true if `table` has not been replaced or altered since the row was postponed.
     fn belongs_to(&self, table: &Table) -> bool {
         // An added column changes the identity only of a row without a key.
-        let compared = if self.snapshot_id.is_some() { self.columns.len() } else { usize::MAX };
-        let names = table.columns.iter().take(compared).map(|column| &column.name);
+        // Only a row with a key has a `snapshot_id`.
+        let compared_count =
+            if self.snapshot_id.is_some() { self.columns.len() } else { usize::MAX };
+        let names = table.columns.iter().take(compared_count).map(|column| &column.name);
 
         self.marker.is_same(&table.marker) != Some(false) && self.columns.iter().eq(names)
     }
@@ -187,14 +189,14 @@ impl WaitingRows {
 
     /// Returns the id of the last postponed row with the same table and key as `id`. A table
     /// without a key can have several such rows.
-    fn last_copy(&self, id: WaitingRowId) -> Option<WaitingRowId> {
+    fn last_duplicate(&self, id: WaitingRowId) -> Option<WaitingRowId> {
         let end = WaitingRowId { nth: usize::MAX, ..id.clone() };
         self.rows.range(id..end).next_back().map(|(id, _)| id.clone())
     }
 
     /// Adds a row after those with the same table and key.
-    fn add_copy(&mut self, mut id: WaitingRowId, row: WaitingRow) {
-        id.nth = self.last_copy(id.clone()).map_or(0, |last| last.nth + 1);
+    fn add_duplicate(&mut self, mut id: WaitingRowId, row: WaitingRow) {
+        id.nth = self.last_duplicate(id.clone()).map_or(0, |last| last.nth + 1);
         self.add(id, row);
     }
 
@@ -203,7 +205,7 @@ impl WaitingRows {
     fn add_version(&mut self, binding: &Binding, new: &Row, row: WaitingRow) {
         let id = WaitingRowId::of(binding, new);
         if binding.shape.key.is_empty() {
-            self.add_copy(id, row);
+            self.add_duplicate(id, row);
         } else {
             self.add(id, row);
         }
@@ -248,7 +250,7 @@ impl WaitingRows {
         let Some((binding, action)) = entry.action() else { return false };
 
         let mut rows = old_row(binding, action).into_iter().chain(keyed_row(binding, action));
-        rows.any(|row| self.last_copy(WaitingRowId::of(binding, row)).is_some())
+        rows.any(|row| self.last_duplicate(WaitingRowId::of(binding, row)).is_some())
     }
 
     /// Applies a change to the postponed rows in memory. Returns false if the change must also be
@@ -258,7 +260,7 @@ impl WaitingRows {
         let Some(new) = action.row() else { return false };
 
         let old = old_row(binding, action).map(|old| WaitingRowId::of(binding, old));
-        let old = old.and_then(|old| self.last_copy(old));
+        let old = old.and_then(|old| self.last_duplicate(old));
         let Some(mut row) = old.and_then(|old| self.take(&old)) else {
             // The change moves another row to the key of a waiting row, which is therefore stale.
             self.take(&WaitingRowId::of(binding, new));
@@ -281,13 +283,13 @@ impl WaitingRows {
     fn observe(&mut self, batch: &[Entry]) {
         for entry in batch {
             let Some((binding, action)) = entry.action() else { continue };
-            let committed = entry.hw.as_ref().and_then(|hw| hw.commit_time_us);
+            let commit_us = entry.hw.as_ref().and_then(|hw| hw.commit_time_us);
 
             if !is_from_snapshot(entry) {
-                self.streamed_us = committed.unwrap_or(i64::MAX);
+                self.streamed_us = commit_us.unwrap_or(i64::MAX);
             } else {
-                let appended = entry.record.timestamp.saturating_mul(1_000);
-                let time_us = appended.max(committed.unwrap_or(0));
+                let appended_us = entry.record.timestamp.saturating_mul(1_000);
+                let time_us = appended_us.max(commit_us.unwrap_or(0));
                 self.note_snapshot(binding, time_us, matches!(action, Action::SnapshotEnd));
             }
         }

@@ -47,13 +47,14 @@ impl WaitingRows {
         }
 
         let old = old_row(binding, action);
-        let removed: Vec<&Row> = old.into_iter().chain(keyed_row(binding, action)).collect();
+        let rows_to_delete: Vec<&Row> = old.into_iter().chain(keyed_row(binding, action)).collect();
         let mut previous = None;
         if has_key {
             let mut keys: Vec<_> =
-                removed.iter().map(|row| WaitingRowId::of(binding, row).key).collect();
+                rows_to_delete.iter().map(|row| WaitingRowId::of(binding, row).key).collect();
             keys.dedup();
 
+            // Read the stored row under its old or its new key. Give up if the collation matches another row.
             for key in &keys {
                 for found in stored_rows(session, &binding.table, key).await? {
                     if !keys.iter().any(|key| has_exact_key(&binding.table, &found, key)) {
@@ -66,7 +67,7 @@ impl WaitingRows {
             previous = old.map(|old| binding.values(old, 0..old.len()));
         }
 
-        if previous.is_some() && !take_out(session, binding, removed).await? {
+        if previous.is_some() && !delete_in_isolation(session, binding, rows_to_delete).await? {
             return Ok(false);
         }
         if previous.is_none() && is_partial {
@@ -97,7 +98,7 @@ impl WaitingRows {
 
         let found = stored_rows(session, &binding.table, &new_id.key).await?;
         let is_occupied = found.iter().any(|row| has_exact_key(&binding.table, row, &new_id.key));
-        if is_occupied && !take_out(session, binding, vec![after]).await? {
+        if is_occupied && !delete_in_isolation(session, binding, vec![after]).await? {
             let table = &binding.table.name;
             return Err(bad_record(format!(
                 "table {table} has another row with the new key, which a foreign key or trigger keeps there"
@@ -132,7 +133,11 @@ fn has_exact_key(table: &Table, row: &NamedValues, key: &NamedValues) -> bool {
 }
 
 /// Deletes rows without changing any other table. Returns false if the target does not allow that.
-async fn take_out(session: &mut WriteSession, binding: &Binding, rows: Vec<&Row>) -> Result<bool> {
+async fn delete_in_isolation(
+    session: &mut WriteSession,
+    binding: &Binding,
+    rows: Vec<&Row>,
+) -> Result<bool> {
     let engine = session.engine();
     let deletes: Vec<_> = rows.into_iter().cloned().map(Action::Delete).collect();
     let steps = steps(deletes.iter().map(|delete| (binding, delete)));

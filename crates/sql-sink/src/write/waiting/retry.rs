@@ -40,8 +40,8 @@ impl RowRetry<'_> {
         waiting.observe(batch);
 
         let started = Instant::now();
-        let is_past = waiting.is_past_snapshot();
-        let is_due = waiting.is_changed || is_past || started >= waiting.next_retry;
+        let is_past_snapshot = waiting.is_past_snapshot();
+        let is_due = waiting.is_changed || is_past_snapshot || started >= waiting.next_retry;
         if !is_due || batch.last().is_some_and(|entry| !entry.is_boundary) {
             return Ok(());
         }
@@ -52,8 +52,11 @@ impl RowRetry<'_> {
 
         let mut definitions = DescribedTables::new();
         for (offset, id) in rows {
+            // An error is attributed to the row's record, or to the first entry if the record is older.
             let at = batch.iter().position(|entry| entry.record.offset >= offset).unwrap_or(0);
-            self.retry(&id, is_past, &mut definitions).await.map_err(EntryFailure::at(at))?;
+            self.retry(&id, is_past_snapshot, &mut definitions)
+                .await
+                .map_err(EntryFailure::at(at))?;
         }
 
         self.waiting.next_retry = started + started.elapsed() * RETRY_SHARE;
@@ -74,12 +77,12 @@ impl RowRetry<'_> {
         Ok(())
     }
 
-    /// Tries to insert one row. `is_past` is true if the streamed changes have caught up with the last
+    /// Tries to insert one row. `is_past_snapshot` is true if the streamed changes have caught up with the last
     /// snapshot.
     async fn retry(
         &mut self,
         id: &WaitingRowId,
-        is_past: bool,
+        is_past_snapshot: bool,
         definitions: &mut DescribedTables,
     ) -> Result<()> {
         let was_changed = self.waiting.is_changed;
@@ -109,8 +112,9 @@ impl RowRetry<'_> {
         self.tables.spellings.forget_table(&row.table);
         let Some(error) = self.try_to_insert(&statements).await? else { return Ok(()) };
 
+        // The row keeps waiting while a snapshot may be the cause. The stored rows then need no update.
         if Violation::of(&error) == Some(Violation::Unique)
-            && (!is_past || self.session.target.copy_state(&id.copy).await?.has_snapshot())
+            && (!is_past_snapshot || self.session.target.copy_state(&id.copy).await?.has_snapshot())
         {
             self.waiting.add(id.clone(), row);
             self.waiting.is_changed = was_changed;

@@ -42,6 +42,7 @@ impl RowRetry<'_> {
             }
         }
 
+        // The rows that could not be marked are discarded.
         let mut lost = self
             .waiting
             .take_all(|_, row| row.migrating.is_none() && changing.contains(&row.table));
@@ -111,6 +112,7 @@ impl WaitingRows {
         has_rows
     }
 
+    /// Rewrites the marked rows of a table for its new name and columns.
     fn migrate_marked(&mut self, new: &TableMapping, migration: &RowMigration, snapshot_id: i64) {
         // All are taken out first, because one row's new id can be another's old one.
         let marked = self.take_all(|_, row| row.migrating.as_ref() == Some(&new.id));
@@ -129,7 +131,7 @@ impl WaitingRows {
             row.migrating = None;
 
             let key = if new.key.is_empty() { migration.row(key) } else { migration.renamed(key) };
-            self.add_copy(WaitingRowId { copy: new.table.clone(), key, nth: 0 }, row);
+            self.add_duplicate(WaitingRowId { copy: new.table.clone(), key, nth: 0 }, row);
         }
     }
 }
@@ -160,7 +162,7 @@ async fn row_migration(
     };
 
     // The row has the values that a rule hides from now on.
-    if !identity.exposed.is_empty() {
+    if !identity.columns_to_erase.is_empty() {
         return Ok(None);
     }
     let migration = RowMigration::between(engine, old, new, &identity.dropped);

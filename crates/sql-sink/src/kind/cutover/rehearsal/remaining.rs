@@ -23,7 +23,7 @@ const SCAN_RATE: f64 = 50e6;
 const REBUILD_RATE: f64 = 20e6;
 
 /// The longest time that a cut-over spends on rebuilds without the operator's consent.
-const MAX_REBUILDS: Duration = Duration::from_secs(5);
+const MAX_REBUILD_TIME: Duration = Duration::from_secs(5);
 
 /// MySQL would otherwise report the sizes of up to a day ago. MariaDB ignores the comment.
 const FRESH_SIZES: &str = "SET /*!80000 information_schema_stats_expiry = 0, */ @highwater = 0";
@@ -46,7 +46,7 @@ fn time_for(bytes: &str, rate: f64) -> Duration {
     Duration::try_from_secs_f64(bytes.parse().unwrap_or(0.0) / rate).unwrap_or_default()
 }
 
-/// Work that waits for the pause.
+/// Work that must be done during the pause, while the applications cannot write.
 struct RemainingStep {
     name: String,
     time: Duration,
@@ -79,10 +79,10 @@ impl SqlCutover<'_> {
         &mut self,
         pipeline: &Pipeline,
     ) -> Result<(), CommandError> {
-        let mut steps = self.rebuilds(pipeline, MAX_REBUILDS).await?;
+        let mut steps = self.rebuilds(pipeline, MAX_REBUILD_TIME).await?;
         steps.retain(|step| !self.log.accepts(&step.name));
         let total: Duration = steps.iter().map(|step| step.time).sum();
-        if total <= MAX_REBUILDS {
+        if total <= MAX_REBUILD_TIME {
             return Ok(());
         }
 
@@ -135,6 +135,7 @@ impl SqlCutover<'_> {
         Ok(steps.collect())
     }
 
+    /// Lists the steps of a PostgreSQL source whose duration is estimated from the size of their data.
     async fn sized_steps(
         &mut self,
         pipeline: &Pipeline,
@@ -166,6 +167,7 @@ impl SqlCutover<'_> {
 
         if is_set(&pipeline.sink.config, LEVEL, "full") {
             let existing = self.connect_target().await?.rows(CONSTRAINTS).await?;
+            // A constraint is identified by its table's name and its own, because the schema can differ.
             let existing: BTreeSet<_> = existing.iter().map(|row| row.get(1..3)).collect();
             let mut missing = source.rows(CONSTRAINTS).await?;
             missing.retain(|row| !existing.contains(&row.get(1..3)));

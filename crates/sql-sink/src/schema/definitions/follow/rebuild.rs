@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_database::ReadOnlySession;
 
-use super::{CopierPass, is_respelled, omission, run};
+use super::{CopierPass, may_print_differently, omission, run_attempt};
 use crate::error::Result;
 use crate::record::TableName;
 use crate::schema::definitions::compare::DefinitionGap;
@@ -37,6 +37,7 @@ fn is_missing_column(gap: &DefinitionGap<'_>) -> bool {
     matches!(gap, DefinitionGap::Missing(item) if item.class() == ItemClass::Column)
 }
 
+/// Returns the kind, name and content of each of a table's items.
 fn definition<'a>(items: &'a [DefinitionItem], table: &TableName) -> Vec<[&'a String; 3]> {
     let own = items.iter().filter(|item| item.relation.as_ref() == Some(table));
     own.map(|item| [&item.kind, &item.name, &item.content]).collect()
@@ -74,7 +75,7 @@ impl CopierPass {
         let mut gaps = self.survey.gaps();
         gaps.retain(may_rebuild);
 
-        // Partitions need the final keys and types.
+        // Surplus items go first, and partitioning last, because it needs the final keys and types.
         gaps.sort_by_key(|gap| {
             (
                 !matches!(gap, DefinitionGap::Surplus(_)),
@@ -82,7 +83,8 @@ impl CopierPass {
             )
         });
 
-        // Under column rules, a missing column may be an excluded one.
+        // A table is skipped while the sink has yet to add one of its columns. Under column rules, a
+        // missing column may be an excluded one.
         let has_all_columns = !self.survey.ledger.copies_partitions;
         let lagging: BTreeSet<_> = gaps
             .iter()
@@ -105,7 +107,7 @@ impl CopierPass {
 
             let mut failure = None;
             for attempt in attempts {
-                let error = run(runner, &attempt, item).await?;
+                let error = run_attempt(runner, &attempt, item).await?;
                 failure =
                     error.map(|it| omission(item, it.what.clone(), attempt.statements.join("; ")));
                 if failure.is_none() {
@@ -113,7 +115,7 @@ impl CopierPass {
                         record_order(runner, table).await?;
                     }
                     altered.insert(table.clone());
-                    if is_respelled(item) {
+                    if may_print_differently(item) {
                         rewritten.push(item.clone());
                     }
                     break;
