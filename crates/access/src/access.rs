@@ -45,15 +45,15 @@ enum LoginMode {
     /// Only the server's internal clients can log in.
     Own,
     /// Users from a users file can log in.
-    Users(UsersFile, Mutex<Seen>),
+    Users(UsersFile, Mutex<UsersFileState>),
 }
 
 /// The state of the users file at the last refresh.
 #[derive(Debug)]
-struct Seen {
+struct UsersFileState {
     stamp: Option<Stamp>,
     /// The error code if the last attempt to read the users file failed.
-    unread: Option<&'static str>,
+    read_error: Option<&'static str>,
 }
 
 /// Credentials of the server's internal clients, generated at each start (rule L9).
@@ -127,7 +127,7 @@ impl Access {
     pub fn of_users(file: UsersFile) -> Result<Self, AccessError> {
         let stamp = file.stamp();
         let contents = file.read()?;
-        let seen = Mutex::new(Seen { stamp, unread: None });
+        let seen = Mutex::new(UsersFileState { stamp, read_error: None });
         Ok(Self::with(LoginMode::Users(file, seen), contents))
     }
 
@@ -153,21 +153,22 @@ impl Access {
         let mut seen = seen.lock();
         let stamp = file.stamp();
         let unchanged = seen.stamp == stamp;
-        let told = seen.unread;
-        if unchanged && told.is_none_or(|code| code != AccessError::FILE) {
+        let previous_error = seen.read_error;
+        // `AccessError::FILE` is an I/O error, which can go away without a change to the file.
+        if unchanged && previous_error.is_none_or(|code| code != AccessError::FILE) {
             return Ok(false);
         }
 
         seen.stamp = stamp;
         match file.read() {
             Ok(contents) => {
-                seen.unread = None;
+                seen.read_error = None;
                 *self.contents.write() = Arc::new(contents);
                 Ok(true)
             }
             Err(error) => {
-                seen.unread = Some(error.code());
-                if unchanged && told == seen.unread { Ok(false) } else { Err(error) }
+                seen.read_error = Some(error.code());
+                if unchanged && previous_error == seen.read_error { Ok(false) } else { Err(error) }
             }
         }
     }
@@ -343,7 +344,7 @@ mod tests {
         let LoginMode::Users(_, seen) = &access.kind else { panic!("it has users") };
         put(&file, "ann", b"another one", None);
         // Simulate a read that failed because no file descriptor was free.
-        *seen.lock() = Seen { stamp: file.stamp(), unread: Some(AccessError::FILE) };
+        *seen.lock() = UsersFileState { stamp: file.stamp(), read_error: Some(AccessError::FILE) };
         assert!(access.refresh().unwrap() && !access.refresh().unwrap());
         assert!(plain(&access, b"\0ann\0another one").is_ok());
         let nothing = UsersFile::new(dir.path().join("nothing"));

@@ -8,9 +8,9 @@ use crate::authn::scram::{self, Challenge, ClientFirst};
 use crate::authz::principal::Principal;
 
 /// A SASL login in progress.
-pub struct Login(State);
+pub struct Login(LoginState);
 
-enum State {
+enum LoginState {
     Plain,
     Scram(Hash),
     Challenged(Box<Challenge>),
@@ -30,15 +30,15 @@ impl Login {
     /// Starts a login with the given mechanism.
     pub const fn begin(mechanism: Mechanism) -> Self {
         Self(match mechanism {
-            Mechanism::Plain => State::Plain,
-            Mechanism::Scram(hash) => State::Scram(hash),
+            Mechanism::Plain => LoginState::Plain,
+            Mechanism::Scram(hash) => LoginState::Scram(hash),
         })
     }
 
     /// Returns true if the next step takes milliseconds of CPU time and should run where blocking
     /// is allowed.
     pub const fn is_slow(&self) -> bool {
-        matches!(self.0, State::Plain)
+        matches!(self.0, LoginState::Plain)
     }
 
     /// Processes the client's next message. After an error, the login cannot continue.
@@ -46,25 +46,25 @@ impl Login {
     /// # Errors
     /// Fails if the message is malformed or the credentials are wrong.
     pub fn step(&mut self, access: &Access, message: &[u8]) -> Result<Step, LoginError> {
-        match std::mem::replace(&mut self.0, State::Over) {
-            State::Plain => {
+        match std::mem::replace(&mut self.0, LoginState::Over) {
+            LoginState::Plain => {
                 let (user, password) = plain::parse(message)?;
                 let principal = access.check(user, &password).ok_or(LoginError::Credentials)?;
                 Ok(Step::LoggedIn(principal, Vec::new()))
             }
-            State::Scram(hash) => {
+            LoginState::Scram(hash) => {
                 let first = ClientFirst::parse(message)?;
                 let (verifier, principal) = access.verifier(&first.user, hash);
                 let challenge = first.challenge(verifier, principal, &scram::server_nonce());
-                let asked = challenge.message();
-                self.0 = State::Challenged(Box::new(challenge));
-                Ok(Step::Asked(asked))
+                let server_first = challenge.message();
+                self.0 = LoginState::Challenged(Box::new(challenge));
+                Ok(Step::Asked(server_first))
             }
-            State::Challenged(challenge) => {
-                let (principal, last) = challenge.answer(message)?;
-                Ok(Step::LoggedIn(principal, last))
+            LoginState::Challenged(challenge) => {
+                let (principal, server_final) = challenge.answer(message)?;
+                Ok(Step::LoggedIn(principal, server_final))
             }
-            State::Over => Err(LoginError::Malformed("authentication has already finished")),
+            LoginState::Over => Err(LoginError::Malformed("authentication has already finished")),
         }
     }
 }

@@ -21,11 +21,11 @@ use crate::users::visible_columns::VisibleColumns;
 pub struct Session {
     pub(crate) access: Arc<Access>,
     principal: Principal,
-    proof: Proof,
+    credential: SessionCredential,
 }
 
 #[derive(Clone)]
-enum Proof {
+enum SessionCredential {
     Token(PresentedToken),
     /// A password login. Contains the user's password verifiers at the time of the login, so that a
     /// password change can be detected.
@@ -41,21 +41,21 @@ impl Session {
         Some(Self {
             access: access.clone(),
             principal: access.everybody()?,
-            proof: Proof::Until(i64::MAX),
+            credential: SessionCredential::Until(i64::MAX),
         })
     }
 
     /// Creates a session for a client certificate that expires at `ends`, in seconds since the Unix
     /// epoch.
     pub fn of_certificate(access: &Arc<Access>, principal: Principal, ends: i64) -> Self {
-        Self { access: access.clone(), principal, proof: Proof::Until(ends) }
+        Self { access: access.clone(), principal, credential: SessionCredential::Until(ends) }
     }
 
     /// Authenticates a bearer token. Returns `None` if it is invalid.
     pub fn of_token(access: &Arc<Access>, token: &str) -> Option<Self> {
         let principal = access.bearer(token)?;
-        let proof = Proof::Token(PresentedToken::new(token)?);
-        Some(Self { access: access.clone(), principal, proof })
+        let credential = SessionCredential::Token(PresentedToken::new(token)?);
+        Some(Self { access: access.clone(), principal, credential })
     }
 
     /// Authenticates a user name and password. Returns `None` if they are invalid. Blocks for
@@ -64,7 +64,11 @@ impl Session {
         // Read the verifiers first, so that a concurrent password change invalidates the session.
         let verifiers = access.of_user(name, |user| user.verifiers.clone());
         let principal = access.check(name, password)?;
-        Some(Self { access: access.clone(), principal, proof: Proof::Password(verifiers?) })
+        Some(Self {
+            access: access.clone(),
+            principal,
+            credential: SessionCredential::Password(verifiers?),
+        })
     }
 
     /// Returns the authenticated principal.
@@ -75,7 +79,7 @@ impl Session {
     /// Returns true if the user still exists and the session's credential is still valid.
     pub fn holds(&self) -> bool {
         let Principal::User(name) = &self.principal else { return true };
-        self.access.of_user(name, |user| self.proof.holds(user)) == Some(true)
+        self.access.of_user(name, |user| self.credential.holds(user)) == Some(true)
     }
 
     /// Calls [`Access::allow`] for the session's principal, and adds its grants on pipelines.
@@ -107,7 +111,7 @@ impl Session {
     }
 }
 
-impl Proof {
+impl SessionCredential {
     fn holds(&self, user: &User) -> bool {
         match self {
             Self::Token(shown) => user.tokens.iter().any(|token| token.is(shown).into()),

@@ -35,7 +35,7 @@ impl Certificate {
 
 /// Attribute names from RFC 2253, 2.3, by OID. Other attributes are printed as their OID, as in
 /// Java.
-const NAMES: [(&str, &str); 9] = [
+const ATTRIBUTE_NAMES: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.7", "L"),
     ("2.5.4.8", "ST"),
@@ -49,7 +49,7 @@ const NAMES: [(&str, &str); 9] = [
 
 fn attribute(attribute: &x509_parser::x509::AttributeTypeAndValue<'_>) -> Option<String> {
     let number = attribute.attr_type().to_id_string();
-    let name = NAMES.into_iter().find(|(known, _)| *known == number);
+    let name = ATTRIBUTE_NAMES.into_iter().find(|(known, _)| *known == number);
     let name = name.map_or(number.as_str(), |(_, name)| name);
     Some(format!("{name}={}", escaped(attribute.as_str().ok()?)))
 }
@@ -58,12 +58,13 @@ fn attribute(attribute: &x509_parser::x509::AttributeTypeAndValue<'_>) -> Option
 fn escaped(value: &str) -> String {
     let mut out = String::with_capacity(value.len());
     let last = value.chars().count().saturating_sub(1);
-    for (at, sign) in value.chars().enumerate() {
-        let at_an_end = (at == 0 && (sign == '#' || sign == ' ')) || (at == last && sign == ' ');
-        if at_an_end || matches!(sign, ',' | '+' | '"' | '\\' | '<' | '>' | ';' | '=') {
+    for (at, character) in value.chars().enumerate() {
+        let at_an_end =
+            (at == 0 && (character == '#' || character == ' ')) || (at == last && character == ' ');
+        if at_an_end || matches!(character, ',' | '+' | '"' | '\\' | '<' | '>' | ';' | '=') {
             out.push('\\');
         }
-        out.push(sign);
+        out.push(character);
     }
     out
 }
@@ -93,11 +94,11 @@ enum Case {
 }
 
 /// Memory limit in bytes for a compiled pattern, and separately for matching it.
-const PATTERN: usize = 1 << 20;
+const MAX_PATTERN_BYTES: usize = 1 << 20;
 
-/// Maximum number of certificate mapping rules. Each rule's memory is limited by [`PATTERN`], so
+/// Maximum number of certificate mapping rules. Each rule's memory is limited by [`MAX_PATTERN_BYTES`], so
 /// this bounds the total.
-const RULES: usize = 64;
+const MAX_RULES: usize = 64;
 
 impl Default for SubjectRules {
     fn default() -> Self {
@@ -114,16 +115,16 @@ impl SubjectRules {
         let mut rest = text.trim();
         let mut rules = Vec::new();
         while !rest.is_empty() {
-            if rules.len() == RULES {
-                return Err(wrong(rest, format!("at most {RULES} rules are allowed")));
+            if rules.len() == MAX_RULES {
+                return Err(invalid_rule(rest, format!("at most {MAX_RULES} rules are allowed")));
             }
-            let (rule, behind) = rule(rest)?;
+            let (rule, after_rule) = rule(rest)?;
             rules.push(rule);
-            rest = behind.trim_start();
+            rest = after_rule.trim_start();
             rest = match rest.strip_prefix(',') {
                 Some(next) => next.trim_start(),
                 None if rest.is_empty() => rest,
-                None => return Err(wrong(rest, "rules must be separated by commas")),
+                None => return Err(invalid_rule(rest, "rules must be separated by commas")),
             };
         }
         Ok(if rules.is_empty() { Self::default() } else { Self(rules) })
@@ -150,54 +151,54 @@ impl Rule {
     }
 }
 
-fn wrong(rule: &str, why: impl Into<String>) -> AccessError {
+fn invalid_rule(rule: &str, why: impl Into<String>) -> AccessError {
     AccessError::SubjectRule { rule: rule.to_owned(), why: why.into() }
 }
 
 /// Parses the rule at the start of `text`. Returns the rule and the remaining text.
 fn rule(text: &str) -> Result<(Rule, &str), AccessError> {
-    if let Some(behind) = text.strip_prefix("DEFAULT") {
-        return Ok((Rule::Default, behind));
+    if let Some(rest) = text.strip_prefix("DEFAULT") {
+        return Ok((Rule::Default, rest));
     }
 
     let parts = text
         .strip_prefix("RULE:")
-        .ok_or_else(|| wrong(text, "a rule must start with RULE: or be DEFAULT"))?;
+        .ok_or_else(|| invalid_rule(text, "a rule must start with RULE: or be DEFAULT"))?;
     let unfinished =
-        || wrong(text, "expected RULE:pattern/replacement/, optionally followed by L or U");
-    let (pattern, behind) = until_slash(parts).ok_or_else(unfinished)?;
-    let (replacement, behind) = until_slash(behind).ok_or_else(unfinished)?;
-    let (case, behind) = match behind.strip_prefix('L') {
-        Some(behind) => (Case::Lower, behind),
-        None => match behind.strip_prefix('U') {
-            Some(behind) => (Case::Upper, behind),
-            None => (Case::Kept, behind),
+        || invalid_rule(text, "expected RULE:pattern/replacement/, optionally followed by L or U");
+    let (pattern, rest) = until_slash(parts).ok_or_else(unfinished)?;
+    let (replacement, rest) = until_slash(rest).ok_or_else(unfinished)?;
+    let (case, rest) = match rest.strip_prefix('L') {
+        Some(rest) => (Case::Lower, rest),
+        None => match rest.strip_prefix('U') {
+            Some(rest) => (Case::Upper, rest),
+            None => (Case::Kept, rest),
         },
     };
     // Anchor the pattern, so that a partial match of the subject cannot authenticate.
     let pattern = regex::RegexBuilder::new(&format!("^(?:{pattern})$"))
-        .size_limit(PATTERN)
-        .dfa_size_limit(PATTERN)
+        .size_limit(MAX_PATTERN_BYTES)
+        .dfa_size_limit(MAX_PATTERN_BYTES)
         .build()
-        .map_err(|error| wrong(text, error.to_string()))?;
-    Ok((Rule::Replace { pattern, replacement: numbered(&replacement), case }, behind))
+        .map_err(|error| invalid_rule(text, error.to_string()))?;
+    Ok((Rule::Replace { pattern, replacement: brace_group_references(&replacement), case }, rest))
 }
 
 /// Splits `text` at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(String, &str)> {
     let mut part = String::new();
-    let mut signs = text.char_indices();
-    while let Some((at, sign)) = signs.next() {
-        match sign {
+    let mut characters = text.char_indices();
+    while let Some((at, character)) = characters.next() {
+        match character {
             '/' => return Some((part, &text[at + 1..])),
             '\\' => {
-                let (_, next) = signs.next()?;
+                let (_, next) = characters.next()?;
                 if next != '/' {
                     part.push('\\');
                 }
                 part.push(next);
             }
-            sign => part.push(sign),
+            character => part.push(character),
         }
     }
     None
@@ -205,14 +206,14 @@ fn until_slash(text: &str) -> Option<(String, &str)> {
 
 /// Rewrites group references such as `$1` to `${1}` in a regex replacement. As in Java, `$1abc`
 /// then means group 1 followed by `abc`.
-fn numbered(replacement: &str) -> String {
+fn brace_group_references(replacement: &str) -> String {
     let mut out = String::new();
-    let mut signs = replacement.chars().peekable();
-    while let Some(sign) = signs.next() {
-        out.push(sign);
-        if sign == '$' {
+    let mut characters = replacement.chars().peekable();
+    while let Some(character) = characters.next() {
+        out.push(character);
+        if character == '$' {
             out.push('{');
-            while let Some(digit) = signs.next_if(char::is_ascii_digit) {
+            while let Some(digit) = characters.next_if(char::is_ascii_digit) {
                 out.push(digit);
             }
             out.push('}');
@@ -279,8 +280,8 @@ mod tests {
     #[test]
     fn too_many_rules_are_rejected() {
         let rules = |count| vec!["RULE:CN=a/a/"; count].join(",");
-        assert!(SubjectRules::parse(&rules(RULES)).is_ok());
-        let error = SubjectRules::parse(&rules(RULES + 1)).unwrap_err().to_string();
+        assert!(SubjectRules::parse(&rules(MAX_RULES)).is_ok());
+        let error = SubjectRules::parse(&rules(MAX_RULES + 1)).unwrap_err().to_string();
         assert!(error.contains("64 rules"), "{error}");
     }
 }

@@ -29,19 +29,19 @@ impl MockCredentials {
 
     /// Returns a deterministic verifier for `name` that no password matches.
     pub(crate) fn verifier(&self, hash: Hash, name: &str) -> Verifier {
-        let made_up = |what: &str| {
-            let said =
-                [hash.mechanism().as_bytes(), b"\0", what.as_bytes(), b"\0", name.as_bytes()];
-            hash.hmac(self.key(), &said.concat())
+        let derive = |purpose: &str| {
+            let input =
+                [hash.mechanism().as_bytes(), b"\0", purpose.as_bytes(), b"\0", name.as_bytes()];
+            hash.hmac(self.key(), &input.concat())
         };
-        let mut salt = made_up("salt");
+        let mut salt = derive("salt");
         salt.truncate(SALT);
         Verifier {
             hash,
             iterations: ITERATIONS,
             salt,
-            stored_key: made_up("stored"),
-            server_key: made_up("server"),
+            stored_key: derive("stored"),
+            server_key: derive("server"),
         }
     }
 }

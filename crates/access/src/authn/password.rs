@@ -5,10 +5,10 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 /// Minimum length of a new password, in characters.
-const SHORTEST: usize = 8;
+const MIN_CHARS: usize = 8;
 /// Maximum length of a new password, in bytes. It is limited because requests from unauthenticated
 /// clients must be small.
-const LONGEST: usize = 1024;
+const MAX_BYTES: usize = 1024;
 
 /// A password that `Debug` hides and that is zeroed on drop.
 #[derive(Clone)]
@@ -24,14 +24,14 @@ impl Password {
     /// acceptable.
     pub fn weakness(&self) -> Option<String> {
         let text = std::str::from_utf8(&self.0).ok();
-        let signs = text.map(|text| text.chars().count());
-        match signs {
+        let char_count = text.map(|text| text.chars().count());
+        match char_count {
             None => Some("is not valid UTF-8".to_owned()),
-            Some(signs) if signs < SHORTEST => {
-                Some(format!("has {signs} characters, but at least {SHORTEST} are required"))
+            Some(char_count) if char_count < MIN_CHARS => {
+                Some(format!("has {char_count} characters, but at least {MIN_CHARS} are required"))
             }
-            Some(_) if self.0.len() > LONGEST => {
-                Some(format!("has {} bytes, but at most {LONGEST} are allowed", self.0.len()))
+            Some(_) if self.0.len() > MAX_BYTES => {
+                Some(format!("has {} bytes, but at most {MAX_BYTES} are allowed", self.0.len()))
             }
             // PLAIN uses the zero byte as its field separator (RFC 4616).
             Some(_) if self.0.contains(&0) => Some("contains a zero byte".to_owned()),

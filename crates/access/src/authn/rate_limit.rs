@@ -16,12 +16,13 @@ const BURST: u32 = 20;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of client addresses whose failed logins are tracked. At the limit, the address
 /// whose failures expire soonest is dropped.
-const ADDRESSES: usize = 10_000;
+const MAX_ADDRESSES: usize = 10_000;
 
 /// Rate limiter for failed logins, by client address.
 #[derive(Debug, Default)]
 pub struct LoginRateLimit {
-    /// Time at which each address's recorded failures expire.
+    /// Time at which each address's recorded failures expire. Each failure adds one [`PAUSE`], so
+    /// an address is limited while this time is [`BURST`] pauses ahead.
     until: Mutex<HashMap<IpAddr, Instant>>,
 }
 
@@ -37,7 +38,7 @@ impl LoginRateLimit {
         let mut all = self.until.lock();
         let address = network(address);
         let from = all.get(&address).map_or(now, |until| (*until).max(now));
-        if all.len() >= ADDRESSES && !all.contains_key(&address) {
+        if all.len() >= MAX_ADDRESSES && !all.contains_key(&address) {
             make_room(&mut all, now);
         }
         all.insert(address, from + PAUSE);
@@ -46,7 +47,7 @@ impl LoginRateLimit {
 
 fn make_room(all: &mut HashMap<IpAddr, Instant>, now: Instant) {
     all.retain(|_, until| *until > now);
-    if all.len() >= ADDRESSES {
+    if all.len() >= MAX_ADDRESSES {
         let soonest = all.iter().min_by_key(|(_, until)| **until).map(|(address, _)| *address);
         soonest.map(|address| all.remove(&address));
     }
@@ -102,10 +103,10 @@ mod tests {
     fn number_of_tracked_addresses_is_bounded() {
         let attempts = LoginRateLimit::default();
         let now = Instant::now();
-        for number in 0..u32::try_from(ADDRESSES).unwrap() + 100 {
+        for number in 0..u32::try_from(MAX_ADDRESSES).unwrap() + 100 {
             attempts.failed(IpAddr::V4(number.into()), now);
         }
-        assert_eq!(attempts.until.lock().len(), ADDRESSES);
+        assert_eq!(attempts.until.lock().len(), MAX_ADDRESSES);
         attempts.failed(address("192.0.2.1"), now + PAUSE * 2);
         assert_eq!(attempts.until.lock().len(), 1);
     }

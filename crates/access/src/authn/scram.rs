@@ -21,6 +21,7 @@ const NONCE: usize = 18;
 pub(crate) struct ClientFirst<'a> {
     /// The GS2 header, which the client's final message must repeat.
     gs2_header: &'a str,
+    /// The message without the GS2 header.
     bare: &'a str,
     pub(crate) user: String,
     nonce: &'a str,
@@ -49,6 +50,7 @@ impl<'a> ClientFirst<'a> {
         let (gs2_header, bare) = text.split_at(header_end + 1);
         let authzid = &text[flag_end + 1..header_end];
         match &text[..flag_end] {
+            // `n`: the client has no channel binding. `y`: it assumes that the server has none.
             "n" | "y" => {}
             _ => return Err(LoginError::Malformed("channel binding is not supported")),
         }
@@ -127,12 +129,14 @@ impl Challenge {
             ));
         }
 
-        let said = format!("{},{},{without_proof}", self.client_first_bare, self.server_first);
+        let auth_message =
+            format!("{},{},{without_proof}", self.client_first_bare, self.server_first);
         let hash = self.verifier.hash;
-        let right = proves(hash, &self.verifier.stored_key, said.as_bytes(), &proof);
-        match self.principal.filter(|_| right) {
+        let is_valid =
+            is_valid_proof(hash, &self.verifier.stored_key, auth_message.as_bytes(), &proof);
+        match self.principal.filter(|_| is_valid) {
             Some(principal) => {
-                let signature = hash.hmac(&self.verifier.server_key, said.as_bytes());
+                let signature = hash.hmac(&self.verifier.server_key, auth_message.as_bytes());
                 Ok((principal, format!("v={}", BASE64.encode(signature)).into_bytes()))
             }
             None => Err(LoginError::Credentials),
@@ -141,11 +145,12 @@ impl Challenge {
 }
 
 /// Returns true if `proof` shows knowledge of the password.
-fn proves(hash: Hash, stored_key: &[u8], said: &[u8], proof: &[u8]) -> bool {
-    let signature = hash.hmac(stored_key, said);
+fn is_valid_proof(hash: Hash, stored_key: &[u8], auth_message: &[u8], proof: &[u8]) -> bool {
+    let signature = hash.hmac(stored_key, auth_message);
     if proof.len() != signature.len() {
         return false;
     }
+    // The proof is ClientKey XOR ClientSignature, and StoredKey is the hash of ClientKey.
     let client_key: zeroize::Zeroizing<Vec<u8>> =
         zeroize::Zeroizing::new(proof.iter().zip(&signature).map(|(a, b)| a ^ b).collect());
     hash.digest(&client_key).ct_eq(stored_key).into()

@@ -17,9 +17,9 @@ use crate::random;
 /// Prefix of every token, so that secret scanners can detect a leaked one.
 const PREFIX: &str = "hwt_";
 /// Maximum length of a label, in bytes.
-const LONGEST_LABEL: usize = 64;
+const MAX_LABEL_BYTES: usize = 64;
 /// Maximum length of a presented token, in bytes.
-const LONGEST: usize = 512;
+const MAX_TOKEN_BYTES: usize = 512;
 
 /// A stored token: its label and hash. The secret cannot be recovered from it.
 #[derive(Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub(crate) struct PresentedToken([u8; SHA256_OUTPUT_LEN]);
 impl PresentedToken {
     /// Hashes a presented token. Returns `None` if it is too long.
     pub(crate) fn new(secret: &str) -> Option<Self> {
-        (secret.len() <= LONGEST).then(|| Self(hashed(secret)))
+        (secret.len() <= MAX_TOKEN_BYTES).then(|| Self(hashed(secret)))
     }
 }
 
@@ -106,7 +106,7 @@ impl fmt::Debug for Token {
 
 fn check_label(label: &str) -> Result<(), AccessError> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    if !label.is_empty() && label.len() <= LONGEST_LABEL && label.bytes().all(fits) {
+    if !label.is_empty() && label.len() <= MAX_LABEL_BYTES && label.bytes().all(fits) {
         return Ok(());
     }
     Err(AccessError::TokenLabel { label: label.to_owned() })
@@ -128,7 +128,7 @@ mod tests {
         for wrong in ["", PREFIX, &new.reveal()[1..], &format!("{} ", new.reveal())] {
             assert!(!bool::from(kept.is(&PresentedToken::new(wrong).unwrap())), "{wrong}");
         }
-        assert!(PresentedToken::new(&"a".repeat(LONGEST + 1)).is_none());
+        assert!(PresentedToken::new(&"a".repeat(MAX_TOKEN_BYTES + 1)).is_none());
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
         {
             assert_eq!(Token::parse(text), None, "{text}");
         }
-        for label in ["", "a b", "a$b", &"a".repeat(LONGEST_LABEL + 1)] {
+        for label in ["", "a b", "a$b", &"a".repeat(MAX_LABEL_BYTES + 1)] {
             assert_eq!(Token::mint(label).unwrap_err().code(), "TOKEN_LABEL_INVALID", "{label}");
         }
     }

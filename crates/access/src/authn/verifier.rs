@@ -16,10 +16,10 @@ use crate::random;
 
 /// Minimum PBKDF2 iteration count of a stored password verifier, as required by RFC 7677 and by
 /// Kafka.
-const FEWEST: u32 = 4_096;
+const MIN_ITERATIONS: u32 = 4_096;
 /// Maximum PBKDF2 iteration count of a stored password verifier. It limits the CPU time of a PLAIN
 /// login, in which the server runs the iterations.
-const MOST: u32 = 1_000_000;
+const MAX_ITERATIONS: u32 = 1_000_000;
 /// Iteration count of new verifiers. It is Apache Kafka's maximum (`ScramMechanism`), so verifiers
 /// can be copied to Kafka.
 pub(crate) const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
@@ -81,7 +81,8 @@ impl Verifier {
         let (iterations, salt) = salted.split_once(':')?;
         let (stored_key, server_key) = keys.split_once(':')?;
         let iterations: u32 = iterations.parse().ok()?;
-        let iterations = NonZeroU32::new(iterations).filter(|n| (FEWEST..=MOST).contains(&n.get()));
+        let iterations = NonZeroU32::new(iterations)
+            .filter(|n| (MIN_ITERATIONS..=MAX_ITERATIONS).contains(&n.get()));
         let bytes = |text: &str| BASE64.decode(text).ok();
         let key = |text: &str| bytes(text).filter(|key| key.len() == hash.len());
         Some(Self {

@@ -70,14 +70,14 @@ impl Grant {
     /// Returns true if the grant allows `operation` on `resource`.
     pub fn covers(&self, operation: Operation, resource: Resource<'_>) -> bool {
         // Generated clients ask for the configuration of the stream that they are about to read.
-        let is_readers = operation == Operation::DescribeConfigs
+        let is_implied_by_read = operation == Operation::DescribeConfigs
             && self.covers_some(Operation::Read, Kind::Stream);
-        (self.gives(operation) || is_readers) && self.reaches(resource)
+        (self.allows_operation(operation) || is_implied_by_read) && self.matches_resource(resource)
     }
 
     /// Returns true if the grant allows `operation` on at least one resource of `kind`.
     pub(crate) fn covers_some(&self, operation: Operation, kind: Kind) -> bool {
-        self.gives(operation) && self.scope == GrantScope::Resources(kind)
+        self.allows_operation(operation) && self.scope == GrantScope::Resources(kind)
     }
 
     pub(crate) fn is_on_pipelines(&self) -> bool {
@@ -85,22 +85,22 @@ impl Grant {
     }
 
     pub(crate) fn covers_pipeline(&self, operation: Operation, name: &str) -> bool {
-        self.is_on_pipelines() && self.gives(operation) && self.pattern.covers(name)
+        self.is_on_pipelines() && self.allows_operation(operation) && self.pattern.covers(name)
     }
 
     /// Returns true if this is a column grant that could match a column of `table`.
     pub(crate) fn names_column_of(&self, table: &str) -> bool {
         let (Pattern::Literal(name) | Pattern::Prefix(name)) = &self.pattern;
-        let front = [table, "."].concat();
+        let column_prefix = [table, "."].concat();
         self.scope == GrantScope::Resources(Kind::Column)
-            && (name.starts_with(&front) || self.pattern.covers(&front))
+            && (name.starts_with(&column_prefix) || self.pattern.covers(&column_prefix))
     }
 
-    fn gives(&self, operation: Operation) -> bool {
+    fn allows_operation(&self, operation: Operation) -> bool {
         self.operation.is_none_or(|own| own.implies(operation))
     }
 
-    fn reaches(&self, resource: Resource<'_>) -> bool {
+    fn matches_resource(&self, resource: Resource<'_>) -> bool {
         let GrantScope::Resources(own) = self.scope else { return false };
         let kind = resource.kind();
         let name = resource.name();
@@ -142,6 +142,7 @@ impl FromStr for Grant {
 
         let mut name = words.next();
         if words.next().is_some() {
+            // A name with spaces extends from the first double quote to the last.
             let quoted = text.trim_end().strip_suffix('"').and_then(|it| it.split_once('"'));
             let quoted = quoted.filter(|_| name.is_some_and(|first| first.starts_with('"')));
             name = Some(quoted.map(|(_, name)| name).ok_or_else(|| {

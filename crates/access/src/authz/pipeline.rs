@@ -57,14 +57,14 @@ impl fmt::Debug for PipelineIndex {
     }
 }
 
-/// Returns the operation on a pipeline that allows `operation` on one of its parts. None allows
-/// reading records or changing a configuration.
+/// Returns the operation on a pipeline that allows `operation` on one of its parts. No grant on a
+/// pipeline allows reading records or changing a configuration.
 pub(crate) const fn required_on_pipeline(operation: Operation, part: Kind) -> Option<Operation> {
     match (operation, part) {
         (Operation::Describe, _) | (Operation::DescribeConfigs, Kind::Connector) => {
             Some(Operation::Describe)
         }
-        // A stream's rules are closed to the role `view` too.
+        // Reading a stream's rules requires `Alter`, as the role `view` cannot read them either.
         (Operation::Alter, Kind::Connector) | (Operation::DescribeConfigs, Kind::Stream) => {
             Some(Operation::Alter)
         }

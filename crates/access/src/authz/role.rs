@@ -41,12 +41,13 @@ impl Role {
             Self::View if resource.kind() == Kind::Stream => operation == Operation::Describe,
             _ if operation.only_describes() => true,
             Self::View => false,
-            Self::Operate => steers(operation, resource),
+            Self::Operate => is_allowed_to_operators(operation, resource),
         }
     }
 }
 
-fn steers(operation: Operation, resource: Resource<'_>) -> bool {
+/// Returns true if the role `Operate` allows `operation`, which does more than describe.
+fn is_allowed_to_operators(operation: Operation, resource: Resource<'_>) -> bool {
     use Operation::{Alter, AlterConfigs, Create, Delete};
     match resource.kind() {
         Kind::Cluster => operation == Create,

@@ -18,9 +18,9 @@ use crate::authz::role::Role;
 use crate::error::AccessError;
 
 /// Maximum file size in bytes, enough for more than 10,000 users with their grants.
-const LARGEST: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Maximum length of a user name, in bytes.
-const LONGEST_NAME: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 /// Names reserved for the built-in principals.
 const RESERVED: [&str; 2] = ["highwater", "ANONYMOUS"];
 
@@ -87,22 +87,25 @@ impl UsersFile {
     /// Fails if the file is unreadable, has unsafe permissions or is invalid.
     pub fn read(&self) -> Result<Contents, AccessError> {
         // Check the file type first, because opening a pipe blocks.
-        let metadata = std::fs::metadata(&self.path).map_err(|error| self.failed(error))?;
+        let metadata = std::fs::metadata(&self.path).map_err(|error| self.io_error(error))?;
         if !metadata.is_file() {
-            return Err(self.failed(std::io::Error::other("not a regular file")));
+            return Err(self.io_error(std::io::Error::other("not a regular file")));
         }
 
-        let file = File::open(&self.path).map_err(|error| self.failed(error))?;
-        let mode = file.metadata().map_err(|error| self.failed(error))?.mode() & 0o777;
+        let file = File::open(&self.path).map_err(|error| self.io_error(error))?;
+        let mode = file.metadata().map_err(|error| self.io_error(error))?.mode() & 0o777;
+        // The group may read but not write, and others may have no access.
         if mode & 0o027 != 0 {
             return Err(AccessError::Exposed { path: self.path.clone(), mode });
         }
 
         let mut text = String::new();
-        file.take(LARGEST + 1).read_to_string(&mut text).map_err(|error| self.failed(error))?;
+        file.take(MAX_FILE_BYTES + 1)
+            .read_to_string(&mut text)
+            .map_err(|error| self.io_error(error))?;
         // A truncated file could parse successfully with fewer users.
-        if text.len() as u64 > LARGEST {
-            return Err(self.failed(std::io::Error::other("the file is larger than 16 MiB")));
+        if text.len() as u64 > MAX_FILE_BYTES {
+            return Err(self.io_error(std::io::Error::other("the file is larger than 16 MiB")));
         }
         self.parse(&text)
     }
@@ -117,13 +120,13 @@ impl UsersFile {
         &self,
         change: impl FnOnce(&mut Users) -> Result<T, AccessError>,
     ) -> Result<T, AccessError> {
-        let beside = |suffix: &str| {
+        let with_suffix = |suffix: &str| {
             let mut name = self.path.as_os_str().to_owned();
             name.push(suffix);
             PathBuf::from(name)
         };
-        let lock = owners_file(&beside(".lock")).map_err(|error| self.failed(error))?;
-        lock.lock().map_err(|error| self.failed(error))?;
+        let lock = open_private(&with_suffix(".lock")).map_err(|error| self.io_error(error))?;
+        lock.lock().map_err(|error| self.io_error(error))?;
         let mut contents = match self.read() {
             Err(AccessError::File { source, .. })
                 if source.kind() == std::io::ErrorKind::NotFound =>
@@ -134,7 +137,7 @@ impl UsersFile {
         };
         let changed = change(&mut contents.users)?;
         let text = contents.to_text();
-        self.replace(&beside(".new"), &text).map_err(|error| self.failed(error))?;
+        self.replace(&with_suffix(".new"), &text).map_err(|error| self.io_error(error))?;
         Ok(changed)
     }
 
@@ -144,7 +147,7 @@ impl UsersFile {
         Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
     }
 
-    fn failed(&self, source: std::io::Error) -> AccessError {
+    fn io_error(&self, source: std::io::Error) -> AccessError {
         AccessError::File { path: self.path.clone(), source }
     }
 
@@ -154,7 +157,7 @@ impl UsersFile {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = owners_file(new)?;
+        let mut file = open_private(new)?;
         if let Ok(old) = std::fs::metadata(&self.path) {
             // If root makes the change, the server's user must still be able to read the file.
             chown(new, Some(old.uid()), Some(old.gid()))?;
@@ -168,15 +171,15 @@ impl UsersFile {
     }
 
     pub(crate) fn parse(&self, text: &str) -> Result<Contents, AccessError> {
-        let at = |offset: usize| 1 + text.bytes().take(offset).filter(|b| *b == b'\n').count();
+        let line_at = |offset: usize| 1 + text.bytes().take(offset).filter(|b| *b == b'\n').count();
         let invalid =
             |line: usize, why: String| AccessError::Invalid { path: self.path.clone(), line, why };
         // The TOML error's own text quotes the value, which may be a key.
-        let unread = |error: toml::de::Error| {
-            let line = at(error.span().map_or(0, |span| span.start));
+        let syntax_error = |error: toml::de::Error| {
+            let line = line_at(error.span().map_or(0, |span| span.start));
             invalid(line, "invalid TOML, or not in the users file format".to_owned())
         };
-        let document: Document = toml::from_str(text).map_err(unread)?;
+        let document: Document = toml::from_str(text).map_err(syntax_error)?;
         let decoy = MockCredentials::parse(&document.decoy_key)
             .ok_or_else(|| invalid(1, "decoy_key must be 32 bytes in base64".to_owned()))?;
         let mut users = Users::default();
@@ -184,9 +187,12 @@ impl UsersFile {
             // Compute the line number only for an error. Doing so for every user takes quadratic
             // time.
             let start = entry.name.span().start;
-            let user = entry.user().map_err(|why| invalid(at(start), why))?;
+            let user = entry.user().map_err(|why| invalid(line_at(start), why))?;
             if users.get(&user.name).is_some() {
-                return Err(invalid(at(start), format!("user {} is defined twice", user.name)));
+                return Err(invalid(
+                    line_at(start),
+                    format!("user {} is defined twice", user.name),
+                ));
             }
             users.put(user);
         }
@@ -195,7 +201,7 @@ impl UsersFile {
 }
 
 /// Opens a file for writing, creating it with mode 0600 if necessary.
-fn owners_file(path: &Path) -> std::io::Result<File> {
+fn open_private(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)
 }
 
@@ -247,7 +253,7 @@ impl Contents {
 pub fn check_name(name: &str) -> Result<(), AccessError> {
     let why = if name.is_empty() {
         "the name is empty"
-    } else if name.len() > LONGEST_NAME {
+    } else if name.len() > MAX_NAME_BYTES {
         "the name is longer than 256 bytes"
     } else if name.chars().any(char::is_control) {
         "the name contains a control character"
@@ -324,11 +330,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = with_ann(&dir);
         let before = std::fs::read(file.path()).unwrap();
-        let failed: Result<(), _> = file.change(|users| {
+        let io_error: Result<(), _> = file.change(|users| {
             users.remove("ann");
             Err(AccessError::Unknown { name: "bob".to_owned() })
         });
-        assert!(failed.is_err());
+        assert!(io_error.is_err());
         assert_eq!(std::fs::read(file.path()).unwrap(), before);
     }
 
@@ -352,14 +358,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = with_ann(&dir);
         let text = std::fs::read_to_string(file.path()).unwrap();
-        let room = usize::try_from(LARGEST).unwrap() - text.len() - 2;
+        let room = usize::try_from(MAX_FILE_BYTES).unwrap() - text.len() - 2;
         let padded = |more: usize| format!("# {}\n{text}", "x".repeat(room - 1 + more));
         std::fs::write(file.path(), padded(0)).unwrap();
         assert_eq!(file.read().unwrap().users.iter().count(), 1);
         std::fs::write(file.path(), padded(1)).unwrap();
         let change = file.change(|_| Ok(())).unwrap_err().to_string();
         assert!(change.contains("larger than 16 MiB"), "{change}");
-        assert_eq!(std::fs::metadata(file.path()).unwrap().len(), LARGEST + 1);
+        assert_eq!(std::fs::metadata(file.path()).unwrap().len(), MAX_FILE_BYTES + 1);
 
         let pipe = UsersFile::new(dir.path().join("pipe"));
         assert!(std::process::Command::new("mkfifo").arg(pipe.path()).status().unwrap().success());

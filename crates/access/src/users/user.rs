@@ -68,11 +68,13 @@ impl Users {
     }
 
     /// Returns the user who owns a token. Compares all tokens, so that timing reveals nothing.
-    pub(crate) fn with_token(&self, shown: &PresentedToken) -> Option<&User> {
-        let has = |user: &User| {
-            user.tokens.iter().fold(Choice::from(0), |found, token| found | token.is(shown))
+    pub(crate) fn with_token(&self, presented: &PresentedToken) -> Option<&User> {
+        let owns_token = |user: &User| {
+            user.tokens.iter().fold(Choice::from(0), |found, token| found | token.is(presented))
         };
-        self.0.values().fold(None, |found, user| if has(user).into() { Some(user) } else { found })
+        self.0
+            .values()
+            .fold(None, |found, user| if owns_token(user).into() { Some(user) } else { found })
     }
 
     /// Iterates over the users in name order.
@@ -100,7 +102,7 @@ impl Users {
     ) -> bool {
         match principal {
             Principal::Server => true,
-            Principal::Anonymous => open_to_all(operation, resource),
+            Principal::Anonymous => is_open_to_all(operation, resource),
             Principal::User(name) => {
                 self.get(name).is_some_and(|user| user.may(operation, resource))
             }
@@ -121,7 +123,7 @@ impl Users {
 /// Authorizes an anonymous client, which may do everything with three exceptions. It cannot write,
 /// create, alter or delete internal topics (rule A4), read the topic that holds secrets, or write
 /// to a topic that a connector owns (rule R2).
-fn open_to_all(operation: Operation, resource: Resource<'_>) -> bool {
+fn is_open_to_all(operation: Operation, resource: Resource<'_>) -> bool {
     if resource.is_internal() {
         let reads = operation == Operation::Read && !resource.holds_secrets();
         return reads || operation.only_describes();

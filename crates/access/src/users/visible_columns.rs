@@ -16,10 +16,10 @@ pub struct VisibleColumns(Vec<Grant>);
 impl VisibleColumns {
     /// Returns a user's visible columns, or `None` for an administrator, who needs no grants.
     pub(crate) fn of(user: &User) -> Option<Self> {
-        let counts =
+        let is_data_grant =
             |it: &&Grant| it.covers_some(Read, Kind::Table) || it.covers_some(Read, Kind::Column);
         (user.role != Some(Role::Admin))
-            .then(|| Self(user.grants.iter().filter(counts).cloned().collect()))
+            .then(|| Self(user.grants.iter().filter(is_data_grant).cloned().collect()))
     }
 
     /// Returns true if the user may read all columns of `table`. An empty `table` asks whether the
@@ -36,10 +36,10 @@ impl VisibleColumns {
     /// Returns true if a column is granted, directly or through its table.
     pub fn has_column(&self, table: &str, column: &str) -> bool {
         let name = [table, column].join(".");
-        let by_itself = |it: &Grant| {
+        let grants_column = |it: &Grant| {
             it.covers_some(Read, Kind::Column) && it.covers(Read, Resource::Column(&name))
         };
-        self.has_table(table) || self.0.iter().any(by_itself)
+        self.has_table(table) || self.0.iter().any(grants_column)
     }
 
     /// Returns an order-independent hash of the grants.
