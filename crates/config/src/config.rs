@@ -91,8 +91,8 @@ impl ConfigKey {
     /// assert!(!key.covers("topic..table") && !key.covers("topic.table"));
     /// ```
     pub fn covers(&self, name: &str) -> bool {
-        let Some((before, behind)) = self.around_placeholder() else { return self.name == name };
-        let filled = name.strip_prefix(before).and_then(|rest| rest.strip_suffix(behind));
+        let Some((before, after)) = self.around_placeholder() else { return self.name == name };
+        let filled = name.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
         filled.is_some_and(|filled| !filled.is_empty())
     }
 
@@ -150,7 +150,7 @@ impl ConfigDef {
             .keys()
             .filter(|name| !self.keys.iter().chain(also).any(|key| key.covers(name)))
             .enumerate()
-            .map(|(index, name)| self.unknown(name, also, index < MAX_SUGGESTIONS))
+            .map(|(index, name)| self.unknown_key(name, also, index < MAX_SUGGESTIONS))
             .collect();
         let mut config = BTreeMap::new();
         for key in &self.keys {
@@ -191,10 +191,12 @@ impl ConfigDef {
         self.parse(&known, &[])
     }
 
-    fn unknown(&self, name: &str, also: &[ConfigKey], suggests: bool) -> Problem {
+    fn unknown_key(&self, name: &str, also: &[ConfigKey], with_suggestion: bool) -> Problem {
         let known = self.keys.iter().chain(also).map(|key| key.name);
-        match suggests.then(|| nearest(name, known)).flatten() {
-            Some(right) => Problem::new(name, format!("is not known; did you mean {right}?")),
+        match with_suggestion.then(|| nearest(name, known)).flatten() {
+            Some(suggestion) => {
+                Problem::new(name, format!("is not known; did you mean {suggestion}?"))
+            }
             None => Problem::new(name, "is not known"),
         }
     }
@@ -233,13 +235,13 @@ impl KeyType {
             Self::Choice(["", choices @ ..]) => format!("empty or one of {}", choices.join(", ")),
             Self::Choice(choices) => format!("one of {}", choices.join(", ")),
         };
-        Err(format!("is {}; it must be {wanted}", shown(value)))
+        Err(format!("is {}; it must be {wanted}", format_rejected_value(value)))
     }
 }
 
 /// Formats a rejected value as one short line, with URL passwords masked. Values of type
 /// [`KeyType::Password`] are never rejected, so they never reach this function.
-fn shown(value: &str) -> String {
+fn format_rejected_value(value: &str) -> String {
     const LONGEST: usize = 40;
     if value.is_empty() {
         return "empty".to_owned();

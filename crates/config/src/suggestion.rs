@@ -35,7 +35,7 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     let typed_letters = letters(name);
     let synonym = SYNONYMS.iter().find(|(other, _)| words(other) == typed);
     let rank = |known: &'a str| match synonym {
-        Some((_, same)) if *same == known => Some((0, known)),
+        Some((_, equivalent)) if *equivalent == known => Some((0, known)),
         _ if !may_be_near(&typed_letters, &letters(known)) => None,
         _ => Some((distance(&typed, &words(known))?, known)),
     };
@@ -43,6 +43,7 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     candidates.sort_unstable();
     candidates.dedup();
     match candidates.as_slice() {
+        // A tie has no single best match.
         [(best, _), (second, _), ..] if best == second => None,
         candidates => candidates.first().map(|(_, known)| *known),
     }
@@ -63,12 +64,12 @@ fn letters(name: &str) -> [u8; 64] {
 /// Compares the letter counts of two names as a quick filter before [`distance`]. Returns false if
 /// the names differ by more than two edits or a missing word could explain.
 fn may_be_near(typed: &[u8; 64], known: &[u8; 64]) -> bool {
-    let surplus = |one: &[u8; 64], other: &[u8; 64]| -> u32 {
+    let extra_letters = |one: &[u8; 64], other: &[u8; 64]| -> u32 {
         one.iter().zip(other).map(|(one, other)| u32::from(one.saturating_sub(*other))).sum()
     };
-    match surplus(typed, known) {
+    match extra_letters(typed, known) {
         0 => true,
-        1 | 2 => surplus(known, typed) <= 2,
+        1 | 2 => extra_letters(known, typed) <= 2,
         _ => false,
     }
 }
@@ -88,6 +89,8 @@ fn distance(typed: &[String], known: &[String]) -> Option<usize> {
         return None;
     }
     let edits = strsim::damerau_levenshtein(&typed.concat(), &known.concat());
+    // A name of more than three letters may have one edit. Two edits are accepted only if they are
+    // in different words, each of more than three letters.
     let has_typos_only = typed.len() == known.len()
         && typed.iter().zip(known).all(|(typed, known)| {
             strsim::damerau_levenshtein(typed, known) <= usize::from(known.len() > 3)

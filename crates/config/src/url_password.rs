@@ -35,6 +35,7 @@ fn masked(text: &str, mut ranges: Vec<Range<usize>>) -> String {
     let mut masked = String::with_capacity(text.len());
     let mut end = 0;
     for range in ranges {
+        // Ranges that overlap or touch share one mask.
         if end == 0 || range.start > end {
             masked.push_str(&text[end..range.start]);
             masked.push_str("********");
@@ -56,7 +57,8 @@ fn word_ranges(text: &str) -> Vec<Range<usize>> {
     let mut start = 0;
     for word in text.split_inclusive(char::is_whitespace) {
         let is_secret = |name: &str| matches!(name, "password" | "sslpassword" | "pwd");
-        let found = login(word).into_iter().chain(parameters(word.trim_end(), is_secret));
+        let found =
+            find_login_password(word).into_iter().chain(parameters(word.trim_end(), is_secret));
         let found = found.filter(|range| is_literal(&word[range.clone()]));
         ranges.extend(found.map(|range| start + range.start..start + range.end));
         start += word.len();
@@ -101,6 +103,7 @@ fn client_program(lower: &str) -> Option<&str> {
     let first = after.trim_start();
     let is_command = lower.trim_start_matches(is_border).starts_with(program)
         || first.starts_with(['-', '"', '\'']);
+    // The lengths differ if white space follows the program's name.
     (is_command && first.len() < after.len()).then_some(program)
 }
 
@@ -117,6 +120,7 @@ fn password_option(command: &str) -> Option<usize> {
 /// database client's command line.
 fn is_database_string(lower: &str) -> bool {
     let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || "_-.:$".contains(letter);
+    // A list of pairs starts with a name of at most three words, such as `User Id=`.
     let is_list = lower.split_once('=').is_some_and(|(name, _)| {
         let name = name.trim_start_matches(|letter| !is_in_name(letter));
         name.split_whitespace().count() <= 3
@@ -147,6 +151,7 @@ fn database_start(lower: &str) -> Option<usize> {
     let is_database =
         |(scheme, _): &(&str, &str)| PRODUCTS.iter().any(|name| scheme.contains(name));
     let url = lower.split_once("://").filter(is_database).map(|(scheme, _)| scheme.len() + 3);
+    // Go's form, `user:password@tcp(host)`, has no scheme and starts with the login.
     (lower.contains("@tcp(") || lower.contains("@unix(")).then_some(0).or(url)
 }
 
@@ -156,23 +161,23 @@ fn database_login(lower: &str) -> Option<Range<usize>> {
     let end = lower.rfind('@')?;
     let login = lower.get(start..end)?;
     // The user may be a reference such as ${env:USER}.
-    let user = if login.starts_with("${") { login.find('}')? } else { 0 };
-    Some(start + user + login[user..].find(':')? + 1..end)
+    let reference_end = if login.starts_with("${") { login.find('}')? } else { 0 };
+    Some(start + reference_end + login[reference_end..].find(':')? + 1..end)
 }
 
 /// Finds the password of `[scheme://]user:password@host` or Oracle's `jdbc:oracle:thin:user/password@host`.
-fn login(word: &str) -> Option<Range<usize>> {
+fn find_login_password(word: &str) -> Option<Range<usize>> {
     // The password may contain an @ that was not encoded.
     let end = word.rfind('@')?;
     let before = &word[..end];
-    let (user, separator) = match (before.find("://"), before.find(":thin:")) {
+    let (user_start, separator) = match (before.find("://"), before.find(":thin:")) {
         (Some(scheme), _) => (scheme + 3, ':'),
         (_, Some(driver)) => (driver + 6, '/'),
         _ => (0, ':'),
     };
-    let length = before[user..].find(separator)?;
-    let is_user = !before[user..user + length].contains(['/', '{', '[', '(']);
-    is_user.then_some(user + length + 1..end)
+    let user_length = before[user_start..].find(separator)?;
+    let is_user = !before[user_start..user_start + user_length].contains(['/', '{', '[', '(']);
+    is_user.then_some(user_start + user_length + 1..end)
 }
 
 /// Finds the values of the parameters whose normalized names `is_secret` accepts.
@@ -213,7 +218,7 @@ fn normalized(name: &str) -> String {
 fn value_length(value: &str, before: &str, text: &str) -> usize {
     let quoted = quoted_length(value);
     let rest = &value[quoted..];
-    let until = |end: Option<usize>| quoted + end.unwrap_or(rest.len());
+    let length_up_to = |end: Option<usize>| quoted + end.unwrap_or(rest.len());
     let mut is_escaped = false;
     let space = rest.find(|letter: char| {
         let is_end = !is_escaped && letter.is_ascii_whitespace();
@@ -226,22 +231,22 @@ fn value_length(value: &str, before: &str, text: &str) -> usize {
         // An & that begins no parameter is part of the password.
         let begins_parameter =
             |at: &usize| rest[at + 1..].split('&').next().is_some_and(|it| it.contains('='));
-        until(rest.match_indices('&').map(|(at, _)| at).find(begins_parameter))
+        length_up_to(rest.match_indices('&').map(|(at, _)| at).find(begins_parameter))
     } else if text.contains(';') || text.contains("sql:") {
         // In .NET's and PHP's notations, a value may contain spaces.
-        until(space).max(until(rest.find(';')))
+        length_up_to(space).max(length_up_to(rest.find(';')))
     } else {
-        until(space)
+        length_up_to(space)
     };
     // The quote that closes the whole string stays visible.
-    let closes = |quote: &char| {
+    let is_closing_quote = |quote: &char| {
         length == value.len() && quoted == 0 && before.matches(*quote).count() % 2 == 1
     };
     value
         .chars()
         .next_back()
         .filter(|last| "'\"".contains(*last))
-        .filter(closes)
+        .filter(is_closing_quote)
         .map_or(length, |_| length - 1)
 }
 
