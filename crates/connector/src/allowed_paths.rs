@@ -27,8 +27,8 @@ impl AllowedPaths {
     /// operating system's error.
     pub fn resolve(&self, path: &Path) -> Result<PathBuf> {
         // An entry can also be a single file.
-        self.resolve_if(path, |place, entry| {
-            place.starts_with(entry) && (place != entry || entry.is_file())
+        self.resolve_if(path, |resolved, entry| {
+            resolved.starts_with(entry) && (resolved != entry || entry.is_file())
         })
     }
 
@@ -37,35 +37,36 @@ impl AllowedPaths {
     /// # Errors
     /// Fails as [`Self::resolve`] does.
     pub fn resolve_folder(&self, path: &Path) -> Result<PathBuf> {
-        self.resolve_if(path, |place, folder| place.starts_with(folder))
+        self.resolve_if(path, |resolved, folder| resolved.starts_with(folder))
     }
 
     fn resolve_if(&self, path: &Path, is_inside: fn(&Path, &Path) -> bool) -> Result<PathBuf> {
-        let place = real(&std::path::absolute(crate::files::expand_home(path))?)?;
+        let resolved =
+            canonicalize_existing(&std::path::absolute(crate::files::expand_home(path))?)?;
         let mut folders = self.folders.iter().filter_map(|folder| folder.canonicalize().ok());
-        if folders.any(|folder| is_inside(&place, &folder)) {
-            return Ok(place);
+        if folders.any(|folder| is_inside(&resolved, &folder)) {
+            return Ok(resolved);
         }
-        Err(Error::new(ErrorKind::PermissionDenied, self.refusal(path, &place)))
+        Err(Error::new(ErrorKind::PermissionDenied, self.denial_message(path, &resolved)))
     }
 
-    fn refusal(&self, path: &Path, place: &Path) -> String {
+    fn denial_message(&self, path: &Path, resolved: &Path) -> String {
         let setting = self.setting;
-        let leads = if path == place {
+        let link_note = if path == resolved {
             String::new()
         } else {
-            format!(", which resolves to {},", place.display())
+            format!(", which resolves to {},", resolved.display())
         };
         match self.folders.as_slice() {
             [] => format!(
-                "{}{leads} cannot be opened: the server setting {setting} lists no directories",
+                "{}{link_note} cannot be opened: the server setting {setting} lists no directories",
                 path.display()
             ),
             folders => {
                 let names: Vec<_> =
                     folders.iter().map(|folder| folder.display().to_string()).collect();
                 format!(
-                    "{}{leads} is outside the directories allowed by the server setting {setting}: {}",
+                    "{}{link_note} is outside the directories allowed by the server setting {setting}: {}",
                     path.display(),
                     names.join(", ")
                 )
@@ -78,16 +79,16 @@ impl AllowedPaths {
     /// # Errors
     /// Fails as [`Self::resolve`] does, or if the path is not a regular file or cannot be opened.
     pub fn open(&self, path: &Path, options: &OpenOptions) -> Result<File> {
-        let place = self.resolve(path)?;
-        if let Ok(found) = place.metadata() {
-            regular(path, &found)?;
+        let resolved = self.resolve(path)?;
+        if let Ok(found) = resolved.metadata() {
+            require_regular_file(path, &found)?;
         }
-        let file = options.open(&place)?;
+        let file = options.open(&resolved)?;
         // Guard against a symbolic link inserted after the check: the open file must be the one
         // that the path now resolves to.
         let opened = file.metadata()?;
         let found = self.resolve(path)?.metadata()?;
-        regular(path, &opened)?;
+        require_regular_file(path, &opened)?;
         if identity(&opened) != identity(&found) {
             let message = format!("{} was replaced while it was being opened", path.display());
             return Err(Error::other(message));
@@ -102,7 +103,7 @@ pub fn identity(found: &Metadata) -> (u64, u64) {
 }
 
 /// Rejects anything but a regular file, because opening a pipe or device can block forever.
-fn regular(path: &Path, found: &Metadata) -> Result<()> {
+fn require_regular_file(path: &Path, found: &Metadata) -> Result<()> {
     if found.is_file() {
         return Ok(());
     }
@@ -110,22 +111,22 @@ fn regular(path: &Path, found: &Metadata) -> Result<()> {
 }
 
 /// Canonicalizes the existing part of `path` and appends the rest, which must not contain `..`.
-fn real(path: &Path) -> Result<PathBuf> {
+fn canonicalize_existing(path: &Path) -> Result<PathBuf> {
     let mut missing = Vec::new();
-    let mut there = path;
+    let mut ancestor = path;
     loop {
-        match there.canonicalize() {
-            Ok(mut real) => {
-                real.extend(missing.iter().rev());
-                return Ok(real);
+        match ancestor.canonicalize() {
+            Ok(mut canonical) => {
+                canonical.extend(missing.iter().rev());
+                return Ok(canonical);
             }
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             // A dangling link could point anywhere by the time it is opened.
-            Err(error) if there.symlink_metadata().is_ok() => return Err(error),
-            Err(error) => match (there.parent(), there.file_name()) {
+            Err(error) if ancestor.symlink_metadata().is_ok() => return Err(error),
+            Err(error) => match (ancestor.parent(), ancestor.file_name()) {
                 (Some(parent), Some(name)) => {
                     missing.push(name);
-                    there = parent;
+                    ancestor = parent;
                 }
                 _ => return Err(error),
             },

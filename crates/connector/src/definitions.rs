@@ -8,7 +8,7 @@ use crate::{Dialect, contained_name, qualified_name};
 /// The code of a finding that names selected tables or columns whose values are not delivered.
 pub const NOT_CAPTURED: &str = "NOT_CAPTURED";
 
-/// How much of a catalog to read. Each level includes the previous one.
+/// The amount of a catalog to read. Each level includes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Detail {

@@ -52,7 +52,7 @@ pub struct SourceObject {
 }
 
 impl SourceObject {
-    /// Describes an object that is no position, and that the connector may have created.
+    /// Describes an object that stores no position, and that the connector may have created.
     pub const fn new(label: String, sql: String) -> Self {
         Self { label, sql, is_position: false, is_adopted: false }
     }

@@ -50,6 +50,7 @@ impl Json {
     #[inline]
     pub fn int(&mut self, number: i128) {
         let mut digits = itoa::Buffer::new();
+        // Formatting an `i64` is faster than formatting an `i128`.
         match i64::try_from(number) {
             Ok(number) => self.raw(digits.format(number)),
             Err(_) => self.raw(digits.format(number)),

@@ -46,6 +46,7 @@ impl<'a> JsonScanner<'a> {
         for digit in self.0.bytes().map(|byte| byte.wrapping_sub(b'0')).take_while(|it| *it < 10) {
             (length, value) = (length + 1, value.wrapping_mul(10).wrapping_add(digit.into()));
         }
+        // JSON forbids leading zeros, and more than 19 digits may have wrapped around.
         let is_valid = length == 1 || (2..=19).contains(&length) && !self.0.starts_with('0');
         let value = N::try_from(value).ok().filter(|_| is_valid)?;
         self.take(length).map(|_| value)

@@ -38,6 +38,7 @@ impl Generation {
     /// `Display`.
     #[inline]
     pub(crate) fn digits(self) -> [u8; 16] {
+        // Each digit is four bits, the most significant first.
         std::array::from_fn(|at| b"0123456789abcdef"[(self.0 >> (60 - 4 * at) & 15) as usize])
     }
 }

@@ -151,7 +151,7 @@ fn scan(mut input: JsonScanner<'_>) -> Option<Hw> {
         count: input.after(",\"n\":", JsonScanner::number),
         repeats_from_us: input.after(",\"rf\":", JsonScanner::number),
     };
-    // `ValueFormat::of_header` reads this member.
+    // Skip the optional value format, which `ValueFormat::of_header` reads.
     input.text_after(",\"vf\":");
     (input.0 == "}").then_some(hw)
 }
@@ -194,8 +194,8 @@ impl Hw {
     /// Fails if the JSON is invalid or has a later version.
     #[inline]
     pub fn decode(bytes: &[u8]) -> Result<Self, HwError> {
-        let usual = str::from_utf8(bytes).ok().and_then(|text| scan(JsonScanner(text)));
-        usual.map_or_else(|| Self::parse(bytes), Ok)
+        let scanned = str::from_utf8(bytes).ok().and_then(|text| scan(JsonScanner(text)));
+        scanned.map_or_else(|| Self::parse(bytes), Ok)
     }
 
     #[cold]

@@ -92,7 +92,7 @@ pub struct Command<'a> {
 pub struct Piece<'a> {
     /// The part, without enclosing backticks.
     pub text: &'a str,
-    /// How an operator uses the part.
+    /// The way in which an operator uses the part.
     pub kind: Kind<'a>,
 }
 
@@ -122,10 +122,10 @@ impl<'a> Command<'a> {
         let after = text.strip_prefix(PROGRAM)?;
         let continues = |letter: char| letter.is_alphanumeric() || letter == '-';
         let is_next = |verb| after.strip_prefix(verb).is_some_and(|it| !it.starts_with(continues));
-        let (verb, names) = VERBS.into_iter().find(|(verb, _)| is_next(*verb))?;
+        let (verb, name_count) = VERBS.into_iter().find(|(verb, _)| is_next(*verb))?;
         let mut command = Self { text, verb, name: String::new(), words: vec![], flags: vec![] };
         let mut rest = &after[verb.len()..];
-        for _ in 0..names {
+        for _ in 0..name_count {
             let name = next_word(rest).filter(|name| !name.value.starts_with("--"))?;
             (command.name, rest) = (name.value, name.rest);
         }
@@ -148,11 +148,12 @@ impl<'a> Command<'a> {
         }
 
         // A pair that is not one shell word would be missing from the copied command.
-        let is_cut = rest.split([' ', '\n']).nth(1).is_some_and(|word| word.contains('='));
+        let has_unparsed_pair =
+            rest.split([' ', '\n']).nth(1).is_some_and(|word| word.contains('='));
         let is_bare = command.words.is_empty() && command.flags.is_empty();
         command.text = before(text, rest);
         let is_mention = is_bare && NEED_ARGUMENTS.contains(&verb);
-        (!(is_mention || is_cut && rest.starts_with(' '))).then_some(command)
+        (!(is_mention || has_unparsed_pair && rest.starts_with(' '))).then_some(command)
     }
 
     /// Returns the action that the command takes, if it is one that repairs a connector.
@@ -228,12 +229,15 @@ pub fn verbs() -> impl Iterator<Item = &'static str> {
 /// Splits a remedy into its prose and the parts that can be pasted.
 pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
+    // Both are suffixes of `text`. `prose` starts after the last piece, and `rest` at the scan position.
     let mut prose = text;
     let mut rest = text;
     while let Some(letter) = rest.chars().next() {
         let earlier = before(text, rest);
         let starts_word = earlier.is_empty() || earlier.ends_with([' ', '(', '\n']);
-        let found = starts_word.then(|| shell(rest).or_else(|| sql(earlier, rest))).flatten();
+        let found = starts_word
+            .then(|| parse_shell_commands(rest).or_else(|| parse_sql_statements(earlier, rest)))
+            .flatten();
         if let Some(found) = found {
             pieces.extend([Piece { text: before(prose, rest), kind: Kind::Prose }, found.value]);
             (prose, rest) = (found.rest, found.rest);
@@ -293,6 +297,7 @@ fn next_word(text: &str) -> Option<Parsed<'_, String>> {
     let mut value = String::new();
     let mut rest = start;
     loop {
+        // A word joins single-quoted, double-quoted, escaped and plain parts, as in a shell.
         let (part, after) = if let Some(quoted) = rest.strip_prefix('\'') {
             quoted.split_once('\'')?
         } else if let Some(quoted) = rest.strip_prefix('"') {
@@ -314,12 +319,13 @@ fn next_word(text: &str) -> Option<Parsed<'_, String>> {
         value.push_str(part);
         rest = after;
     }
-    let is_whole = rest.is_empty() || rest.starts_with([' ', '\n', ';', ',', '.', ':', ')', '`']);
-    (is_whole && rest.len() < start.len()).then_some(Parsed { value, rest })
+    let ends_at_boundary =
+        rest.is_empty() || rest.starts_with([' ', '\n', ';', ',', '.', ':', ')', '`']);
+    (ends_at_boundary && rest.len() < start.len()).then_some(Parsed { value, rest })
 }
 
 /// Parses one command in backticks, or commands that semicolons separate.
-fn shell(text: &str) -> Option<Parsed<'_, Piece<'_>>> {
+fn parse_shell_commands(text: &str) -> Option<Parsed<'_, Piece<'_>>> {
     if let Some(quoted) = text.strip_prefix('`') {
         let command = Command::starting(quoted)?;
         let rest = quoted[command.text.len()..].strip_prefix('`')?;
@@ -338,7 +344,7 @@ fn shell(text: &str) -> Option<Parsed<'_, Piece<'_>>> {
 }
 
 /// Parses statements that semicolons separate, unless they continue the SQL in `earlier`.
-fn sql<'a>(earlier: &str, text: &'a str) -> Option<Parsed<'a, Piece<'a>>> {
+fn parse_sql_statements<'a>(earlier: &str, text: &'a str) -> Option<Parsed<'a, Piece<'a>>> {
     let is_sql = |letter: char| letter.is_uppercase() || letter == ')';
     if earlier.trim_end_matches([' ', '(']).ends_with(is_sql) {
         return None;
