@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// The pause after a failed `accept`, which usually means that file descriptors ran out.
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// The shortest interval between two warnings.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
@@ -59,16 +59,16 @@ impl ConnectionLimiter {
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                self.failed(&error).await;
+                self.handle_accept_error(&error).await;
                 return None;
             }
         };
-        let slot = self.take(peer.ip());
+        let slot = self.take_slot(peer.ip());
         if slot.is_none() {
             (self.on_reject)();
             let listener = self.listener;
             let limit = self.limit;
-            self.report(
+            self.log_rate_limited(
                 || tracing::warn!(listener, %peer, limit, "connection rejected: too many clients"),
             );
         }
@@ -77,7 +77,7 @@ impl ConnectionLimiter {
 
     /// Takes a slot, evicting a connection if necessary. Returns `None` if the total or per-address
     /// limit is reached and no connection can be evicted.
-    fn take(&self, address: IpAddr) -> Option<(ConnectionSlot, Eviction)> {
+    fn take_slot(&self, address: IpAddr) -> Option<(ConnectionSlot, Eviction)> {
         let mut slots = lock(&self.slots);
         let of_address = slots.addresses.get(&address).copied().unwrap_or(0);
         if of_address >= self.per_address && !slots.evict(Some(address)) {
@@ -96,17 +96,19 @@ impl ConnectionLimiter {
 
     /// Handles a failed `accept`: evicts a connection to free a file descriptor, then pauses. Does
     /// nothing if the peer aborted the connection.
-    async fn failed(&mut self, error: &io::Error) {
+    async fn handle_accept_error(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::ConnectionAborted {
             return;
         }
         let replaced = lock(&self.slots).evict(None);
         let listener = self.listener;
-        self.report(|| tracing::warn!(listener, %error, replaced, "could not accept a connection"));
-        tokio::time::sleep(PAUSE).await;
+        self.log_rate_limited(
+            || tracing::warn!(listener, %error, replaced, "could not accept a connection"),
+        );
+        tokio::time::sleep(ACCEPT_ERROR_PAUSE).await;
     }
 
-    fn report(&mut self, log: impl FnOnce()) {
+    fn log_rate_limited(&mut self, log: impl FnOnce()) {
         if self.reported.is_none_or(|last| last.elapsed() >= REPORT_EVERY) {
             self.reported = Some(Instant::now());
             log();
@@ -157,6 +159,7 @@ impl Eviction {
 
 #[derive(Debug, Default)]
 struct Slots {
+    /// Connections that have sent a whole request, and cannot be evicted.
     kept: HashMap<u64, IpAddr>,
     /// Connections that can be evicted, oldest first.
     pending: BTreeMap<u64, Pending>,
@@ -188,10 +191,11 @@ impl Slots {
         true
     }
 
-    /// Evicts the oldest connection that has not yet sent a whole request. If `of` is given, only
+    /// Evicts the oldest connection that has not yet sent a whole request. If `from_address` is given, only
     /// connections from that address are considered. Returns false if there is none to evict.
-    fn evict(&mut self, of: Option<IpAddr>) -> bool {
-        let matches = |pending: &Pending| of.is_none_or(|address| pending.address == address);
+    fn evict(&mut self, from_address: Option<IpAddr>) -> bool {
+        let matches =
+            |pending: &Pending| from_address.is_none_or(|address| pending.address == address);
         let oldest = self.pending.iter().find(|(_, it)| matches(it)).map(|(number, _)| *number);
         oldest.is_some_and(|number| self.release(number))
     }
@@ -221,9 +225,9 @@ mod tests {
     #[test]
     fn oldest_pending_connection_is_evicted() {
         let slots = limiter(2, 9);
-        let (first, first_loss) = slots.take(HERE).unwrap();
-        let (_second, second_loss) = slots.take(HERE).unwrap();
-        let (_third, third_loss) = slots.take(HERE).unwrap();
+        let (first, first_loss) = slots.take_slot(HERE).unwrap();
+        let (_second, second_loss) = slots.take_slot(HERE).unwrap();
+        let (_third, third_loss) = slots.take_slot(HERE).unwrap();
         first.keep();
         assert!(came(first_loss), "what was lost does not come back");
         assert!(!came(second_loss) && !came(third_loss));
@@ -232,40 +236,40 @@ mod tests {
     #[test]
     fn kept_connection_is_not_evicted() {
         let slots = limiter(2, 9);
-        let (client, client_loss) = slots.take(HERE).unwrap();
+        let (client, client_loss) = slots.take_slot(HERE).unwrap();
         client.keep();
-        let (_slow, slow_loss) = slots.take(HERE).unwrap();
-        let (other, _other_loss) = slots.take(HERE).unwrap();
+        let (_slow, slow_loss) = slots.take_slot(HERE).unwrap();
+        let (other, _other_loss) = slots.take_slot(HERE).unwrap();
         assert!(came(slow_loss) && !came(client_loss));
         other.keep();
-        assert!(slots.take(HERE).is_none());
+        assert!(slots.take_slot(HERE).is_none());
         drop(client);
-        assert!(slots.take(HERE).is_some());
+        assert!(slots.take_slot(HERE).is_some());
     }
 
     #[test]
     fn address_cannot_exceed_its_slot_limit() {
         let slots = limiter(9, 2);
-        let (client, _loss) = slots.take(HERE).unwrap();
+        let (client, _loss) = slots.take_slot(HERE).unwrap();
         client.keep();
-        let (_slow, slow_loss) = slots.take(HERE).unwrap();
-        let (_other, _) = slots.take(THERE).unwrap();
-        let (next, next_loss) = slots.take(HERE).unwrap();
+        let (_slow, slow_loss) = slots.take_slot(HERE).unwrap();
+        let (_other, _) = slots.take_slot(THERE).unwrap();
+        let (next, next_loss) = slots.take_slot(HERE).unwrap();
         assert!(came(slow_loss) && !came(next_loss), "its own newcomer makes room");
         next.keep();
-        assert!(slots.take(HERE).is_none() && slots.take(THERE).is_some());
+        assert!(slots.take_slot(HERE).is_none() && slots.take_slot(THERE).is_some());
         drop(client);
-        assert!(slots.take(HERE).is_some());
+        assert!(slots.take_slot(HERE).is_some());
     }
 
     #[test]
     fn address_entry_is_removed_with_its_last_slot() {
         let slots = limiter(2, 9);
         for _ in 0..5 {
-            let (client, _loss) = slots.take(HERE).unwrap();
+            let (client, _loss) = slots.take_slot(HERE).unwrap();
             client.keep();
-            let (_lost, _) = slots.take(THERE).unwrap();
-            let (_taker, _) = slots.take(THERE).unwrap();
+            let (_lost, _) = slots.take_slot(THERE).unwrap();
+            let (_taker, _) = slots.take_slot(THERE).unwrap();
         }
         assert!(lock(&slots.slots).addresses.is_empty());
     }
@@ -273,13 +277,13 @@ mod tests {
     #[test]
     fn evicted_slot_is_released_only_once() {
         let slots = limiter(1, 9);
-        let first = slots.take(HERE).unwrap();
-        let (second, _loss) = slots.take(HERE).unwrap();
+        let first = slots.take_slot(HERE).unwrap();
+        let (second, _loss) = slots.take_slot(HERE).unwrap();
         second.keep();
         drop(first);
-        assert!(slots.take(HERE).is_none(), "the first one had lost its place already");
+        assert!(slots.take_slot(HERE).is_none(), "the first one had lost its place already");
         drop(second);
-        assert!(slots.take(HERE).is_some());
+        assert!(slots.take_slot(HERE).is_some());
     }
 
     #[tokio::test(start_paused = true)]
@@ -292,6 +296,6 @@ mod tests {
         assert!(slots.admit(failed(io::ErrorKind::ConnectionAborted)).await.is_none());
         assert!(began.elapsed().is_zero() && lock(&slots.slots).pending.len() == 1);
         assert!(slots.admit(failed(io::ErrorKind::Other)).await.is_none());
-        assert!(began.elapsed() == PAUSE && came(loss), "no file is left");
+        assert!(began.elapsed() == ACCEPT_ERROR_PAUSE && came(loss), "no file is left");
     }
 }

@@ -79,13 +79,15 @@ impl TlsError {
 #[derive(Debug)]
 pub struct ServerTls {
     files: TlsFiles,
-    state: Mutex<State>,
+    state: Mutex<ServerTlsState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct ServerTlsState {
     config: Arc<ServerConfig>,
+    /// The certificate's expiry, in Unix seconds.
     ends: i64,
+    /// The metadata of the files at the last attempt to load them.
     seen: Stamp,
     /// The metadata of changed certificate or key files that are not loaded yet. The files are
     /// loaded if the next `refresh` call sees the same metadata.
@@ -105,7 +107,7 @@ impl ServerTls {
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let seen = files.stamp();
         let (config, ends) = files.read()?;
-        let state = State { config, ends, seen, changing: None, fault: None };
+        let state = ServerTlsState { config, ends, seen, changing: None, fault: None };
         Ok(Self { files, state: Mutex::new(state) })
     }
 
@@ -116,21 +118,21 @@ impl ServerTls {
     /// Fails if the new files are unusable. The error is returned only once for each change of the
     /// files. A file that could not be read is retried on every call.
     pub fn refresh(&self) -> Result<bool, TlsError> {
-        let now = self.files.stamp();
+        let stamp = self.files.stamp();
         let mut state = self.state();
-        let unchanged = state.seen == now;
+        let unchanged = state.seen == stamp;
         if unchanged {
             state.changing = None;
             // A read error can be temporary.
             if !matches!(state.fault, Some(TlsError::File { .. })) {
                 return Ok(false);
             }
-        } else if state.changing.as_ref() != Some(&now) {
-            state.changing = Some(now);
+        } else if state.changing.as_ref() != Some(&stamp) {
+            state.changing = Some(stamp);
             return Ok(false);
         }
 
-        state.seen = now;
+        state.seen = stamp;
         state.changing = None;
         match self.files.read() {
             Ok((config, ends)) => {
@@ -166,7 +168,7 @@ impl ServerTls {
         TlsAcceptor::from(Arc::clone(&self.state().config))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ServerTlsState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -194,25 +196,25 @@ impl TlsFiles {
     /// Reads the PEM files. Returns the `rustls` server configuration, and the certificate's expiry
     /// time in Unix seconds.
     fn read(&self) -> Result<(Arc<ServerConfig>, i64), TlsError> {
-        let pair = |reason: String| TlsError::Pair {
+        let pair_error = |reason: String| TlsError::Pair {
             cert: self.cert.clone(),
             key: self.key.clone(),
             reason,
         };
         let chain = certificates(&self.cert)?;
         let ends = chain.first().and_then(|der| expiry(der));
-        let ends = ends.ok_or_else(|| pair("the certificate cannot be read".to_owned()))?;
-        let key = pem::private_key(&bytes(&self.key)?)
-            .ok_or_else(|| failed(&self.key, "contains no PEM private key"))?;
+        let ends = ends.ok_or_else(|| pair_error("the certificate cannot be read".to_owned()))?;
+        let key = pem::private_key(&read_pem_file(&self.key)?)
+            .ok_or_else(|| file_error(&self.key, "contains no PEM private key"))?;
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(|error| pair(error.to_string()))?;
+            .map_err(|error| pair_error(error.to_string()))?;
         let builder = match self.verifier()? {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
         let config =
-            builder.with_single_cert(chain, key).map_err(|error| pair(error.to_string()))?;
+            builder.with_single_cert(chain, key).map_err(|error| pair_error(error.to_string()))?;
         Ok((Arc::new(config), ends))
     }
 
@@ -220,14 +222,14 @@ impl TlsFiles {
         let Some(path) = self.client_ca() else { return Ok(None) };
         let mut roots = RootCertStore::empty();
         for certificate in certificates(path)? {
-            roots.add(certificate).map_err(|error| failed(path, error.to_string()))?;
+            roots.add(certificate).map_err(|error| file_error(path, error.to_string()))?;
         }
         let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
         let builder = match self.clients {
             ClientCertificates::Required(_) => builder,
             _ => builder.allow_unauthenticated(),
         };
-        builder.build().map(Some).map_err(|error| failed(path, error.to_string()))
+        builder.build().map(Some).map_err(|error| file_error(path, error.to_string()))
     }
 }
 
@@ -240,21 +242,21 @@ fn expiry(der: &[u8]) -> Option<i64> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    pem::certificates(&bytes(path)?).map_err(|error| match error {
-        pem::Error::NoItemsFound => failed(path, "contains no PEM certificate"),
-        other => failed(path, other.to_string()),
+    pem::certificates(&read_pem_file(path)?).map_err(|error| match error {
+        pem::Error::NoItemsFound => file_error(path, "contains no PEM certificate"),
+        other => file_error(path, other.to_string()),
     })
 }
 
-fn bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
+fn read_pem_file(path: &Path) -> Result<Vec<u8>, TlsError> {
     pem::read_file(path).map_err(|error| match error {
-        ReadError::Io(error) => failed(path, error.to_string()),
-        ReadError::NotAFile => failed(path, "is not a regular file"),
-        ReadError::TooLarge(_) => failed(path, "is larger than 4 MiB"),
+        ReadError::Io(error) => file_error(path, error.to_string()),
+        ReadError::NotAFile => file_error(path, "is not a regular file"),
+        ReadError::TooLarge(_) => file_error(path, "is larger than 4 MiB"),
     })
 }
 
-fn failed(path: &Path, reason: impl Into<String>) -> TlsError {
+fn file_error(path: &Path, reason: impl Into<String>) -> TlsError {
     TlsError::File { path: path.to_owned(), reason: reason.into() }
 }
 
@@ -271,7 +273,7 @@ mod tests {
             ServerTls::load(TlsFiles { cert, key, clients: ClientCertificates::Ignored }).unwrap();
         assert_eq!(tls.refresh(), Ok(false));
         // Simulate a read that failed because no file descriptor was free.
-        tls.state().fault = Some(failed(Path::new("key.pem"), "Too many open files"));
+        tls.state().fault = Some(file_error(Path::new("key.pem"), "Too many open files"));
         assert_eq!(tls.refresh(), Ok(true));
         assert_eq!((tls.fault(), tls.refresh()), (None, Ok(false)));
     }
