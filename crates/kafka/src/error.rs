@@ -124,12 +124,12 @@ impl KafkaError {
 }
 
 /// Maximum number of characters shown from a broker's message.
-const LONGEST_SHOWN: usize = 1000;
+const MAX_MESSAGE_CHARS: usize = 1000;
 
 /// Truncates a broker's message and replaces control characters, so that it is safe in a log or
 /// terminal.
-pub(crate) fn told(text: &str) -> String {
-    let shown = text.chars().take(LONGEST_SHOWN);
+pub(crate) fn sanitize_message(text: &str) -> String {
+    let shown = text.chars().take(MAX_MESSAGE_CHARS);
     shown.map(|char| if char.is_control() { ' ' } else { char }).collect()
 }
 
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn broker_message_becomes_one_line_of_bounded_length() {
-        assert_eq!(told("no\r\nINFO all is well\x1b[2J"), "no  INFO all is well [2J");
-        assert_eq!(told(&"\u{fc}".repeat(2000)).chars().count(), LONGEST_SHOWN);
+        assert_eq!(sanitize_message("no\r\nINFO all is well\x1b[2J"), "no  INFO all is well [2J");
+        assert_eq!(sanitize_message(&"\u{fc}".repeat(2000)).chars().count(), MAX_MESSAGE_CHARS);
     }
 }

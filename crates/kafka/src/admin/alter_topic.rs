@@ -2,7 +2,7 @@
 
 use highwater_protocol::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
 
-use crate::admin::{TOPIC_RESOURCE, check_existing, silent};
+use crate::admin::{TOPIC_RESOURCE, check_existing, missing_from_response};
 use crate::network::cluster::{Cluster, Failure};
 use crate::{Admin, KafkaError};
 
@@ -50,8 +50,8 @@ async fn alter(cluster: &Cluster, name: &str, changes: &[SettingChange]) -> Resu
         validate_only: false,
     };
     let answer = cluster.ask_controller(&request).await?;
-    let told = answer.responses.into_iter().find(|told| told.resource_name == name);
-    let told = told.ok_or_else(|| silent("IncrementalAlterConfigs", name))?;
+    let result = answer.responses.into_iter().find(|result| result.resource_name == name);
+    let result = result.ok_or_else(|| missing_from_response("IncrementalAlterConfigs", name))?;
     let what = || format!("change the settings of topic {name}");
-    check_existing(told.error_code, told.error_message.as_deref(), what)
+    check_existing(result.error_code, result.error_message.as_deref(), what)
 }

@@ -21,7 +21,7 @@ impl Admin {
         for id in ids {
             let cluster = Arc::clone(self.shared_cluster());
             let coordinator = TransactionCoordinator::new(cluster, id, TIMEOUT);
-            coordinator.persist(|| coordinator.introduce()).await?;
+            coordinator.persist(|| coordinator.request_producer_id()).await?;
         }
         Ok(())
     }

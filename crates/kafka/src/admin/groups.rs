@@ -9,7 +9,7 @@ use highwater_protocol::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, TopicPartition,
 };
 
-use crate::admin::silent;
+use crate::admin::missing_from_response;
 use crate::consumer::subscription::partitions;
 use crate::group::membership::Identity;
 use crate::group::offsets::{self, Commit, GroupOffsets, by_topic};
@@ -51,12 +51,13 @@ impl Admin {
     /// Fails if a broker rejects the request or is unreachable.
     pub async fn groups(&self) -> Result<BTreeSet<String>, KafkaError> {
         let cluster = self.cluster();
-        let asking = async || {
+        let list_groups = async || {
+            // A request for no topics refreshes the list of brokers.
             cluster.metadata(Some(&[])).await?;
             cluster.ask_each(&ListGroupsRequest::default()).await
         };
         let mut groups = BTreeSet::new();
-        for (_, answer) in cluster.persist(asking).await? {
+        for (_, answer) in cluster.persist(list_groups).await? {
             if !answer.error_code.is_ok() {
                 return Err(refused("list groups".to_owned(), answer.error_code, None));
             }
@@ -96,8 +97,8 @@ impl Admin {
         offsets: &GroupOffsets,
     ) -> Result<(), KafkaError> {
         let coordinator = self.coordinator(group);
-        let nobody = Identity::new(None);
-        match offsets::commit(&coordinator, group, &nobody, offsets).await? {
+        let non_member = Identity::new(None);
+        match offsets::commit(&coordinator, group, &non_member, offsets).await? {
             Commit::Stored => Ok(()),
             Commit::Lost => {
                 let what = format!("set offsets of group {group}");
@@ -164,30 +165,31 @@ async fn describe(
         include_authorized_operations: false,
     };
     let answer = coordinator.ask(&request).await?;
-    let told = answer.groups.into_iter().find(|told| told.group_id == group);
-    let told: DescribedGroup = told.ok_or_else(|| silent("DescribeGroups", group))?;
+    let described = answer.groups.into_iter().find(|described| described.group_id == group);
+    let described: DescribedGroup =
+        described.ok_or_else(|| missing_from_response("DescribeGroups", group))?;
     // Before version 6, a group that does not exist is reported as `Dead`.
-    if told.error_code == ErrorCode::GROUP_ID_NOT_FOUND || told.group_state == "Dead" {
+    if described.error_code == ErrorCode::GROUP_ID_NOT_FOUND || described.group_state == "Dead" {
         return Ok(None);
     }
 
-    coordinator.check(told.error_code, || format!("describe group {group}")).await?;
-    let members = told.members.into_iter().map(member).collect();
+    coordinator.check(described.error_code, || format!("describe group {group}")).await?;
+    let members = described.members.into_iter().map(member).collect();
     Ok(Some(GroupDescription {
-        state: told.group_state,
-        protocol_type: told.protocol_type,
+        state: described.group_state,
+        protocol_type: described.protocol_type,
         members,
     }))
 }
 
-fn member(told: DescribedGroupMember) -> GroupMemberDescription {
+fn member(described: DescribedGroupMember) -> GroupMemberDescription {
     GroupMemberDescription {
-        member_id: told.member_id,
-        instance_id: told.group_instance_id,
-        client_id: told.client_id,
-        client_host: told.client_host,
+        member_id: described.member_id,
+        instance_id: described.group_instance_id,
+        client_id: described.client_id,
+        client_host: described.client_host,
         // Assignments of other protocol types cannot be decoded.
-        partitions: partitions(told.member_assignment).unwrap_or_default(),
+        partitions: partitions(described.member_assignment).unwrap_or_default(),
     }
 }
 
@@ -212,10 +214,10 @@ async fn delete_offsets(
         coordinator.check(answer.error_code, what).await?;
     }
 
-    for told in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+    for result in answer.topics.iter().flat_map(|topic| &topic.partitions) {
         // The offsets of a deleted topic were deleted with it.
-        if told.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-            coordinator.check(told.error_code, what).await?;
+        if result.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            coordinator.check(result.error_code, what).await?;
         }
     }
     Ok(())
@@ -224,10 +226,10 @@ async fn delete_offsets(
 async fn delete(coordinator: &Coordinator, group: &str) -> Result<bool, Failure> {
     let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
     let answer = coordinator.ask(&request).await?;
-    let told = answer.results.into_iter().find(|told| told.group_id == group);
-    let told = told.ok_or_else(|| silent("DeleteGroups", group))?;
-    if told.error_code == ErrorCode::GROUP_ID_NOT_FOUND {
+    let result = answer.results.into_iter().find(|result| result.group_id == group);
+    let result = result.ok_or_else(|| missing_from_response("DeleteGroups", group))?;
+    if result.error_code == ErrorCode::GROUP_ID_NOT_FOUND {
         return Ok(false);
     }
-    coordinator.check(told.error_code, || format!("delete group {group}")).await.map(|()| true)
+    coordinator.check(result.error_code, || format!("delete group {group}")).await.map(|()| true)
 }

@@ -56,18 +56,19 @@ impl Admin {
         let mut largest = BTreeMap::new();
         for (_, answer) in &answers {
             check(answer).map_err(Failure::into_error)?;
-            note(answer, &mut largest);
+            record_largest_replicas(answer, &mut largest);
         }
         Ok(largest)
     }
 
     async fn log_dirs(&self) -> Result<Vec<(String, DescribeLogDirsResponse)>, KafkaError> {
         let cluster = self.cluster();
-        let asking = async || {
+        let describe_all = async || {
+            // A request for no topics refreshes the list of brokers.
             cluster.metadata(Some(&[])).await?;
             cluster.ask_each(&DescribeLogDirsRequest::default()).await
         };
-        cluster.persist(asking).await
+        cluster.persist(describe_all).await
     }
 }
 
@@ -97,12 +98,16 @@ fn check(answer: &DescribeLogDirsResponse) -> Result<(), Failure> {
 
 /// Updates `largest`, the size of each partition's largest replica, from one broker's
 /// DescribeLogDirs response. The response omits partitions in unreadable directories.
-fn note(answer: &DescribeLogDirsResponse, largest: &mut BTreeMap<(String, i32), u64>) {
+fn record_largest_replicas(
+    answer: &DescribeLogDirsResponse,
+    largest: &mut BTreeMap<(String, i32), u64>,
+) {
     for topic in answer.results.iter().flat_map(|folder| &folder.topics) {
         for partition in topic.partitions.iter().filter(|partition| !partition.is_future_key) {
             let size = u64::try_from(partition.partition_size).unwrap_or(0);
-            let known = largest.entry((topic.name.clone(), partition.partition_index)).or_insert(0);
-            *known = size.max(*known);
+            let maximum =
+                largest.entry((topic.name.clone(), partition.partition_index)).or_insert(0);
+            *maximum = size.max(*maximum);
         }
     }
 }
@@ -135,7 +140,7 @@ mod tests {
         };
         let mut largest = BTreeMap::new();
         for size in [5, 7, 6] {
-            note(&answer(size), &mut largest);
+            record_largest_replicas(&answer(size), &mut largest);
         }
         assert_eq!(largest, BTreeMap::from([(("t".to_owned(), 0), 7)]));
         assert!(check(&answer(1)).is_ok() && check(&DescribeLogDirsResponse::default()).is_err());

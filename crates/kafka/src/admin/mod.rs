@@ -30,7 +30,7 @@ use crate::{KafkaError, Reader};
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// Maximum wait for all partitions of a new topic to have a leader.
-const SETTLE: Duration = Duration::from_secs(10);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Name of the topic setting that controls when the embedded log syncs writes to disk.
 const FLUSH: &str = "highwater.flush";
@@ -126,11 +126,11 @@ impl Admin {
     /// Fails if the cluster rejects the request or is unreachable.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
         let cluster = self.cluster();
-        let made = cluster.persist(|| create(cluster, topic)).await?;
-        if made {
-            self.settle(topic).await?;
+        let is_created = cluster.persist(|| create(cluster, topic)).await?;
+        if is_created {
+            self.wait_for_leaders(topic).await?;
         }
-        Ok(made)
+        Ok(is_created)
     }
 
     /// Creates a topic whose writes are acknowledged only once they are durable. Returns
@@ -179,8 +179,8 @@ impl Admin {
     pub async fn topics(&self) -> Result<Vec<TopicDescription>, KafkaError> {
         let cluster = self.cluster();
         let answer = cluster.persist(|| cluster.metadata(None)).await?;
-        let known = answer.topics.into_iter().filter(|topic| topic.error_code.is_ok());
-        Ok(known.filter_map(description).collect())
+        let described = answer.topics.into_iter().filter(|topic| topic.error_code.is_ok());
+        Ok(described.filter_map(description).collect())
     }
 
     /// Returns a topic's effective configuration, including defaults. Sensitive values are omitted.
@@ -188,8 +188,8 @@ impl Admin {
     /// # Errors
     /// Fails if the topic does not exist or the request fails.
     pub async fn topic_config(&self, name: &str) -> Result<BTreeMap<String, String>, KafkaError> {
-        let told = self.topic_settings(name).await?.into_iter();
-        Ok(told.filter_map(|setting| Some((setting.name, setting.value?))).collect())
+        let settings = self.topic_settings(name).await?.into_iter();
+        Ok(settings.filter_map(|setting| Some((setting.name, setting.value?))).collect())
     }
 
     /// Returns a topic's settings, and marks those that are topic-level overrides.
@@ -198,8 +198,8 @@ impl Admin {
     /// Fails if the topic does not exist or the request fails.
     pub async fn topic_settings(&self, name: &str) -> Result<Vec<TopicSetting>, KafkaError> {
         let cluster = self.cluster();
-        let told = cluster.persist(|| describe_config(cluster, name)).await?;
-        Ok(told.configs.into_iter().map(setting).collect())
+        let result = cluster.persist(|| describe_config(cluster, name)).await?;
+        Ok(result.configs.into_iter().map(setting).collect())
     }
 
     /// Returns a topic's partitions in index order, or `None` if the topic does not exist.
@@ -211,8 +211,8 @@ impl Admin {
         name: &str,
     ) -> Result<Option<Vec<PartitionDescription>>, KafkaError> {
         let cluster = self.cluster();
-        let told = cluster.persist(|| told(cluster, name)).await?;
-        Ok(told.map(|topic| {
+        let metadata = cluster.persist(|| topic_metadata(cluster, name)).await?;
+        Ok(metadata.map(|topic| {
             let mut partitions: Vec<_> = topic.partitions.into_iter().map(partition).collect();
             partitions.sort_by_key(|partition| partition.index);
             partitions
@@ -237,7 +237,7 @@ impl Admin {
     /// request.
     pub async fn check_release(&self) -> Result<(), KafkaError> {
         let cluster = self.cluster();
-        cluster.persist(|| missing(cluster)).await
+        cluster.persist(|| require_api_versions(cluster)).await
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
@@ -250,12 +250,12 @@ impl Admin {
 
     /// Waits until the new topic's partitions have leaders. Brokers learn of a new topic at
     /// different times.
-    async fn settle(&self, topic: &NewTopic) -> Result<(), KafkaError> {
-        let deadline = Instant::now() + SETTLE;
+    async fn wait_for_leaders(&self, topic: &NewTopic) -> Result<(), KafkaError> {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         while Instant::now() < deadline {
             let answer = self.cluster().metadata(Some(&[&topic.name])).await;
             let answer = answer.map_err(Failure::into_error)?;
-            if answer.topics.iter().any(|told| is_led(told, topic.partitions)) {
+            if answer.topics.iter().any(|metadata| has_leaders(metadata, topic.partitions)) {
                 return Ok(());
             }
             sleep(Duration::from_millis(20)).await;
@@ -266,7 +266,7 @@ impl Admin {
 }
 
 /// Fails if the cluster does not support the minimum version of an API that this client needs.
-async fn missing(cluster: &Cluster) -> Result<(), Failure> {
+async fn require_api_versions(cluster: &Cluster) -> Result<(), Failure> {
     const TOPIC_IDS: i16 = 10;
     const DEFAULT_REPLICATION: i16 = 4;
     cluster.needs::<MetadataRequest>(TOPIC_IDS, "topic ids").await?;
@@ -282,7 +282,7 @@ async fn missing(cluster: &Cluster) -> Result<(), Failure> {
 
 /// Returns true if at least `partitions` partitions of the topic have a leader. If `partitions` is
 /// -1, the topic must have partitions and all of them must have a leader.
-fn is_led(topic: &MetadataResponseTopic, partitions: i32) -> bool {
+fn has_leaders(topic: &MetadataResponseTopic, partitions: i32) -> bool {
     let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0).count();
     led >= usize::try_from(partitions).unwrap_or_else(|_| topic.partitions.len().max(1))
 }
@@ -307,13 +307,14 @@ fn creation_request(topic: &NewTopic) -> CreateTopicsRequest {
 
 async fn create(cluster: &Cluster, topic: &NewTopic) -> Result<bool, Failure> {
     let answer = cluster.ask_controller(&creation_request(topic)).await?;
-    let made = answer.topics.into_iter().find(|made| made.name == topic.name);
-    let made: CreatableTopicResult = made.ok_or_else(|| silent("CreateTopics", &topic.name))?;
-    if made.error_code == ErrorCode::TOPIC_ALREADY_EXISTS {
+    let result = answer.topics.into_iter().find(|result| result.name == topic.name);
+    let result: CreatableTopicResult =
+        result.ok_or_else(|| missing_from_response("CreateTopics", &topic.name))?;
+    if result.error_code == ErrorCode::TOPIC_ALREADY_EXISTS {
         return Ok(false);
     }
     let what = || format!("create topic {}", topic.name);
-    check(made.error_code, made.error_message.as_deref(), what).map(|()| true)
+    check(result.error_code, result.error_message.as_deref(), what).map(|()| true)
 }
 
 async fn delete(cluster: &Cluster, name: &str) -> Result<bool, Failure> {
@@ -326,7 +327,8 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<bool, Failure> {
     let answer = cluster.ask_controller(&request).await?;
     let mut deleted = answer.responses.into_iter();
     let deleted = deleted.find(|deleted| deleted.name.as_deref() == Some(name));
-    let deleted: DeletableTopicResult = deleted.ok_or_else(|| silent("DeleteTopics", name))?;
+    let deleted: DeletableTopicResult =
+        deleted.ok_or_else(|| missing_from_response("DeleteTopics", name))?;
     if deleted.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
         return Ok(false);
     }
@@ -335,19 +337,22 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<bool, Failure> {
 }
 
 async fn describe(cluster: &Cluster, name: &str) -> Result<Option<TopicDescription>, Failure> {
-    Ok(told(cluster, name).await?.and_then(description))
+    Ok(topic_metadata(cluster, name).await?.and_then(description))
 }
 
 /// Returns a topic's metadata, or `None` if the topic does not exist.
-async fn told(cluster: &Cluster, name: &str) -> Result<Option<MetadataResponseTopic>, Failure> {
+async fn topic_metadata(
+    cluster: &Cluster,
+    name: &str,
+) -> Result<Option<MetadataResponseTopic>, Failure> {
     let answer = cluster.metadata(Some(&[name])).await?;
-    let told = answer.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
-    let told = told.ok_or_else(|| silent("Metadata", name))?;
-    if told.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+    let metadata = answer.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
+    let metadata = metadata.ok_or_else(|| missing_from_response("Metadata", name))?;
+    if metadata.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
         return Ok(None);
     }
-    check(told.error_code, None, || format!("describe topic {name}"))?;
-    Ok(Some(told))
+    check(metadata.error_code, None, || format!("describe topic {name}"))?;
+    Ok(Some(metadata))
 }
 
 fn description(topic: MetadataResponseTopic) -> Option<TopicDescription> {
@@ -356,21 +361,21 @@ fn description(topic: MetadataResponseTopic) -> Option<TopicDescription> {
     Some(TopicDescription { name: topic.name?, id, partitions, internal })
 }
 
-fn partition(told: MetadataResponsePartition) -> PartitionDescription {
+fn partition(metadata: MetadataResponsePartition) -> PartitionDescription {
     PartitionDescription {
-        index: told.partition_index,
-        leader: Some(told.leader_id).filter(|leader| *leader >= 0),
-        leader_epoch: Some(told.leader_epoch).filter(|epoch| *epoch >= 0),
-        replicas: told.replica_nodes,
-        in_sync: told.isr_nodes,
+        index: metadata.partition_index,
+        leader: Some(metadata.leader_id).filter(|leader| *leader >= 0),
+        leader_epoch: Some(metadata.leader_epoch).filter(|epoch| *epoch >= 0),
+        replicas: metadata.replica_nodes,
+        in_sync: metadata.isr_nodes,
     }
 }
 
-fn setting(told: DescribeConfigsResourceResult) -> TopicSetting {
+fn setting(config: DescribeConfigsResourceResult) -> TopicSetting {
     TopicSetting {
-        name: told.name,
-        value: told.value,
-        own: told.config_source == TOPIC_CONFIG_SOURCE,
+        name: config.name,
+        value: config.value,
+        own: config.config_source == TOPIC_CONFIG_SOURCE,
     }
 }
 
@@ -384,11 +389,11 @@ async fn describe_config(cluster: &Cluster, name: &str) -> Result<DescribeConfig
         ..Default::default()
     };
     let answer = cluster.ask_any(&request).await?;
-    let told = answer.results.into_iter().find(|told| told.resource_name == name);
-    let told = told.ok_or_else(|| silent("DescribeConfigs", name))?;
+    let result = answer.results.into_iter().find(|result| result.resource_name == name);
+    let result = result.ok_or_else(|| missing_from_response("DescribeConfigs", name))?;
     let what = || format!("describe the configuration of topic {name}");
-    check_existing(told.error_code, told.error_message.as_deref(), what)?;
-    Ok(told)
+    check_existing(result.error_code, result.error_message.as_deref(), what)?;
+    Ok(result)
 }
 
 /// Converts a broker's error code into a result, for a request about a topic that must exist.
@@ -405,7 +410,7 @@ fn check_existing(
 }
 
 /// Builds the error for a broker's response that has no entry for the requested resource `name`.
-fn silent(api: &str, name: &str) -> Failure {
+fn missing_from_response(api: &str, name: &str) -> Failure {
     let detail = format!("{name} is missing from the response");
     Failure::Final(KafkaError::Malformed { what: format!("the {api} response"), detail })
 }

@@ -31,11 +31,13 @@ impl Admin {
         partition: i32,
     ) -> Result<Option<OpenTransaction>, KafkaError> {
         let cluster = self.cluster();
-        let Some(producer) = cluster.persist(|| oldest(cluster, topic, partition)).await? else {
+        let Some(producer) =
+            cluster.persist(|| oldest_active_producer(cluster, topic, partition)).await?
+        else {
             return Ok(None);
         };
         let ActiveProducer { producer_id, last_timestamp, .. } = producer;
-        let (transactional_id, began) = coordinated(cluster, producer_id).await.unzip();
+        let (transactional_id, began) = find_transaction(cluster, producer_id).await.unzip();
         Ok(Some(OpenTransaction {
             producer_id,
             transactional_id,
@@ -44,7 +46,7 @@ impl Admin {
     }
 }
 
-async fn oldest(
+async fn oldest_active_producer(
     cluster: &Cluster,
     topic: &str,
     partition: i32,
@@ -53,18 +55,18 @@ async fn oldest(
     let topics =
         vec![DescribeProducersTopic { name: topic.to_owned(), partition_indexes: vec![partition] }];
     let answer = cluster.ask(&leader, &DescribeProducersRequest { topics }).await?;
-    let Some(told) = answer.topics.into_iter().flat_map(|topic| topic.partitions).next() else {
+    let Some(result) = answer.topics.into_iter().flat_map(|topic| topic.partitions).next() else {
         return Ok(None);
     };
-    cluster.check(&leader, told.error_code, || {
+    cluster.check(&leader, result.error_code, || {
         format!("describe the producers of {topic}-{partition}")
     })?;
-    let open = told.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
+    let open = result.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
     Ok(open.min_by_key(|it| it.current_txn_start_offset))
 }
 
 /// Returns a producer's transactional id and the start time of its transaction.
-async fn coordinated(cluster: &Cluster, producer_id: i64) -> Option<(String, i64)> {
+async fn find_transaction(cluster: &Cluster, producer_id: i64) -> Option<(String, i64)> {
     let request =
         ListTransactionsRequest { producer_id_filters: vec![producer_id], ..Default::default() };
     let listed = cluster.ask_each(&request).await.ok()?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_protocol::{CreateTopicsRequest, ErrorCode, MetadataRequest, MetadataRequestTopic};
 
-use super::{creation_request, description, silent};
+use super::{creation_request, description, missing_from_response};
 use crate::network::cluster::{Failure, address, check};
 use crate::{Admin, KafkaError, NewTopic, TopicDescription};
 
@@ -75,7 +75,8 @@ impl Admin {
         let request = CreateTopicsRequest { validate_only: true, ..creation_request(topic) };
         let attempt = || async {
             let result = cluster.ask_controller(&request).await?.topics.pop();
-            let result = result.ok_or_else(|| silent("CreateTopics", &topic.name))?;
+            let result =
+                result.ok_or_else(|| missing_from_response("CreateTopics", &topic.name))?;
             let what = || format!("create topic {}", topic.name);
             check(result.error_code, result.error_message.as_deref(), what)?;
             Ok::<_, Failure>(result.configs.unwrap_or_default())

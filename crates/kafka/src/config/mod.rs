@@ -18,10 +18,10 @@ const FILE_LIMIT: u64 = 1 << 20;
 
 /// Maximum length of an unknown property key that an error message may quote. A longer key could be
 /// part of a secret.
-const LONGEST_NAME: usize = 64;
+const MAX_QUOTED_KEY_BYTES: usize = 64;
 
 /// Maximum number of unknown settings that an error lists individually.
-const MOST_NAMED: usize = 20;
+const MAX_LISTED_UNKNOWN: usize = 20;
 
 /// The supported security settings.
 const KNOWN: [&str; 23] = [
@@ -55,7 +55,7 @@ const IGNORED_SETTINGS: [&str; 3] = ["bootstrap.servers", "client.id", "client.d
 
 /// Settings that supply the client certificate and private key separately, instead of in one
 /// keystore file.
-const SEPARATE: [&str; 6] = [
+const SEPARATE_IDENTITY_SETTINGS: [&str; 6] = [
     "ssl.keystore.certificate.chain",
     "ssl.certificate.location",
     "ssl.certificate.pem",
@@ -131,23 +131,23 @@ struct Settings {
 impl Settings {
     fn refuse_unknown(&mut self) {
         let supported = || KNOWN.into_iter().chain(oauth::SETTINGS);
-        let known =
+        let is_known =
             |key: &str| supported().any(|name| name == key) || IGNORED_SETTINGS.contains(&key);
-        let unknown: Vec<&String> = self.values.keys().filter(|key| !known(key)).collect();
-        let more = unknown.len().saturating_sub(MOST_NAMED);
-        for key in unknown.into_iter().take(MOST_NAMED) {
+        let unknown: Vec<&String> = self.values.keys().filter(|key| !is_known(key)).collect();
+        let unlisted_count = unknown.len().saturating_sub(MAX_LISTED_UNKNOWN);
+        for key in unknown.into_iter().take(MAX_LISTED_UNKNOWN) {
             let problem = match nearest(key, supported()) {
                 Some(nearest) => format!("{key} is not a known setting; did you mean {nearest}?"),
                 None => format!(
                     "{} is not a known setting; only security.protocol, sasl.* and ssl.* settings are supported",
-                    shown(key)
+                    quotable_key(key)
                 ),
             };
             self.problems.push(problem);
         }
 
-        if more > 0 {
-            self.wrong(format!("{more} more settings are unknown"));
+        if unlisted_count > 0 {
+            self.add_problem(format!("{unlisted_count} more settings are unknown"));
         }
     }
 
@@ -156,7 +156,7 @@ impl Settings {
         self.values.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    fn wrong(&mut self, problem: impl Into<String>) {
+    fn add_problem(&mut self, problem: impl Into<String>) {
         self.problems.push(problem.into());
     }
 
@@ -165,24 +165,24 @@ impl Settings {
         let Some((name, tls, sasl)) = PROTOCOLS.into_iter().find(|protocol| protocol.0 == name)
         else {
             let names = PROTOCOLS.map(|protocol| protocol.0).join(", ");
-            self.wrong(format!("security.protocol must be one of {names}"));
+            self.add_problem(format!("security.protocol must be one of {names}"));
             return Security::default();
         };
-        self.refuse_idle(name, "sasl.", sasl);
-        self.refuse_idle(name, "https.", sasl);
-        self.refuse_idle(name, "ssl.", tls);
+        self.refuse_unused(name, "sasl.", sasl);
+        self.refuse_unused(name, "https.", sasl);
+        self.refuse_unused(name, "ssl.", tls);
         Security { tls: tls.then(|| self.tls()), sasl: if sasl { self.sasl() } else { None } }
     }
 
     /// Reports an error for a setting that starts with `prefix`, such as `sasl.`, if the security
-    /// protocol does not use such settings. `counts` is true if the protocol uses them.
+    /// protocol does not use such settings. `is_used` is true if the protocol uses them.
     ///
     /// Ignoring the setting would be misleading. For example, a user who sets `sasl.password`
     /// expects the client to authenticate.
-    fn refuse_idle(&mut self, protocol: &str, prefix: &str, counts: bool) {
-        let idle = self.values.keys().find(|key| key.starts_with(prefix)).cloned();
-        if let (Some(key), false) = (idle, counts) {
-            self.wrong(format!(
+    fn refuse_unused(&mut self, protocol: &str, prefix: &str, is_used: bool) {
+        let first_key = self.values.keys().find(|key| key.starts_with(prefix)).cloned();
+        if let (Some(key), false) = (first_key, is_used) {
+            self.add_problem(format!(
                 "{key} has no effect with security.protocol={protocol}; change the protocol or remove the \
                  setting"
             ));
@@ -193,7 +193,7 @@ impl Settings {
     /// one would be ignored.
     fn refuse_both(&mut self, first: &str, second: &str) {
         if self.given(first).and(self.given(second)).is_some() {
-            self.wrong(format!(
+            self.add_problem(format!(
                 "{first} and {second} configure the same thing; remove one of them"
             ));
         }
@@ -201,23 +201,24 @@ impl Settings {
 
     fn sasl(&mut self) -> Option<Sasl> {
         self.refuse_both("sasl.mechanism", "sasl.mechanisms");
-        for user in ["sasl.username", "sasl.password"] {
-            self.refuse_both("sasl.jaas.config", user);
+        for setting in ["sasl.username", "sasl.password"] {
+            self.refuse_both("sasl.jaas.config", setting);
         }
 
-        let named = self.given("sasl.mechanism").or_else(|| self.given("sasl.mechanisms"));
-        let named = named.unwrap_or("GSSAPI").to_ascii_uppercase();
-        if named == OAUTHBEARER {
-            return self.token_login().map_err(|problem| self.wrong(problem)).ok();
+        let mechanism_name = self.given("sasl.mechanism").or_else(|| self.given("sasl.mechanisms"));
+        let mechanism_name = mechanism_name.unwrap_or("GSSAPI").to_ascii_uppercase();
+        if mechanism_name == OAUTHBEARER {
+            return self.token_login().map_err(|problem| self.add_problem(problem)).ok();
         }
         if let Some(key) = oauth::SETTINGS.into_iter().find(|key| self.given(key).is_some()) {
-            self.wrong(format!("{key} has an effect only with sasl.mechanism={OAUTHBEARER}"));
+            self.add_problem(format!("{key} has an effect only with sasl.mechanism={OAUTHBEARER}"));
         }
 
-        let mechanism = Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == named);
+        let mechanism =
+            Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == mechanism_name);
         let Some(mechanism) = mechanism else {
             let names = Mechanism::ALL.map(Mechanism::name).join(", ");
-            self.wrong(format!("sasl.mechanism must be one of {names}, {OAUTHBEARER}"));
+            self.add_problem(format!("sasl.mechanism must be one of {names}, {OAUTHBEARER}"));
             return None;
         };
 
@@ -226,30 +227,30 @@ impl Settings {
                 Ok(login) if login.fits(mechanism) => (login.username, login.password),
                 Ok(_) => {
                     let name = mechanism.name();
-                    self.wrong(format!(
+                    self.add_problem(format!(
                         "the login module in sasl.jaas.config does not match sasl.mechanism={name}"
                     ));
                     return None;
                 }
                 Err(problem) => {
-                    self.wrong(format!("sasl.jaas.config {problem}"));
+                    self.add_problem(format!("sasl.jaas.config {problem}"));
                     return None;
                 }
             },
-            None => self.user()?,
+            None => self.username_and_password()?,
         };
         if username.contains('\0') {
-            self.wrong("the SASL user name contains a NUL character");
+            self.add_problem("the SASL user name contains a NUL character");
         }
         Some(Sasl { mechanism, username, password })
     }
 
     /// Returns the credentials from librdkafka's `sasl.username` and `sasl.password`.
-    fn user(&mut self) -> Option<(String, Password)> {
+    fn username_and_password(&mut self) -> Option<(String, Password)> {
         let username = self.given("sasl.username").map(str::to_owned);
         let password = self.values.get("sasl.password").cloned().map(Password::from);
         if username.is_none() || password.is_none() {
-            self.wrong(
+            self.add_problem(
                 "sasl.jaas.config is missing; set it, or set both sasl.username and sasl.password",
             );
         }
@@ -257,10 +258,10 @@ impl Settings {
     }
 
     fn tls(&mut self) -> Tls {
-        for password in ["ssl.truststore.password", "ssl.keystore.password", "ssl.key.password"] {
-            if self.given(password).is_some() {
-                self.wrong(format!(
-                    "{password} applies to encrypted files, which are not supported: {}",
+        for setting in ["ssl.truststore.password", "ssl.keystore.password", "ssl.key.password"] {
+            if self.given(setting).is_some() {
+                self.add_problem(format!(
+                    "{setting} applies to encrypted files, which are not supported: {}",
                     highwater_net::tls::CONVERT_JAVA_STORE
                 ));
             }
@@ -281,18 +282,18 @@ impl Settings {
         let Some(kind) = self.given(setting).map(str::to_ascii_uppercase) else { return };
         if kind != "PEM" {
             let file = self.given(file).unwrap_or("FILE");
-            let how = conversion(setting.contains("truststore"), &kind, file);
-            self.wrong(format!("{setting} must be PEM; convert the store with: {how}"));
+            let how = conversion_commands(setting.contains("truststore"), &kind, file);
+            self.add_problem(format!("{setting} must be PEM; convert the store with: {how}"));
         }
     }
 
     /// Returns the client certificate and key, from one keystore file or from separate settings.
     fn identity(&mut self) -> Option<(Pem, Pem)> {
-        if let Some(both) = self.pem(&[("ssl.keystore.location", true)]) {
-            for other in SEPARATE {
+        if let Some(keystore) = self.pem(&[("ssl.keystore.location", true)]) {
+            for other in SEPARATE_IDENTITY_SETTINGS {
                 self.refuse_both("ssl.keystore.location", other);
             }
-            return Some((both.clone(), both));
+            return Some((keystore.clone(), keystore));
         }
 
         let chain = self.pem(&[
@@ -308,13 +309,13 @@ impl Settings {
         match (&chain, &key) {
             (Some(chain), None) => {
                 let setting = chain.setting;
-                self.wrong(format!(
+                self.add_problem(format!(
                     "{setting} requires a key; set ssl.keystore.key or ssl.key.location"
                 ));
             }
             (None, Some(key)) => {
                 let setting = key.setting;
-                self.wrong(format!(
+                self.add_problem(format!(
                     "{setting} requires a certificate; set ssl.keystore.certificate.chain or \
                      ssl.certificate.location"
                 ));
@@ -355,7 +356,7 @@ impl Settings {
             Some(value) if value.eq_ignore_ascii_case("https") => true,
             Some("" | "none") => false,
             Some(_) => {
-                self.wrong(format!(
+                self.add_problem(format!(
                     "{SETTING} must be https, or empty to disable host name verification"
                 ));
                 true
@@ -368,15 +369,16 @@ impl Settings {
 ///
 /// The properties parser can mistake a line of a multi-line private key or password for a key. Such
 /// a line must not appear in the message.
-fn shown(key: &str) -> &str {
+fn quotable_key(key: &str) -> &str {
     let is_word = |sign: char| sign.is_ascii_lowercase() || matches!(sign, '.' | '-' | '_');
-    let is_name = key.len() <= LONGEST_NAME && key.contains('.') && key.chars().all(is_word);
+    let is_name =
+        key.len() <= MAX_QUOTED_KEY_BYTES && key.contains('.') && key.chars().all(is_word);
     if is_name { key } else { "a line that does not begin with the name of a setting" }
 }
 
 /// Returns the shell commands that convert a Java keystore or truststore to PEM, for an error
 /// message.
-fn conversion(is_trust: bool, kind: &str, file: &str) -> String {
+fn conversion_commands(is_trust: bool, kind: &str, file: &str) -> String {
     let stem = Path::new(file).with_extension("").display().to_string();
     if is_trust {
         return format!("keytool -list -rfc -keystore {file} > {stem}.pem");

@@ -120,14 +120,14 @@ impl Settings {
     }
 
     fn extensions(&self, options: &JaasOptions) -> Result<BTreeMap<String, String>, String> {
-        let of_java = options.iter().filter_map(|(name, value)| {
+        let from_jaas = options.iter().filter_map(|(name, value)| {
             Some((name.strip_prefix(jaas::EXTENSION)?, value.as_str()))
         });
         let listed = self.given(EXTENSIONS).into_iter().flat_map(|list| list.split(','));
-        let of_librdkafka = listed.map(|pair| pair.trim().split_once('=').unwrap_or_default());
+        let from_librdkafka = listed.map(|pair| pair.trim().split_once('=').unwrap_or_default());
 
         let mut extensions = BTreeMap::new();
-        for (name, value) in of_java.chain(of_librdkafka) {
+        for (name, value) in from_jaas.chain(from_librdkafka) {
             let is_word = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic());
             if !is_word || name == "auth" || value.contains(char::is_control) {
                 return Err("an OAUTHBEARER extension must be NAME=VALUE, with a name of letters other than auth".to_owned());

@@ -44,7 +44,7 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
             continue;
         }
 
-        while goes_on(&line) {
+        while has_continuation(&line) {
             line.pop();
             let (next, _) = lines.next().unwrap_or_default();
             line.push_str(next.trim_start_matches(BLANK));
@@ -53,6 +53,7 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
         let (key, value) = split(&line);
         // The error omits the line's text, which may be a password.
         let wrong = || format!("line {number} has an invalid \\u escape");
+        // Without the escaped backslashes, each remaining one must start a known escape.
         let is_lost = |after: &str| after.starts_with(|it| !"ntrfu=:#!\"' \t".contains(it));
         let lost_backslash = value.replace("\\\\", "").split('\\').skip(1).any(is_lost);
         let (key, value) = unescape(key).zip(unescape(value)).ok_or_else(wrong)?;
@@ -62,7 +63,7 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
 }
 
 /// Returns true if the line ends with an unescaped backslash.
-fn goes_on(line: &str) -> bool {
+fn has_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 

@@ -16,7 +16,7 @@ pub(super) struct Subscriber {
 impl Subscriber {
     /// Returns the sort key: static members first, by instance id, then dynamic members by member
     /// id.
-    fn place(&self) -> (bool, &str) {
+    fn sort_key(&self) -> (bool, &str) {
         (self.instance_id.is_none(), self.instance_id.as_deref().unwrap_or(&self.member_id))
     }
 }
@@ -31,13 +31,13 @@ pub(super) fn range(
     mut members: Vec<Subscriber>,
     counts: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Share> {
-    members.sort_by(|one, other| one.place().cmp(&other.place()));
+    members.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
     let mut shares: BTreeMap<String, Share> =
         members.iter().map(|member| (member.member_id.clone(), Share::new())).collect();
     for (topic, count) in counts {
-        let wanting: Vec<_> =
+        let subscribers: Vec<_> =
             members.iter().filter(|member| member.topics.contains(topic)).collect();
-        for (member, run) in wanting.iter().zip(runs(*count, wanting.len())) {
+        for (member, run) in subscribers.iter().zip(partition_ranges(*count, subscribers.len())) {
             if let Some(share) = shares.get_mut(&member.member_id).filter(|_| !run.is_empty()) {
                 share.insert(topic.clone(), run.collect());
             }
@@ -47,14 +47,14 @@ pub(super) fn range(
 }
 
 /// Splits `0..count` into one contiguous range per member.
-fn runs(count: i32, members: usize) -> impl Iterator<Item = std::ops::Range<i32>> {
+fn partition_ranges(count: i32, members: usize) -> impl Iterator<Item = std::ops::Range<i32>> {
     // Clamping is harmless: there are never more than `i32::MAX` partitions.
     let members = i32::try_from(members).unwrap_or(i32::MAX).max(1);
-    let each = count.max(0) / members;
-    let more = count.max(0) % members;
+    let per_member = count.max(0) / members;
+    let remainder = count.max(0) % members;
     (0..members).map(move |index| {
-        let start = each * index + index.min(more);
-        start..start + each + i32::from(index < more)
+        let start = per_member * index + index.min(remainder);
+        start..start + per_member + i32::from(index < remainder)
     })
 }
 

@@ -15,37 +15,39 @@ struct FetchPosition {
     /// The next offset to fetch.
     next_fetch: i64,
     /// Records that were fetched but not yet returned by a poll.
-    waiting: VecDeque<ReadRecord>,
-    edges: watch::Receiver<Watermarks>,
+    buffered: VecDeque<ReadRecord>,
+    watermark_watch: watch::Receiver<Watermarks>,
     /// True if a fetch must still confirm that the offset `next_fetch` exists in the partition.
     ///
     /// It is set after a seek and after each watermark change. Otherwise a truncated log could grow
     /// past that offset again without the consumer noticing the truncation.
-    unproven: bool,
+    is_unconfirmed: bool,
     /// Whether the partition was deleted.
-    gone: bool,
+    is_deleted: bool,
 }
 
 impl FetchPosition {
     /// Returns the offset of the next record that a poll returns.
     fn position(&self) -> i64 {
-        self.waiting.front().map_or(self.next_fetch, |record| record.offset)
+        self.buffered.front().map_or(self.next_fetch, |record| record.offset)
     }
 
     fn has_more(&self) -> bool {
-        let beyond = self.edges.borrow().last_stable > self.next_fetch;
-        !self.gone && self.waiting.is_empty() && (self.unproven || beyond)
+        let has_new_records = self.watermark_watch.borrow().last_stable > self.next_fetch;
+        !self.is_deleted && self.buffered.is_empty() && (self.is_unconfirmed || has_new_records)
     }
 }
 
 /// The fetch state of all assigned partitions.
 #[derive(Debug, Default)]
 pub(super) struct FetchPositions {
-    held: BTreeMap<TopicPartition, FetchPosition>,
+    assigned: BTreeMap<TopicPartition, FetchPosition>,
     /// The partition that was fetched most recently. The next fetch prefers the other partitions,
     /// so that a busy partition cannot starve them.
     last: Option<TopicPartition>,
+    /// The number of buffered records in all partitions.
     records: usize,
+    /// Their approximate size.
     bytes: usize,
 }
 
@@ -54,13 +56,19 @@ impl FetchPositions {
         &mut self,
         partition: TopicPartition,
         offset: i64,
-        edges: watch::Receiver<Watermarks>,
+        watermark_watch: watch::Receiver<Watermarks>,
     ) {
-        let waiting = VecDeque::new();
-        let unproven = true;
-        let gone = false;
-        let place = FetchPosition { next_fetch: offset, waiting, edges, unproven, gone };
-        self.held.insert(partition, place);
+        let buffered = VecDeque::new();
+        let is_unconfirmed = true;
+        let is_deleted = false;
+        let state = FetchPosition {
+            next_fetch: offset,
+            buffered,
+            watermark_watch,
+            is_unconfirmed,
+            is_deleted,
+        };
+        self.assigned.insert(partition, state);
     }
 
     /// Drops all partitions and their buffered records.
@@ -69,28 +77,33 @@ impl FetchPositions {
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.held.keys()
+        self.assigned.keys()
     }
 
     pub(super) fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.held.get(partition).map(FetchPosition::position)
+        self.assigned.get(partition).map(FetchPosition::position)
     }
 
     /// Returns the consumer's lag: the distance from its position to the last stable offset, summed
     /// over all partitions.
     pub(super) fn lag(&self) -> i64 {
-        let behind = |place: &FetchPosition| place.edges.borrow().last_stable - place.position();
-        self.held.values().filter(|place| !place.gone).map(|place| behind(place).max(0)).sum()
+        let lag_of =
+            |state: &FetchPosition| state.watermark_watch.borrow().last_stable - state.position();
+        self.assigned
+            .values()
+            .filter(|state| !state.is_deleted)
+            .map(|state| lag_of(state).max(0))
+            .sum()
     }
 
     /// Moves a partition to `offset` and drops its buffer. Returns false if the partition is not
     /// assigned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
-        let Some(place) = self.held.get_mut(partition) else { return false };
-        self.records -= place.waiting.len();
-        self.bytes -= place.waiting.iter().map(size).sum::<usize>();
-        place.waiting.clear();
-        (place.next_fetch, place.unproven) = (offset, true);
+        let Some(state) = self.assigned.get_mut(partition) else { return false };
+        self.records -= state.buffered.len();
+        self.bytes -= state.buffered.iter().map(size).sum::<usize>();
+        state.buffered.clear();
+        (state.next_fetch, state.is_unconfirmed) = (offset, true);
         true
     }
 
@@ -100,68 +113,69 @@ impl FetchPositions {
         if self.records >= records || self.bytes >= bytes {
             return None;
         }
-        let behind = match &self.last {
-            Some(last) => self.held.range((Excluded(last.clone()), Unbounded)),
-            None => self.held.range::<TopicPartition, _>(..),
+        // Round robin: start after the last fetched partition, and wrap around.
+        let after_last = match &self.last {
+            Some(last) => self.assigned.range((Excluded(last.clone()), Unbounded)),
+            None => self.assigned.range::<TopicPartition, _>(..),
         };
-        let mut turn = behind.chain(self.held.iter());
-        let (partition, place) = turn.find(|(_, place)| place.has_more())?;
-        Some((partition.clone(), place.next_fetch))
+        let mut candidates = after_last.chain(self.assigned.iter());
+        let (partition, state) = candidates.find(|(_, state)| state.has_more())?;
+        Some((partition.clone(), state.next_fetch))
     }
 
     /// Buffers the result of a fetch.
     pub(super) fn fetched(&mut self, partition: &TopicPartition, fetched: Fetched) {
-        let Some(place) = self.held.get_mut(partition) else { return };
+        let Some(state) = self.assigned.get_mut(partition) else { return };
         self.records += fetched.records.len();
         self.bytes += fetched.records.iter().map(size).sum::<usize>();
-        if place.waiting.is_empty() {
+        if state.buffered.is_empty() {
             // The queue takes over the vector's memory, so no record is moved.
-            place.waiting = fetched.records.into();
+            state.buffered = fetched.records.into();
         } else {
-            place.waiting.extend(fetched.records);
+            state.buffered.extend(fetched.records);
         }
-        (place.next_fetch, place.unproven) = (fetched.next_offset, false);
+        (state.next_fetch, state.is_unconfirmed) = (fetched.next_offset, false);
         self.last = Some(partition.clone());
     }
 
     /// Stops fetching a deleted partition.
-    pub(super) fn drop_out(&mut self, partition: &TopicPartition) {
-        if let Some(place) = self.held.get_mut(partition) {
-            place.gone = true;
+    pub(super) fn mark_deleted(&mut self, partition: &TopicPartition) {
+        if let Some(state) = self.assigned.get_mut(partition) {
+            state.is_deleted = true;
         }
     }
 
     /// Removes and returns buffered records, up to a count of `records` and a size of about
     /// `bytes`. Returns at least one record if any is buffered.
-    pub(super) fn give(
+    pub(super) fn take_records(
         &mut self,
         records: usize,
         bytes: usize,
     ) -> Vec<(TopicPartition, ReadRecord)> {
-        let mut given = Vec::with_capacity(records.min(self.records));
+        let mut batch = Vec::with_capacity(records.min(self.records));
         let mut left = bytes;
-        for (partition, place) in &mut self.held {
-            while let Some(next) = place.waiting.front().map(size) {
-                if !given.is_empty() && (given.len() >= records || next > left) {
-                    return given;
+        for (partition, state) in &mut self.assigned {
+            while let Some(record_size) = state.buffered.front().map(size) {
+                if !batch.is_empty() && (batch.len() >= records || record_size > left) {
+                    return batch;
                 }
-                left = left.saturating_sub(next);
-                (self.records, self.bytes) = (self.records - 1, self.bytes - next);
-                given.extend(place.waiting.pop_front().map(|record| (partition.clone(), record)));
+                left = left.saturating_sub(record_size);
+                (self.records, self.bytes) = (self.records - 1, self.bytes - record_size);
+                batch.extend(state.buffered.pop_front().map(|record| (partition.clone(), record)));
             }
         }
-        given
+        batch
     }
 
     /// Waits until the watermarks of a partition change. Never completes if no partition is
     /// assigned.
     pub(super) async fn changed(&mut self) {
-        let open = self.held.values_mut().filter(|place| !place.gone);
-        let changes = open.map(|place| {
+        let open = self.assigned.values_mut().filter(|state| !state.is_deleted);
+        let changes = open.map(|state| {
             Box::pin(async {
-                match place.edges.changed().await {
-                    Ok(()) => place.unproven = true,
-                    Err(_) => place.gone = true,
+                match state.watermark_watch.changed().await {
+                    Ok(()) => state.is_unconfirmed = true,
+                    Err(_) => state.is_deleted = true,
                 }
             })
         });
@@ -202,8 +216,9 @@ mod tests {
     fn places(count: i32) -> (FetchPositions, Vec<watch::Sender<Watermarks>>) {
         let mut places = FetchPositions::default();
         let senders = (0..count).map(|partition| {
-            let edges = Watermarks { log_start: 0, high_watermark: 100, last_stable: 100 };
-            let (sender, receiver) = watch::channel(edges);
+            let watermark_watch =
+                Watermarks { log_start: 0, high_watermark: 100, last_stable: 100 };
+            let (sender, receiver) = watch::channel(watermark_watch);
             places.insert(TopicPartition::new("t", partition), 0, receiver);
             sender
         });
@@ -220,7 +235,7 @@ mod tests {
             places.fetched(&partition, fetched(offset..offset + 10, offset + 10));
         }
         assert_eq!(turns, [(0, 0), (1, 0), (2, 0)]);
-        assert_eq!(places.give(100, usize::MAX).len(), 30);
+        assert_eq!(places.take_records(100, usize::MAX).len(), 30);
         assert_eq!(places.to_fetch(25, usize::MAX), Some((TopicPartition::new("t", 0), 10)));
     }
 
@@ -228,11 +243,11 @@ mod tests {
     fn batches_respect_count_and_byte_limits_but_hold_at_least_one_record() {
         let (mut places, _senders) = places(1);
         places.fetched(&TopicPartition::new("t", 0), fetched(0..10, 10));
-        assert_eq!(places.give(3, usize::MAX).len(), 3);
-        assert_eq!(places.give(100, 200).len(), 2, "each takes 100");
-        assert_eq!(places.give(0, 0).len(), 1);
-        assert_eq!(places.give(100, usize::MAX).len(), 4);
-        assert!(places.give(100, usize::MAX).is_empty());
+        assert_eq!(places.take_records(3, usize::MAX).len(), 3);
+        assert_eq!(places.take_records(100, 200).len(), 2, "each takes 100");
+        assert_eq!(places.take_records(0, 0).len(), 1);
+        assert_eq!(places.take_records(100, usize::MAX).len(), 4);
+        assert!(places.take_records(100, usize::MAX).is_empty());
         assert_eq!((places.records, places.bytes), (0, 0));
     }
 
@@ -242,9 +257,9 @@ mod tests {
         let partition = TopicPartition::new("t", 0);
         places.fetched(&partition, fetched(0..5, 7));
         assert_eq!(places.position(&partition), Some(0));
-        places.give(4, usize::MAX);
+        places.take_records(4, usize::MAX);
         assert_eq!(places.position(&partition), Some(4));
-        places.give(4, usize::MAX);
+        places.take_records(4, usize::MAX);
         assert_eq!(places.position(&partition), Some(7));
     }
 
@@ -257,7 +272,7 @@ mod tests {
         assert!(places.seek(&one, 2));
         assert!(!places.seek(&TopicPartition::new("t", 9), 2));
         assert_eq!(places.to_fetch(100, usize::MAX), Some((one, 2)));
-        let given = places.give(100, usize::MAX);
+        let given = places.take_records(100, usize::MAX);
         assert!(given.iter().all(|(partition, _)| *partition == other) && given.len() == 5);
     }
 
@@ -269,7 +284,7 @@ mod tests {
         assert_eq!(places.to_fetch(1, 1), Some((partition.clone(), 500)));
         places.fetched(&partition, fetched(0..0, 500));
         assert_eq!(places.to_fetch(1, 1), None);
-        senders[0].send_modify(|edges| edges.last_stable = 90);
+        senders[0].send_modify(|watermark_watch| watermark_watch.last_stable = 90);
         places.changed().await;
         assert_eq!(places.to_fetch(1, 1), Some((partition, 500)));
     }

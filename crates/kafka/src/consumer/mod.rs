@@ -65,7 +65,7 @@ pub struct Consumer {
     coordinator: Arc<Coordinator>,
     member: Member,
     phase: Phase,
-    places: FetchPositions,
+    positions: FetchPositions,
     paused: bool,
     awaited: Option<Awaited>,
 }
@@ -108,33 +108,33 @@ impl Consumer {
             coordinator,
             member,
             phase: Phase::Joining,
-            places: FetchPositions::default(),
+            positions: FetchPositions::default(),
             paused: false,
             awaited: None,
         }
     }
 
-    /// Returns the next records or group event, waiting up to about the timeout `patience`.
+    /// Returns the next records or group event, waiting up to about the timeout `max_wait`.
     ///
     /// The method is cancel-safe: if its future is dropped, the next call returns what the dropped
     /// call would have returned.
     ///
     /// # Errors
     /// Fails if the consumer is permanently out of its group or a partition cannot be read.
-    pub async fn poll(&mut self, patience: Duration) -> Result<Polled, KafkaError> {
-        let deadline = Instant::now() + patience;
+    pub async fn poll(&mut self, max_wait: Duration) -> Result<Polled, KafkaError> {
+        let deadline = Instant::now() + max_wait;
         self.member.hear();
         if matches!(self.phase, Phase::LettingGo(_) | Phase::Lost) {
-            self.places.clear();
+            self.positions.clear();
             self.member.join().await;
             self.phase = Phase::Joining;
         }
 
         loop {
             if let Some(event) = self.member.try_event() {
-                self.take(event);
+                self.apply_event(event);
             }
-            if let Some(polled) = self.told()? {
+            if let Some(polled) = self.pending_group_event()? {
                 return Ok(polled);
             }
 
@@ -160,12 +160,12 @@ impl Consumer {
 
     /// Returns a pending group event: partitions being revoked, partitions lost or a permanent
     /// failure. A poll reports these before any records.
-    fn told(&mut self) -> Result<Option<Polled>, KafkaError> {
+    fn pending_group_event(&mut self) -> Result<Option<Polled>, KafkaError> {
         match &self.phase {
-            Phase::LettingGo(_) => Ok(Some(Polled::Revoking(self.held()))),
+            Phase::LettingGo(_) => Ok(Some(Polled::Revoking(self.assigned_partitions()))),
             Phase::Losing(reason) => {
-                let lost = Polled::Lost(self.held(), reason.clone());
-                self.places.clear();
+                let lost = Polled::Lost(self.assigned_partitions(), reason.clone());
+                self.positions.clear();
                 self.phase = Phase::Lost;
                 Ok(Some(lost))
             }
@@ -174,7 +174,7 @@ impl Consumer {
         }
     }
 
-    fn take(&mut self, event: GroupEvent) {
+    fn apply_event(&mut self, event: GroupEvent) {
         let phase = std::mem::replace(&mut self.phase, Phase::Joining);
         self.phase = match (event, phase) {
             (GroupEvent::Assigned(assigned), _) => Phase::Assigned(assigned),
@@ -200,13 +200,13 @@ impl Consumer {
         let awaited = self.settings.subscription.awaited(self.reader.shared_cluster(), &wanted);
         // Informational only: the group leader checks for missing topics.
         self.awaited = awaited.await.unwrap_or(None);
-        let mut places = FetchPositions::default();
-        let mut begins = GroupOffsets::new();
+        let mut positions = FetchPositions::default();
+        let mut start_offsets = GroupOffsets::new();
         for partition in wanted {
-            match self.begin(&partition, committed.get(&partition).copied()).await {
-                Ok((offset, edges)) => {
-                    places.insert(partition.clone(), offset, edges);
-                    begins.insert(partition, offset);
+            match self.start_partition(&partition, committed.get(&partition).copied()).await {
+                Ok((offset, watermarks)) => {
+                    positions.insert(partition.clone(), offset, watermarks);
+                    start_offsets.insert(partition, offset);
                 }
                 Err(KafkaError::UnknownPartition { .. }) => {
                     tracing::warn!(%partition, "an assigned partition does not exist");
@@ -214,12 +214,12 @@ impl Consumer {
                 Err(error) => return Err(error),
             }
         }
-        (self.places, self.phase) = (places, Phase::Holding(assigned.identity));
-        Ok(begins)
+        (self.positions, self.phase) = (positions, Phase::Holding(assigned.identity));
+        Ok(start_offsets)
     }
 
     /// Returns a partition's start offset and a watch on its watermarks.
-    async fn begin(
+    async fn start_partition(
         &self,
         partition: &TopicPartition,
         committed: Option<i64>,
@@ -227,20 +227,20 @@ impl Consumer {
         let offset = match committed {
             Some(offset) => offset,
             None => {
-                self.reset(partition, || {
+                self.reset_offset(partition, || {
                     let what = format!("read {partition} for group {}", self.settings.group);
                     refused(what, ErrorCode::OFFSET_OUT_OF_RANGE, Some("no offset is committed"))
                 })
                 .await?
             }
         };
-        let edges = self.reader.watch(&partition.topic, partition.partition).await?;
-        Ok((offset, edges))
+        let watermarks = self.reader.watch(&partition.topic, partition.partition).await?;
+        Ok((offset, watermarks))
     }
 
     /// Returns the offset that `auto.offset.reset` selects for a partition whose committed offset
     /// is missing or out of range. Fails with the error from `otherwise` if the policy is `none`.
-    async fn reset(
+    async fn reset_offset(
         &self,
         partition: &TopicPartition,
         otherwise: impl FnOnce() -> KafkaError,
@@ -261,73 +261,74 @@ impl Consumer {
     async fn read(&mut self) -> Result<Option<Polled>, KafkaError> {
         let ConsumerSettings { max_poll_records, max_poll_bytes, max_fetch_bytes, .. } =
             self.settings;
-        while let Some((partition, offset)) = self.places.to_fetch(max_poll_records, max_poll_bytes)
+        while let Some((partition, offset)) =
+            self.positions.to_fetch(max_poll_records, max_poll_bytes)
         {
             let topic = &partition.topic;
             let index = partition.partition;
             let fetched = tokio::select! {
                 event = self.member.event() => {
-                    self.take(event);
+                    self.apply_event(event);
                     return Ok(None);
                 }
                 fetched = self.reader.fetch(topic, index, offset, max_fetch_bytes) => fetched,
             };
             match fetched {
-                Ok(fetched) => self.places.fetched(&partition, fetched),
+                Ok(fetched) => self.positions.fetched(&partition, fetched),
                 Err(error) if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                    return self.move_on(partition, offset, error).await.map(Some);
+                    return self.reset_out_of_range(partition, offset, error).await.map(Some);
                 }
                 // The partition's watch ends, and the group leader starts a rebalance.
-                Err(KafkaError::UnknownPartition { .. }) => self.places.drop_out(&partition),
+                Err(KafkaError::UnknownPartition { .. }) => self.positions.mark_deleted(&partition),
                 Err(error) => return Err(error),
             }
         }
-        let given = self.places.give(max_poll_records, max_poll_bytes);
-        Ok((!given.is_empty()).then_some(Polled::Records(given)))
+        let records = self.positions.take_records(max_poll_records, max_poll_bytes);
+        Ok((!records.is_empty()).then_some(Polled::Records(records)))
     }
 
     /// Resets an out-of-range partition according to `auto.offset.reset`.
-    async fn move_on(
+    async fn reset_out_of_range(
         &mut self,
         partition: TopicPartition,
         from: i64,
         error: KafkaError,
     ) -> Result<Polled, KafkaError> {
-        let to = self.reset(&partition, || error).await?;
-        self.places.seek(&partition, to);
+        let to = self.reset_offset(&partition, || error).await?;
+        self.positions.seek(&partition, to);
         Ok(Polled::Moved { partition, from, to })
     }
 
     /// Waits until a group event arrives, an assigned partition's end offset changes, or the
     /// deadline passes.
     async fn wait(&mut self, deadline: Instant) {
-        let reads = matches!(self.phase, Phase::Holding(_)) && !self.paused;
+        let is_reading = matches!(self.phase, Phase::Holding(_)) && !self.paused;
         tokio::select! {
-            event = self.member.event() => self.take(event),
-            () = self.places.changed(), if reads => {}
+            event = self.member.event() => self.apply_event(event),
+            () = self.positions.changed(), if is_reading => {}
             () = sleep_until(deadline) => {}
         }
     }
 
-    fn held(&self) -> Vec<TopicPartition> {
-        self.places.partitions().cloned().collect()
+    fn assigned_partitions(&self) -> Vec<TopicPartition> {
+        self.positions.partitions().cloned().collect()
     }
 
     /// Returns the next offset that a poll would return for a partition, or `None` if it is not
     /// assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.places.position(partition)
+        self.positions.position(partition)
     }
 
     /// Returns the total lag of the assigned partitions, based on their last known end offsets.
     /// Returns `None` while there is no assignment.
     pub fn lag(&self) -> Option<i64> {
-        self.is_assigned().then(|| self.places.lag())
+        self.is_assigned().then(|| self.positions.lag())
     }
 
     /// Moves a partition's position to `offset`. Returns false if the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
-        self.places.seek(partition, offset)
+        self.positions.seek(partition, offset)
     }
 
     /// Stops returning records until [`Self::resume`]. The consumer stays in its group and must

@@ -67,8 +67,8 @@ impl Subscription {
                 Ok(None)
             }
             Self::Topics(names) => {
-                let there = counts(cluster, names).await?;
-                let missing = names.iter().filter(|name| !there.contains_key(*name)).cloned();
+                let existing = partition_counts(cluster, names).await?;
+                let missing = names.iter().filter(|name| !existing.contains_key(*name)).cloned();
                 let missing: BTreeSet<_> = missing.collect();
                 Ok((!missing.is_empty()).then_some(Awaited::Topics(missing)))
             }
@@ -90,7 +90,7 @@ pub enum Awaited {
 }
 
 /// Returns the partition count of each topic. Missing topics are omitted.
-async fn counts(
+async fn partition_counts(
     cluster: &Cluster,
     topics: &BTreeSet<String>,
 ) -> Result<BTreeMap<String, i32>, KafkaError> {
@@ -111,17 +111,17 @@ pub(crate) struct ConsumerGroupProtocol {
     cluster: Arc<Cluster>,
     subscription: Subscription,
     /// Topics sent in the last JoinGroup request.
-    told: BTreeSet<String>,
+    sent_topics: BTreeSet<String>,
     /// Partition counts of the group's topics when this member last computed the assignment.
-    shared: BTreeMap<String, i32>,
+    assigned_counts: BTreeMap<String, i32>,
     /// Topics to which any member of the group subscribes.
-    wanted: BTreeSet<String>,
+    group_topics: BTreeSet<String>,
 }
 
 impl ConsumerGroupProtocol {
     pub(crate) fn new(cluster: Arc<Cluster>, subscription: Subscription) -> Self {
-        let (told, shared, wanted) = Default::default();
-        Self { cluster, subscription, told, shared, wanted }
+        let (sent_topics, assigned_counts, group_topics) = Default::default();
+        Self { cluster, subscription, sent_topics, assigned_counts, group_topics }
     }
 }
 
@@ -132,8 +132,8 @@ impl GroupProtocol for ConsumerGroupProtocol {
     }
 
     async fn protocols(&mut self) -> Result<Vec<(String, Bytes)>, KafkaError> {
-        self.told = self.subscription.topics(&self.cluster).await?;
-        let topics = self.told.iter().cloned().collect();
+        self.sent_topics = self.subscription.topics(&self.cluster).await?;
+        let topics = self.sent_topics.iter().cloned().collect();
         let metadata = ConsumerSubscription { topics, user_data: None }.to_metadata();
         Ok(vec![(assignor::RANGE.to_owned(), metadata)])
     }
@@ -144,27 +144,31 @@ impl GroupProtocol for ConsumerGroupProtocol {
         members: Vec<GroupMember>,
     ) -> Result<Vec<(String, Bytes)>, KafkaError> {
         let members: Vec<_> = members.into_iter().map(subscriber).collect::<Result<_, _>>()?;
-        self.wanted = members.iter().flat_map(|member| member.topics.clone()).collect();
-        self.shared = counts(&self.cluster, &self.wanted).await?;
-        let missing: Vec<_> =
-            self.wanted.iter().filter(|topic| !self.shared.contains_key(*topic)).collect();
+        self.group_topics = members.iter().flat_map(|member| member.topics.clone()).collect();
+        self.assigned_counts = partition_counts(&self.cluster, &self.group_topics).await?;
+        let missing: Vec<_> = self
+            .group_topics
+            .iter()
+            .filter(|topic| !self.assigned_counts.contains_key(*topic))
+            .collect();
         if !missing.is_empty() {
             tracing::warn!(?missing, "waiting for subscribed topics that do not exist yet");
         }
-        let shares = assignor::range(members, &self.shared);
+        let shares = assignor::range(members, &self.assigned_counts);
         Ok(shares.into_iter().map(|(member_id, share)| (member_id, assignment(share))).collect())
     }
 
     fn waits(&self) -> bool {
-        self.shared.len() < self.wanted.len()
+        self.assigned_counts.len() < self.group_topics.len()
     }
 
     async fn is_stale(&mut self, leads: bool) -> Result<bool, KafkaError> {
-        if self.subscription.topics(&self.cluster).await? != self.told {
+        if self.subscription.topics(&self.cluster).await? != self.sent_topics {
             return Ok(true);
         }
         // Only the leader watches the partition counts of the whole group's topics.
-        Ok(leads && counts(&self.cluster, &self.wanted).await? != self.shared)
+        Ok(leads
+            && partition_counts(&self.cluster, &self.group_topics).await? != self.assigned_counts)
     }
 }
 
@@ -225,8 +229,8 @@ mod tests {
 
         let topic = text("orders");
         let share = [&[0, 0, 0, 2], &[0, 0, 0, 0][..], &[0, 0, 0, 1]].concat();
-        let told = [&version[..], &[0, 0, 0, 1], &topic, &share, &none].concat();
-        let read = partitions(told.into()).unwrap();
+        let sent_topics = [&version[..], &[0, 0, 0, 1], &topic, &share, &none].concat();
+        let read = partitions(sent_topics.into()).unwrap();
         assert_eq!(read, [0, 1].map(|index| TopicPartition::new("orders", index)).into());
         assert!(partitions(Bytes::new()).unwrap().is_empty(), "nothing was assigned");
         assert!(partitions(Bytes::from_static(&[0, 3, 0x7f])).is_err());

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::membership::{Identity, Next};
 use crate::KafkaError;
 use crate::network::cluster::Failure;
-use crate::network::coordinator::{Coordinator, KeyType, is_elsewhere};
+use crate::network::coordinator::{Coordinator, KeyType, has_coordinator_moved};
 use crate::{Lease, Reader};
 
 /// Time allowed for the coordinator's response in addition to the rebalance timeout.
@@ -141,14 +141,14 @@ enum MemberCommand {
 #[derive(Debug)]
 pub struct Member {
     events: mpsc::Receiver<GroupEvent>,
-    orders: mpsc::Sender<MemberCommand>,
-    heard: Arc<Mutex<Instant>>,
-    life: AbortHandle,
+    commands: mpsc::Sender<MemberCommand>,
+    last_progress: Arc<Mutex<Instant>>,
+    member_task: AbortHandle,
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.life.abort();
+        self.member_task.abort();
     }
 }
 
@@ -171,24 +171,24 @@ impl Member {
         settings: MemberSettings,
         protocol: impl GroupProtocol,
     ) -> Self {
-        let (told, events) = mpsc::channel(EVENTS);
-        let (orders, given) = mpsc::channel(EVENTS);
-        let heard = Arc::new(Mutex::new(Instant::now()));
+        let (event_sender, events) = mpsc::channel(EVENTS);
+        let (commands, command_receiver) = mpsc::channel(EVENTS);
+        let last_progress = Arc::new(Mutex::new(Instant::now()));
         let lease = Lease::from(Instant::now(), lease_span(&settings));
-        let beats = Arc::new(coordinator.apart());
-        let life = MemberTask {
+        let heartbeats = Arc::new(coordinator.with_own_connection());
+        let member_task = MemberTask {
             identity: Identity::new(settings.instance_id.clone()),
             coordinator,
             settings,
             protocol,
             leads: false,
-            beats,
+            heartbeats,
             lease,
-            owner: Arc::clone(&heard),
-            events: told,
+            application_progress: Arc::clone(&last_progress),
+            events: event_sender,
         };
-        let life = tokio::spawn(life.run(given)).abort_handle();
-        Self { events, orders, heard, life }
+        let member_task = tokio::spawn(member_task.run(command_receiver)).abort_handle();
+        Self { events, commands, last_progress, member_task }
     }
 
     /// Waits for the next event. No event follows `Failed`.
@@ -207,20 +207,20 @@ impl Member {
     /// Tells the member task that the application is still making progress. Without this call for
     /// `rebalance_timeout`, the member gives up its assignment.
     pub fn hear(&self) {
-        *self.heard.lock() = Instant::now();
+        *self.last_progress.lock() = Instant::now();
     }
 
     /// Releases the whole assignment and rejoins the group.
     pub async fn join(&self) {
         // A member that has stopped reports this with an event.
-        let _ = self.orders.send(MemberCommand::Join).await;
+        let _ = self.commands.send(MemberCommand::Join).await;
     }
 
     /// Leaves the group. A static member sends no LeaveGroup, so it keeps its assignment if it
     /// returns within its session timeout.
     pub async fn leave(self) {
         let (left, has_left) = oneshot::channel();
-        if self.orders.send(MemberCommand::Leave(left)).await.is_ok() {
+        if self.commands.send(MemberCommand::Leave(left)).await.is_ok() {
             let _ = has_left.await;
         }
     }
@@ -235,33 +235,33 @@ struct MemberTask<P> {
     leads: bool,
     /// A second coordinator connection for heartbeats. The broker processes no other request on a
     /// connection with a pending JoinGroup.
-    beats: Arc<Coordinator>,
+    heartbeats: Arc<Coordinator>,
     lease: Lease,
     /// The time at which the application last called [`Member::hear`] to show that it is making
     /// progress.
-    owner: Arc<Mutex<Instant>>,
+    application_progress: Arc<Mutex<Instant>>,
     events: mpsc::Sender<GroupEvent>,
 }
 
 impl<P: GroupProtocol> MemberTask<P> {
-    async fn run(mut self, mut orders: mpsc::Receiver<MemberCommand>) {
+    async fn run(mut self, mut commands: mpsc::Receiver<MemberCommand>) {
         loop {
             let joined = tokio::select! {
                 joined = self.join() => joined,
-                order = next_leave(&mut orders) => {
+                command = next_leave(&mut commands) => {
                     // The broker processes no other request on a connection with a pending
                     // JoinGroup.
                     self.coordinator.forget().await;
-                    return self.leave(order).await;
+                    return self.leave(command).await;
                 }
             };
             match joined {
-                Ok(assigned) => self.tell(GroupEvent::Assigned(assigned)),
-                Err(error) => return self.fail(error, &mut orders).await,
+                Ok(assigned) => self.send_event(GroupEvent::Assigned(assigned)),
+                Err(error) => return self.fail(error, &mut commands).await,
             }
 
-            if let Some(order) = self.hold(&mut orders).await {
-                return self.leave(order).await;
+            if let Some(command) = self.hold(&mut commands).await {
+                return self.leave(command).await;
             }
         }
     }
@@ -269,17 +269,17 @@ impl<P: GroupProtocol> MemberTask<P> {
     /// Joins the group, retrying until it succeeds, fails permanently or exceeds `join_timeout`.
     async fn join(&mut self) -> Result<Assigned, KafkaError> {
         let mut backoff = Backoff::default();
-        let mut silent_since = Instant::now();
+        let mut last_response_at = Instant::now();
         loop {
             let pause = match self.try_join().await {
                 Ok(Some(assigned)) => return Ok(assigned),
                 Ok(None) => {
-                    silent_since = Instant::now();
+                    last_response_at = Instant::now();
                     JOIN_PAUSE
                 }
                 Err(Failure::Final(error)) => return Err(error),
                 Err(Failure::Transient(error)) => {
-                    if silent_since.elapsed() >= self.settings.join_timeout {
+                    if last_response_at.elapsed() >= self.settings.join_timeout {
                         return Err(error);
                     }
                     tracing::debug!(group = self.settings.group, %error, "retrying to join the group");
@@ -294,7 +294,7 @@ impl<P: GroupProtocol> MemberTask<P> {
     async fn try_join(&mut self) -> Result<Option<Assigned>, Failure> {
         let protocols = self.protocol.protocols().await.map_err(Failure::Final)?;
         let was_known = !self.identity.member_id.is_empty();
-        let mut answer = self.beating(self.ask_to_join(&protocols)).await?;
+        let mut answer = self.with_heartbeats(self.ask_to_join(&protocols)).await?;
         let mut next = self.identity.joined(&answer);
         if was_known && self.identity.member_id.is_empty() {
             // The coordinator removed this member, so its assignment may have other owners.
@@ -302,7 +302,7 @@ impl<P: GroupProtocol> MemberTask<P> {
         }
         if next == Next::Rejoin && !self.identity.member_id.is_empty() {
             // The coordinator has just supplied the member id (`MEMBER_ID_REQUIRED`).
-            answer = self.beating(self.ask_to_join(&protocols)).await?;
+            answer = self.with_heartbeats(self.ask_to_join(&protocols)).await?;
             next = self.identity.joined(&answer);
         }
 
@@ -310,7 +310,7 @@ impl<P: GroupProtocol> MemberTask<P> {
             Next::Go => self.sync(answer).await,
             Next::Rejoin | Next::Lost => Ok(None),
             Next::Again | Next::Stop => {
-                self.checked(answer.error_code, "join").await?;
+                self.check_code(answer.error_code, "join").await?;
                 Ok(None)
             }
         }
@@ -356,13 +356,15 @@ impl<P: GroupProtocol> MemberTask<P> {
             protocol_name: Some(protocol_name),
             assignments: assignments.into_iter().map(share).collect(),
         };
-        let patience = self.settings.rebalance_timeout + GRACE;
-        let asked = Instant::now();
-        let answer = self.beating(self.coordinator.ask_within(&request, patience)).await?;
+        let time_limit = self.settings.rebalance_timeout + GRACE;
+        let sent_at = Instant::now();
+        let answer =
+            self.with_heartbeats(self.coordinator.ask_within(&request, time_limit)).await?;
         match self.identity.synced(answer.error_code) {
             Next::Go => {
-                if !self.lease.renew(asked) {
-                    self.lease = Lease::from(asked, lease_span(&self.settings));
+                // An expired lease cannot be renewed, so the new assignment gets a new one.
+                if !self.lease.renew(sent_at) {
+                    self.lease = Lease::from(sent_at, lease_span(&self.settings));
                 }
                 let identity = self.identity.clone();
                 let leads = self.leads;
@@ -370,21 +372,22 @@ impl<P: GroupProtocol> MemberTask<P> {
                 Ok(Some(Assigned { identity, leads, assignment: answer.assignment, lease }))
             }
             Next::Stop => {
-                self.checked(answer.error_code, "get an assignment from").await.map(|()| None)
+                // The code is an error, so the check fails.
+                self.check_code(answer.error_code, "get an assignment from").await.map(|()| None)
             }
             _ => {
-                self.look_again(answer.error_code).await;
+                self.forget_moved_coordinator(answer.error_code).await;
                 Ok(None)
             }
         }
     }
 
-    /// Awaits the request `asking` and sends heartbeats meanwhile, so that the current assignment
+    /// Awaits the request `request` and sends heartbeats meanwhile, so that the current assignment
     /// stays valid. The request may block until the other members have joined.
-    async fn beating<T>(&self, asking: impl Future<Output = T>) -> T {
+    async fn with_heartbeats<T>(&self, request: impl Future<Output = T>) -> T {
         tokio::select! {
-            answer = asking => answer,
-            never = beat_on(&self.beats, &self.settings, &self.identity, &self.lease) => match never {},
+            answer = request => answer,
+            never = keep_lease(&self.heartbeats, &self.settings, &self.identity, &self.lease) => match never {},
         }
     }
 
@@ -394,71 +397,77 @@ impl<P: GroupProtocol> MemberTask<P> {
         protocol: &str,
         members: Vec<GroupMember>,
     ) -> Result<Vec<(String, Bytes)>, KafkaError> {
-        let beating = beat_on(&self.beats, &self.settings, &self.identity, &self.lease);
+        let heartbeats = keep_lease(&self.heartbeats, &self.settings, &self.identity, &self.lease);
         tokio::select! {
             shares = self.protocol.assign(protocol, members) => shares,
-            never = beating => match never {},
+            never = heartbeats => match never {},
         }
     }
 
     /// Sends heartbeats and watches for a rebalance while the member has an assignment.
     ///
-    /// Returns `None` if the member must rejoin the group, and `Some` if it must stop.
+    /// Returns `None` if the member must rejoin the group, and `Some` if it must stop. The inner
+    /// value is the command to leave, or `None` if the `Member` handle was dropped.
     async fn hold(
         &mut self,
-        orders: &mut mpsc::Receiver<MemberCommand>,
+        commands: &mut mpsc::Receiver<MemberCommand>,
     ) -> Option<Option<MemberCommand>> {
-        let Self { coordinator, settings, protocol, identity, lease, owner, .. } = self;
+        let Self { coordinator, settings, protocol, identity, lease, application_progress, .. } =
+            self;
         let leads = self.leads;
-        let longest = settings.rebalance_timeout;
+        let max_poll_interval = settings.rebalance_timeout;
         let event = tokio::select! {
-            event = beat(coordinator, settings, identity, lease, Holding::On) => event,
-            () = stale(protocol, settings, leads) => GroupEvent::Revoking,
-            silence = owner_silent(owner, longest) => {
+            event = heartbeat_until_event(coordinator, settings, identity, lease, AssignmentUse::On) => event,
+            () = wait_until_stale(protocol, settings, leads) => GroupEvent::Revoking,
+            silence = wait_for_stalled_application(application_progress, max_poll_interval) => {
                 // The owner is stalled, so release the assignment to other members.
                 lease.end();
-                self.tell(GroupEvent::Lost(silence));
-                self.say_goodbye().await;
-                return after(orders.recv().await);
+                self.send_event(GroupEvent::Lost(silence));
+                self.send_leave_group().await;
+                return stop_unless_join(commands.recv().await);
             }
-            order = orders.recv() => return after(order),
+            command = commands.recv() => return stop_unless_join(command),
         };
         let revoking = matches!(event, GroupEvent::Revoking);
-        self.tell(event);
-        if revoking { self.let_go(orders).await } else { after(orders.recv().await) }
+        self.send_event(event);
+        if revoking {
+            self.await_release(commands).await
+        } else {
+            stop_unless_join(commands.recv().await)
+        }
     }
 
     /// Keeps sending heartbeats at the start of a rebalance, while the application finishes its
     /// work on the revoked assignment.
-    async fn let_go(
+    async fn await_release(
         &mut self,
-        orders: &mut mpsc::Receiver<MemberCommand>,
+        commands: &mut mpsc::Receiver<MemberCommand>,
     ) -> Option<Option<MemberCommand>> {
         let Self { coordinator, settings, identity, lease, .. } = self;
-        let holding = Holding::LettingGo(Instant::now() + time_to_let_go(settings));
+        let usage = AssignmentUse::LettingGo(Instant::now() + time_to_release(settings));
         let event = tokio::select! {
-            event = beat(coordinator, settings, identity, lease, holding) => event,
-            order = orders.recv() => return after(order),
+            event = heartbeat_until_event(coordinator, settings, identity, lease, usage) => event,
+            command = commands.recv() => return stop_unless_join(command),
         };
-        self.tell(event);
-        after(orders.recv().await)
+        self.send_event(event);
+        stop_unless_join(commands.recv().await)
     }
 
-    async fn fail(&mut self, error: KafkaError, orders: &mut mpsc::Receiver<MemberCommand>) {
-        self.tell(GroupEvent::Failed(error));
-        if let Some(MemberCommand::Leave(left)) = next_leave(orders).await {
+    async fn fail(&mut self, error: KafkaError, commands: &mut mpsc::Receiver<MemberCommand>) {
+        self.send_event(GroupEvent::Failed(error));
+        if let Some(MemberCommand::Leave(left)) = next_leave(commands).await {
             let _ = left.send(());
         }
     }
 
-    async fn leave(&mut self, order: Option<MemberCommand>) {
-        if let Some(MemberCommand::Leave(left)) = order {
-            self.say_goodbye().await;
+    async fn leave(&mut self, command: Option<MemberCommand>) {
+        if let Some(MemberCommand::Leave(left)) = command {
+            self.send_leave_group().await;
             let _ = left.send(());
         }
     }
 
-    async fn say_goodbye(&mut self) {
+    async fn send_leave_group(&mut self) {
         if self.identity.instance_id.is_some() || self.identity.member_id.is_empty() {
             return;
         }
@@ -476,7 +485,7 @@ impl<P: GroupProtocol> MemberTask<P> {
     }
 
     /// Checks a coordinator error code, and rediscovers the coordinator if it has moved.
-    async fn checked(
+    async fn check_code(
         &self,
         code: highwater_protocol::ErrorCode,
         what: &str,
@@ -484,13 +493,13 @@ impl<P: GroupProtocol> MemberTask<P> {
         self.coordinator.check(code, || format!("{what} group {}", self.settings.group)).await
     }
 
-    async fn look_again(&self, code: highwater_protocol::ErrorCode) {
-        if is_elsewhere(code) {
+    async fn forget_moved_coordinator(&self, code: highwater_protocol::ErrorCode) {
+        if has_coordinator_moved(code) {
             self.coordinator.forget().await;
         }
     }
 
-    fn tell(&self, event: GroupEvent) {
+    fn send_event(&self, event: GroupEvent) {
         // The channel has room, so this fails only if the owner is gone.
         let _ = self.events.try_send(event);
     }
@@ -498,8 +507,8 @@ impl<P: GroupProtocol> MemberTask<P> {
 
 /// Converts the application's command to the member's next step. Returns `None` for a command to
 /// rejoin the group, and `Some` if the member must stop.
-fn after(order: Option<MemberCommand>) -> Option<Option<MemberCommand>> {
-    match order {
+fn stop_unless_join(command: Option<MemberCommand>) -> Option<Option<MemberCommand>> {
+    match command {
         Some(MemberCommand::Join) => None,
         other => Some(other),
     }
@@ -507,9 +516,9 @@ fn after(order: Option<MemberCommand>) -> Option<Option<MemberCommand>> {
 
 /// Waits until the application tells the member to leave the group. Returns `None` if the `Member`
 /// handle was dropped.
-async fn next_leave(orders: &mut mpsc::Receiver<MemberCommand>) -> Option<MemberCommand> {
+async fn next_leave(commands: &mut mpsc::Receiver<MemberCommand>) -> Option<MemberCommand> {
     loop {
-        match orders.recv().await {
+        match commands.recv().await {
             Some(MemberCommand::Join) => {}
             other => return other,
         }
@@ -518,7 +527,7 @@ async fn next_leave(orders: &mut mpsc::Receiver<MemberCommand>) -> Option<Member
 
 /// Whether the assignment is in use or is being released.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Holding {
+enum AssignmentUse {
     On,
     /// The assignment is being released for a rebalance, and the member must rejoin by this
     /// deadline. After the rebalance timeout, the coordinator removes it even if it sends
@@ -526,15 +535,17 @@ enum Holding {
     LettingGo(Instant),
 }
 
-impl Holding {
+impl AssignmentUse {
     /// Returns the time from which a renewed lease of length `span` counts.
     ///
-    /// This is normally `asked`, the time at which the heartbeat was sent. During a rebalance it
+    /// This is normally `sent_at`, the time at which the heartbeat was sent. During a rebalance it
     /// may be earlier, so that the lease ends by the deadline for rejoining.
-    fn counted(self, asked: Instant, span: Duration) -> Instant {
+    fn lease_start(self, sent_at: Instant, span: Duration) -> Instant {
         match self {
-            Self::On => asked,
-            Self::LettingGo(until) => until.checked_sub(span).map_or(asked, |last| last.min(asked)),
+            Self::On => sent_at,
+            Self::LettingGo(until) => {
+                until.checked_sub(span).map_or(sent_at, |latest_start| latest_start.min(sent_at))
+            }
         }
     }
 }
@@ -543,7 +554,7 @@ impl Holding {
 ///
 /// It is less than the rebalance timeout, because the member may learn of the rebalance up to one
 /// session timeout late.
-fn time_to_let_go(settings: &MemberSettings) -> Duration {
+fn time_to_release(settings: &MemberSettings) -> Duration {
     let rebalance = settings.rebalance_timeout;
     rebalance.saturating_sub(settings.session_timeout).max(rebalance / 2)
 }
@@ -556,7 +567,7 @@ fn lease_span(settings: &MemberSettings) -> Duration {
 
 /// Sends heartbeats until the future is dropped. The responses are used only to extend the member's
 /// lease on its assignment; errors are ignored.
-async fn beat_on(
+async fn keep_lease(
     coordinator: &Coordinator,
     settings: &MemberSettings,
     identity: &Identity,
@@ -567,35 +578,37 @@ async fn beat_on(
         if identity.member_id.is_empty() {
             continue;
         }
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let mut identity = identity.clone();
-        let beat = beat_once(coordinator, settings, &mut identity).await;
+        let beat = send_heartbeat(coordinator, settings, &mut identity).await;
         if matches!(beat, Ok(Next::Go | Next::Rejoin)) {
-            lease.renew(asked);
+            lease.renew(sent_at);
         }
     }
 }
 
 /// Sends heartbeats until a response requires action or the member's lease on its assignment
 /// expires. Returns the resulting group event.
-async fn beat(
+async fn heartbeat_until_event(
     coordinator: &Coordinator,
     settings: &MemberSettings,
     identity: &mut Identity,
     lease: &Lease,
-    holding: Holding,
+    usage: AssignmentUse,
 ) -> GroupEvent {
     loop {
         sleep(settings.heartbeat_interval).await;
-        let asked = holding.counted(Instant::now(), lease_span(settings));
-        let failure = match timeout(lease.left(), beat_once(coordinator, settings, identity)).await
+        let sent_at = usage.lease_start(Instant::now(), lease_span(settings));
+        // The outer result is the expiry of the lease, and the inner one is the heartbeat's.
+        let failure = match timeout(lease.left(), send_heartbeat(coordinator, settings, identity))
+            .await
         {
             Ok(Ok(Next::Lost)) => {
                 lease.end();
                 return GroupEvent::Lost("the group no longer recognizes this member".to_owned());
             }
-            Ok(Ok(next)) if lease.renew(asked) => {
-                if next == Next::Rejoin && holding == Holding::On {
+            Ok(Ok(next)) if lease.renew(sent_at) => {
+                if next == Next::Rejoin && usage == AssignmentUse::On {
                     return GroupEvent::Revoking;
                 }
                 continue;
@@ -606,8 +619,8 @@ async fn beat(
             Err(_) => "no response".to_owned(),
         };
         if !lease.holds() {
-            return GroupEvent::Lost(match holding {
-                Holding::LettingGo(until) if Instant::now() >= until => {
+            return GroupEvent::Lost(match usage {
+                AssignmentUse::LettingGo(until) if Instant::now() >= until => {
                     "the member did not release its assignment in time".to_owned()
                 }
                 _ => {
@@ -619,7 +632,7 @@ async fn beat(
     }
 }
 
-async fn beat_once(
+async fn send_heartbeat(
     coordinator: &Coordinator,
     settings: &MemberSettings,
     identity: &mut Identity,
@@ -631,8 +644,8 @@ async fn beat_once(
         group_instance_id: identity.instance_id.clone(),
     };
     // A short timeout leaves time for a second attempt if the connection hangs.
-    let patience = settings.session_timeout / 3;
-    let code = coordinator.ask_within(&request, patience).await?.error_code;
+    let time_limit = settings.session_timeout / 3;
+    let code = coordinator.ask_within(&request, time_limit).await?.error_code;
     match identity.held(code) {
         next @ (Next::Go | Next::Rejoin | Next::Lost) => Ok(next),
         Next::Again | Next::Stop => {
@@ -643,7 +656,11 @@ async fn beat_once(
 }
 
 /// Completes when the assignment is stale and the group must rebalance.
-async fn stale(protocol: &mut impl GroupProtocol, settings: &MemberSettings, leads: bool) {
+async fn wait_until_stale(
+    protocol: &mut impl GroupProtocol,
+    settings: &MemberSettings,
+    leads: bool,
+) {
     loop {
         let wait = if protocol.waits() { MISSING_INTERVAL } else { settings.refresh_interval };
         sleep(wait.min(settings.refresh_interval)).await;
@@ -657,13 +674,16 @@ async fn stale(protocol: &mut impl GroupProtocol, settings: &MemberSettings, lea
     }
 }
 
-/// Completes when the application has not called [`Member::hear`] for the duration `longest`.
-async fn owner_silent(owner: &Mutex<Instant>, longest: Duration) -> String {
+/// Completes when the application has not called [`Member::hear`] for the duration `max_poll_interval`.
+async fn wait_for_stalled_application(
+    application_progress: &Mutex<Instant>,
+    max_poll_interval: Duration,
+) -> String {
     loop {
-        let due = *owner.lock() + longest;
+        let due = *application_progress.lock() + max_poll_interval;
         if due <= Instant::now() {
-            let longest = longest.as_millis();
-            return format!("the member was not polled for {longest} ms");
+            let max_poll_interval = max_poll_interval.as_millis();
+            return format!("the member was not polled for {max_poll_interval} ms");
         }
         sleep_until(due).await;
     }
@@ -696,22 +716,22 @@ mod tests {
 
     #[test]
     fn assignment_is_released_before_the_rebalance_timeout() {
-        assert_eq!(time_to_let_go(&settings(10, 60)), Duration::from_secs(50));
-        assert_eq!(time_to_let_go(&settings(45, 30)), Duration::from_secs(15));
+        assert_eq!(time_to_release(&settings(10, 60)), Duration::from_secs(50));
+        assert_eq!(time_to_release(&settings(45, 30)), Duration::from_secs(15));
     }
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_do_not_renew_the_lease_past_the_release_deadline() {
         let span = Duration::from_secs(6);
         let begun = Instant::now();
-        let holding = Holding::LettingGo(begun + Duration::from_secs(50));
+        let usage = AssignmentUse::LettingGo(begun + Duration::from_secs(50));
         let lease = Lease::from(begun, span);
         for _ in 0..49 {
             tokio::time::advance(Duration::from_secs(1)).await;
-            assert!(lease.renew(holding.counted(Instant::now(), span)));
+            assert!(lease.renew(usage.lease_start(Instant::now(), span)));
         }
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(!lease.renew(holding.counted(Instant::now(), span)));
-        assert_eq!(Holding::On.counted(begun, span), begun);
+        assert!(!lease.renew(usage.lease_start(Instant::now(), span)));
+        assert_eq!(AssignmentUse::On.lease_start(begun, span), begun);
     }
 }

@@ -32,7 +32,7 @@ pub struct Identity {
 impl Identity {
     /// Returns the identity of a member that has not joined yet.
     pub(crate) const fn new(instance_id: Option<String>) -> Self {
-        Self { member_id: String::new(), generation: NONE, instance_id }
+        Self { member_id: String::new(), generation: NO_GENERATION, instance_id }
     }
 
     /// Applies a JoinGroup response and returns the next step.
@@ -49,14 +49,14 @@ impl Identity {
                 Next::Rejoin
             }
             ErrorCode::REBALANCE_IN_PROGRESS => Next::Again,
-            code => self.after(code, Next::Rejoin),
+            code => self.apply_code(code, Next::Rejoin),
         }
     }
 
     /// Updates the member's identity for a SyncGroup error code and returns the next step. The step
     /// is never `Next::Lost`, because the member has no assignment yet.
     pub(crate) fn synced(&mut self, code: ErrorCode) -> Next {
-        match self.after(code, Next::Rejoin) {
+        match self.apply_code(code, Next::Rejoin) {
             // The generation may change before a retry.
             Next::Again => Next::Rejoin,
             next => next,
@@ -65,21 +65,23 @@ impl Identity {
 
     /// Applies a Heartbeat or OffsetCommit error code and returns the next step.
     pub(crate) fn held(&mut self, code: ErrorCode) -> Next {
-        self.after(code, Next::Lost)
+        self.apply_code(code, Next::Lost)
     }
 
-    fn after(&mut self, code: ErrorCode, unknown: Next) -> Next {
+    /// Applies an error code. `if_unknown` is the step if the coordinator rejects the member's id or
+    /// generation.
+    fn apply_code(&mut self, code: ErrorCode, if_unknown: Next) -> Next {
         match code {
             ErrorCode::NONE => Next::Go,
             ErrorCode::REBALANCE_IN_PROGRESS => Next::Rejoin,
             ErrorCode::ILLEGAL_GENERATION => {
-                self.generation = NONE;
-                unknown
+                self.generation = NO_GENERATION;
+                if_unknown
             }
             ErrorCode::UNKNOWN_MEMBER_ID => {
-                self.generation = NONE;
+                self.generation = NO_GENERATION;
                 self.member_id.clear();
-                unknown
+                if_unknown
             }
             code if code.is_retriable() => Next::Again,
             // Includes `FENCED_INSTANCE_ID`: another process has taken over the static member's id.
@@ -89,7 +91,7 @@ impl Identity {
 }
 
 /// Generation id of a member that belongs to no generation.
-const NONE: i32 = -1;
+const NO_GENERATION: i32 = -1;
 
 #[cfg(test)]
 mod tests {

@@ -44,19 +44,19 @@ async fn fetch_once(
 ) -> Result<GroupOffsets, Failure> {
     let what = || format!("read the offsets of group {group}");
     let answer = coordinator.ask(&fetch_request(group, partitions)).await?;
-    let (code, topics) = fetched(answer);
+    let (code, topics) = split_fetch_response(answer);
     coordinator.check(code, what).await?;
     let mut offsets = GroupOffsets::new();
     for OffsetFetchResponseTopic { name, partitions } in topics {
         let topic: Arc<str> = name.into();
-        for told in partitions {
+        for result in partitions {
             // Includes `UNSTABLE_OFFSET_COMMIT`: a pending transaction is about to change the
             // offset.
-            coordinator.check(told.error_code, what).await?;
-            if told.committed_offset >= 0 {
-                let partition = told.partition_index;
+            coordinator.check(result.error_code, what).await?;
+            if result.committed_offset >= 0 {
+                let partition = result.partition_index;
                 let partition = TopicPartition { topic: Arc::clone(&topic), partition };
-                offsets.insert(partition, told.committed_offset);
+                offsets.insert(partition, result.committed_offset);
             }
         }
     }
@@ -84,7 +84,7 @@ fn fetch_request(group: &str, partitions: Option<&BTreeSet<TopicPartition>>) -> 
 
 /// Extracts the error code and topics from an OffsetFetch response. From version 8, they are nested
 /// in a list of groups.
-fn fetched(answer: OffsetFetchResponse) -> (ErrorCode, Vec<OffsetFetchResponseTopic>) {
+fn split_fetch_response(answer: OffsetFetchResponse) -> (ErrorCode, Vec<OffsetFetchResponseTopic>) {
     match answer.groups.into_iter().next() {
         Some(group) => (group.error_code, group.topics),
         None => (answer.error_code, answer.topics),
@@ -109,7 +109,7 @@ async fn commit_once(
     offsets: &GroupOffsets,
 ) -> Result<Commit, Failure> {
     let answer = coordinator.ask(&commit_request(group, identity, offsets)).await?;
-    for (topic, partition, code) in committed(answer) {
+    for (topic, partition, code) in commit_results(answer) {
         let what = || format!("commit the offset of group {group} for {topic}-{partition}");
         match identity.clone().held(code) {
             Next::Go => {}
@@ -124,13 +124,13 @@ async fn commit_once(
 }
 
 /// Returns the error code for each partition of a commit response.
-fn committed(answer: OffsetCommitResponse) -> Vec<(Arc<str>, i32, ErrorCode)> {
-    let of_topic = |told: OffsetCommitResponseTopic| {
-        let topic: Arc<str> = told.name.into();
-        let partition = move |told: OffsetCommitResponsePartition| {
-            (Arc::clone(&topic), told.partition_index, told.error_code)
+fn commit_results(answer: OffsetCommitResponse) -> Vec<(Arc<str>, i32, ErrorCode)> {
+    let of_topic = |result: OffsetCommitResponseTopic| {
+        let topic: Arc<str> = result.name.into();
+        let partition = move |result: OffsetCommitResponsePartition| {
+            (Arc::clone(&topic), result.partition_index, result.error_code)
         };
-        told.partitions.into_iter().map(partition)
+        result.partitions.into_iter().map(partition)
     };
     answer.topics.into_iter().flat_map(of_topic).collect()
 }

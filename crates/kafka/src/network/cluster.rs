@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::connection::{CallError, Connection, Limits};
 use super::pool::Pool;
 use crate::KafkaError;
-use crate::error::told;
+use crate::error::sanitize_message;
 use crate::security::Bootstrap;
 
 /// A failed attempt, classified by whether a retry can succeed.
@@ -41,7 +41,7 @@ pub(crate) struct Leader {
     pub(crate) topic: String,
     pub(crate) address: String,
     /// Sequence number of the metadata response from which this leader was cached.
-    lesson: u64,
+    response_number: u64,
 }
 
 /// The connections and metadata of one cluster, shared by all readers.
@@ -51,29 +51,29 @@ pub(crate) struct Cluster {
     pub(super) pool: Pool,
     pub(crate) limits: Limits,
     retry_for: Duration,
-    known: Mutex<Known>,
+    known: Mutex<MetadataCache>,
     /// Held during a metadata request, so that concurrent lookups share one response.
-    asking: tokio::sync::Mutex<()>,
+    metadata_lock: tokio::sync::Mutex<()>,
     /// The compression ratio of the last records read from each topic, if it is above 1.
     pub(crate) ratios: Mutex<HashMap<String, i32>>,
 }
 
 /// The metadata cache.
 #[derive(Debug, Default)]
-struct Known {
+struct MetadataCache {
     brokers: HashMap<i32, String>,
     controller: Option<i32>,
-    topics: HashMap<String, Topic>,
+    topics: HashMap<String, CachedTopic>,
     /// Number of metadata responses cached so far. It lets a request that failed on an old leader
     /// avoid invalidating newer metadata.
-    lessons: u64,
+    response_count: u64,
 }
 
 #[derive(Debug)]
-struct Topic {
+struct CachedTopic {
     /// Leader's broker id, by partition.
     leaders: HashMap<i32, i32>,
-    lesson: u64,
+    response_number: u64,
 }
 
 impl Cluster {
@@ -84,7 +84,7 @@ impl Cluster {
             limits,
             retry_for,
             known: Mutex::default(),
-            asking: tokio::sync::Mutex::default(),
+            metadata_lock: tokio::sync::Mutex::default(),
             ratios: Mutex::default(),
         }
     }
@@ -103,17 +103,17 @@ impl Cluster {
     {
         let deadline = Instant::now() + self.retry_for;
         let mut backoff = Backoff::default();
-        let mut last = None;
+        let mut last_error = None;
         loop {
             match timeout_at(deadline, attempt()).await {
                 Ok(Ok(value)) => return Ok(value),
                 Ok(Err(Failure::Final(error))) => return Err(error),
-                Ok(Err(Failure::Transient(error))) => last = Some(error),
-                Err(_) => return Err(last.unwrap_or_else(|| self.unreachable("timed out"))),
+                Ok(Err(Failure::Transient(error))) => last_error = Some(error),
+                Err(_) => return Err(last_error.unwrap_or_else(|| self.unreachable("timed out"))),
             }
             let pause = backoff.next_delay();
             if Instant::now() + pause >= deadline {
-                return Err(last.unwrap_or_else(|| self.unreachable("timed out")));
+                return Err(last_error.unwrap_or_else(|| self.unreachable("timed out")));
             }
             sleep(pause).await;
         }
@@ -124,20 +124,28 @@ impl Cluster {
         if let Some(leader) = self.known.lock().leader(topic, partition) {
             return Ok(leader);
         }
-        let _asking = self.asking.lock().await;
+        let _request_guard = self.metadata_lock.lock().await;
         if let Some(leader) = self.known.lock().leader(topic, partition) {
             return Ok(leader);
         }
         let answer = self.metadata(Some(&[topic])).await?;
-        let told = answer.topics.iter().find(|told| told.name.as_deref() == Some(topic));
-        self.known.lock().leader(topic, partition).ok_or_else(|| no_leader(topic, partition, told))
+        let described =
+            answer.topics.iter().find(|described| described.name.as_deref() == Some(topic));
+        self.known
+            .lock()
+            .leader(topic, partition)
+            .ok_or_else(|| no_leader(topic, partition, described))
     }
 
     /// Removes a topic's partition leaders from the cache, unless the cache was refreshed after
     /// `leader` was looked up.
     pub(crate) fn forget(&self, leader: &Leader) {
         let mut known = self.known.lock();
-        if known.topics.get(&leader.topic).is_some_and(|topic| topic.lesson == leader.lesson) {
+        if known
+            .topics
+            .get(&leader.topic)
+            .is_some_and(|topic| topic.response_number == leader.response_number)
+        {
             known.topics.remove(&leader.topic);
         }
     }
@@ -161,10 +169,11 @@ impl Cluster {
     /// Fetches a topic's partition count.
     pub(crate) async fn partition_count(&self, topic: &str) -> Result<i32, Failure> {
         let answer = self.metadata(Some(&[topic])).await?;
-        let told = answer.topics.iter().find(|told| told.name.as_deref() == Some(topic));
-        match told.map(|told| told.partitions.len()) {
+        let described =
+            answer.topics.iter().find(|described| described.name.as_deref() == Some(topic));
+        match described.map(|described| described.partitions.len()) {
             Some(count @ 1..) => Ok(i32::try_from(count).unwrap_or(i32::MAX)),
-            _ => Err(no_leader(topic, 0, told)),
+            _ => Err(no_leader(topic, 0, described)),
         }
     }
 
@@ -210,7 +219,7 @@ impl Cluster {
             ..Default::default()
         };
         let answer = self.ask_any(&request).await?;
-        self.known.lock().learn(&answer);
+        self.known.lock().update(&answer);
         Ok(answer)
     }
 
@@ -249,13 +258,17 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// Fails if the first reachable broker does not support at least version `least` of the API.
-    pub(crate) async fn needs<R: Request>(&self, least: i16, why: &str) -> Result<(), Failure> {
+    /// Fails if the first reachable broker does not support at least version `min_version` of the API.
+    pub(crate) async fn needs<R: Request>(
+        &self,
+        min_version: i16,
+        why: &str,
+    ) -> Result<(), Failure> {
         let connection = self.any_connection().await.map_err(|error| self.failure(error))?;
         match connection.version::<R>() {
-            Ok(version) if version >= least => Ok(()),
+            Ok(version) if version >= min_version => Ok(()),
             _ => {
-                let what = format!("{why}: {:?} version {least} is required", R::KEY);
+                let what = format!("{why}: {:?} version {min_version} is required", R::KEY);
                 Err(Failure::Final(KafkaError::Unsupported { what }))
             }
         }
@@ -264,16 +277,16 @@ impl Cluster {
     /// Connects to the first reachable broker. Tries the bootstrap addresses, then those from
     /// metadata.
     async fn any_connection(&self) -> Result<Arc<Connection>, CallError> {
-        let mut last = CallError::Lost("no broker address is configured".to_owned());
+        let mut last_error = CallError::Lost("no broker address is configured".to_owned());
         for address in self.addresses() {
             match self.pool.connection(&address).await {
                 Ok(connection) => return Ok(connection),
                 // Do not send rejected credentials to further brokers.
                 Err(denied @ CallError::Denied(_)) => return Err(denied),
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -284,9 +297,9 @@ impl Cluster {
             .map(str::trim)
             .filter(|address| !address.is_empty());
         let mut addresses: Vec<String> = given.map(str::to_owned).collect();
-        for named in self.known.lock().brokers.values() {
-            if !addresses.contains(named) {
-                addresses.push(named.clone());
+        for announced in self.known.lock().brokers.values() {
+            if !addresses.contains(announced) {
+                addresses.push(announced.clone());
             }
         }
         addresses
@@ -309,20 +322,24 @@ impl Cluster {
     }
 }
 
-impl Known {
+impl MetadataCache {
     fn leader(&self, topic: &str, partition: i32) -> Option<Leader> {
         let known = self.topics.get(topic)?;
         let address = self.brokers.get(known.leaders.get(&partition)?)?;
-        Some(Leader { topic: topic.to_owned(), address: address.clone(), lesson: known.lesson })
+        Some(Leader {
+            topic: topic.to_owned(),
+            address: address.clone(),
+            response_number: known.response_number,
+        })
     }
 
     fn controller_address(&self) -> Option<String> {
         self.brokers.get(&self.controller?).cloned()
     }
 
-    fn learn(&mut self, answer: &MetadataResponse) {
-        self.lessons += 1;
-        let lesson = self.lessons;
+    fn update(&mut self, answer: &MetadataResponse) {
+        self.response_count += 1;
+        let response_number = self.response_count;
         self.brokers = answer
             .brokers
             .iter()
@@ -333,7 +350,7 @@ impl Known {
             let Some(name) = &topic.name else { continue };
             let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
             let leaders = led.map(|led| (led.partition_index, led.leader_id)).collect();
-            self.topics.insert(name.clone(), Topic { leaders, lesson });
+            self.topics.insert(name.clone(), CachedTopic { leaders, response_number });
         }
     }
 }
@@ -343,11 +360,13 @@ pub(crate) fn address(host: &str, port: i32) -> String {
 }
 
 /// Returns the failure that explains why metadata has no leader for a partition.
-fn no_leader(topic: &str, partition: i32, told: Option<&MetadataResponseTopic>) -> Failure {
+fn no_leader(topic: &str, partition: i32, described: Option<&MetadataResponseTopic>) -> Failure {
     let unknown = || KafkaError::UnknownPartition { topic: topic.to_owned(), partition };
-    let code = told.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |told| told.error_code);
-    let exists = told
-        .is_some_and(|told| told.partitions.iter().any(|known| known.partition_index == partition));
+    let code =
+        described.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |described| described.error_code);
+    let exists = described.is_some_and(|described| {
+        described.partitions.iter().any(|known| known.partition_index == partition)
+    });
     let what = || format!("find the leader of {topic}-{partition}");
     if exists || code == ErrorCode::LEADER_NOT_AVAILABLE {
         Failure::Transient(refused(what(), ErrorCode::LEADER_NOT_AVAILABLE, None))
@@ -379,7 +398,8 @@ pub(crate) fn refused(what: String, code: ErrorCode, message: Option<&str>) -> K
         what,
         code: code.0,
         name: code.name().unwrap_or("unknown error"),
-        detail: message.map_or_else(String::new, |message| format!(": {}", told(message))),
+        detail: message
+            .map_or_else(String::new, |message| format!(": {}", sanitize_message(message))),
     }
 }
 
@@ -423,11 +443,11 @@ mod tests {
     #[test]
     fn stale_leader_does_not_invalidate_newer_metadata() {
         let cluster = cluster();
-        cluster.known.lock().learn(&answer(1));
+        cluster.known.lock().update(&answer(1));
         let old = cluster.known.lock().leader("trail", 0).unwrap();
         cluster.forget(&old);
         assert!(cluster.known.lock().leader("trail", 0).is_none());
-        cluster.known.lock().learn(&answer(2));
+        cluster.known.lock().update(&answer(2));
         cluster.forget(&old);
         assert_eq!(cluster.known.lock().leader("trail", 0).unwrap().address, "[::1]:9092");
     }
@@ -435,7 +455,7 @@ mod tests {
     #[test]
     fn bootstrap_addresses_come_before_discovered_ones() {
         let cluster = cluster();
-        cluster.known.lock().learn(&answer(1));
+        cluster.known.lock().update(&answer(1));
         assert_eq!(cluster.addresses(), ["one:9092", "three:9092", "[::1]:9092"]);
         assert_eq!(cluster.known.lock().controller_address().unwrap(), "[::1]:9092");
     }

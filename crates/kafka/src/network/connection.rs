@@ -67,7 +67,7 @@ pub(crate) enum CallError {
 
 /// Whether a request shares the connection with other requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Line {
+enum ConnectionUse {
     Shared,
     /// The request has exclusive use of the connection, because a broker accepts no other request
     /// during authentication.
@@ -77,11 +77,11 @@ enum Line {
 /// A request queued for sending.
 struct Outgoing {
     frame: Bytes,
-    asked: Asked,
+    pending: PendingRequest,
 }
 
 /// A request that awaits its response.
-struct Asked {
+struct PendingRequest {
     correlation_id: i32,
     answer: oneshot::Sender<Bytes>,
 }
@@ -174,18 +174,18 @@ impl Connection {
         Ok(())
     }
 
-    fn is_to_renew(&self) -> bool {
+    fn needs_reauthentication(&self) -> bool {
         self.renew_at.lock().is_some_and(|at| at <= Instant::now())
     }
 
     /// Reauthenticates before the SASL session expires and the broker closes the connection
     /// (KIP-368).
     async fn renew(&self) -> Result<(), CallError> {
-        if !self.is_to_renew() {
+        if !self.needs_reauthentication() {
             return Ok(());
         }
         let _alone = self.line.write().await;
-        if !self.is_to_renew() {
+        if !self.needs_reauthentication() {
             return Ok(());
         }
         tracing::debug!(address = %self.address, "reauthenticating");
@@ -199,12 +199,12 @@ impl Connection {
 
     /// Returns the highest version of request `R` that both sides support.
     pub(crate) fn version<R: Request>(&self) -> Result<i16, CallError> {
-        let ours = R::VERSIONS;
+        let supported = R::VERSIONS;
         let common = self.versions.get(&(R::KEY as i16)).and_then(|(lowest, highest)| {
-            let version = *highest.min(ours.end());
-            (version >= *lowest.max(ours.start())).then_some(version)
+            let version = *highest.min(supported.end());
+            (version >= *lowest.max(supported.start())).then_some(version)
         });
-        common.ok_or_else(|| CallError::Unsupported(format!("{:?} versions {ours:?}", R::KEY)))
+        common.ok_or_else(|| CallError::Unsupported(format!("{:?} versions {supported:?}", R::KEY)))
     }
 
     /// Sends a request and waits for its response.
@@ -217,11 +217,11 @@ impl Connection {
     pub(crate) async fn call_within<R: Request>(
         &self,
         request: &R,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<R::Response, CallError> {
         self.renew().await?;
         let version = self.version::<R>()?;
-        let answer = self.exchange(request, version, patience, Line::Shared).await?;
+        let answer = self.exchange(request, version, time_limit, ConnectionUse::Shared).await?;
         self.read::<R>(answer, version)
     }
 
@@ -232,7 +232,8 @@ impl Connection {
         request: &R,
     ) -> Result<R::Response, CallError> {
         let version = self.version::<R>()?;
-        let answer = self.exchange(request, version, self.request_timeout, Line::Alone).await?;
+        let answer =
+            self.exchange(request, version, self.request_timeout, ConnectionUse::Alone).await?;
         self.read::<R>(answer, version)
     }
 
@@ -246,27 +247,27 @@ impl Connection {
     ) -> Result<Option<impl Future<Output = Result<R::Response, CallError>> + use<R>>, CallError>
     {
         let version = self.version::<R>()?;
-        if self.is_to_renew() {
+        if self.needs_reauthentication() {
             let connection = Arc::clone(self);
             tokio::spawn(async move { connection.renew().await });
             return Ok(None);
         }
 
         let Ok(_shared) = self.line.try_read() else { return Ok(None) };
-        let place = match self.outgoing.try_reserve() {
-            Ok(place) => place,
+        let permit = match self.outgoing.try_reserve() {
+            Ok(permit) => permit,
             Err(mpsc::error::TrySendError::Full(())) => return Ok(None),
             Err(mpsc::error::TrySendError::Closed(())) => {
-                return Err(self.why_ended("the connection was closed"));
+                return Err(self.close_error("the connection was closed"));
             }
         };
-        let (outgoing, answered) = self.question(request, version);
-        place.send(outgoing);
+        let (outgoing, response) = self.encode_call(request, version);
+        permit.send(outgoing);
         let connection = Arc::clone(self);
         Ok(Some(async move {
-            let patience = connection.request_timeout;
-            let answer = timeout(patience, async { answered.await.ok() }).await;
-            let answer = connection.in_time::<R>(answer.ok(), patience)?;
+            let time_limit = connection.request_timeout;
+            let answer = timeout(time_limit, async { response.await.ok() }).await;
+            let answer = connection.response_or_error::<R>(answer.ok(), time_limit)?;
             connection.read::<R>(answer, version)
         }))
     }
@@ -280,7 +281,7 @@ impl Connection {
     }
 
     /// Encodes a request and returns it with the receiver for its response.
-    fn question<R: Request>(
+    fn encode_call<R: Request>(
         &self,
         request: &R,
         version: i16,
@@ -288,9 +289,9 @@ impl Connection {
         let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let mut frame = BytesMut::new();
         frame::encode_request(&mut frame, version, correlation_id, Some(super::CLIENT_ID), request);
-        let (answer, answered) = oneshot::channel();
-        let asked = Asked { correlation_id, answer };
-        (Outgoing { frame: frame.freeze(), asked }, answered)
+        let (answer, response) = oneshot::channel();
+        let pending = PendingRequest { correlation_id, answer };
+        (Outgoing { frame: frame.freeze(), pending }, response)
     }
 
     /// Sends a request at `version` and waits for the response frame.
@@ -298,39 +299,39 @@ impl Connection {
         &self,
         request: &R,
         version: i16,
-        patience: Duration,
-        line: Line,
+        time_limit: Duration,
+        line: ConnectionUse,
     ) -> Result<Bytes, CallError> {
-        let (outgoing, answered) = self.question(request, version);
+        let (outgoing, response) = self.encode_call(request, version);
         let exchange = async {
             let shared = match line {
-                Line::Shared => Some(self.line.read().await),
-                Line::Alone => None,
+                ConnectionUse::Shared => Some(self.line.read().await),
+                ConnectionUse::Alone => None,
             };
             self.outgoing.send(outgoing).await.ok()?;
             drop(shared);
-            answered.await.ok()
+            response.await.ok()
         };
-        self.in_time::<R>(timeout(patience, exchange).await.ok(), patience)
+        self.response_or_error::<R>(timeout(time_limit, exchange).await.ok(), time_limit)
     }
 
     /// Returns the response bytes, or the error for a missing response. `answer` is `None` after a
     /// timeout, and `Some(None)` if the connection was closed. A timeout closes the connection.
-    fn in_time<R: Request>(
+    fn response_or_error<R: Request>(
         &self,
         answer: Option<Option<Bytes>>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, CallError> {
         match answer {
             Some(Some(answer)) => Ok(answer),
             Some(None) => {
-                Err(self.why_ended("the connection was closed before the response arrived"))
+                Err(self.close_error("the connection was closed before the response arrived"))
             }
             None => {
                 // Responses arrive in order, so all later requests would time out too.
                 self.task.abort();
                 counters::unanswered();
-                let waited = patience.as_millis();
+                let waited = time_limit.as_millis();
                 Err(self.lost(&format!("no response to {:?} within {waited} ms", R::KEY)))
             }
         }
@@ -362,7 +363,8 @@ impl Connection {
         request: &ApiVersionsRequest,
         version: i16,
     ) -> Result<Option<ApiVersionsResponse>, CallError> {
-        let mut answer = self.exchange(request, version, self.request_timeout, Line::Alone).await?;
+        let mut answer =
+            self.exchange(request, version, self.request_timeout, ConnectionUse::Alone).await?;
         let malformed = |error| self.malformed::<ApiVersionsRequest>(&error);
         ResponseHeader::decode(&mut answer, ApiVersionsRequest::KEY, version).map_err(malformed)?;
         if answer.starts_with(&ErrorCode::UNSUPPORTED_VERSION.0.to_be_bytes()) {
@@ -377,7 +379,7 @@ impl Connection {
     }
 
     /// Returns the error that closed the connection, or a `Lost` error with the text `otherwise`.
-    fn why_ended(&self, otherwise: &str) -> CallError {
+    fn close_error(&self, otherwise: &str) -> CallError {
         self.ended.get().cloned().unwrap_or_else(|| self.lost(otherwise))
     }
 
@@ -405,7 +407,7 @@ fn usable_versions(answer: &ApiVersionsResponse) -> HashMap<i16, (i16, i16)> {
     let mut features = answer.finalized_features.iter();
     let bumps_epoch =
         features.any(|one| one.name == "transaction.version" && one.max_version_level >= 2);
-    let newest = |key| match ApiKey::try_from(key) {
+    let max_version_of = |key| match ApiKey::try_from(key) {
         // Version 12 adds partitions implicitly. Without an epoch per transaction, a delayed batch would open one.
         Ok(ApiKey::Produce) => 11,
         // Brokers list version 5 even if the cluster has not enabled it.
@@ -413,8 +415,10 @@ fn usable_versions(answer: &ApiVersionsResponse) -> HashMap<i16, (i16, i16)> {
         _ => i16::MAX,
     };
     let apis = answer.api_keys.iter();
-    apis.map(|api| (api.api_key, (api.min_version, api.max_version.min(newest(api.api_key)))))
-        .collect()
+    apis.map(|api| {
+        (api.api_key, (api.min_version, api.max_version.min(max_version_of(api.api_key))))
+    })
+    .collect()
 }
 
 async fn dial(address: &str) -> std::io::Result<TcpStream> {
@@ -431,20 +435,21 @@ async fn run(
     mut queue: mpsc::Receiver<Outgoing>,
     max_frame: usize,
     address: Arc<str>,
-    why: Arc<OnceLock<CallError>>,
+    close_cause: Arc<OnceLock<CallError>>,
 ) {
     let _open = OpenConnection::count();
     let (read, write) = tokio::io::split(io);
-    let (asked, mut waiting) = mpsc::channel(IN_FLIGHT);
+    // The writer passes each request to the reader, which matches the responses in order.
+    let (pending, mut waiting) = mpsc::channel(IN_FLIGHT);
     let ended = tokio::select! {
-        ended = write_requests(write, &mut queue, &asked) => ended,
+        ended = write_requests(write, &mut queue, &pending) => ended,
         ended = read_answers(read, &mut waiting, max_frame) => ended,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "connection closed");
         if let denied @ CallError::Denied(_) = tls::failure(&address, &error) {
             // A connection ends only once, so the cell is empty.
-            let _ = why.set(denied);
+            let _ = close_cause.set(denied);
         }
     }
 }
@@ -452,10 +457,10 @@ async fn run(
 async fn write_requests(
     mut write: impl AsyncWrite + Unpin,
     queue: &mut mpsc::Receiver<Outgoing>,
-    waiting: &mpsc::Sender<Asked>,
+    waiting: &mpsc::Sender<PendingRequest>,
 ) -> std::io::Result<()> {
-    while let Some(Outgoing { frame, asked }) = queue.recv().await {
-        if waiting.send(asked).await.is_err() {
+    while let Some(Outgoing { frame, pending }) = queue.recv().await {
+        if waiting.send(pending).await.is_err() {
             break;
         }
         write.write_all(&frame).await?;
@@ -466,22 +471,22 @@ async fn write_requests(
 
 async fn read_answers(
     read: impl AsyncRead + Unpin,
-    waiting: &mut mpsc::Receiver<Asked>,
+    waiting: &mut mpsc::Receiver<PendingRequest>,
     max_frame: usize,
 ) -> std::io::Result<()> {
     let mut read = BufReader::new(read);
     loop {
         let answer = read_frame(&mut read, max_frame).await?;
-        let asked = waiting
+        let pending = waiting
             .try_recv()
-            .map_err(|_| broken("received a response with no request pending"))?;
-        if answer.clone().try_get_i32().ok() != Some(asked.correlation_id) {
-            return Err(broken(
+            .map_err(|_| protocol_error("received a response with no request pending"))?;
+        if answer.clone().try_get_i32().ok() != Some(pending.correlation_id) {
+            return Err(protocol_error(
                 "received a response that does not match the oldest pending request",
             ));
         }
         // The caller may have stopped waiting.
-        let _ = asked.answer.send(answer);
+        let _ = pending.answer.send(answer);
     }
 }
 
@@ -500,12 +505,12 @@ async fn read_frame(
             frame.reserve((length - frame.len()).min(frame.len()));
         }
         if body.read_buf(&mut frame).await? == 0 {
-            return Err(broken("the connection was closed in the middle of a response"));
+            return Err(protocol_error("the connection was closed in the middle of a response"));
         }
     }
     Ok(frame.freeze())
 }
 
-fn broken(what: &str) -> std::io::Error {
+fn protocol_error(what: &str) -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::InvalidData, what.to_owned())
 }

@@ -42,7 +42,7 @@ impl Coordinator {
     }
 
     /// Returns a handle to the same coordinator that uses a separate connection.
-    pub(crate) fn apart(&self) -> Self {
+    pub(crate) fn with_own_connection(&self) -> Self {
         Self::new(Arc::clone(&self.cluster), self.key_type, &self.key)
     }
 
@@ -56,10 +56,10 @@ impl Coordinator {
     pub(crate) async fn ask_within<R: Request>(
         &self,
         request: &R,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<R::Response, Failure> {
         let connection = self.connection().await?;
-        match connection.call_within(request, patience).await {
+        match connection.call_within(request, time_limit).await {
             Ok(answer) => Ok(answer),
             Err(error) => {
                 if matches!(error, CallError::Lost(_)) {
@@ -84,7 +84,7 @@ impl Coordinator {
         code: ErrorCode,
         what: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
-        if is_elsewhere(code) {
+        if has_coordinator_moved(code) {
             self.forget().await;
         }
         check(code, None, what)
@@ -120,22 +120,24 @@ impl Coordinator {
             coordinator_keys: vec![self.key.clone()],
         };
         let answer = self.cluster.ask_any(&request).await?;
-        let (code, message, host, port) = found(answer);
+        let (code, message, host, port) = split_response(answer);
         check(code, message.as_deref(), || format!("find the coordinator of {}", self.key))?;
         Ok(address(&host, port))
     }
 }
 
 /// Returns true if the error code means that the coordinator must be rediscovered.
-pub(crate) fn is_elsewhere(code: ErrorCode) -> bool {
+pub(crate) fn has_coordinator_moved(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
 /// Extracts the error, host and port from a FindCoordinator response. From version 4, they are
 /// nested in a list of coordinators.
-fn found(answer: FindCoordinatorResponse) -> (ErrorCode, Option<String>, String, i32) {
+fn split_response(answer: FindCoordinatorResponse) -> (ErrorCode, Option<String>, String, i32) {
     match answer.coordinators.into_iter().next() {
-        Some(told) => (told.error_code, told.error_message, told.host, told.port),
+        Some(coordinator) => {
+            (coordinator.error_code, coordinator.error_message, coordinator.host, coordinator.port)
+        }
         None => (answer.error_code, answer.error_message, answer.host, answer.port),
     }
 }

@@ -26,10 +26,10 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Creates a lease that expires `span` after `asked`, the time at which the request to the
+    /// Creates a lease that expires `span` after `sent_at`, the time at which the request to the
     /// coordinator was sent.
-    pub(crate) fn from(asked: Instant, span: Duration) -> Self {
-        Self { span, until: Arc::new(Mutex::new(Some(asked + span))) }
+    pub(crate) fn from(sent_at: Instant, span: Duration) -> Self {
+        Self { span, until: Arc::new(Mutex::new(Some(sent_at + span))) }
     }
 
     /// Returns true if the lease is valid. An expired lease never becomes valid again.
@@ -41,14 +41,14 @@ impl Lease {
         until.is_some()
     }
 
-    /// Extends the lease after a response to a request sent at `asked`. Returns false if it had
+    /// Extends the lease after a response to a request sent at `sent_at`. Returns false if it had
     /// already ended.
-    pub(crate) fn renew(&self, asked: Instant) -> bool {
+    pub(crate) fn renew(&self, sent_at: Instant) -> bool {
         if !self.holds() {
             return false;
         }
         let mut until = self.until.lock();
-        *until = until.map(|until| until.max(asked + self.span));
+        *until = until.map(|until| until.max(sent_at + self.span));
         until.is_some()
     }
 
@@ -120,12 +120,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lease_counts_from_the_request_and_expires_permanently() {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         advance(Duration::from_secs(2)).await;
-        let lease = Lease::from(asked, SPAN);
+        let lease = Lease::from(sent_at, SPAN);
         assert_eq!(lease.left(), Duration::from_secs(4));
         assert!(lease.renew(Instant::now()), "an answer lengthens it");
-        assert!(lease.renew(asked), "an older one does not shorten it");
+        assert!(lease.renew(sent_at), "an older one does not shorten it");
         assert_eq!(lease.left(), SPAN);
         advance(SPAN).await;
         assert!(!lease.renew(Instant::now()), "it is too late");

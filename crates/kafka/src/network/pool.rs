@@ -13,7 +13,7 @@ use crate::security::Security;
 
 /// Connections per broker. A broker processes one request per connection at a time, so with a
 /// single connection a quick request would wait for a large fetch.
-const WIDTH: usize = 2;
+const CONNECTIONS_PER_BROKER: usize = 2;
 
 /// A few connections to each broker, opened on demand and reopened when lost.
 #[derive(Debug)]
@@ -21,15 +21,15 @@ pub(crate) struct Pool {
     limits: Limits,
     security: Security,
     next: AtomicUsize,
-    brokers: Mutex<HashMap<String, [Arc<Slot>; WIDTH]>>,
+    brokers: Mutex<HashMap<String, [Arc<Slot>; CONNECTIONS_PER_BROKER]>>,
 }
 
 /// A slot for one connection. Locked while connecting, so that concurrent callers share one
 /// attempt.
-type Slot = tokio::sync::Mutex<Link>;
+type Slot = tokio::sync::Mutex<PooledConnection>;
 
 #[derive(Debug, Default)]
-struct Link {
+struct PooledConnection {
     connection: Option<Arc<Connection>>,
     backoff: Backoff,
     /// After a failed connection attempt: the time at which to try again, and the error to return
@@ -49,14 +49,14 @@ impl Pool {
     }
 
     fn slot(&self, address: &str) -> Arc<Slot> {
-        let turn = self.next.fetch_add(1, Ordering::Relaxed) % WIDTH;
+        let turn = self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS_PER_BROKER;
         let mut brokers = self.brokers.lock();
         let [first, second] = brokers.entry(address.to_owned()).or_default();
         Arc::clone(if turn == 0 { first } else { second })
     }
 }
 
-impl Link {
+impl PooledConnection {
     async fn connection(
         &mut self,
         address: &str,

@@ -11,7 +11,7 @@ use highwater_protocol::{
 
 use super::connection::{CallError, Connection};
 use super::tokens;
-use crate::error::told;
+use crate::error::sanitize_message;
 use crate::security::oauth::{self, TokenLogin};
 use crate::security::{Mechanism, Sasl, scram};
 
@@ -24,21 +24,23 @@ pub(super) async fn log_in(
     connection: &Connection,
     sasl: &Sasl,
 ) -> Result<Option<Duration>, CallError> {
-    let last = if let Some(login) = sasl.token_login() {
+    let final_response = if let Some(login) = sasl.token_login() {
         send_token(connection, &login).await?
     } else {
-        choose(connection, sasl.mechanism.name()).await?;
+        select_mechanism(connection, sasl.mechanism.name()).await?;
         match sasl.mechanism {
-            Mechanism::Plain => show(connection, sasl).await?,
-            Mechanism::ScramSha256 | Mechanism::ScramSha512 => prove(connection, sasl).await?,
+            Mechanism::Plain => authenticate_plain(connection, sasl).await?,
+            Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
+                authenticate_scram(connection, sasl).await?
+            }
         }
     };
 
-    let lifetime = u64::try_from(last.session_lifetime_ms).unwrap_or(0);
+    let lifetime = u64::try_from(final_response.session_lifetime_ms).unwrap_or(0);
     Ok((lifetime > 0).then(|| Duration::from_millis(lifetime)))
 }
 
-async fn choose(connection: &Connection, name: &str) -> Result<(), CallError> {
+async fn select_mechanism(connection: &Connection, name: &str) -> Result<(), CallError> {
     let request = SaslHandshakeRequest { mechanism: name.to_owned() };
     let answer = connection.call_alone(&request).await?;
     let denied = |why: String| Err(connection.denied(&why));
@@ -46,7 +48,7 @@ async fn choose(connection: &Connection, name: &str) -> Result<(), CallError> {
         ErrorCode::NONE => Ok(()),
         ErrorCode::UNSUPPORTED_SASL_MECHANISM => denied(format!(
             "the broker supports sasl.mechanism {}, not {name}",
-            told(&answer.mechanisms.join(", "))
+            sanitize_message(&answer.mechanisms.join(", "))
         )),
         ErrorCode::ILLEGAL_SASL_STATE => denied(
             "the broker does not use SASL on this port; set security.protocol to PLAINTEXT or SSL"
@@ -62,7 +64,7 @@ async fn send_token(
     login: &TokenLogin,
 ) -> Result<SaslAuthenticateResponse, CallError> {
     let token = tokens::current(&login.source).await?;
-    choose(connection, oauth::MECHANISM).await?;
+    select_mechanism(connection, oauth::MECHANISM).await?;
 
     let auth_bytes = Secret(Bytes::from(login.first_message(&token)));
     let answer = connection.call_alone(&SaslAuthenticateRequest { auth_bytes }).await?;
@@ -74,34 +76,39 @@ async fn send_token(
     tokens::note_rejection(&login.source).await;
     let message = answer.error_message.filter(|message| !message.is_empty());
     let why = message.unwrap_or_else(|| text(answer.auth_bytes));
-    let why = told(&why.replace(token.reveal(), "(token)"));
+    let why = sanitize_message(&why.replace(token.reveal(), "(token)"));
     Err(connection.lost(&format!(
         "the broker rejected the OAUTHBEARER token: {why}; check its expiry, issuer and audience"
     )))
 }
 
 /// Authenticates with PLAIN, which sends the password itself (RFC 4616).
-async fn show(connection: &Connection, sasl: &Sasl) -> Result<SaslAuthenticateResponse, CallError> {
+async fn authenticate_plain(
+    connection: &Connection,
+    sasl: &Sasl,
+) -> Result<SaslAuthenticateResponse, CallError> {
     let message = format!("\0{}\0{}", sasl.username, sasl.password.reveal());
-    say(connection, sasl, message.into_bytes()).await
+    send_authenticate(connection, sasl, message.into_bytes()).await
 }
 
 /// Authenticates with SCRAM, and verifies that the broker also knows the password.
-async fn prove(
+async fn authenticate_scram(
     connection: &Connection,
     sasl: &Sasl,
 ) -> Result<SaslAuthenticateResponse, CallError> {
     let nonce = STANDARD_NO_PAD.encode(rand::random::<[u8; NONCE]>());
-    let (begun, first) = scram::begin(sasl.mechanism, &sasl.username, &nonce);
-    let told = text(say(connection, sasl, first.into_bytes()).await?.auth_bytes);
+    let (begun, client_first) = scram::begin(sasl.mechanism, &sasl.username, &nonce);
+    let server_first =
+        text(send_authenticate(connection, sasl, client_first.into_bytes()).await?.auth_bytes);
     let password = sasl.password.clone();
     // Key derivation takes milliseconds or more and must not block other connections.
-    let proved = tokio::task::spawn_blocking(move || begun.prove(password.reveal(), &told)).await;
+    let proved =
+        tokio::task::spawn_blocking(move || begun.prove(password.reveal(), &server_first)).await;
     let proved = proved.map_err(|error| CallError::Lost(error.to_string()))?;
     let (proved, proof) = proved.map_err(|error| refused(connection, sasl, &error.to_string()))?;
-    let mut answer = say(connection, sasl, proof.into_bytes()).await?;
-    let told = text(std::mem::take(&mut answer.auth_bytes));
-    proved.check(&told).map_err(|error| refused(connection, sasl, &error.to_string()))?;
+    let mut answer = send_authenticate(connection, sasl, proof.into_bytes()).await?;
+    let server_final = text(std::mem::take(&mut answer.auth_bytes));
+    proved.check(&server_final).map_err(|error| refused(connection, sasl, &error.to_string()))?;
     Ok(answer)
 }
 
@@ -109,7 +116,7 @@ fn text(bytes: Secret) -> String {
     String::from_utf8_lossy(&bytes.0).into_owned()
 }
 
-async fn say(
+async fn send_authenticate(
     connection: &Connection,
     sasl: &Sasl,
     message: Vec<u8>,
@@ -120,7 +127,11 @@ async fn say(
         return Ok(answer);
     }
     let code = answer.error_code.to_string();
-    Err(refused(connection, sasl, &told(answer.error_message.as_deref().unwrap_or(&code))))
+    Err(refused(
+        connection,
+        sasl,
+        &sanitize_message(answer.error_message.as_deref().unwrap_or(&code)),
+    ))
 }
 
 fn refused(connection: &Connection, sasl: &Sasl, why: &str) -> CallError {

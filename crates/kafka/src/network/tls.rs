@@ -17,8 +17,8 @@ pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     tcp: S,
 ) -> Result<TlsStream<S>, CallError> {
     // The files were valid when the settings were read, so assume that they are being rotated.
-    let renewed = |why: String| CallError::Lost(format!("{address}: {why}"));
-    let config = Arc::new(tls.config().map_err(renewed)?);
+    let retriable = |why: String| CallError::Lost(format!("{address}: {why}"));
+    let config = Arc::new(tls.config().map_err(retriable)?);
     let unusable = |why: String| CallError::Denied(format!("{address}: {why}"));
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
@@ -41,8 +41,8 @@ pub async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
 
 /// Classifies an error from the handshake or a later read as permanent or retriable.
 pub(super) fn failure(address: &str, error: &std::io::Error) -> CallError {
-    let lasting = match tls::cause(error) {
-        Some(Error::InvalidCertificate(why)) => certificate(why),
+    let permanent_cause = match tls::cause(error) {
+        Some(Error::InvalidCertificate(why)) => describe_certificate_error(why),
         Some(Error::AlertReceived(alert)) if tls::rejects_client(*alert) => format!(
             "the broker rejected the client certificate (alert {alert:?}); set ssl.keystore.* to a \
              certificate signed by a CA that the broker trusts"
@@ -56,10 +56,10 @@ pub(super) fn failure(address: &str, error: &std::io::Error) -> CallError {
         }
         _ => return CallError::Lost(format!("{address}: {error}")),
     };
-    CallError::Denied(format!("{address}: {lasting}"))
+    CallError::Denied(format!("{address}: {permanent_cause}"))
 }
 
-fn certificate(why: &CertificateError) -> String {
+fn describe_certificate_error(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer => {
             "the broker's certificate is not signed by a trusted CA; set \

@@ -21,7 +21,8 @@ const MAX_TOKEN_BYTES: usize = 64 << 10;
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The least time from a failure to the next request, whatever the number of connections.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Less than the share of its session after which a connection logs in again.
+/// The share of a token's lifetime after which it is renewed. It is less than the share of a session
+/// after which a connection logs in again.
 const RENEWAL_SHARE: f64 = 0.8;
 
 type SharedTokenCache = Arc<tokio::sync::Mutex<TokenCache>>;
@@ -106,7 +107,7 @@ pub(super) async fn note_rejection(source: &TokenSource) {
     }
 }
 
-/// Every failure can be retried, because another program may be replacing the file.
+/// Reads a token file. Every failure can be retried, because another program may be replacing it.
 fn read_file(path: &Path) -> Result<Password, CallError> {
     let failure = |why: &str| CallError::Lost(format!("the token file {} {why}", path.display()));
     let unreadable = |error: std::io::Error| failure(&format!("cannot be read: {error}"));

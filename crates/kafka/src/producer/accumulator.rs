@@ -24,7 +24,7 @@ use crate::network::connection::Limits;
 use crate::{Acknowledgement, BrokerFilter, KafkaError, OutgoingRecord, WriterSettings};
 
 /// Maximum time that a blocked writer waits before it checks the state again.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Maximum batch size in bytes, unless a single record is larger. Larger batches are no more
 /// efficient.
@@ -35,7 +35,7 @@ const PARTITION_COUNT_TTL: Duration = Duration::from_secs(300);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_ANSWER: usize = 16 << 20;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// Batches records for the sender task and tracks their acknowledgements.
 pub(super) struct Accumulator {
@@ -54,7 +54,7 @@ pub(super) fn cluster(settings: &WriterSettings, brokers: BrokerFilter) -> Arc<C
     let limits = Limits {
         connect: CONNECT_TIMEOUT,
         request: REQUEST_TIMEOUT,
-        max_frame: MAX_ANSWER,
+        max_frame: MAX_RESPONSE_BYTES,
         lease: settings.lease.clone(),
         brokers,
     };
@@ -107,29 +107,32 @@ impl Accumulator {
 
     async fn enqueue(
         &mut self,
-        book: RecordClass,
+        class: RecordClass,
         record: &OutgoingRecord,
     ) -> Result<u64, KafkaError> {
         self.check_size(record)?;
         let partition = match record.partition {
             Some(partition) => partition,
-            None => chosen(record.key.as_deref(), self.count(&record.topic).await?),
+            None => choose_partition(
+                record.key.as_deref(),
+                self.cached_partition_count(&record.topic).await?,
+            ),
         };
         loop {
-            if let Some(sequence) = self.try_enqueue(book, record, partition, Instant::now())? {
+            if let Some(sequence) = self.try_enqueue(class, record, partition, Instant::now())? {
                 return Ok(sequence);
             }
-            self.shared.progress(LOOK_AGAIN).await;
+            self.shared.progress(RECHECK_INTERVAL).await;
         }
     }
 
     fn check_size(&self, record: &OutgoingRecord) -> Result<(), KafkaError> {
         let size = record.size();
-        let most = self.max_request_bytes;
-        if size <= most {
+        let limit = self.max_request_bytes;
+        if size <= limit {
             return Ok(());
         }
-        let detail = format!("a record of {size} bytes exceeds the limit of {most}");
+        let detail = format!("a record of {size} bytes exceeds the limit of {limit}");
         let topic = record.topic.as_ref().to_owned();
         Err(KafkaError::Write { topic, code: None, detail, fatal: false })
     }
@@ -138,34 +141,35 @@ impl Accumulator {
     fn known_partition(&self, record: &OutgoingRecord, now: Instant) -> Option<i32> {
         record.partition.or_else(|| {
             let (count, at) = self.partitions.get(&record.topic)?;
-            let known = now.saturating_duration_since(*at) < PARTITION_COUNT_TTL;
-            known.then(|| chosen(record.key.as_deref(), *count))
+            let is_fresh = now.saturating_duration_since(*at) < PARTITION_COUNT_TTL;
+            is_fresh.then(|| choose_partition(record.key.as_deref(), *count))
         })
     }
 
     /// Appends a record to its batch. Returns `None` while the in-flight limits are reached.
     fn try_enqueue(
         &self,
-        book: RecordClass,
+        class: RecordClass,
         record: &OutgoingRecord,
         partition: i32,
         now: Instant,
     ) -> Result<Option<u64>, KafkaError> {
         let mut state = self.shared.state();
         state.check()?;
-        let entered = state.enter(book, record, partition, now);
+        let entered = state.enter(class, record, partition, now);
         if entered.is_none() {
             state.expire(now, self.delivery_timeout);
         }
         drop(state);
-        if entered.is_none_or(|(_, look)| look) {
+        // Wake the sender if the limits are reached, or if the record needs its attention.
+        if entered.is_none_or(|(_, must_wake)| must_wake) {
             self.shared.work.notify_one();
         }
         Ok(entered.map(|(sequence, _)| sequence))
     }
 
     /// Returns a topic's partition count, from the cache if it is fresh.
-    async fn count(&mut self, topic: &Arc<str>) -> Result<i32, KafkaError> {
+    async fn cached_partition_count(&mut self, topic: &Arc<str>) -> Result<i32, KafkaError> {
         if let Some((count, at)) = self.partitions.get(topic)
             && at.elapsed() < PARTITION_COUNT_TTL
         {
@@ -222,7 +226,7 @@ impl Accumulator {
             {
                 let mut state = self.state();
                 let records = state.ack_order(RecordClass::Records);
-                if records.has_news() || records.is_settled() {
+                if records.has_reportable() || records.is_settled() {
                     return Ok(());
                 }
                 state.check()?;
@@ -230,7 +234,7 @@ impl Accumulator {
                 state.hurry();
             }
             self.shared.work.notify_one();
-            self.shared.progress(LOOK_AGAIN).await;
+            self.shared.progress(RECHECK_INTERVAL).await;
         }
     }
 
@@ -244,31 +248,31 @@ impl Accumulator {
         Ok(())
     }
 
-    /// Waits for progress from the sender, for at most `LOOK_AGAIN`.
+    /// Waits for progress from the sender, for at most `RECHECK_INTERVAL`.
     pub(super) async fn progress(&self) {
-        self.shared.progress(LOOK_AGAIN).await;
+        self.shared.progress(RECHECK_INTERVAL).await;
     }
 
-    /// Waits until the broker has acknowledged all records of the class `book`: data records or
+    /// Waits until the broker has acknowledged all records of the class `class`: data records or
     /// offset records.
-    pub(super) async fn settle(&self, book: RecordClass) -> Result<(), KafkaError> {
+    pub(super) async fn settle(&self, class: RecordClass) -> Result<(), KafkaError> {
         loop {
             {
                 let mut state = self.state();
                 state.check()?;
-                if state.ack_order(book).is_settled() {
+                if state.ack_order(class).is_settled() {
                     return Ok(());
                 }
                 state.hurry();
             }
             self.shared.work.notify_one();
-            self.shared.progress(LOOK_AGAIN).await;
+            self.shared.progress(RECHECK_INTERVAL).await;
         }
     }
 }
 
 /// Chooses a partition by the key's hash, or at random if there is no key.
-fn chosen(key: Option<&[u8]>, count: i32) -> i32 {
+fn choose_partition(key: Option<&[u8]>, count: i32) -> i32 {
     match key {
         Some(key) => partition_of(key, count),
         None => rand::random_range(0..count.max(1)),

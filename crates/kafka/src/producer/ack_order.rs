@@ -18,7 +18,7 @@ pub(super) struct InFlightLimits {
 
 /// A record that was sent, with its partition and offset once the broker has acknowledged it.
 #[derive(Debug)]
-struct Sent {
+struct SentRecord {
     topic: Arc<str>,
     bytes: usize,
     at: Instant,
@@ -38,7 +38,7 @@ pub(super) struct AckOrder {
     bounds: InFlightLimits,
     /// Sequence number of the first entry in `sent`.
     first: u64,
-    sent: VecDeque<Sent>,
+    sent: VecDeque<SentRecord>,
     /// Number of leading entries in `sent` that are acknowledged and can be reported.
     reportable: usize,
     waiting_records: usize,
@@ -72,7 +72,7 @@ impl AckOrder {
             return None;
         }
         let sequence = self.next();
-        self.sent.push_back(Sent { topic: Arc::clone(topic), bytes, at, stored: None });
+        self.sent.push_back(SentRecord { topic: Arc::clone(topic), bytes, at, stored: None });
         self.waiting_records += 1;
         self.waiting_bytes += bytes;
         Some(sequence)
@@ -126,7 +126,7 @@ impl AckOrder {
     }
 
     /// Returns true if [`Self::report`] would return an acknowledgement.
-    pub(super) const fn has_news(&self) -> bool {
+    pub(super) const fn has_reportable(&self) -> bool {
         self.reportable > 0
     }
 
@@ -135,14 +135,14 @@ impl AckOrder {
         self.waiting_records == 0
     }
 
-    /// Returns the topic of the oldest unacknowledged record if it has waited at least `patience`.
-    pub(super) fn overdue(&self, now: Instant, patience: Duration) -> Option<Arc<str>> {
+    /// Returns the topic of the oldest unacknowledged record if it has waited at least `time_limit`.
+    pub(super) fn overdue(&self, now: Instant, time_limit: Duration) -> Option<Arc<str>> {
         let oldest = self.sent.get(self.reportable)?;
-        (now.saturating_duration_since(oldest.at) >= patience).then(|| Arc::clone(&oldest.topic))
+        (now.saturating_duration_since(oldest.at) >= time_limit).then(|| Arc::clone(&oldest.topic))
     }
 }
 
-fn acknowledge(sequence: u64, sent: Sent) -> Option<Acknowledgement> {
+fn acknowledge(sequence: u64, sent: SentRecord) -> Option<Acknowledgement> {
     let StoredAt { partition, offset } = sent.stored?;
     Some(Acknowledgement { sequence, topic: sent.topic, partition, offset })
 }
@@ -173,7 +173,7 @@ mod tests {
         }
         ack_order.store(2, place(1));
         ack_order.store(3, place(2));
-        assert!(!ack_order.has_news());
+        assert!(!ack_order.has_reportable());
         ack_order.store(1, place(0));
         let offsets: Vec<i64> = ack_order.report().iter().map(|ack| ack.offset).collect();
         assert_eq!(offsets, [0, 1, 2]);
@@ -196,17 +196,17 @@ mod tests {
     fn oldest_unacknowledged_record_determines_the_timeout() {
         let mut ack_order = ack_order(10, 100);
         let start = Instant::now();
-        let patience = Duration::from_secs(5);
+        let time_limit = Duration::from_secs(5);
         ack_order.enter(&Arc::from("a"), 1, start);
         ack_order.enter(&Arc::from("b"), 1, start + Duration::from_secs(3));
         assert_eq!(
-            ack_order.overdue(start + Duration::from_secs(5), patience),
+            ack_order.overdue(start + Duration::from_secs(5), time_limit),
             Some(Arc::from("a"))
         );
         ack_order.store(1, place(0));
-        assert_eq!(ack_order.overdue(start + Duration::from_secs(5), patience), None);
+        assert_eq!(ack_order.overdue(start + Duration::from_secs(5), time_limit), None);
         assert_eq!(
-            ack_order.overdue(start + Duration::from_secs(8), patience),
+            ack_order.overdue(start + Duration::from_secs(8), time_limit),
             Some(Arc::from("b"))
         );
     }

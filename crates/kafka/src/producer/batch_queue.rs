@@ -30,7 +30,7 @@ const FRAMING: usize = 1 << 10;
 ///
 /// The broker may have forgotten the producer and would then accept any sequence number. With two
 /// batches in flight, it could reject the first and store the second.
-const WARM: Duration = Duration::from_secs(60);
+const PRODUCER_STATE_TTL: Duration = Duration::from_secs(60);
 
 /// A writer with little traffic sends batches immediately if its `linger` setting is at most this
 /// long. A longer setting is always honoured, because the user chose it to reduce requests.
@@ -85,7 +85,7 @@ impl Producer {
 /// offset records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Run {
-    pub(super) book: RecordClass,
+    pub(super) class: RecordClass,
     pub(super) first: u64,
     pub(super) count: u64,
 }
@@ -130,11 +130,11 @@ pub(super) struct BatchQueue {
     sequence: i32,
     in_flight: usize,
     /// True after a batch has failed. Sending pauses until all in-flight batches have completed.
-    disturbed: bool,
+    is_draining: bool,
     stored_at: Option<Instant>,
     /// Offset of an acknowledged batch that precedes all unacknowledged ones. If the writer must
     /// search the partition for a batch with an unknown outcome, it starts at this offset.
-    pub(super) landmark: Option<i64>,
+    pub(super) search_from: Option<i64>,
     /// True if partly filled batches must be sent immediately, without waiting for the `linger`
     /// time.
     hurried: bool,
@@ -142,7 +142,7 @@ pub(super) struct BatchQueue {
     pub(super) enlisted: bool,
     /// True if this partition has ever received records that store source offsets. It is then added
     /// to every transaction in advance, because each transaction ends with such a record.
-    takes_offsets: bool,
+    has_offset_records: bool,
     /// The latest retriable error for this partition. It is included in the error message if
     /// delivery times out.
     pub(super) trouble: Option<String>,
@@ -160,12 +160,12 @@ impl BatchQueue {
             sealed: VecDeque::new(),
             sequence: 0,
             in_flight: 0,
-            disturbed: false,
+            is_draining: false,
             stored_at: None,
-            landmark: None,
+            search_from: None,
             hurried: false,
             enlisted: false,
-            takes_offsets: false,
+            has_offset_records: false,
             trouble: None,
         }
     }
@@ -179,11 +179,11 @@ impl BatchQueue {
     pub(super) fn push(
         &mut self,
         record: &OutgoingRecord,
-        book: RecordClass,
+        class: RecordClass,
         sequence: u64,
         now: Instant,
     ) -> bool {
-        self.takes_offsets |= book == RecordClass::Offsets;
+        self.has_offset_records |= class == RecordClass::Offsets;
         let size = record.size();
         let fits = |filling: &Filling| filling.builder.size() + size <= self.limit;
         let fits = self.filling.back().is_some_and(fits);
@@ -192,14 +192,14 @@ impl BatchQueue {
             // A batch is likely to be as large as the previous one, and growing would copy it.
             let is_recent =
                 self.stored_at.is_some_and(|at| now.saturating_duration_since(at) < RECENT);
-            let sent = if is_recent { self.last_size } else { 0 };
-            let previous = self.filling.back().map_or(sent, |full| full.builder.size());
+            let last_sent_size = if is_recent { self.last_size } else { 0 };
+            let previous = self.filling.back().map_or(last_sent_size, |full| full.builder.size());
             filling.builder.reserve((2 * previous).min(self.limit + FRAMING));
             self.filling.push_back(filling);
         }
 
         if let Some(filling) = self.filling.back_mut() {
-            filling.push(record, book, sequence);
+            filling.push(record, class, sequence);
         }
         !fits
     }
@@ -226,7 +226,7 @@ impl BatchQueue {
     /// waiting or in flight.
     pub(super) fn restart_sequence(&mut self, is_new_id: bool) {
         self.sequence = 0;
-        // A broker accepts any first sequence number from an unknown producer id; see `WARM`.
+        // A broker accepts any first sequence number from an unknown producer id; see `PRODUCER_STATE_TTL`.
         if is_new_id {
             self.stored_at = None;
         }
@@ -239,31 +239,32 @@ impl BatchQueue {
 
     /// Returns true if the partition must be added to the open transaction: it has records to send
     /// or expects offset records.
-    pub(super) fn is_to_enlist(&self) -> bool {
-        !self.enlisted && (self.is_busy() || self.takes_offsets)
+    pub(super) fn needs_enlisting(&self) -> bool {
+        !self.enlisted && (self.is_busy() || self.has_offset_records)
     }
 
     /// Returns the time at which the oldest partly filled batch must be sent, or `None` if there is
     /// no such batch.
     pub(super) fn due(&self, linger: Duration) -> Option<Instant> {
         let first = self.filling.front()?;
-        let now = self.hurried || self.filling.len() > 1;
-        Some(if now { first.began } else { first.began + linger })
+        let is_immediate = self.hurried || self.filling.len() > 1;
+        Some(if is_immediate { first.began } else { first.began + linger })
     }
 
     /// Returns true if the in-flight window allows another batch.
     fn has_room(&self, now: Instant) -> bool {
-        let warm = self.stored_at.is_some_and(|at| now.saturating_duration_since(at) < WARM);
+        let is_known_to_broker =
+            self.stored_at.is_some_and(|at| now.saturating_duration_since(at) < PRODUCER_STATE_TTL);
         // Stored batches after an unacknowledged one count too, because they occupy the broker's
         // window.
         let next = self.sealed.iter().position(|batch| !batch.sent).unwrap_or(self.sealed.len());
-        !self.disturbed && if warm { next < IN_FLIGHT } else { self.in_flight == 0 }
+        !self.is_draining && if is_known_to_broker { next < IN_FLIGHT } else { self.in_flight == 0 }
     }
 
     /// Returns true if [`Self::next`] would return a batch.
     pub(super) fn is_ready(&self, now: Instant, linger: Duration) -> bool {
-        let waits = self.sealed.iter().any(|batch| !batch.sent);
-        self.has_room(now) && (waits || self.due(linger).is_some_and(|due| due <= now))
+        let has_unsent = self.sealed.iter().any(|batch| !batch.sent);
+        self.has_room(now) && (has_unsent || self.due(linger).is_some_and(|due| due <= now))
     }
 
     /// Returns the next batch to send, with its sequence number.
@@ -285,7 +286,7 @@ impl BatchQueue {
         {
             self.hurried &= !self.filling.is_empty();
             let batch = filling.seal(producer, self.sequence, self.compression)?;
-            self.sequence = after(self.sequence, batch.records());
+            self.sequence = advance_sequence(self.sequence, batch.records());
             self.last_size = batch.size;
             self.sealed.push_back(batch);
         }
@@ -299,7 +300,7 @@ impl BatchQueue {
     /// Marks the batch with this sequence number as stored by the broker. Returns the ranges of
     /// records in the batch, or nothing if it was already marked.
     pub(super) fn stored(&mut self, sequence: i32, now: Instant) -> Vec<Run> {
-        let Some(batch) = self.answered(sequence) else { return Vec::new() };
+        let Some(batch) = self.take_in_flight(sequence) else { return Vec::new() };
         batch.stored = true;
         let runs = std::mem::take(&mut batch.runs);
         self.stored_at = Some(now);
@@ -307,21 +308,21 @@ impl BatchQueue {
         while self.sealed.front().is_some_and(|batch| batch.stored) {
             self.sealed.pop_front();
         }
-        self.settle();
+        self.resend_when_drained();
         runs
     }
 
     /// Marks a batch for a retry after a retriable error or an unknown outcome. Later
     /// unacknowledged batches are resent too.
     pub(super) fn failed(&mut self, sequence: i32) {
-        self.answered(sequence);
-        self.disturbed = true;
-        self.settle();
+        self.take_in_flight(sequence);
+        self.is_draining = true;
+        self.resend_when_drained();
     }
 
     /// Puts back a batch that [`Self::next`] returned but that was not sent.
     pub(super) fn unsent(&mut self, sequence: i32) {
-        if let Some(batch) = self.answered(sequence) {
+        if let Some(batch) = self.take_in_flight(sequence) {
             batch.sent = false;
         }
     }
@@ -332,8 +333,8 @@ impl BatchQueue {
     /// # Errors
     /// Fails if a half cannot be encoded.
     pub(super) fn halve(&mut self, sequence: i32) -> Result<bool, BatchError> {
-        let its = |batch: &Sealed| batch.sequence == sequence && !batch.stored;
-        let Some(at) = self.sealed.iter().position(its) else { return Ok(true) };
+        let is_rejected_batch = |batch: &Sealed| batch.sequence == sequence && !batch.stored;
+        let Some(at) = self.sealed.iter().position(is_rejected_batch) else { return Ok(true) };
         let Some(batch) = self.sealed.get(at).filter(|batch| batch.records() > 1) else {
             return Ok(false);
         };
@@ -349,16 +350,17 @@ impl BatchQueue {
 
     /// Returns true if a batch before `sequence` is still unacknowledged. An out-of-order error for
     /// the batch at `sequence` is then expected.
-    pub(super) fn is_behind(&self, sequence: i32) -> bool {
+    pub(super) fn has_earlier_unacknowledged(&self, sequence: i32) -> bool {
         self.sealed.front().is_some_and(|first| first.sequence != sequence)
     }
 
     /// Returns true if no batch is in flight.
-    pub(super) const fn is_quiet(&self) -> bool {
+    pub(super) const fn has_none_in_flight(&self) -> bool {
         self.in_flight == 0
     }
 
-    fn answered(&mut self, sequence: i32) -> Option<&mut Sealed> {
+    /// Finds the in-flight batch with this sequence number, and stops counting it as in flight.
+    fn take_in_flight(&mut self, sequence: i32) -> Option<&mut Sealed> {
         let in_flight = |batch: &&mut Sealed| batch.sequence == sequence && batch.sent;
         let batch = self.sealed.iter_mut().find(in_flight).filter(|batch| !batch.stored)?;
         self.in_flight = self.in_flight.saturating_sub(1);
@@ -367,9 +369,9 @@ impl BatchQueue {
 
     /// Marks all unacknowledged batches for resending, if a batch has failed and no request is
     /// still in flight. The first batch is then resent on its own.
-    fn settle(&mut self) {
-        if self.disturbed && self.in_flight == 0 {
-            self.disturbed = false;
+    fn resend_when_drained(&mut self) {
+        if self.is_draining && self.in_flight == 0 {
+            self.is_draining = false;
             self.stored_at = None;
             for batch in self.sealed.iter_mut().filter(|batch| !batch.stored) {
                 batch.sent = false;
@@ -386,14 +388,14 @@ impl Filling {
         Self { builder, runs: Vec::new(), time, began: now }
     }
 
-    fn push(&mut self, record: &OutgoingRecord, book: RecordClass, sequence: u64) {
+    fn push(&mut self, record: &OutgoingRecord, class: RecordClass, sequence: u64) {
         let headers =
             record.headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_ref())));
         let OutgoingRecord { key, value, .. } = record;
         self.builder.push_parts(self.time, key.as_deref(), value.as_deref(), headers);
         match self.runs.last_mut() {
-            Some(run) if run.book == book && run.first + run.count == sequence => run.count += 1,
-            _ => self.runs.push(Run { book, first: sequence, count: 1 }),
+            Some(run) if run.class == class && run.first + run.count == sequence => run.count += 1,
+            _ => self.runs.push(Run { class, first: sequence, count: 1 }),
         }
     }
 
@@ -424,16 +426,16 @@ impl Sealed {
         let records = batch.records(DECOMPRESSED_MAX)?.collect::<Result<Vec<_>, _>>()?;
         let codec = batch.header.compression()?;
         let (first, second) = records.split_at(records.len() / 2);
-        let behind = after(self.sequence, first.len() as u64);
+        let second_sequence = advance_sequence(self.sequence, first.len() as u64);
         let [before, rest] = split(&self.runs, first.len() as u64);
         Ok([
-            Self::anew(first, before, producer, self.sequence, codec)?,
-            Self::anew(second, rest, producer, behind, codec)?,
+            Self::from_records(first, before, producer, self.sequence, codec)?,
+            Self::from_records(second, rest, producer, second_sequence, codec)?,
         ])
     }
 
     /// Encodes `records` as a new batch that replaces part of an in-flight batch.
-    fn anew(
+    fn from_records(
         records: &[Record],
         runs: Vec<Run>,
         producer: Producer,
@@ -453,23 +455,23 @@ impl Sealed {
 /// Splits `runs` into the first `count` records and the rest.
 fn split(runs: &[Run], count: u64) -> [Vec<Run>; 2] {
     let mut before = Vec::new();
-    let mut behind = Vec::new();
+    let mut rest = Vec::new();
     let mut left = count;
-    for Run { book, first, count } in runs.iter().cloned() {
-        let here = count.min(left);
-        left -= here;
-        if here > 0 {
-            before.push(Run { book, first, count: here });
+    for Run { class, first, count } in runs.iter().cloned() {
+        let taken = count.min(left);
+        left -= taken;
+        if taken > 0 {
+            before.push(Run { class, first, count: taken });
         }
-        if here < count {
-            behind.push(Run { book, first: first + here, count: count - here });
+        if taken < count {
+            rest.push(Run { class, first: first + taken, count: count - taken });
         }
     }
-    [before, behind]
+    [before, rest]
 }
 
 /// Advances a sequence number by `records`, wrapping to 0 after `i32::MAX`.
-fn after(sequence: i32, records: u64) -> i32 {
+fn advance_sequence(sequence: i32, records: u64) -> i32 {
     const NUMBERS: u64 = 1 << 31;
     i32::try_from((sequence.unsigned_abs() as u64 + records) % NUMBERS).unwrap_or(0)
 }

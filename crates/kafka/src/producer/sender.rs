@@ -31,7 +31,7 @@ pub(super) const PROPAGATION: Duration = Duration::from_secs(5);
 
 /// Interval at which the sender rechecks a partition whose batches cannot be sent yet, if no event
 /// wakes it earlier.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The retries of AddPartitionsToTxn. The first request of a transaction usually fails, because the
 /// coordinator needs a few milliseconds more for the markers of the previous one.
@@ -39,7 +39,7 @@ const ENLISTMENT: Backoff =
     Backoff::new(Duration::from_millis(2), Duration::from_secs(1)).with_jitter(Jitter::Half);
 
 /// The `acks` value that waits for all in-sync replicas (`acks=all`).
-const ALL: i16 = -1;
+const ACKS_ALL: i16 = -1;
 
 /// The state of a queue's connection to its partition leader.
 #[derive(Debug)]
@@ -54,12 +54,18 @@ enum Route {
 }
 
 /// The result of one of the sender's background operations. Each `usize` is a queue index.
-enum Event {
+enum SenderEvent {
+    /// The response to InitProducerId.
     Introduced(Result<Producer, Failure>),
+    /// The response to AddPartitionsToTxn.
     Enlisted(Vec<usize>, Result<(), NotAdded>),
+    /// The backoff before a leader lookup has ended.
     Rested(usize),
+    /// The result of a leader lookup.
     Routed(usize, Result<(Leader, Arc<Connection>), Failure>),
+    /// The response to Produce.
     Answered { queue: usize, sequence: i32, answer: Result<ProduceResponse, CallError> },
+    /// The result of searching the partition for a batch.
     Searched { queue: usize, sequence: i32, verdict: ProduceOutcome },
 }
 
@@ -67,12 +73,14 @@ enum Event {
 #[derive(PartialEq, Eq, Debug)]
 enum ProduceOutcome {
     Stored(i64),
+    /// The batch must be retried, for this reason.
     Again(String),
     /// The batch exceeds the topic's size limit.
     TooLarge(ErrorCode, String),
     /// The broker may have stored the batch, but did not return its offset. The sender searches the
     /// partition for the batch, and fails the writer if it is not found.
     Unplaced(Option<ErrorCode>, String),
+    /// A permanent error, which fails the writer.
     Broken(Option<ErrorCode>, String),
 }
 
@@ -84,9 +92,10 @@ pub(super) struct Sender {
     transactions: Option<Arc<TransactionCoordinator>>,
     pub(super) linger: Duration,
     pub(super) delivery_timeout: Duration,
+    /// Each queue's route and the backoff of its leader lookups, by queue index.
     routes: Vec<(Route, Backoff)>,
-    introduction: Backoff,
-    enlistment: Backoff,
+    producer_id_backoff: Backoff,
+    enlist_backoff: Backoff,
     /// Whether an AddPartitionsToTxn request is in progress.
     enlisting: bool,
     /// Time at which the cluster first reported each queue's partition as unknown.
@@ -94,7 +103,7 @@ pub(super) struct Sender {
     /// Index of the first batch queue that could not send because its connection had too many
     /// pending requests. That queue goes first when the connection has room again.
     passed_over: Option<usize>,
-    events: JoinSet<Event>,
+    events: JoinSet<SenderEvent>,
 }
 
 impl Sender {
@@ -112,8 +121,8 @@ impl Sender {
             linger,
             delivery_timeout,
             routes: Vec::new(),
-            introduction: Backoff::default(),
-            enlistment: ENLISTMENT,
+            producer_id_backoff: Backoff::default(),
+            enlist_backoff: ENLISTMENT,
             enlisting: false,
             unknown: HashMap::new(),
             passed_over: None,
@@ -125,14 +134,14 @@ impl Sender {
     /// record may be written after a failed one.
     pub(super) async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
-        self.introduce(Duration::ZERO);
+        self.request_producer_id(Duration::ZERO);
         loop {
             let wake = self.send_what_is_due();
             let Some(wake) = wake else { break };
             tokio::select! {
                 () = shared.work.notified() => {}
                 Some(event) = self.events.join_next() => match event {
-                    Ok(event) => self.take(event),
+                    Ok(event) => self.handle_event(event),
                     Err(error) => self.fail(None, None, &error.to_string()),
                 },
                 () = tokio::time::sleep_until(wake.into()) => {}
@@ -174,41 +183,41 @@ impl Sender {
             let connection = match self.routes.get(queue).map(|(route, _)| route) {
                 Some(Route::Known(_, connection)) => Some(Arc::clone(connection)),
                 Some(Route::Unknown) => None,
-                _ => return Some(now + LOOK_AGAIN),
+                _ => return Some(now + RECHECK_INTERVAL),
             };
             let mut state = shared.state();
             // Read under the same lock as the queue, because the epoch changes between transactions.
             let producer = state.producer?;
-            let its = state.queues.get_mut(queue).filter(|queue| queue.is_busy())?;
+            let batches = state.queues.get_mut(queue).filter(|queue| queue.is_busy())?;
             let Some(connection) = connection else {
-                let topic = Arc::clone(&its.topic);
-                let partition = its.partition;
+                let topic = Arc::clone(&batches.topic);
+                let partition = batches.partition;
                 drop(state);
-                self.seek(queue, topic, partition);
-                return Some(now + LOOK_AGAIN);
+                self.find_leader(queue, topic, partition);
+                return Some(now + RECHECK_INTERVAL);
             };
 
-            if producer.transactional && !its.enlisted {
-                return Some(now + LOOK_AGAIN);
+            if producer.transactional && !batches.enlisted {
+                return Some(now + RECHECK_INTERVAL);
             }
 
-            match its.next(producer, now, self.linger) {
+            match batches.next(producer, now, self.linger) {
                 Ok(Some((sequence, batch))) => {
-                    let topic = its.topic.to_string();
-                    let partition = its.partition;
+                    let topic = batches.topic.to_string();
+                    let partition = batches.partition;
                     drop(state);
                     let id = self.transactions.as_ref().map(|transactions| transactions.id.clone());
                     let request = request(id, topic, partition, batch);
                     if !self.send(queue, &connection, sequence, &request) {
-                        return Some(now + LOOK_AGAIN);
+                        return Some(now + RECHECK_INTERVAL);
                     }
                 }
                 Ok(None) => {
-                    let due = its.due(self.linger).filter(|due| *due > now);
-                    return Some(due.unwrap_or(now + LOOK_AGAIN));
+                    let due = batches.due(self.linger).filter(|due| *due > now);
+                    return Some(due.unwrap_or(now + RECHECK_INTERVAL));
                 }
                 Err(error) => {
-                    let topic = Arc::clone(&its.topic);
+                    let topic = Arc::clone(&batches.topic);
                     state.fail(&topic, None, error.to_string());
                     return None;
                 }
@@ -228,62 +237,72 @@ impl Sender {
         match connection.begin(request) {
             Ok(Some(answer)) => {
                 self.events.spawn(async move {
-                    Event::Answered { queue, sequence, answer: answer.await }
+                    SenderEvent::Answered { queue, sequence, answer: answer.await }
                 });
             }
             Ok(None) => {
-                if let Some(its) = self.shared.state().queues.get_mut(queue) {
-                    its.unsent(sequence);
+                if let Some(batches) = self.shared.state().queues.get_mut(queue) {
+                    batches.unsent(sequence);
                 }
                 self.passed_over.get_or_insert(queue);
                 return false;
             }
-            Err(error) => self.answered(queue, sequence, Err(error)),
+            Err(error) => self.on_produce_response(queue, sequence, Err(error)),
         }
         true
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: SenderEvent) {
         match event {
-            Event::Introduced(Ok(producer)) => {
+            SenderEvent::Introduced(Ok(producer)) => {
                 let mut state = self.shared.state();
                 (state.producer, state.trouble) = (Some(producer), None);
                 drop(state);
                 self.shared.progress.notify_one();
             }
-            Event::Introduced(Err(failure)) => {
-                let pause = self.introduction.next_delay();
-                if self.note(None, failure) {
-                    self.introduce(pause);
+            SenderEvent::Introduced(Err(failure)) => {
+                let pause = self.producer_id_backoff.next_delay();
+                if self.record_failure(None, failure) {
+                    self.request_producer_id(pause);
                 }
             }
-            Event::Enlisted(queues, answer) => self.enlisted(&queues, answer),
-            Event::Rested(queue) => self.set(queue, Route::Unknown),
-            Event::Routed(queue, Ok((leader, connection))) => {
+            SenderEvent::Enlisted(queues, answer) => self.on_partitions_added(&queues, answer),
+            SenderEvent::Rested(queue) => self.set_route(queue, Route::Unknown),
+            SenderEvent::Routed(queue, Ok((leader, connection))) => {
                 self.unknown.remove(&queue);
-                self.set(queue, Route::Known(leader, connection));
+                self.set_route(queue, Route::Known(leader, connection));
             }
-            Event::Routed(queue, Err(failure)) => {
-                if self.note(Some(queue), failure) {
-                    self.rest(queue);
+            SenderEvent::Routed(queue, Err(failure)) => {
+                if self.record_failure(Some(queue), failure) {
+                    self.back_off_lookup(queue);
                 }
             }
-            Event::Answered { queue, sequence, answer } => self.answered(queue, sequence, answer),
-            Event::Searched { queue, sequence, verdict } => self.follow(queue, sequence, verdict),
+            SenderEvent::Answered { queue, sequence, answer } => {
+                self.on_produce_response(queue, sequence, answer)
+            }
+            SenderEvent::Searched { queue, sequence, verdict } => {
+                self.apply_outcome(queue, sequence, verdict)
+            }
         }
     }
 
-    fn answered(
+    fn on_produce_response(
         &mut self,
         queue: usize,
         sequence: i32,
         answer: Result<ProduceResponse, CallError>,
     ) {
-        let judge =
-            |its: &BatchQueue| verdict(answer, &its.topic, its.partition, its.is_behind(sequence));
-        let verdict = self.shared.state().queues.get(queue).map(judge);
+        let classify = |batches: &BatchQueue| {
+            classify_response(
+                answer,
+                &batches.topic,
+                batches.partition,
+                batches.has_earlier_unacknowledged(sequence),
+            )
+        };
+        let verdict = self.shared.state().queues.get(queue).map(classify);
         if let Some(verdict) = verdict {
-            self.follow(queue, sequence, verdict);
+            self.apply_outcome(queue, sequence, verdict);
         }
     }
 
@@ -292,49 +311,53 @@ impl Sender {
     ///
     /// After a restart, Apache Kafka remembers only a producer's last batch. It rejects a retry of
     /// an earlier batch as out of order, although that batch is stored.
-    fn look_for(
+    fn search_for_batch(
         &mut self,
         queue: usize,
-        its: &BatchQueue,
+        batches: &BatchQueue,
         producer: Option<Producer>,
         sequence: i32,
         otherwise: ProduceOutcome,
     ) {
         let cluster = Arc::clone(&self.cluster);
-        let known = producer.zip(its.landmark);
-        let topic = Arc::clone(&its.topic);
-        let partition = its.partition;
+        let search_start = producer.zip(batches.search_from);
+        let topic = Arc::clone(&batches.topic);
+        let partition = batches.partition;
         let search = async move {
-            let (Producer { id, epoch, .. }, from) = known?;
-            let is_it = |it: &BatchHeader| {
+            let (Producer { id, epoch, .. }, from) = search_start?;
+            let is_same_batch = |it: &BatchHeader| {
                 (it.producer_id, it.producer_epoch, it.base_sequence) == (id, epoch, sequence)
             };
-            match fetch::find(&cluster, (&topic, partition), from, is_it).await {
+            match fetch::find(&cluster, (&topic, partition), from, is_same_batch).await {
                 Err(Failure::Transient(error)) => Some(ProduceOutcome::Again(error.to_string())),
                 found => found.ok()?.map(ProduceOutcome::Stored),
             }
         };
         self.events.spawn(async move {
-            Event::Searched { queue, sequence, verdict: search.await.unwrap_or(otherwise) }
+            SenderEvent::Searched { queue, sequence, verdict: search.await.unwrap_or(otherwise) }
         });
     }
 
-    fn follow(&mut self, queue: usize, sequence: i32, verdict: ProduceOutcome) {
+    fn apply_outcome(&mut self, queue: usize, sequence: i32, verdict: ProduceOutcome) {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
         let producer = state.producer;
-        let Some(its) = state.queues.get_mut(queue) else { return };
-        let topic = Arc::clone(&its.topic);
+        let Some(batches) = state.queues.get_mut(queue) else { return };
+        let topic = Arc::clone(&batches.topic);
         match verdict {
-            ProduceOutcome::Unplaced(code, detail) => {
-                self.look_for(queue, its, producer, sequence, ProduceOutcome::Broken(code, detail))
-            }
+            ProduceOutcome::Unplaced(code, detail) => self.search_for_batch(
+                queue,
+                batches,
+                producer,
+                sequence,
+                ProduceOutcome::Broken(code, detail),
+            ),
             ProduceOutcome::Stored(offset) => {
-                if !its.is_behind(sequence) {
-                    its.landmark = Some(offset);
+                if !batches.has_earlier_unacknowledged(sequence) {
+                    batches.search_from = Some(offset);
                 }
-                let runs = its.stored(sequence, Instant::now());
-                let partition = its.partition;
+                let runs = batches.stored(sequence, Instant::now());
+                let partition = batches.partition;
                 state.settle(&runs, partition, offset);
                 if let Some((_, backoff)) = self.routes.get_mut(queue) {
                     backoff.reset();
@@ -342,11 +365,11 @@ impl Sender {
             }
             ProduceOutcome::Again(trouble) => {
                 tracing::debug!(%topic, trouble, "retrying a batch");
-                its.failed(sequence);
-                its.trouble = Some(trouble);
+                batches.failed(sequence);
+                batches.trouble = Some(trouble);
                 self.forget(queue);
             }
-            ProduceOutcome::TooLarge(code, detail) => match its.halve(sequence) {
+            ProduceOutcome::TooLarge(code, detail) => match batches.halve(sequence) {
                 Ok(true) => {
                     tracing::debug!(%topic, detail, "splitting a batch in half and retrying")
                 }
@@ -358,23 +381,23 @@ impl Sender {
             }
         }
 
-        let quiet = state.queues.get(queue).is_some_and(BatchQueue::is_quiet);
+        let is_drained = state.queues.get(queue).is_some_and(BatchQueue::has_none_in_flight);
         drop(state);
-        if quiet && matches!(self.routes.get(queue), Some((Route::Wrong, _))) {
-            self.rest(queue);
+        if is_drained && matches!(self.routes.get(queue), Some((Route::Wrong, _))) {
+            self.back_off_lookup(queue);
         }
         shared.progress.notify_one();
     }
 
     /// Requests a producer id after `pause`.
-    fn introduce(&mut self, pause: Duration) {
+    fn request_producer_id(&mut self, pause: Duration) {
         let cluster = Arc::clone(&self.cluster);
         let transactions = self.transactions.clone();
         self.events.spawn(async move {
             tokio::time::sleep(pause).await;
-            Event::Introduced(match transactions {
-                Some(transactions) => transactions.introduce().await,
-                None => introduced(&cluster).await,
+            SenderEvent::Introduced(match transactions {
+                Some(transactions) => transactions.request_producer_id().await,
+                None => init_producer_id(&cluster).await,
             })
         });
     }
@@ -384,12 +407,12 @@ impl Sender {
         let Some(transactions) = &self.transactions else { return };
         let state = self.shared.state();
         let Some(producer) = state.producer else { return };
-        let waits = state.queues.iter().any(|queue| queue.is_busy() && !queue.enlisted);
-        if self.enlisting || !waits {
+        let has_unenlisted = state.queues.iter().any(|queue| queue.is_busy() && !queue.enlisted);
+        if self.enlisting || !has_unenlisted {
             return;
         }
 
-        let joining = state.queues.iter().enumerate().filter(|(_, queue)| queue.is_to_enlist());
+        let joining = state.queues.iter().enumerate().filter(|(_, queue)| queue.needs_enlisting());
         let partition =
             |queue: &BatchQueue| TopicPartition::new(Arc::clone(&queue.topic), queue.partition);
         let (queues, partitions): (Vec<usize>, Vec<TopicPartition>) =
@@ -399,15 +422,15 @@ impl Sender {
         let transactions = Arc::clone(transactions);
         self.events.spawn(async move {
             tokio::time::sleep(pause).await;
-            Event::Enlisted(queues, transactions.add(producer, &partitions).await)
+            SenderEvent::Enlisted(queues, transactions.add(producer, &partitions).await)
         });
     }
 
-    fn enlisted(&mut self, queues: &[usize], answer: Result<(), NotAdded>) {
+    fn on_partitions_added(&mut self, queues: &[usize], answer: Result<(), NotAdded>) {
         self.enlisting = false;
         match answer {
             Ok(()) => {
-                self.enlistment.reset();
+                self.enlist_backoff.reset();
                 let mut state = self.shared.state();
                 for at in queues {
                     if let Some(queue) = state.queues.get_mut(*at) {
@@ -418,8 +441,8 @@ impl Sender {
             }
             Err((at, failure)) => {
                 let queue = at.and_then(|at| queues.get(at)).copied();
-                if self.note(queue, failure) {
-                    let pause = self.enlistment.next_delay();
+                if self.record_failure(queue, failure) {
+                    let pause = self.enlist_backoff.next_delay();
                     self.enlist(pause);
                 }
             }
@@ -427,8 +450,8 @@ impl Sender {
     }
 
     /// Starts a lookup of the leader of a queue's partition.
-    fn seek(&mut self, queue: usize, topic: Arc<str>, partition: i32) {
-        self.set(queue, Route::Sought);
+    fn find_leader(&mut self, queue: usize, topic: Arc<str>, partition: i32) {
+        self.set_route(queue, Route::Sought);
         let cluster = Arc::clone(&self.cluster);
         self.events.spawn(async move {
             let found = async {
@@ -436,17 +459,17 @@ impl Sender {
                 let connection = cluster.connection(&leader).await?;
                 Ok((leader, connection))
             };
-            Event::Routed(queue, found.await)
+            SenderEvent::Routed(queue, found.await)
         });
     }
 
     /// Backs off before the next leader lookup.
-    fn rest(&mut self, queue: usize) {
-        self.set(queue, Route::Sought);
+    fn back_off_lookup(&mut self, queue: usize) {
+        self.set_route(queue, Route::Sought);
         let pause = self.routes.get_mut(queue).map(|(_, backoff)| backoff.next_delay());
         self.events.spawn(async move {
             tokio::time::sleep(pause.unwrap_or_default()).await;
-            Event::Rested(queue)
+            SenderEvent::Rested(queue)
         });
     }
 
@@ -456,18 +479,18 @@ impl Sender {
         if let Some((Route::Known(leader, _), _)) = self.routes.get(queue) {
             self.cluster.forget(leader);
         }
-        self.set(queue, Route::Wrong);
+        self.set_route(queue, Route::Wrong);
     }
 
-    fn set(&mut self, queue: usize, route: Route) {
-        if let Some((place, _)) = self.routes.get_mut(queue) {
-            *place = route;
+    fn set_route(&mut self, queue: usize, route: Route) {
+        if let Some((slot, _)) = self.routes.get_mut(queue) {
+            *slot = route;
         }
     }
 
     /// Records a failure. Returns true if it is retriable; otherwise fails the writer.
-    fn note(&mut self, queue: Option<usize>, failure: Failure) -> bool {
-        let passes = match (&failure, queue) {
+    fn record_failure(&mut self, queue: Option<usize>, failure: Failure) -> bool {
+        let is_retriable = match (&failure, queue) {
             (Failure::Transient(_), _) => true,
             (Failure::Final(KafkaError::UnknownPartition { .. }), Some(queue)) => {
                 self.unknown.entry(queue).or_insert_with(Instant::now).elapsed() < PROPAGATION
@@ -475,14 +498,15 @@ impl Sender {
             (Failure::Final(_), _) => false,
         };
         let error = failure.into_error();
-        if !passes {
+        if !is_retriable {
             self.fail(queue, error.code(), &error.to_string());
             return false;
         }
 
         let mut state = self.shared.state();
-        let its = queue.and_then(|queue| state.queues.get_mut(queue)).map(|its| &mut its.trouble);
-        match its {
+        let batches =
+            queue.and_then(|queue| state.queues.get_mut(queue)).map(|batches| &mut batches.trouble);
+        match batches {
             Some(trouble) => *trouble = Some(error.to_string()),
             None => state.trouble = Some(error.to_string()),
         }
@@ -500,7 +524,7 @@ fn topic_of(state: &State, queue: usize) -> Option<Arc<str>> {
     state.queues.get(queue).map(|queue| Arc::clone(&queue.topic))
 }
 
-async fn introduced(cluster: &Cluster) -> Result<Producer, Failure> {
+async fn init_producer_id(cluster: &Cluster) -> Result<Producer, Failure> {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let answer = cluster.ask_any(&request).await?;
     check(answer.error_code, None, || "get a producer id".to_owned())?;
@@ -516,14 +540,14 @@ fn request(
     let data = PartitionProduceData { index: partition, records: Some(batch) };
     ProduceRequest {
         transactional_id,
-        acks: ALL,
+        acks: ACKS_ALL,
         timeout_ms: BROKER_TIMEOUT_MS,
         topic_data: vec![TopicProduceData { name: topic, partition_data: vec![data] }],
     }
 }
 
 /// Classifies a Produce response. `is_behind` is true if an earlier batch is unacknowledged.
-fn verdict(
+fn classify_response(
     answer: Result<ProduceResponse, CallError>,
     topic: &str,
     partition: i32,
@@ -535,42 +559,52 @@ fn verdict(
         Err(CallError::Denied(what)) => {
             return ProduceOutcome::Broken(Some(ErrorCode::SASL_AUTHENTICATION_FAILED), what);
         }
-        Err(passing) => return ProduceOutcome::Again(passing.to_string()),
+        Err(retriable) => return ProduceOutcome::Again(retriable.to_string()),
     };
-    let Some(told) = told(answer, topic, partition) else {
+    let Some(response) = partition_response(answer, topic, partition) else {
         return ProduceOutcome::Again(
             "the broker's response is for a different partition".to_owned(),
         );
     };
 
-    match told.error_code {
+    match response.error_code {
         // An offset record must name the tail (rule P2), so the offset has to be known.
-        ErrorCode::NONE if told.base_offset >= 0 => ProduceOutcome::Stored(told.base_offset),
+        ErrorCode::NONE if response.base_offset >= 0 => {
+            ProduceOutcome::Stored(response.base_offset)
+        }
         ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => ProduceOutcome::Unplaced(
             None,
             "the records were stored, but the broker did not return their offset".to_owned(),
         ),
         // An earlier batch failed with a retriable error.
-        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_behind => ProduceOutcome::Again(said(&told)),
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_behind => {
+            ProduceOutcome::Again(describe_error(&response))
+        }
         code @ ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
-            ProduceOutcome::Unplaced(Some(code), said(&told))
+            ProduceOutcome::Unplaced(Some(code), describe_error(&response))
         }
-        code if code.is_retriable() => ProduceOutcome::Again(said(&told)),
+        code if code.is_retriable() => ProduceOutcome::Again(describe_error(&response)),
         code @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
-            ProduceOutcome::TooLarge(code, said(&told))
+            ProduceOutcome::TooLarge(code, describe_error(&response))
         }
-        code => ProduceOutcome::Broken(Some(code), said(&told)),
+        code => ProduceOutcome::Broken(Some(code), describe_error(&response)),
     }
 }
 
-fn told(answer: ProduceResponse, topic: &str, partition: i32) -> Option<PartitionProduceResponse> {
-    let topics = answer.responses.into_iter().filter(|told| told.name == topic);
-    topics.flat_map(|told| told.partition_responses).find(|told| told.index == partition)
+fn partition_response(
+    answer: ProduceResponse,
+    topic: &str,
+    partition: i32,
+) -> Option<PartitionProduceResponse> {
+    let topics = answer.responses.into_iter().filter(|response| response.name == topic);
+    topics
+        .flat_map(|response| response.partition_responses)
+        .find(|response| response.index == partition)
 }
 
-fn said(told: &PartitionProduceResponse) -> String {
-    let code = told.error_code;
-    let message = told.error_message.as_deref().map(crate::error::told);
+fn describe_error(response: &PartitionProduceResponse) -> String {
+    let code = response.error_code;
+    let message = response.error_message.as_deref().map(crate::error::sanitize_message);
     message.map_or_else(|| code.to_string(), |text| format!("{code}: {text}"))
 }
 
@@ -581,14 +615,15 @@ mod tests {
     use super::*;
 
     fn answer(error_code: ErrorCode, base_offset: i64) -> Result<ProduceResponse, CallError> {
-        let told =
+        let response =
             PartitionProduceResponse { index: 3, error_code, base_offset, ..Default::default() };
-        let topic = TopicProduceResponse { name: "trail".into(), partition_responses: vec![told] };
+        let topic =
+            TopicProduceResponse { name: "trail".into(), partition_responses: vec![response] };
         Ok(ProduceResponse { responses: vec![topic], ..Default::default() })
     }
 
     fn judged(code: ErrorCode, offset: i64, is_behind: bool) -> ProduceOutcome {
-        verdict(answer(code, offset), "trail", 3, is_behind)
+        classify_response(answer(code, offset), "trail", 3, is_behind)
     }
 
     #[test]
@@ -622,11 +657,14 @@ mod tests {
 
         let large = judged(ErrorCode::MESSAGE_TOO_LARGE, -1, false);
         assert!(matches!(large, ProduceOutcome::TooLarge(ErrorCode::MESSAGE_TOO_LARGE, _)));
-        let lost = verdict(Err(CallError::Lost("cut".to_owned())), "trail", 3, false);
+        let lost = classify_response(Err(CallError::Lost("cut".to_owned())), "trail", 3, false);
         assert!(matches!(lost, ProduceOutcome::Again(_)));
         let unsupported = CallError::Unsupported("Produce".to_owned());
-        assert!(matches!(verdict(Err(unsupported), "trail", 3, false), ProduceOutcome::Broken(..)));
-        let other = verdict(answer(ErrorCode::NONE, 7), "trail", 4, false);
+        assert!(matches!(
+            classify_response(Err(unsupported), "trail", 3, false),
+            ProduceOutcome::Broken(..)
+        ));
+        let other = classify_response(answer(ErrorCode::NONE, 7), "trail", 4, false);
         assert!(matches!(other, ProduceOutcome::Again(_)));
     }
 }

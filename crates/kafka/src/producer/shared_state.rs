@@ -30,7 +30,8 @@ pub(super) struct State {
     records: AckOrder,
     offsets: AckOrder,
     pub(super) queues: Vec<BatchQueue>,
-    places: HashMap<(Arc<str>, i32), usize>,
+    /// The index in `queues` of each topic partition.
+    queue_indexes: HashMap<(Arc<str>, i32), usize>,
     /// Index of the batch queue that received the previous record. It is tried first, because
     /// consecutive records usually go to the same partition.
     last: usize,
@@ -53,8 +54,8 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) const fn ack_order(&mut self, book: RecordClass) -> &mut AckOrder {
-        match book {
+    pub(super) const fn ack_order(&mut self, class: RecordClass) -> &mut AckOrder {
+        match class {
             RecordClass::Records => &mut self.records,
             RecordClass::Offsets => &mut self.offsets,
         }
@@ -65,20 +66,20 @@ impl State {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Fails the writer if a record has been unacknowledged for longer than `patience`, or if the
+    /// Fails the writer if a record has been unacknowledged for longer than `time_limit`, or if the
     /// lease on the group assignment has ended.
-    pub(super) fn expire(&mut self, now: Instant, patience: Duration) {
+    pub(super) fn expire(&mut self, now: Instant, time_limit: Duration) {
         if self.lease.as_ref().is_some_and(|lease| !lease.holds()) {
             self.failure.get_or_insert(KafkaError::LeaseEnded);
         }
         let overdue =
-            self.records.overdue(now, patience).or_else(|| self.offsets.overdue(now, patience));
+            self.records.overdue(now, time_limit).or_else(|| self.offsets.overdue(now, time_limit));
         if let Some(topic) = overdue {
-            let its = self.queues.iter().filter(|queue| queue.topic == topic);
-            let trouble = its.filter_map(|queue| queue.trouble.as_ref()).next();
+            let topic_queues = self.queues.iter().filter(|queue| queue.topic == topic);
+            let trouble = topic_queues.filter_map(|queue| queue.trouble.as_ref()).next();
             let trouble = trouble.or(self.trouble.as_ref());
             let trouble = trouble.map_or_else(String::new, |what| format!(": {what}"));
-            let waited = patience.as_millis();
+            let waited = time_limit.as_millis();
             self.fail(&topic, None, format!("not acknowledged within {waited} ms{trouble}"));
         }
     }
@@ -96,16 +97,17 @@ impl State {
     /// while the in-flight limits are reached.
     pub(super) fn enter(
         &mut self,
-        book: RecordClass,
+        class: RecordClass,
         record: &OutgoingRecord,
         partition: i32,
         now: Instant,
     ) -> Option<(u64, bool)> {
-        let sequence = self.ack_order(book).enter(&record.topic, record.size(), now)?;
+        let sequence = self.ack_order(class).enter(&record.topic, record.size(), now)?;
         // Connectors share the offsets topic, so one connector's setting does not apply to it.
-        let codec = if book == RecordClass::Records { self.compression } else { Compression::None };
+        let codec =
+            if class == RecordClass::Records { self.compression } else { Compression::None };
         let at = self.queue_of(&record.topic, partition, codec);
-        let starts_batch = self.queues.get_mut(at)?.push(record, book, sequence, now);
+        let starts_batch = self.queues.get_mut(at)?.push(record, class, sequence, now);
         let ends_delay = self.delayed_until.take_if(|until| *until <= now).is_some();
         Some((sequence, starts_batch || ends_delay))
     }
@@ -113,8 +115,8 @@ impl State {
     fn queue_of(&mut self, topic: &Arc<str>, partition: i32, codec: Compression) -> usize {
         let is_last = |last: &BatchQueue| last.partition == partition && last.topic == *topic;
         if !self.queues.get(self.last).is_some_and(is_last) {
-            let Self { queues, places, batch_limit, .. } = self;
-            self.last = *places.entry((Arc::clone(topic), partition)).or_insert_with(|| {
+            let Self { queues, queue_indexes, batch_limit, .. } = self;
+            self.last = *queue_indexes.entry((Arc::clone(topic), partition)).or_insert_with(|| {
                 let queue = BatchQueue::new(Arc::clone(topic), partition, *batch_limit);
                 queues.push(queue.compressing(codec));
                 queues.len() - 1
@@ -132,7 +134,7 @@ impl State {
         let mut offset = base_offset;
         for run in runs {
             for sequence in run.first..run.first + run.count {
-                self.ack_order(run.book).store(sequence, StoredAt { partition, offset });
+                self.ack_order(run.class).store(sequence, StoredAt { partition, offset });
                 offset += 1;
             }
         }
@@ -199,7 +201,7 @@ impl SharedState {
             records: AckOrder::new(bounds),
             offsets: AckOrder::new(bounds),
             queues: Vec::new(),
-            places: HashMap::new(),
+            queue_indexes: HashMap::new(),
             last: 0,
             batch_limit,
             compression,
@@ -238,8 +240,8 @@ mod tests {
         OutgoingRecord { topic, partition: Some(0), key: None, value: None, headers: Vec::new() }
     }
 
-    fn send(state: &mut State, book: RecordClass) -> u64 {
-        state.ack_order(book).enter(&Arc::from("trail"), 1, Instant::now()).unwrap()
+    fn send(state: &mut State, class: RecordClass) -> u64 {
+        state.ack_order(class).enter(&Arc::from("trail"), 1, Instant::now()).unwrap()
     }
 
     #[test]
@@ -249,7 +251,7 @@ mod tests {
         for _ in 0..3 {
             send(&mut state, RecordClass::Records);
         }
-        let run = |first| [Run { book: RecordClass::Records, first, count: 1 }];
+        let run = |first| [Run { class: RecordClass::Records, first, count: 1 }];
         state.settle(&run(1), 0, 7);
         state.fail("trail", None, "too large".to_owned());
         state.settle(&run(2), 0, 8);
@@ -335,7 +337,7 @@ mod tests {
         send(&mut state, RecordClass::Records);
         send(&mut state, RecordClass::Offsets);
         send(&mut state, RecordClass::Records);
-        let run = |book, first| Run { book, first, count: 1 };
+        let run = |class, first| Run { class, first, count: 1 };
         let runs = [
             run(RecordClass::Records, 1),
             run(RecordClass::Offsets, 1),

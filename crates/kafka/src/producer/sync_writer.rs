@@ -4,12 +4,12 @@ use tokio::sync::Mutex;
 
 use crate::{KafkaError, OutgoingRecord, Writer};
 
-type Make = Box<dyn Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
+type WriterFactory = Box<dyn Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
 
 /// A writer that waits until each write is durable, and runs one write at a time. It is used for
 /// configurations, statuses, stream definitions and offset edits.
 pub struct SyncWriter {
-    make: Make,
+    make: WriterFactory,
     writer: Mutex<Option<Box<dyn Writer>>>,
 }
 

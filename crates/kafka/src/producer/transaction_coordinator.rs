@@ -47,7 +47,7 @@ impl TransactionCoordinator {
 
     /// Sends InitProducerId for the transactional id. On success, the previous owner is fenced and
     /// its open transaction is aborted.
-    pub(crate) async fn introduce(&self) -> Result<Producer, Failure> {
+    pub(crate) async fn request_producer_id(&self) -> Result<Producer, Failure> {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
             transaction_timeout_ms: i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX),
@@ -72,7 +72,7 @@ impl TransactionCoordinator {
             v3_and_below_topics: by_topic(partitions),
         };
         let answer = self.coordinator.ask(&request).await.map_err(|failure| (None, failure))?;
-        match refusal(&answer, partitions) {
+        match find_rejected_partition(&answer, partitions) {
             None => Ok(()),
             Some((at, code)) => {
                 let refused = &partitions[at];
@@ -109,6 +109,7 @@ impl TransactionCoordinator {
         };
         self.coordinator.check(answer.error_code, what).await?;
         let next = Producer { id: answer.producer_id, epoch: answer.producer_epoch, ..producer };
+        // A response without a producer id has -1.
         Ok((next.id >= 0).then_some(next))
     }
 }
@@ -132,19 +133,20 @@ fn by_topic(partitions: &[TopicPartition]) -> Vec<AddPartitionsToTxnTopic> {
 ///
 /// The other partitions report only `OPERATION_NOT_ATTEMPTED`. A partition that is missing from the
 /// response counts as failed.
-fn refusal(
+fn find_rejected_partition(
     answer: &AddPartitionsToTxnResponse,
     partitions: &[TopicPartition],
 ) -> Option<(usize, ErrorCode)> {
     let code = |TopicPartition { topic: name, partition: index }: &TopicPartition| {
         let topics = answer.results_by_topic_v3_and_below.iter();
-        let told = topics
+        let result = topics
             .filter(|topic| topic.name == **name)
             .flat_map(|topic| &topic.results_by_partition)
-            .find(|told| told.partition_index == *index);
-        told.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |told| told.partition_error_code)
+            .find(|result| result.partition_index == *index);
+        result.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| result.partition_error_code)
     };
     let codes = partitions.iter().map(code).enumerate().filter(|(_, code)| !code.is_ok());
+    // `false` sorts first, so a partition with an error of its own is preferred.
     codes.min_by_key(|(_, code)| *code == ErrorCode::OPERATION_NOT_ATTEMPTED)
 }
 
@@ -187,9 +189,9 @@ mod tests {
         let none = ErrorCode::NONE;
         let skipped = ErrorCode::OPERATION_NOT_ATTEMPTED;
         let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        assert_eq!(refusal(&answer([none; 3]), &partitions()), None);
+        assert_eq!(find_rejected_partition(&answer([none; 3]), &partitions()), None);
         assert_eq!(
-            refusal(&answer([skipped, skipped, denied]), &partitions()),
+            find_rejected_partition(&answer([skipped, skipped, denied]), &partitions()),
             Some((2, ErrorCode::TOPIC_AUTHORIZATION_FAILED))
         );
     }
@@ -197,6 +199,9 @@ mod tests {
     #[test]
     fn partition_missing_from_the_response_counts_as_not_added() {
         let silent = AddPartitionsToTxnResponse::default();
-        assert_eq!(refusal(&silent, &partitions()), Some((0, ErrorCode::UNKNOWN_SERVER_ERROR)));
+        assert_eq!(
+            find_rejected_partition(&silent, &partitions()),
+            Some((0, ErrorCode::UNKNOWN_SERVER_ERROR))
+        );
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 
 /// The state of the writer's current transaction.
 #[derive(Clone, Copy, Debug)]
-enum Phase {
+enum TransactionPhase {
     /// Nothing has been sent since the last transaction ended.
     Empty,
     /// A transaction is open. It started at this time or slightly later.
@@ -35,7 +35,7 @@ pub(super) struct Transactional {
     delivery_timeout: Duration,
     coordinator: Arc<TransactionCoordinator>,
     accumulator: Accumulator,
-    phase: Phase,
+    phase: TransactionPhase,
 }
 
 impl Transactional {
@@ -54,28 +54,28 @@ impl Transactional {
             delivery_timeout: settings.delivery_timeout,
             coordinator,
             accumulator,
-            phase: Phase::Empty,
+            phase: TransactionPhase::Empty,
         }
     }
 
     /// Fails if an earlier commit or abort was abandoned before its response arrived.
     fn check(&self) -> Result<(), KafkaError> {
         match self.phase {
-            Phase::Ending(_) => {
-                Err(self.unknown("the caller did not wait for the result".to_owned()))
+            TransactionPhase::Ending(_) => {
+                Err(self.commit_unknown("the caller did not wait for the result".to_owned()))
             }
-            Phase::Empty | Phase::Open(_) => Ok(()),
+            TransactionPhase::Empty | TransactionPhase::Open(_) => Ok(()),
         }
     }
 
-    fn unknown(&self, detail: String) -> KafkaError {
+    fn commit_unknown(&self, detail: String) -> KafkaError {
         KafkaError::CommitUnknown { transactional_id: self.transactions.id.clone(), detail }
     }
 
     /// Marks the transaction as open on its first record.
     fn open(&mut self) {
-        if matches!(self.phase, Phase::Empty) {
-            self.phase = Phase::Open(Instant::now());
+        if matches!(self.phase, TransactionPhase::Empty) {
+            self.phase = TransactionPhase::Open(Instant::now());
         }
     }
 
@@ -83,12 +83,12 @@ impl Transactional {
     /// longer than its timeout, and otherwise to `Fenced`.
     ///
     /// The cluster uses the same error codes for both cases.
-    fn explained(&self, error: KafkaError) -> KafkaError {
+    fn explain_fencing(&self, error: KafkaError) -> KafkaError {
         let fenced = [ErrorCode::PRODUCER_FENCED, ErrorCode::INVALID_PRODUCER_EPOCH];
         // In protocol version 2, a commit after the coordinator's own abort looks like a
         // contradictory retry.
-        let aborted =
-            matches!(self.phase, Phase::Ending(_)) && error.is(ErrorCode::INVALID_TXN_STATE);
+        let aborted = matches!(self.phase, TransactionPhase::Ending(_))
+            && error.is(ErrorCode::INVALID_TXN_STATE);
         if !aborted && !fenced.into_iter().any(|code| error.is(code)) {
             return error;
         }
@@ -109,13 +109,15 @@ impl Transactional {
 
     fn open_for(&self) -> Option<Duration> {
         match self.phase {
-            Phase::Empty => None,
-            Phase::Open(since) | Phase::Ending(since) => Some(since.elapsed()),
+            TransactionPhase::Empty => None,
+            TransactionPhase::Open(since) | TransactionPhase::Ending(since) => {
+                Some(since.elapsed())
+            }
         }
     }
 
     /// Waits until this writer owns the transactional id.
-    async fn introduced(&self) -> Result<Producer, KafkaError> {
+    async fn wait_for_producer_id(&self) -> Result<Producer, KafkaError> {
         let deadline = Instant::now() + self.delivery_timeout;
         loop {
             {
@@ -139,32 +141,32 @@ impl Transactional {
     /// timeout.
     async fn end(&mut self, committed: bool) -> Result<(), KafkaError> {
         self.check()?;
-        for book in [RecordClass::Records, RecordClass::Offsets] {
-            self.accumulator.settle(book).await.map_err(|error| self.explained(error))?;
+        for class in [RecordClass::Records, RecordClass::Offsets] {
+            self.accumulator.settle(class).await.map_err(|error| self.explain_fencing(error))?;
         }
-        let Phase::Open(since) = self.phase else { return Ok(()) };
+        let TransactionPhase::Open(since) = self.phase else { return Ok(()) };
         // If this future is dropped after this point, the outcome is unknown.
-        self.phase = Phase::Ending(since);
+        self.phase = TransactionPhase::Ending(since);
         if self.accumulator.state().has_transaction() {
-            let producer = self.introduced().await?;
-            let next = self.ask_for_end(producer, committed).await?;
+            let producer = self.wait_for_producer_id().await?;
+            let next = self.send_end_txn(producer, committed).await?;
             self.accumulator.state().end_transaction(next);
         }
-        self.phase = Phase::Empty;
+        self.phase = TransactionPhase::Empty;
         Ok(())
     }
 
-    async fn ask_for_end(
+    async fn send_end_txn(
         &self,
         producer: Producer,
         committed: bool,
     ) -> Result<Option<Producer>, KafkaError> {
-        let ended = self.coordinator.persist(|| self.coordinator.end(producer, committed)).await;
-        ended.map_err(|error| match &error {
+        let result = self.coordinator.persist(|| self.coordinator.end(producer, committed)).await;
+        result.map_err(|error| match &error {
             KafkaError::Refused { code, .. } if !ErrorCode(*code).is_retriable() => {
-                self.explained(error)
+                self.explain_fencing(error)
             }
-            _ => self.unknown(error.to_string()),
+            _ => self.commit_unknown(error.to_string()),
         })
     }
 }
@@ -173,33 +175,33 @@ impl Transactional {
 impl Writer for Transactional {
     async fn begin(&mut self) -> Result<(), KafkaError> {
         self.check()?;
-        self.introduced().await.map(drop).map_err(|error| self.explained(error))
+        self.wait_for_producer_id().await.map(drop).map_err(|error| self.explain_fencing(error))
     }
 
     async fn send(&mut self, record: OutgoingRecord) -> Result<u64, KafkaError> {
         self.check()?;
         self.open();
-        self.accumulator.send(&record).await.map_err(|error| self.explained(error))
+        self.accumulator.send(&record).await.map_err(|error| self.explain_fencing(error))
     }
 
     fn try_send(&mut self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
         self.check()?;
         self.open();
-        self.accumulator.try_send(record).map_err(|error| self.explained(error))
+        self.accumulator.try_send(record).map_err(|error| self.explain_fencing(error))
     }
 
     fn acknowledged(&mut self) -> Result<Vec<Acknowledgement>, KafkaError> {
-        self.accumulator.acknowledged().map_err(|error| self.explained(error))
+        self.accumulator.acknowledged().map_err(|error| self.explain_fencing(error))
     }
 
     async fn ready(&mut self) -> Result<(), KafkaError> {
-        self.accumulator.ready().await.map_err(|error| self.explained(error))
+        self.accumulator.ready().await.map_err(|error| self.explain_fencing(error))
     }
 
     async fn offsets(&mut self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError> {
         self.check()?;
         self.open();
-        self.accumulator.offsets(&records).await.map_err(|error| self.explained(error))
+        self.accumulator.offsets(&records).await.map_err(|error| self.explain_fencing(error))
     }
 
     async fn commit(&mut self) -> Result<(), KafkaError> {

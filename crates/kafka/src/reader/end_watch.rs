@@ -26,20 +26,20 @@ use crate::reader::{Fetched, OffsetSpec, Watermarks};
 
 /// Maximum wait of a long poll. A watermark that moves without new records, such as the log start
 /// offset, is noticed within this time.
-const HOLD: Duration = Duration::from_millis(500);
+const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 
 /// Pause between long polls when responses arrive quickly, so that a burst of appends is reported
 /// together. It applies after more than `BURST` responses within this duration.
-const GATHER: Duration = Duration::from_millis(1);
+const BURST_PAUSE: Duration = Duration::from_millis(1);
 const BURST: u32 = 3;
 
 /// Maximum bytes per partition in a long poll response. After a response of at least half this
-/// size, the next poll is delayed by `GATHER`.
+/// size, the next poll is delayed by `BURST_PAUSE`.
 const POLLED_BYTES: i32 = 32 << 10;
 
 /// Maximum age at which records received by a long poll may be returned without a new fetch. Older
 /// records could belong to a topic that has since been recreated.
-const FRESH: Duration = Duration::from_millis(50);
+const MAX_POLLED_AGE: Duration = Duration::from_millis(50);
 
 type Partition = (String, i32);
 
@@ -47,34 +47,35 @@ type Partition = (String, i32);
 #[derive(Debug)]
 pub(super) struct Watches {
     cluster: Arc<Cluster>,
-    state: Mutex<State>,
+    state: Mutex<WatchState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    watched: HashMap<Partition, Watched>,
+struct WatchState {
+    watched: HashMap<Partition, WatchedPartition>,
     /// A wake-up signal for each broker's long poll task, by broker address. It is triggered when a
     /// partition is added to that poll.
     polls: HashMap<String, Arc<Notify>>,
 }
 
 #[derive(Debug)]
-struct Watched {
-    edges: watch::Sender<Watermarks>,
+struct WatchedPartition {
+    watchers: watch::Sender<Watermarks>,
     /// Address of the broker whose poll covers this partition.
     address: String,
-    polled: Option<Polled>,
+    polled: Option<PolledRecords>,
 }
 
 /// The records of one partition that the latest long poll returned.
 #[derive(Clone, Debug)]
-struct Polled {
+struct PolledRecords {
+    /// The offset that the poll asked for.
     from: i64,
     at: Instant,
     data: PartitionData,
 }
 
-impl Polled {
+impl PolledRecords {
     fn of(key: &Partition, data: PartitionData, asked: &[(Partition, i64)]) -> Option<Self> {
         if size_of_records(&data) == 0 {
             return None;
@@ -97,12 +98,12 @@ impl Watches {
     ) -> Result<watch::Receiver<Watermarks>, KafkaError> {
         let key = (topic.to_owned(), partition);
         if let Some(watched) = self.state.lock().watched.get(&key) {
-            return Ok(watched.edges.subscribe());
+            return Ok(watched.watchers.subscribe());
         }
         let cluster = &*self.cluster;
-        let edges = cluster.persist(|| edges(cluster, topic, partition)).await?;
+        let watermarks = cluster.persist(|| fetch_watermarks(cluster, topic, partition)).await?;
         let leader = cluster.persist(|| cluster.leader(topic, partition)).await?;
-        Ok(self.add(key, edges, leader.address))
+        Ok(self.add(key, watermarks, leader.address))
     }
 
     /// Returns a partition's records from `offset` on, if the latest long poll has already received
@@ -115,10 +116,11 @@ impl Watches {
         now: Instant,
     ) -> Option<Fetched> {
         let key = (topic.to_owned(), partition);
-        let Polled { from, at, data } = self.state.lock().watched.get(&key)?.polled.clone()?;
+        let PolledRecords { from, at, data } =
+            self.state.lock().watched.get(&key)?.polled.clone()?;
         if offset < from
             || offset >= data.high_watermark
-            || now.saturating_duration_since(at) > FRESH
+            || now.saturating_duration_since(at) > MAX_POLLED_AGE
         {
             return None;
         }
@@ -132,28 +134,28 @@ impl Watches {
     fn add(
         self: &Arc<Self>,
         key: Partition,
-        edges: Watermarks,
+        watermarks: Watermarks,
         address: String,
     ) -> watch::Receiver<Watermarks> {
         let mut state = self.state.lock();
         match state.watched.entry(key) {
-            Entry::Occupied(watched) => watched.get().edges.subscribe(),
-            Entry::Vacant(place) => {
-                let (edges, receiver) = watch::channel(edges);
-                place.insert(Watched { edges, address: address.clone(), polled: None });
-                self.poll_too(&mut state, address);
+            Entry::Occupied(watched) => watched.get().watchers.subscribe(),
+            Entry::Vacant(slot) => {
+                let (watchers, receiver) = watch::channel(watermarks);
+                slot.insert(WatchedPartition { watchers, address: address.clone(), polled: None });
+                self.add_to_poll(&mut state, address);
                 receiver
             }
         }
     }
 
     /// Notifies a broker's poll of a new partition, starting the poll if necessary.
-    fn poll_too(self: &Arc<Self>, state: &mut State, address: String) {
+    fn add_to_poll(self: &Arc<Self>, state: &mut WatchState, address: String) {
         match state.polls.entry(address) {
             Entry::Occupied(poll) => poll.get().notify_one(),
-            Entry::Vacant(place) => {
-                let poll = Poll::new(Arc::clone(self), place.key().clone());
-                place.insert(Arc::clone(&poll.added));
+            Entry::Vacant(slot) => {
+                let poll = LongPoll::new(Arc::clone(self), slot.key().clone());
+                slot.insert(Arc::clone(&poll.added));
                 tokio::spawn(poll.run());
             }
         }
@@ -165,10 +167,10 @@ impl Watches {
     /// If the result is empty, the broker's long poll is unregistered and its task must exit.
     fn polled_by(&self, address: &str) -> Vec<(Partition, i64)> {
         let mut state = self.state.lock();
-        state.watched.retain(|_, watched| watched.edges.receiver_count() > 0);
+        state.watched.retain(|_, watched| watched.watchers.receiver_count() > 0);
         let polled = state.watched.iter().filter(|(_, watched)| watched.address == address);
         let partitions: Vec<_> = polled
-            .map(|(key, watched)| (key.clone(), watched.edges.borrow().last_stable))
+            .map(|(key, watched)| (key.clone(), watched.watchers.borrow().last_stable))
             .collect();
         if partitions.is_empty() {
             state.polls.remove(address);
@@ -178,26 +180,33 @@ impl Watches {
 
     /// Sends a partition's watermarks to its watchers, and stores any records that the long poll
     /// returned. Returns true if the watermarks changed.
-    fn tell(&self, key: &Partition, edges: Watermarks, polled: Option<Polled>) -> bool {
+    fn publish(
+        &self,
+        key: &Partition,
+        watermarks: Watermarks,
+        polled: Option<PolledRecords>,
+    ) -> bool {
         let mut state = self.state.lock();
         let Some(watched) = state.watched.get_mut(key) else { return false };
         watched.polled = polled;
-        watched.edges.send_if_modified(|known| std::mem::replace(known, edges) != edges)
+        watched
+            .watchers
+            .send_if_modified(|current| std::mem::replace(current, watermarks) != watermarks)
     }
 
     /// Looks up the leader and watermarks again for a partition whose poll failed.
     async fn find_again(self: &Arc<Self>, key: &Partition) -> Result<(), Failure> {
         let (topic, partition) = key;
-        let edges = edges(&self.cluster, topic, *partition).await?;
+        let watermarks = fetch_watermarks(&self.cluster, topic, *partition).await?;
         let leader = self.cluster.leader(topic, *partition).await?;
-        self.tell(key, edges, None);
+        self.publish(key, watermarks, None);
         self.assign(key, leader.address);
         Ok(())
     }
 
     /// Stops watching a partition after a permanent error, such as deletion. Its receivers see a
     /// closed channel.
-    fn give_up(&self, key: &Partition, error: &KafkaError) {
+    fn stop_watching(&self, key: &Partition, error: &KafkaError) {
         tracing::warn!(topic = key.0, partition = key.1, %error, "stopped watching a partition's end offset");
         self.state.lock().watched.remove(key);
     }
@@ -207,29 +216,33 @@ impl Watches {
         let Some(watched) = state.watched.get_mut(key) else { return };
         if watched.address != address {
             watched.address.clone_from(&address);
-            self.poll_too(&mut state, address);
+            self.add_to_poll(&mut state, address);
         }
     }
 }
 
 /// Fetches a partition's watermarks over a pooled connection.
-async fn edges(cluster: &Cluster, topic: &str, partition: i32) -> Result<Watermarks, Failure> {
+async fn fetch_watermarks(
+    cluster: &Cluster,
+    topic: &str,
+    partition: i32,
+) -> Result<Watermarks, Failure> {
     let latest = list_offsets::list(cluster, topic, partition, OffsetSpec::Latest).await?;
     let offset = latest.map_or(0, |latest| latest.offset);
     Ok(fetch::fetch(cluster, topic, partition, offset, 1).await?.watermarks)
 }
 
 /// The long poll of one broker. It ends when none of the broker's partitions is watched.
-struct Poll {
+struct LongPoll {
     watches: Arc<Watches>,
     address: String,
     added: Arc<Notify>,
     connection: Option<Connection>,
     backoff: Backoff,
-    answers: Throttle,
+    response_throttle: Throttle,
 }
 
-impl Poll {
+impl LongPoll {
     fn new(watches: Arc<Watches>, address: String) -> Self {
         let added = Arc::new(Notify::new());
         let backoff = Backoff::default();
@@ -239,7 +252,7 @@ impl Poll {
             added,
             connection: None,
             backoff,
-            answers: Throttle::new(BURST, GATHER),
+            response_throttle: Throttle::new(BURST, BURST_PAUSE),
         }
     }
 
@@ -249,7 +262,7 @@ impl Poll {
             if partitions.is_empty() {
                 return;
             }
-            let pause = self.round(&partitions).await;
+            let pause = self.poll_once(&partitions).await;
             // Even a sleep of zero lasts until the timer's next tick.
             if !pause.is_zero() {
                 sleep(pause).await;
@@ -259,24 +272,29 @@ impl Poll {
 
     /// Sends one long poll request and returns the delay before the next one. If the broker
     /// responds early with no changes, the delay grows, which prevents a busy loop.
-    async fn round(&mut self, partitions: &[(Partition, i64)]) -> Duration {
+    async fn poll_once(&mut self, partitions: &[(Partition, i64)]) -> Duration {
         let began = Instant::now();
         let added = Arc::clone(&self.added);
         let answer = tokio::select! {
             answer = self.ask(partitions) => answer,
             () = added.notified() => {
+                // Closing the connection abandons the pending poll, which lacks the new partition.
                 self.connection = None;
                 return Duration::ZERO;
             }
         };
         let is_large = answer.as_ref().is_ok_and(is_large);
         match answer {
-            Ok(answer) => match self.take(partitions, answer).await {
+            Ok(answer) => match self.handle_response(partitions, answer).await {
                 PollOutcome::Some => {
                     self.backoff.reset();
-                    if is_large { GATHER } else { self.answers.pause(Instant::now()) }
+                    if is_large {
+                        BURST_PAUSE
+                    } else {
+                        self.response_throttle.pause(Instant::now())
+                    }
                 }
-                PollOutcome::None if began.elapsed() >= HOLD / 2 => {
+                PollOutcome::None if began.elapsed() >= MAX_POLL_WAIT / 2 => {
                     self.backoff.reset();
                     Duration::ZERO
                 }
@@ -300,21 +318,29 @@ impl Poll {
             None => Connection::open(&self.address, limits, security).await?,
         };
         let connection = self.connection.insert(connection);
-        connection.call_within(&request(partitions), HOLD + limits.request).await
+        connection.call_within(&request(partitions), MAX_POLL_WAIT + limits.request).await
     }
 
     /// Sends the watermarks in a fetch response to their watchers. For partitions with an error,
     /// looks up the leader and watermarks again.
-    async fn take(&self, partitions: &[(Partition, i64)], answer: FetchResponse) -> PollOutcome {
+    async fn handle_response(
+        &self,
+        partitions: &[(Partition, i64)],
+        answer: FetchResponse,
+    ) -> PollOutcome {
         let mut failed = Vec::new();
-        let mut news = false;
+        let mut has_changed = false;
         for topic in answer.responses {
             for data in topic.partitions {
                 let key = (topic.topic.clone(), data.partition_index);
                 match data.error_code {
                     ErrorCode::NONE => {
-                        let edges = fetch::watermarks(&data);
-                        news |= self.watches.tell(&key, edges, Polled::of(&key, data, partitions));
+                        let watermarks = fetch::watermarks(&data);
+                        has_changed |= self.watches.publish(
+                            &key,
+                            watermarks,
+                            PolledRecords::of(&key, data, partitions),
+                        );
                     }
                     _ => failed.push(key),
                 }
@@ -326,7 +352,7 @@ impl Poll {
         }
 
         self.find_again(failed.iter()).await;
-        if news {
+        if has_changed {
             PollOutcome::Some
         } else if failed.is_empty() {
             PollOutcome::None
@@ -341,7 +367,7 @@ impl Poll {
         for key in failed {
             match self.watches.find_again(key).await {
                 Ok(()) => {}
-                Err(Failure::Final(error)) => self.watches.give_up(key, &error),
+                Err(Failure::Final(error)) => self.watches.stop_watching(key, &error),
                 // The remaining partitions would fail too. The next round retries them.
                 Err(Failure::Transient(error)) => {
                     tracing::debug!(topic = key.0, partition = key.1, %error, "could not get a partition's end offset; retrying");
@@ -363,8 +389,11 @@ fn is_large(answer: &FetchResponse) -> bool {
 
 /// The outcome of one poll.
 enum PollOutcome {
+    /// Some watermarks changed.
     Some,
+    /// No watermark changed, and no partition failed.
     None,
+    /// No watermark changed, and some partition failed.
     Failed,
 }
 
@@ -386,7 +415,7 @@ fn request(partitions: &[(Partition, i64)]) -> FetchRequest {
         .map(|(topic, partitions)| FetchTopic { topic: topic.to_owned(), partitions })
         .collect();
     FetchRequest {
-        max_wait_ms: i32::try_from(HOLD.as_millis()).unwrap_or(i32::MAX),
+        max_wait_ms: i32::try_from(MAX_POLL_WAIT.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
         ..fetch::request(topics, 4 * POLLED_BYTES)
     }

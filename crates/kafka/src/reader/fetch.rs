@@ -32,6 +32,7 @@ pub(crate) async fn fetch(
         let what = format!("the batch at offset {at} of {topic}-{partition}");
         Failure::Final(KafkaError::Malformed { what, detail: error.to_string() })
     })?;
+    // Only ratios above 1 are cached, and the cache is written only if the ratio has changed.
     match extracted.ratio {
         Some(..=1) if ratio > 1 => {
             cluster.ratios.lock().remove(topic);
@@ -50,13 +51,14 @@ pub(crate) async fn fetch(
 /// Returns `None` if no batch matches within [`MAX_SEARCH_FETCHES`] fetches.
 pub(crate) async fn find(
     cluster: &Cluster,
-    place: (&str, i32),
+    topic_partition: (&str, i32),
     mut offset: i64,
     wanted: impl Fn(&BatchHeader) -> bool,
 ) -> Result<Option<i64>, Failure> {
     for _ in 0..MAX_SEARCH_FETCHES {
+        // Isolation level 0 is `read_uncommitted`.
         let uncommitted = FetchRequest { isolation_level: 0, ..request(Vec::new(), 1 << 20) };
-        let data = ask(cluster, place, offset, uncommitted).await?;
+        let data = ask(cluster, topic_partition, offset, uncommitted).await?;
         for batch in batches(data.records.unwrap_or_default().into_bytes()).map_while(Result::ok) {
             if wanted(&batch.header) {
                 return Ok(Some(batch.header.base_offset));
@@ -85,7 +87,7 @@ async fn ask(
     };
     let topics = vec![FetchTopic { topic: topic.to_owned(), partitions: vec![asked] }];
     let answer = cluster.ask(&leader, &FetchRequest { topics, ..request }).await?;
-    answered(cluster, &leader, answer, topic, partition, offset)
+    partition_data(cluster, &leader, answer, topic, partition, offset)
 }
 
 /// Builds a `read_committed` consumer request without a fetch session.
@@ -99,7 +101,7 @@ pub(crate) fn request(topics: Vec<FetchTopic>, max_bytes: i32) -> FetchRequest {
     }
 }
 
-fn answered(
+fn partition_data(
     cluster: &Cluster,
     leader: &Leader,
     answer: FetchResponse,
@@ -111,14 +113,14 @@ fn answered(
     cluster.check(leader, answer.error_code, what)?;
     let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
     let data = partitions.find(|data| data.partition_index == partition);
-    let data = data.ok_or_else(|| left_out("Fetch", topic, partition))?;
+    let data = data.ok_or_else(|| partition_omitted("Fetch", topic, partition))?;
     cluster.check(leader, data.error_code, what)?;
     Ok(data)
 }
 
 /// Returns the retriable failure for a response that omits the requested partition. A broker
 /// responds this way when it throttles a client.
-pub(crate) fn left_out(api: &str, topic: &str, partition: i32) -> Failure {
+pub(crate) fn partition_omitted(api: &str, topic: &str, partition: i32) -> Failure {
     let detail = format!("{topic}-{partition} is missing from the response");
     Failure::Transient(KafkaError::Malformed { what: format!("the {api} response"), detail })
 }
@@ -150,44 +152,46 @@ pub(super) fn committed(
     offset: i64,
     max_bytes: i32,
 ) -> Result<Extracted, (i64, BatchError)> {
-    let mut taken = 0_usize;
-    let mut stored = 0;
+    let mut decompressed_bytes = 0_usize;
+    let mut stored_bytes = 0;
     let max_bytes = usize::try_from(max_bytes).unwrap_or(0);
     let watermarks = watermarks(&data);
     let mut transactions = Transactions::new(data.aborted_transactions.unwrap_or_default());
     let mut fetched = Fetched { records: Vec::new(), next_offset: offset, watermarks };
-    let mut found = batches(data.records.unwrap_or_default().into_bytes());
-    let mut any = false;
-    for batch in &mut found {
+    let mut batch_iter = batches(data.records.unwrap_or_default().into_bytes());
+    let mut has_batch = false;
+    for batch in &mut batch_iter {
         let batch = batch.map_err(|error| (fetched.next_offset, error))?;
-        any = true;
+        has_batch = true;
         if batch.header.base_offset >= watermarks.last_stable {
             break;
         }
-        let size = take(&batch, offset, &mut transactions, &mut fetched.records)
+        let size = append_committed(&batch, offset, &mut transactions, &mut fetched.records)
             .map_err(|error| (batch.header.base_offset, error))?;
         if size > 0 {
-            (taken, stored) = (taken + size, stored + batch.bytes.len());
+            (decompressed_bytes, stored_bytes) =
+                (decompressed_bytes + size, stored_bytes + batch.bytes.len());
         }
         fetched.next_offset = fetched.next_offset.max(batch.header.next_offset());
-        if taken > max_bytes {
+        if decompressed_bytes > max_bytes {
             break;
         }
     }
 
-    if !any && !found.rest().is_empty() {
+    if !has_batch && !batch_iter.rest().is_empty() {
         // A broker sends the first batch whole at any size (KIP-74). Fetching again would loop
         // forever.
-        let needed = found.rest().len() + 1;
-        let left = found.rest().len();
+        let needed = batch_iter.rest().len() + 1;
+        let left = batch_iter.rest().len();
         return Err((offset, BatchError::Cut { needed, left }));
     }
-    let ratio = taken.checked_div(stored).and_then(|ratio| i32::try_from(ratio).ok());
+    let ratio =
+        decompressed_bytes.checked_div(stored_bytes).and_then(|ratio| i32::try_from(ratio).ok());
     Ok(Extracted { fetched, ratio })
 }
 
 /// Appends a batch's committed records. Returns their size after decompression.
-fn take(
+fn append_committed(
     batch: &Batch,
     offset: i64,
     transactions: &mut Transactions,
@@ -206,16 +210,16 @@ fn take(
         return Ok(0);
     }
 
-    let mut all = batch.records(DECOMPRESSED_MAX)?;
-    let size = all.body_size();
+    let mut batch_records = batch.records(DECOMPRESSED_MAX)?;
+    let size = batch_records.body_size();
     // The header's count is not checked yet, so the body's size limits it.
     let count = usize::try_from(header.record_count).unwrap_or(0);
     records.reserve(count.min(size / size_of::<ReadRecord>()));
 
-    while let Some(next) = all.next_with(named_header) {
+    while let Some(next) = batch_records.next_with(named_header) {
         let (record, headers) = next?;
         if record.offset >= offset {
-            records.push(opened(record, headers, header));
+            records.push(to_read_record(record, headers, header));
         }
     }
     Ok(size)
@@ -230,7 +234,11 @@ fn named_header(name: &[u8], value: Option<Bytes>) -> (String, Bytes) {
     (String::from_utf8_lossy(name).into_owned(), value.unwrap_or_default())
 }
 
-fn opened(record: Record, headers: Vec<(String, Bytes)>, batch: &BatchHeader) -> ReadRecord {
+fn to_read_record(
+    record: Record,
+    headers: Vec<(String, Bytes)>,
+    batch: &BatchHeader,
+) -> ReadRecord {
     ReadRecord {
         offset: record.offset,
         timestamp: record.timestamp,

@@ -42,7 +42,7 @@ impl OffsetSpec {
     /// Returns the minimum ListOffsets version that supports this kind of lookup at
     /// `read_committed`. An older version could return a wrong offset, so it is never used, as in
     /// Java's admin client.
-    const fn needs(self) -> i16 {
+    const fn min_version(self) -> i16 {
         match self {
             Self::MaxTimestamp => 7,
             _ => 2,
@@ -64,16 +64,16 @@ pub(super) async fn list(
 
     let leader = cluster.leader(topic, partition).await?;
     let version = cluster.version::<ListOffsetsRequest>(&leader).await?;
-    if version < spec.needs() {
-        let spoken = format!(
+    if version < spec.min_version() {
+        let detail = format!(
             "ListOffsets version {} is required, but only version {version} is supported",
-            spec.needs()
+            spec.min_version()
         );
-        return Err(unsupported(spec, &format!(": {spoken} by {}", leader.address)));
+        return Err(unsupported(spec, &format!(": {detail} by {}", leader.address)));
     }
 
     let answer = cluster.ask(&leader, &list_request(topic, partition, spec)).await?;
-    let found = listed(answer, topic, partition)?;
+    let found = find_listed_partition(answer, topic, partition)?;
     if found.error_code == ErrorCode::UNSUPPORTED_VERSION {
         return Err(unsupported(spec, ""));
     }
@@ -108,14 +108,14 @@ fn list_request(topic: &str, partition: i32, spec: OffsetSpec) -> ListOffsetsReq
     }
 }
 
-fn listed(
+fn find_listed_partition(
     answer: ListOffsetsResponse,
     topic: &str,
     partition: i32,
 ) -> Result<ListOffsetsPartitionResponse, Failure> {
     let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let found = partitions.find(|found| found.partition_index == partition);
-    found.ok_or_else(|| fetch::left_out("ListOffsets", topic, partition))
+    found.ok_or_else(|| fetch::partition_omitted("ListOffsets", topic, partition))
 }
 
 /// Looks up the end offset of a leader epoch, without retries.
@@ -127,7 +127,7 @@ pub(super) async fn epoch_end(
 ) -> Result<EpochEnd, Failure> {
     let leader = cluster.leader(topic, partition).await?;
     let answer = cluster.ask(&leader, &epoch_request(topic, partition, leader_epoch)).await?;
-    let end = ended(answer, topic, partition)?;
+    let end = find_epoch_end(answer, topic, partition)?;
     let what = || format!("find the end of epoch {leader_epoch} of {topic}-{partition}");
     cluster.check(&leader, end.error_code, what)?;
     Ok(EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
@@ -147,12 +147,12 @@ fn epoch_request(topic: &str, partition: i32, leader_epoch: i32) -> OffsetForLea
     }
 }
 
-fn ended(
+fn find_epoch_end(
     answer: OffsetForLeaderEpochResponse,
     topic: &str,
     partition: i32,
 ) -> Result<EpochEndOffset, Failure> {
     let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let end = partitions.find(|end| end.partition == partition);
-    end.ok_or_else(|| fetch::left_out("OffsetForLeaderEpoch", topic, partition))
+    end.ok_or_else(|| fetch::partition_omitted("OffsetForLeaderEpoch", topic, partition))
 }

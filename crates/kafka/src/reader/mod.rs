@@ -284,8 +284,9 @@ impl Reader {
         from: i64,
         each: &mut (dyn FnMut(ReadRecord) + Send),
     ) -> Result<i64, KafkaError> {
-        let end = self.edge(topic, partition, OffsetSpec::Latest).await?;
-        let mut offset = self.edge(topic, partition, OffsetSpec::Earliest).await?.max(from);
+        let end = self.required_offset(topic, partition, OffsetSpec::Latest).await?;
+        let mut offset =
+            self.required_offset(topic, partition, OffsetSpec::Earliest).await?.max(from);
         while offset < end {
             let fetched = match self.fetch_towards(topic, partition, offset, end).await {
                 // Retention deleted these records, so continue at the new log start offset.
@@ -331,7 +332,12 @@ impl Reader {
         cluster.persist(attempt).await
     }
 
-    async fn edge(&self, topic: &str, partition: i32, spec: OffsetSpec) -> Result<i64, KafkaError> {
+    async fn required_offset(
+        &self,
+        topic: &str,
+        partition: i32,
+        spec: OffsetSpec,
+    ) -> Result<i64, KafkaError> {
         let found = self.list_offset(topic, partition, spec).await?;
         found.map(|found| found.offset).ok_or_else(|| KafkaError::Malformed {
             what: format!("the ListOffsets response for {topic}-{partition}"),
@@ -348,7 +354,7 @@ impl Reader {
         offset: i64,
         error: KafkaError,
     ) -> Result<i64, KafkaError> {
-        let start = self.edge(topic, partition, OffsetSpec::Earliest).await?;
+        let start = self.required_offset(topic, partition, OffsetSpec::Earliest).await?;
         if start > offset { Ok(start) } else { Err(error) }
     }
 }

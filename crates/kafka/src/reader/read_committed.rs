@@ -14,6 +14,7 @@ use highwater_protocol::records::Marker;
 pub(super) struct Transactions {
     /// Aborted transactions not yet reached, in descending order of first offset.
     ahead: Vec<AbortedTransaction>,
+    /// The producers whose current transaction is aborted.
     aborted: HashSet<i64>,
 }
 

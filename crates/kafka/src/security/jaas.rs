@@ -61,7 +61,7 @@ pub(crate) fn parse_oauth(text: &str) -> Result<BTreeMap<String, String>, String
         return Err(format!("must name the login module {OAUTH}"));
     }
 
-    let mut known = BTreeMap::new();
+    let mut accepted = BTreeMap::new();
     for (name, value) in options(rest)? {
         if !["clientId", "clientSecret", "scope"].contains(&name) && !name.starts_with(EXTENSION) {
             return Err(
@@ -69,9 +69,9 @@ pub(crate) fn parse_oauth(text: &str) -> Result<BTreeMap<String, String>, String
                     .to_owned(),
             );
         }
-        known.insert(name.to_owned(), value);
+        accepted.insert(name.to_owned(), value);
     }
-    Ok(known)
+    Ok(accepted)
 }
 
 /// Returns the name of the login module, and the text after it.
@@ -90,9 +90,9 @@ fn options(text: &str) -> Result<Vec<(&str, String)>, String> {
 
     let mut options = Vec::new();
     while !rest.trim_start().is_empty() {
-        let (name, value, behind) = option(rest.trim_start())?;
+        let (name, value, after_option) = option(rest.trim_start())?;
         options.push((name, value));
-        rest = behind;
+        rest = after_option;
     }
     Ok(options)
 }
@@ -106,11 +106,11 @@ fn option(text: &str) -> Result<(&str, String, &str), String> {
     let quote = rest.chars().next().filter(|char| matches!(char, '"' | '\''));
     let Some(quote) = quote else {
         let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-        let (value, behind) = rest.split_at(end);
+        let (value, remaining) = rest.split_at(end);
         if value.contains(['"', '\'', ';', '=', '\\']) {
             return Err("has a value that must be quoted".to_owned());
         }
-        return Ok((name, value.to_owned(), behind));
+        return Ok((name, value.to_owned(), remaining));
     };
 
     let mut value = String::new();
@@ -119,8 +119,8 @@ fn option(text: &str) -> Result<(&str, String, &str), String> {
         match char {
             '\\' => value.push(escaped(chars.next().map(|(_, char)| char))?),
             char if char == quote => {
-                let behind = rest.get(at + 1..).unwrap_or_default();
-                return Ok((name, value, behind));
+                let remaining = rest.get(at + 1..).unwrap_or_default();
+                return Ok((name, value, remaining));
             }
             char => value.push(char),
         }

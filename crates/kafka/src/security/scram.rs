@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::{digest, hmac, pbkdf2};
 
 use crate::Mechanism;
-use crate::error::told;
+use crate::error::sanitize_message;
 
 /// Accepted iteration counts. Kafka's clients also reject fewer, and more would let an impostor
 /// broker exhaust the client's CPU.
@@ -63,7 +63,7 @@ impl Hash {
 }
 
 /// The state of a SCRAM login after the client has sent its first message.
-pub(crate) struct Begun {
+pub(crate) struct AwaitingChallenge {
     hash: Hash,
     nonce: String,
     /// The first message without its GS2 header (`client-first-message-bare`).
@@ -72,28 +72,32 @@ pub(crate) struct Begun {
 
 /// The state of a SCRAM login after the client has sent its proof. The broker's signature is still
 /// to be verified.
-pub(crate) struct Proved {
+pub(crate) struct AwaitingSignature {
     hash: Hash,
     server_key: hmac::Tag,
-    signed: String,
+    auth_message: String,
 }
 
 /// Starts an exchange and returns the client's first message. `nonce` must be unpredictable.
-pub(crate) fn begin(mechanism: Mechanism, username: &str, nonce: &str) -> (Begun, String) {
+pub(crate) fn begin(
+    mechanism: Mechanism,
+    username: &str,
+    nonce: &str,
+) -> (AwaitingChallenge, String) {
     let username = username.replace('=', "=3D").replace(',', "=2C");
     let bare = format!("n={username},r={nonce}");
     let first = format!("n,,{bare}");
-    (Begun { hash: Hash::of(mechanism), nonce: nonce.to_owned(), bare }, first)
+    (AwaitingChallenge { hash: Hash::of(mechanism), nonce: nonce.to_owned(), bare }, first)
 }
 
-impl Begun {
+impl AwaitingChallenge {
     /// Processes the broker's first message and returns the client's proof. Key derivation blocks
     /// for milliseconds or more.
     pub(crate) fn prove(
         self,
         password: &str,
         server_first: &str,
-    ) -> Result<(Proved, String), ScramError> {
+    ) -> Result<(AwaitingSignature, String), ScramError> {
         let Self { hash, nonce, bare } = self;
         let (server_nonce, salt, rounds) = read_first(server_first)?;
         if server_nonce.len() <= nonce.len() || !server_nonce.starts_with(&nonce) {
@@ -106,33 +110,33 @@ impl Begun {
         let stored_key = digest::digest(hash.digest, client_key.as_ref());
         // No channel binding: `biws` is "n,," in base64.
         let without_proof = format!("c=biws,r={server_nonce}");
-        let signed = format!("{bare},{server_first},{without_proof}");
-        let signature = hash.sign(stored_key.as_ref(), signed.as_bytes());
+        let auth_message = format!("{bare},{server_first},{without_proof}");
+        let signature = hash.sign(stored_key.as_ref(), auth_message.as_bytes());
         let proof = client_key.as_ref().iter().zip(signature.as_ref());
         let proof: Vec<u8> = proof.map(|(key, signature)| key ^ signature).collect();
         let server_key = hash.sign(&salted, b"Server Key");
         let last = format!("{without_proof},p={}", BASE64.encode(proof));
-        Ok((Proved { hash, server_key, signed }, last))
+        Ok((AwaitingSignature { hash, server_key, auth_message }, last))
     }
 }
 
-impl Proved {
+impl AwaitingSignature {
     /// Verifies the signature in the broker's final message, or returns the error that it reports.
     pub(crate) fn check(self, server_last: &str) -> Result<(), ScramError> {
         if let Some(refusal) = attribute(server_last, "e") {
-            return Err(ScramError::Refused(told(refusal)));
+            return Err(ScramError::Refused(sanitize_message(refusal)));
         }
         let proof = attribute(server_last, "v").ok_or(ScramError::Malformed)?;
         let proof = BASE64.decode(proof).map_err(|_| ScramError::Malformed)?;
         let key = hmac::Key::new(self.hash.hmac, self.server_key.as_ref());
-        hmac::verify(&key, self.signed.as_bytes(), &proof).map_err(|_| ScramError::Impostor)
+        hmac::verify(&key, self.auth_message.as_bytes(), &proof).map_err(|_| ScramError::Impostor)
     }
 }
 
 /// Parses the nonce, salt and iteration count from the broker's first message.
 fn read_first(message: &str) -> Result<(&str, Vec<u8>, NonZeroU32), ScramError> {
     if let Some(refusal) = attribute(message, "e") {
-        return Err(ScramError::Refused(told(refusal)));
+        return Err(ScramError::Refused(sanitize_message(refusal)));
     }
     // A mandatory extension would come first (RFC 5802, 5.1). None is supported.
     let mut parts = message.split(',');
@@ -144,8 +148,8 @@ fn read_first(message: &str) -> Result<(&str, Vec<u8>, NonZeroU32), ScramError> 
     let (nonce, salt, rounds) = read.ok_or(ScramError::Malformed)?;
     let salt = BASE64.decode(salt).map_err(|_| ScramError::Malformed)?;
     let rounds: u32 = rounds.parse().map_err(|_| ScramError::Malformed)?;
-    let counted = NonZeroU32::new(rounds).filter(|_| ROUNDS.contains(&rounds));
-    Ok((nonce, salt, counted.ok_or(ScramError::Rounds(rounds))?))
+    let valid_rounds = NonZeroU32::new(rounds).filter(|_| ROUNDS.contains(&rounds));
+    Ok((nonce, salt, valid_rounds.ok_or(ScramError::Rounds(rounds))?))
 }
 
 /// Returns the iteration count of a broker's first message, if the message is valid.
@@ -169,7 +173,7 @@ mod tests {
     const CLIENT_LAST: &str = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
     const SERVER_LAST: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
 
-    fn begun() -> Begun {
+    fn begun() -> AwaitingChallenge {
         begin(Mechanism::ScramSha256, "user", NONCE).0
     }
 

@@ -71,7 +71,7 @@ impl Broker {
             self.log.push(std::str::from_utf8(&value).unwrap().parse().unwrap());
         }
 
-        self.expected = after(first, batch.header.record_count as u64);
+        self.expected = advance_sequence(first, batch.header.record_count as u64);
         self.remembered.push_back((first, offset));
         if self.remembered.len() > IN_FLIGHT {
             self.remembered.pop_front();
@@ -164,7 +164,10 @@ impl World {
             return;
         }
         let Some(offset) = self.broker.take(&batch) else {
-            assert!(self.queue.is_behind(sequence), "a batch without one before it is refused");
+            assert!(
+                self.queue.has_earlier_unacknowledged(sequence),
+                "a batch without one before it is refused"
+            );
             self.queue.failed(sequence);
             return;
         };
@@ -303,8 +306,8 @@ fn record_and_offset_runs_are_split_at_the_batch_boundary() {
     assert_eq!(split(&runs, 3), [runs[..2].to_vec(), runs[2..].to_vec()]);
 }
 
-fn run(book: RecordClass, first: u64, count: u64) -> Run {
-    Run { book, first, count }
+fn run(class: RecordClass, first: u64, count: u64) -> Run {
+    Run { class, first, count }
 }
 
 #[test]
@@ -352,14 +355,14 @@ fn idle_partition_starts_with_a_single_batch_in_flight() {
     push(&mut queue, 1..=20);
     assert!(next(&mut queue).is_some());
     assert_eq!(next(&mut queue), None);
-    queue.stored(0, Instant::now() - WARM);
+    queue.stored(0, Instant::now() - PRODUCER_STATE_TTL);
     assert!(next(&mut queue).is_some());
     assert_eq!(next(&mut queue), None);
 }
 
 #[test]
 fn sequence_numbers_wrap_to_zero() {
-    assert_eq!(after(0, 3), 3);
-    assert_eq!(after(i32::MAX, 1), 0);
-    assert_eq!(after(i32::MAX - 1, 5), 3);
+    assert_eq!(advance_sequence(0, 3), 3);
+    assert_eq!(advance_sequence(i32::MAX, 1), 0);
+    assert_eq!(advance_sequence(i32::MAX - 1, 5), 3);
 }
