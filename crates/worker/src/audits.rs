@@ -86,6 +86,7 @@ impl Worker {
         let Some(reads) = self.herder.source_reads(trail).await? else { return Ok(tables) };
         tables.retain(|table| reads.idle.contains(table) || reads.busy.contains(table));
 
+        // Only idle tables are requested, and running reads count toward the limit.
         let room = reads.request_limit.max(1).saturating_sub(reads.busy.len());
         let due: Vec<_> = tables.extract_if(.., |it| reads.idle.contains(it)).take(room).collect();
         self.herder.request_reads(sink, trail, &due).await?;
@@ -97,6 +98,7 @@ impl Worker {
     /// # Errors
     /// The log cannot be read.
     pub async fn rebuild_status(&self, sink: &str) -> Result<RebuildStatus, ConnectorError> {
+        // An empty edit reads the ledger.
         let RebuildLedger { mut stopped, requests } =
             self.herder.edit_rebuilds(sink, &|_| {}).await?;
 

@@ -16,16 +16,17 @@ pub fn recent_events(worker: &Worker, connectors: &[&str]) -> Vec<PipelineEvent>
     }
     all.sort_by_key(|(_, event)| event.at_us);
 
+    // The merged list is subject to the same limits as the list of one connector.
     let mut recent = RecentEvents::default();
     for (_, event) in &all {
         recent.add(event.clone());
     }
     all.retain(|(_, event)| recent.as_slice().contains(event));
 
-    all.into_iter().rev().map(|(connector, event)| shown(connector, event)).collect()
+    all.into_iter().rev().map(|(connector, event)| to_pipeline_event(connector, event)).collect()
 }
 
-fn shown(connector: &str, event: HandledEvent) -> PipelineEvent {
+fn to_pipeline_event(connector: &str, event: HandledEvent) -> PipelineEvent {
     build!(PipelineEvent {
         at: format!("{:.0}", Timestamp::from_microsecond(event.at_us).unwrap_or_default()),
         kind: if event.is_recovery { EventKind::Recovery } else { EventKind::Handled },
@@ -46,7 +47,8 @@ pub fn note_repair(worker: &Worker, sink: &str, table: &str) {
 }
 
 impl Worker {
-    /// Every source has a series, so that its first recovery is an increase.
+    /// Returns the metric of recoveries. Every source has a series, so that its first recovery is an
+    /// increase.
     pub(crate) fn recovery_metric(&self) -> String {
         let mut sources: Vec<_> = self.herder.configs().names().map(str::to_owned).collect();
         sources.retain(|name| self.herder.plan(name).is_ok_and(|plan| plan.sink().is_none()));

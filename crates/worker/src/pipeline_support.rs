@@ -71,7 +71,7 @@ impl Worker {
     /// # Errors
     /// This worker is not the leader, or the log fails.
     pub async fn store_pipeline(&self, name: &str, record: Option<&Value>) -> Result<(), String> {
-        let _turn = self.herder.turn().await.map_err(|refusal| refusal.message())?;
+        let _turn = self.herder.lock_changes().await.map_err(|refusal| refusal.message())?;
         let record = config_records::put_pipeline(&self.herder.config.configs_topic, name, record);
         Box::pin(self.herder.write(vec![record])).await.map_err(|error| error.to_string())
     }

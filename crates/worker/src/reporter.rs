@@ -65,7 +65,7 @@ fn running_elsewhere(herder: &Herder) -> BTreeSet<String> {
         task.state() == State::Running
             && task
                 .remote()
-                .is_some_and(|task| members.iter().any(|it| it.id == task.said.worker_id))
+                .is_some_and(|task| members.iter().any(|it| it.id == task.stored.worker_id))
     };
 
     let mut names = BTreeSet::from_iter(herder.names());
@@ -104,7 +104,8 @@ async fn report(
     false
 }
 
-/// Compares with the topic, so that the reports of this server's previous run are replaced too.
+/// Returns the records of the reports that differ from those in the topic. The reports of this
+/// server's previous run are therefore replaced too.
 fn changed_reports(
     herder: &Herder,
     stored: &StoredStatuses,
@@ -143,7 +144,8 @@ fn changed_reports(
         );
     }
 
-    // The tombstone makes one connector's state unknown. A rejected write would silence the server.
+    // An oversized report becomes a tombstone, which makes only one connector's state unknown. If the
+    // broker rejected the write, this server would report nothing at all.
     for record in &mut records {
         record.value.take_if(|value| value.len() > MAX_REPORT_BYTES);
     }

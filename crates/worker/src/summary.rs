@@ -76,7 +76,7 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
         KnownStatus::Remote(task) => task.report.as_ref()?.totals,
     };
     let totals: Vec<_> = known.tasks.iter().filter_map(of_task).collect();
-    let levels = |of: fn(&TaskTotals) -> Option<i64>| totals.iter().filter_map(of);
+    let values_of = |of: fn(&TaskTotals) -> Option<i64>| totals.iter().filter_map(of);
     let records = totals.iter().map(|it| it.records).reduce(u64::saturating_add);
 
     let properties = herder.properties(name).ok()?;
@@ -87,12 +87,12 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
         name: name.to_owned(),
         class: class.map(str::to_owned),
         records: if known.is_known() { records } else { None },
-        last_record_ms: levels(|it| it.last_record_ms).max(),
-        lag_ms: levels(|it| it.lag_ms).max(),
-        lag_records: levels(|it| it.lag_records).reduce(i64::saturating_add),
+        last_record_ms: values_of(|it| it.last_record_ms).max(),
+        lag_ms: values_of(|it| it.lag_ms).max(),
+        lag_records: values_of(|it| it.lag_records).reduce(i64::saturating_add),
         skipped: totals.iter().map(|it| it.skipped).fold(0, u64::saturating_add),
-        last_skipped_ms: levels(|it| it.last_skipped_ms).max(),
-        last_written_ms: levels(|it| it.last_written_ms).max(),
+        last_skipped_ms: values_of(|it| it.last_skipped_ms).max(),
+        last_written_ms: values_of(|it| it.last_written_ms).max(),
         schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),
         dead_letter_topic: plan.as_deref().and_then(dead_letter_topic),
         topics: topics(plan.as_deref(), &properties, herder.shared.active_topics.of(name)),

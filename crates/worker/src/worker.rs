@@ -169,6 +169,7 @@ impl Worker {
 
     /// Returns the Debezium value formats of the source that writes `topic`, if it uses them.
     pub fn value_modes(&self, topic: &str) -> Option<ValueModes> {
+        // `true` skips the check that the source has a topic for each table.
         ValueModes::read(&self.herder.source_writing(topic)?.config, true).ok()?
     }
 

@@ -16,7 +16,7 @@ use crate::plugins::Properties;
 const OVERRIDE: &str = ".override.";
 
 /// Prefixes of client settings that may hold credentials.
-const OF_LOGINS: [&str; 3] = ["sasl.", "security.", "ssl."];
+const CREDENTIAL_PREFIXES: [&str; 3] = ["sasl.", "security.", "ssl."];
 
 /// A configuration key that is accepted but has no effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,7 +47,7 @@ enum OverrideOutcome {
 }
 
 /// Splits an override key into its client and setting name. Returns `None` for any other key.
-fn parted(key: &str) -> Option<(Client, &str)> {
+fn split_override_key(key: &str) -> Option<(Client, &str)> {
     Client::ALL.into_iter().find_map(|client| {
         let name = key.strip_prefix(client.name())?.strip_prefix(OVERRIDE)?;
         Some((client, name))
@@ -56,17 +56,17 @@ fn parted(key: &str) -> Option<(Client, &str)> {
 
 /// Returns the client setting that an override key names.
 pub(crate) fn setting(key: &str) -> Option<&str> {
-    parted(key).map(|(_, name)| name)
+    split_override_key(key).map(|(_, name)| name)
 }
 
 /// Returns true if the key overrides a client setting.
 pub(crate) fn is_override(key: &str) -> bool {
-    parted(key).is_some()
+    split_override_key(key).is_some()
 }
 
 /// Returns true if `key` configures the dead-letter queue. Every source connector accepts these
 /// keys, as in Kafka Connect.
-pub(crate) fn is_of_dead_letters(key: &str) -> bool {
+pub(crate) fn is_dead_letter_key(key: &str) -> bool {
     key.starts_with("errors.deadletterqueue.") && is_key(&sink_keys(), key)
 }
 
@@ -74,12 +74,12 @@ pub(crate) fn is_of_dead_letters(key: &str) -> bool {
 /// because they may be misspelt credentials.
 pub(crate) fn is_secret(key: &str) -> bool {
     let secret = |(client, name): (Client, &str)| {
-        OF_LOGINS.iter().any(|head| name.starts_with(head))
+        CREDENTIAL_PREFIXES.iter().any(|head| name.starts_with(head))
             || (group(client, name).is_none()
                 && !is_key(&worker_keys(), key)
                 && !is_key(&sink_keys(), key))
     };
-    parted(key).is_some_and(secret)
+    split_override_key(key).is_some_and(secret)
 }
 
 /// Returns the reason why a key has no effect, if its help is marked with one.
@@ -91,23 +91,26 @@ pub fn reason_to_ignore(documentation: &str) -> Option<&str> {
 /// overrides and unused converter options. `keys` are the keys that the worker defines for this
 /// connector.
 pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<WithoutEffect> {
-    let without = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
-        OverrideOutcome::WithoutEffect(reason) => Some(WithoutEffect { key: key.clone(), reason }),
-        OverrideOutcome::Honoured | OverrideOutcome::Refused(_) => None,
-    };
+    let ignored_override =
+        |(key, value): (&String, &String)| match classify_override(key, value, keys)? {
+            OverrideOutcome::WithoutEffect(reason) => {
+                Some(WithoutEffect { key: key.clone(), reason })
+            }
+            OverrideOutcome::Honoured | OverrideOutcome::Refused(_) => None,
+        };
     let options = converter_keys::idle(given).into_iter();
     let options = options.map(|(key, reason)| WithoutEffect { key, reason });
     let ignored = given.keys().filter_map(|name| {
         let reason = reason_to_ignore(keys.iter().find(|key| key.covers(name))?.documentation)?;
         Some(WithoutEffect { key: name.clone(), reason: reason.trim_end_matches('.') })
     });
-    given.iter().filter_map(without).chain(options).chain(ignored).collect()
+    given.iter().filter_map(ignored_override).chain(options).chain(ignored).collect()
 }
 
 /// Returns a validation error for each Kafka client override in `given` that is not allowed. `keys`
 /// are the keys that the worker defines for this connector.
 pub(crate) fn problems(given: &Properties, keys: &[ConfigKey]) -> Vec<Problem> {
-    let problem = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
+    let problem = |(key, value): (&String, &String)| match classify_override(key, value, keys)? {
         OverrideOutcome::Refused(message) => Some(Problem { key: key.clone(), message }),
         OverrideOutcome::Honoured | OverrideOutcome::WithoutEffect(_) => None,
     };
@@ -121,14 +124,14 @@ pub(crate) fn without_overrides(given: &Properties, own: &ConfigDef) -> Properti
     others
 }
 
-fn verdict(key: &str, value: &str, keys: &[ConfigKey]) -> Option<OverrideOutcome> {
-    if is_of_dead_letters(key) && !is_key(keys, key) {
+fn classify_override(key: &str, value: &str, keys: &[ConfigKey]) -> Option<OverrideOutcome> {
+    if is_dead_letter_key(key) && !is_key(keys, key) {
         return Some(OverrideOutcome::WithoutEffect(
             "this source does not use the dead-letter queue",
         ));
     }
 
-    let (client, name) = parted(key)?;
+    let (client, name) = split_override_key(key)?;
     Some(match group(client, name) {
         Some(group) if group.met.contains(&value.trim()) => OverrideOutcome::Honoured,
         Some(group) => match group.fate {
@@ -141,7 +144,7 @@ fn verdict(key: &str, value: &str, keys: &[ConfigKey]) -> Option<OverrideOutcome
         None if is_key(&sink_keys(), key) => {
             OverrideOutcome::WithoutEffect("a source has no consumer")
         }
-        None => OverrideOutcome::Refused(unknown(client, name)),
+        None => OverrideOutcome::Refused(unknown_setting_message(client, name)),
     })
 }
 
@@ -155,22 +158,24 @@ fn is_key(keys: &[ConfigKey], key: &str) -> bool {
 
 /// Returns the error message for an unknown Kafka client setting. The message suggests the most
 /// similar valid name. Unknown settings are rejected so that a typo is not silently ignored.
-fn unknown(client: Client, name: &str) -> String {
+fn unknown_setting_message(client: Client, name: &str) -> String {
     let keys = [worker_keys(), sink_keys()].concat();
-    let honoured = keys.iter().filter_map(|key| parted(key.name));
+    let honoured = keys.iter().filter_map(|key| split_override_key(key.name));
     let may_be_set =
         |group: &&ClientSettings| group.fate != OverrideHandling::Refused || !group.met.is_empty();
     let groups = CLIENT_SETTINGS.iter().filter(|group| group.clients.contains(&client));
     let groups = groups.filter(may_be_set);
     let names = groups.flat_map(|group| group.names).copied();
     let honoured = honoured.filter(|(of, _)| *of == client).map(|(_, name)| name);
-    let whose = client.title();
+    let client_title = client.title();
     let prefix = client.name();
     match nearest(name, names.chain(honoured)) {
-        Some(right) => {
-            format!("is not a Kafka {whose} setting; did you mean {prefix}{OVERRIDE}{right}?")
+        Some(suggestion) => {
+            format!(
+                "is not a Kafka {client_title} setting; did you mean {prefix}{OVERRIDE}{suggestion}?"
+            )
         }
-        None => format!("is not a Kafka {whose} setting"),
+        None => format!("is not a Kafka {client_title} setting"),
     }
 }
 
@@ -251,7 +256,7 @@ mod tests {
             "this source does not use the dead-letter queue"
         );
         assert_eq!(without_effect(&dead, &keys_of_sinks()), []);
-        assert!(!is_of_dead_letters("errors.deadletterqueue.topic"), "it is misspelt");
+        assert!(!is_dead_letter_key("errors.deadletterqueue.topic"), "it is misspelt");
     }
 
     #[test]

@@ -73,11 +73,11 @@ pub struct ClientSettings {
 
 impl ClientSettings {
     pub(crate) fn has(&self, client: Client, name: &str) -> bool {
-        let is = |own: &&str| match own.strip_suffix('*') {
+        let matches_name = |own: &&str| match own.strip_suffix('*') {
             Some(head) => name.starts_with(head),
             None => *own == name,
         };
-        self.clients.contains(&client) && self.names.iter().any(is)
+        self.clients.contains(&client) && self.names.iter().any(matches_name)
     }
 }
 

@@ -92,7 +92,8 @@ pub fn record_keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// Key prefixes of the options of converters, transforms and predicates.
+/// Key prefixes of the options of converters, transforms and predicates. This module calls these
+/// three the *parts* of a connector.
 const PARTS: [&str; 5] =
     ["key.converter.", "value.converter.", "header.converter.", "transforms.", "predicates."];
 
@@ -134,11 +135,11 @@ pub(crate) fn is_password_of_converter(option: &str) -> Option<bool> {
 pub(crate) fn idle(properties: &Properties) -> Vec<(String, &'static str)> {
     [Role::Key, Role::Value, Role::Header]
         .into_iter()
-        .flat_map(|role| idle_of(role, properties))
+        .flat_map(|role| unused_options_of(role, properties))
         .collect()
 }
 
-fn idle_of(role: Role, properties: &Properties) -> Vec<(String, &'static str)> {
+fn unused_options_of(role: Role, properties: &Properties) -> Vec<(String, &'static str)> {
     let key = converter_key(role);
     let options = converter_options(role, properties);
     let class = properties.get(key).map_or("", |class| class.trim());

@@ -15,6 +15,7 @@ use crate::plugins::Properties;
 /// neither see it nor set it.
 const STORED: &str = "highwater.debezium.defaults";
 
+/// The suffix of the fingerprint of a connector with Debezium's defaults.
 const MARK: &str = "+debezium";
 
 const SCHEMAS: &str = "schemas.enable";
@@ -30,7 +31,7 @@ const DIFFERENCES: &str = "the class is Debezium's, but debezium.defaults is not
     delivered; and only captured tables are published. Set debezium.defaults before the first start, or \
     use the class's short name to silence this warning";
 
-fn given(properties: &Properties) -> Option<bool> {
+fn explicit_choice(properties: &Properties) -> Option<bool> {
     properties.get(DEBEZIUM_DEFAULTS)?.trim().to_ascii_lowercase().parse().ok()
 }
 
@@ -40,7 +41,7 @@ fn has_debezium_class(properties: &Properties) -> bool {
 
 /// Returns true if Debezium's defaults apply to a stored configuration.
 pub(crate) fn is_chosen(properties: &Properties) -> bool {
-    properties.contains_key(STORED) || given(properties) == Some(true)
+    properties.contains_key(STORED) || explicit_choice(properties) == Some(true)
 }
 
 /// Records in `properties` whether Debezium's default settings apply to the connector.
@@ -50,7 +51,7 @@ pub(crate) fn is_chosen(properties: &Properties) -> bool {
 /// value `by_default`.
 pub(crate) fn choose(properties: &mut Properties, stored: Option<&Properties>, by_default: bool) {
     let earlier = stored.map_or(by_default && has_debezium_class(properties), is_chosen);
-    match given(properties).unwrap_or(earlier) {
+    match explicit_choice(properties).unwrap_or(earlier) {
         true => properties.insert(STORED.to_owned(), "true".to_owned()),
         false => properties.remove(STORED),
     };
@@ -220,6 +221,7 @@ pub(crate) fn of_sink(properties: &Properties, defaults: &super::DefaultConverte
     keeping_nulls(all)
 }
 
+/// Turns `replace.null.with.default` off for the JSON converters and the transforms, unless it is set.
 fn keeping_nulls(mut all: Properties) -> Properties {
     for key in [Role::Key, Role::Value].map(converter_key) {
         if all.get(key).is_some_and(|class| is_json(class)) {
@@ -228,6 +230,7 @@ fn keeping_nulls(mut all: Properties) -> Properties {
         }
     }
 
+    // Each `transforms.NAME.type` whose class has the option gets the same default.
     for (key, class) in &all.clone() {
         let prefix = key
             .strip_suffix("type")

@@ -106,6 +106,7 @@ impl Difference {
         let wanted = patched(stored.clone(), patch);
         let before = masked(plugin, stored);
         let after = masked(plugin, &wanted);
+        // A patch keeps a key if it omits the key, or repeats the value in the form that was shown.
         let is_kept = |key: &str| match patch.get(key) {
             None => true,
             Some(Some(value)) if value == MASK && is_secret(plugin, key) => {
@@ -122,12 +123,15 @@ impl Difference {
         let is_new_address = |change: &&Change| {
             (change.names_server() || change.may_weaken_tls()) && change.before != change.after
         };
-        let refers_in_url = |value: &String| is_connection_string(value) && has_reference(value);
+        let is_url_with_reference =
+            |value: &String| is_connection_string(value) && has_reference(value);
+        // A secret stays in use if its value is kept, or if a URL has a reference before and after.
         let keeps_secret = |(key, value): &(&String, &String)| {
             let has_password = is_secret(plugin, key) && !value.is_empty()
                 || is_connection_string(value) && !url_passwords(value).is_empty();
             has_password && is_kept(key)
-                || refers_in_url(value) && wanted.get(*key).is_some_and(refers_in_url)
+                || is_url_with_reference(value)
+                    && wanted.get(*key).is_some_and(is_url_with_reference)
         };
         let keys = stored.keys().chain(patch.keys().filter(|key| !stored.contains_key(*key)));
         Self {

@@ -18,11 +18,11 @@ const TABLE_INCLUSIONS: [&str; 4] =
     ["table.include.list", "schema.include.list", "database.include.list", "cdc.tables.include"];
 
 /// The values of `snapshot.mode` under which an added table is not read.
-const WITHOUT_ROWS: [&str; 5] =
+const MODES_WITHOUT_ROWS: [&str; 5] =
     ["no_data", "never", "schema_only", "recovery", "schema_only_recovery"];
 
 /// Maximum number of columns that one sentence names.
-const MAX_NAMED: usize = 20;
+const MAX_NAMED_COLUMNS: usize = 20;
 
 /// A connector's configuration before and after a change.
 #[derive(Clone, Copy)]
@@ -61,7 +61,7 @@ impl ColumnRules {
     }
 
     /// Tests a column, given its present and former names.
-    fn hide(&self, names: &[String]) -> bool {
+    fn hides(&self, names: &[String]) -> bool {
         names.iter().any(|name| self.hiding.matches(name))
             || !self.included.is_empty() && !names.iter().any(|name| self.included.matches(name))
     }
@@ -72,6 +72,7 @@ impl Reconfiguration<'_> {
         Self { before: self.after, after: self.before }
     }
 
+    /// Returns true if the list `key` had a pattern that it no longer has.
     fn drops_pattern(self, key: &str) -> bool {
         let after: Vec<_> = list(self.after, key).iter().map(|it| as_required(it)).collect();
         list(self.before, key).iter().any(|pattern| !after.contains(&as_required(pattern)))
@@ -111,14 +112,14 @@ impl Reconfiguration<'_> {
                 let name = format!("{}.{}", table.table, column.name);
                 let former = column.matched.iter().map(ToString::to_string);
                 let names: Vec<_> = former.chain([name.clone()]).collect();
-                if before.hide(&names) && !after.hide(&names) {
+                if before.hides(&names) && !after.hides(&names) {
                     exposed.insert(name);
                 }
             }
         }
 
-        let named: Vec<_> = exposed.iter().take(MAX_NAMED).map(String::as_str).collect();
-        let more = if exposed.len() > MAX_NAMED { ", …" } else { "" };
+        let named: Vec<_> = exposed.iter().take(MAX_NAMED_COLUMNS).map(String::as_str).collect();
+        let more = if exposed.len() > MAX_NAMED_COLUMNS { ", …" } else { "" };
         let columns = match named.is_empty() {
             true => String::new(),
             false => {
@@ -136,7 +137,7 @@ impl Reconfiguration<'_> {
         let mode = self.after.get("snapshot.mode").map(|mode| mode.trim().to_ascii_lowercase());
         let mode = mode.unwrap_or_default();
         let is_oracle = self.before.keys().any(|key| key.starts_with("cdc."));
-        let added = match is_oracle || WITHOUT_ROWS.contains(&mode.as_str()) {
+        let added = match is_oracle || MODES_WITHOUT_ROWS.contains(&mode.as_str()) {
             true => {
                 "If the new lists add a table, only its later changes are delivered. Request a \
                  snapshot for its existing rows."

@@ -38,7 +38,7 @@ impl Stage {
 
     /// Returns true if an error at this stage affects only one record, so that the next record may
     /// succeed.
-    const fn is_of_the_record(self) -> bool {
+    const fn affects_only_one_record(self) -> bool {
         !matches!(self, Self::TaskPut)
     }
 }
@@ -92,11 +92,11 @@ impl ErrorTolerance {
         failing_for: Duration,
         chance: f64,
     ) -> ToleranceDecision {
-        let passing = error.retry == Retry::Backoff;
-        if passing && let Some(delay) = self.retry.delay(attempt, failing_for, chance) {
+        let is_retriable = error.retry == Retry::Backoff;
+        if is_retriable && let Some(delay) = self.retry.delay(attempt, failing_for, chance) {
             return ToleranceDecision::Again(delay);
         }
-        if self.skips && stage.is_of_the_record() {
+        if self.skips && stage.affects_only_one_record() {
             ToleranceDecision::Skip
         } else {
             ToleranceDecision::Stop

@@ -64,13 +64,13 @@ pub(crate) enum ExactlyOnceRequirement {
 /// Returns the exactly-once requirements that this worker or this connector cannot meet.
 pub(crate) fn problems(
     support: ExactlyOnceSupport,
-    asked: ExactlyOnceRequirement,
+    requirement: ExactlyOnceRequirement,
     delivery: &Delivery,
     connector: &dyn SourceConnector,
     config: &Config,
 ) -> Vec<Problem> {
     let is_required =
-        asked == ExactlyOnceRequirement::Required || support == ExactlyOnceSupport::Required;
+        requirement == ExactlyOnceRequirement::Required || support == ExactlyOnceSupport::Required;
     let mut problems = Vec::new();
     if is_required && !support.is_enabled() {
         problems.push(Problem {
@@ -84,11 +84,12 @@ pub(crate) fn problems(
     }
 
     if is_required && connector.exactly_once(config) == ExactlyOnce::Unsupported {
-        let whose = if asked == ExactlyOnceRequirement::Required { "" } else { " by this worker" };
+        let required_by =
+            if requirement == ExactlyOnceRequirement::Required { "" } else { " by this worker" };
         problems.push(Problem {
             key: keys::EXACTLY_ONCE.to_owned(),
             message: format!(
-                "is required{whose}, but a connector of class {} with this configuration cannot resume \
+                "is required{required_by}, but a connector of class {} with this configuration cannot resume \
                  exactly where it stopped",
                 connector.classes().first().unwrap_or(&"(none)")
             ),

@@ -63,7 +63,7 @@ pub fn worker_keys() -> Vec<ConfigKey> {
 pub(crate) const RECOVERY_GAP: &str = "recovery.gap.enabled";
 
 /// Prefixes of the keys that apply only to sources.
-const OF_SOURCES: [&str; 8] = [
+const SOURCE_KEY_PREFIXES: [&str; 8] = [
     RECOVERY_POLICY,
     RECOVERY_GAP,
     EXACTLY_ONCE,
@@ -75,8 +75,8 @@ const OF_SOURCES: [&str; 8] = [
 ];
 
 /// Returns true if the key applies only to sources. Sinks still accept such keys.
-pub(crate) fn is_of_sources(key: &str) -> bool {
-    OF_SOURCES.iter().any(|head| key.starts_with(head))
+pub(crate) fn is_source_only(key: &str) -> bool {
+    SOURCE_KEY_PREFIXES.iter().any(|head| key.starts_with(head))
 }
 
 /// Returns true if the sinks of a source's trail drive its retention.

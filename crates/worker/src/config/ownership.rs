@@ -20,12 +20,12 @@ pub(crate) fn misnamed(topic: &str) -> Option<String> {
     if is_internal(topic) {
         return Some(format!("names {topic}, which is an internal topic"));
     }
-    unnameable(topic)
+    invalid_name_reason(topic)
 }
 
 /// Returns the reason why `topic` is not a valid topic name. The text is meant to follow the key's
 /// name in a message.
-pub(crate) fn unnameable(topic: &str) -> Option<String> {
+pub(crate) fn invalid_name_reason(topic: &str) -> Option<String> {
     (!is_topic_name(topic)).then(|| {
         format!("results in {topic:?}, which is not a valid topic name: {TOPIC_NAME_RULE}")
     })
@@ -47,24 +47,29 @@ pub(crate) fn unusable(topics: &Topics) -> Option<Problem> {
 /// Returns an error message for the first of a connector's topics that has an invalid name.
 pub(crate) fn impossible(topics: &Topics) -> Option<String> {
     // Per-table topics are not checked: invalid characters in their names are replaced.
-    topics.routing.named().iter().chain(beside(topics)).find_map(|topic| unnameable(topic))
+    topics
+        .routing
+        .named()
+        .iter()
+        .chain(auxiliary_topics(topics))
+        .find_map(|topic| invalid_name_reason(topic))
 }
 
 /// Returns true if `topic` is one of the topics that `topics` names explicitly. Topics that only
 /// match the per-table prefix do not count.
 pub(crate) fn is_written(topics: &Topics, topic: &str) -> bool {
-    topics.routing.named().iter().chain(beside(topics)).any(|own| own == topic)
+    topics.routing.named().iter().chain(auxiliary_topics(topics)).any(|own| own == topic)
 }
 
 /// Returns the names of the connector's topics, including the prefix of its per-table topics.
 fn written(topics: &Topics) -> impl Iterator<Item = &String> {
     let prefix = if let Routing::Tables(prefix) = &topics.routing { Some(prefix) } else { None };
-    prefix.into_iter().chain(topics.routing.named()).chain(beside(topics))
+    prefix.into_iter().chain(topics.routing.named()).chain(auxiliary_topics(topics))
 }
 
 /// Returns the names of a source's auxiliary topics: its schema topic and the topics in
 /// `topics.side`.
-fn beside(topics: &Topics) -> impl Iterator<Item = &String> {
+fn auxiliary_topics(topics: &Topics) -> impl Iterator<Item = &String> {
     topics.schema.iter().chain(topics.side.iter().map(|side| &side.name))
 }
 
@@ -83,7 +88,7 @@ pub(crate) fn owner<'a>(
     mut others: impl Iterator<Item = (&'a str, &'a Topics)>,
 ) -> Option<(&'a str, String)> {
     others.find_map(|(name, theirs)| {
-        let taken = shared(wanted, theirs).or_else(|| shared(theirs, wanted));
+        let taken = common_topic(wanted, theirs).or_else(|| common_topic(theirs, wanted));
         taken.map(|topic| (name, topic))
     })
 }
@@ -92,24 +97,24 @@ pub(crate) fn owner<'a>(
 pub(crate) fn writes(topics: &Topics, topic: &str) -> bool {
     let other =
         Topics { routing: Routing::Trail(topic.to_owned()), schema: None, side: Vec::new() };
-    shared(topics, &other).is_some()
+    common_topic(topics, &other).is_some()
 }
 
 /// Returns a topic that two connectors would both write, given the topics of each. Per-table topics
 /// are matched by the prefix in `mine`.
-fn shared(mine: &Topics, theirs: &Topics) -> Option<String> {
+fn common_topic(mine: &Topics, theirs: &Topics) -> Option<String> {
     if matches!((&mine.routing, &theirs.routing), (Routing::Shared(_), Routing::Shared(_))) {
         // Shared topics have no owner.
         return None;
     }
-    let meets = |topic: &&String| match &mine.routing {
+    let is_also_mine = |topic: &&String| match &mine.routing {
         Routing::Trail(_) | Routing::Shared(_) => written(mine).any(|own| own == *topic),
         Routing::Tables(prefix) => {
             let below = topic.strip_prefix(prefix.as_str());
             below.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         }
     };
-    written(theirs).find(meets).cloned()
+    written(theirs).find(is_also_mine).cloned()
 }
 
 /// Finds a connector in `others` that already uses one of the exclusive source resources in
@@ -139,7 +144,7 @@ pub(crate) fn offsets_topic_problem(
             named.strip_prefix(prefix.as_str()).is_some_and(|rest| rest.starts_with('.'))
         }
     };
-    if let Some(message) = unnameable(named) {
+    if let Some(message) = invalid_name_reason(named) {
         return Some(Problem::new(keys::OFFSETS_TOPIC, message));
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use highwater_net::Backoff;
 
 /// Delay before the first retry. The delay doubles with each attempt, as in Kafka Connect.
-const FIRST: Duration = Duration::from_millis(300);
+const FIRST_DELAY: Duration = Duration::from_millis(300);
 
 /// The retry backoff of Kafka Connect (KIP-298). The delay starts at 300 ms and doubles with each
 /// attempt. Once it would exceed `cap`, a random delay below `cap` is used.
@@ -34,10 +34,10 @@ impl RetryPolicy {
             return None;
         }
         let chance = chance.clamp(0.0, 1.0);
-        let doubled = Backoff::new(FIRST, Duration::MAX).delay_at(attempt.saturating_sub(1));
+        let doubled = Backoff::new(FIRST_DELAY, Duration::MAX).delay_at(attempt.saturating_sub(1));
         if doubled > self.cap {
             // Keep a minimum delay, so that retries do not flood a source that is down.
-            return Some(FIRST.min(self.cap).max(self.cap.mul_f64(chance)));
+            return Some(FIRST_DELAY.min(self.cap).max(self.cap.mul_f64(chance)));
         }
         Some(doubled.mul_f64(0.5 + chance / 2.0))
     }

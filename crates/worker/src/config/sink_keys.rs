@@ -266,16 +266,18 @@ impl SinkSettings {
 fn subscription(config: &Config) -> Result<Subscription, Vec<Problem>> {
     let names = config.list(TOPICS);
     let pattern = config.text(TOPICS_REGEX);
-    let both = |ours: &str, theirs: &str| {
-        Err(vec![Problem::new(TOPICS, ours), Problem::new(TOPICS_REGEX, theirs)])
+    let fail_both_keys = |topics_message: &str, regex_message: &str| {
+        Err(vec![Problem::new(TOPICS, topics_message), Problem::new(TOPICS_REGEX, regex_message)])
     };
     match (names.is_empty(), pattern.is_empty()) {
-        (true, true) => {
-            both("is required unless topics.regex is set", "is required unless topics is set")
-        }
-        (false, false) => {
-            both("and topics.regex are mutually exclusive", "and topics are mutually exclusive")
-        }
+        (true, true) => fail_both_keys(
+            "is required unless topics.regex is set",
+            "is required unless topics is set",
+        ),
+        (false, false) => fail_both_keys(
+            "and topics.regex are mutually exclusive",
+            "and topics are mutually exclusive",
+        ),
         (true, false) => Subscription::pattern(pattern, RESERVED).map_err(|error| {
             vec![Problem::new(TOPICS_REGEX, format!("is not a valid regular expression: {error}"))]
         }),

@@ -24,12 +24,12 @@ const REPLICATION: &str = "replication.factor";
 const INCLUDE: &str = "include";
 const EXCLUDE: &str = "exclude";
 /// The options of a `topic.creation.` group that are not Kafka topic settings.
-const OWN: [&str; 4] = [PARTITIONS, REPLICATION, INCLUDE, EXCLUDE];
+const GROUP_OPTIONS: [&str; 4] = [PARTITIONS, REPLICATION, INCLUDE, EXCLUDE];
 
 /// Maximum number of groups per connector.
-const MOST_GROUPS: usize = 64;
+const MAX_GROUPS: usize = 64;
 /// Size limit of the compiled patterns of one key, in bytes.
-const LARGEST_PATTERNS: usize = 1 << 20;
+const MAX_PATTERN_BYTES: usize = 1 << 20;
 
 /// The default settings of a topic that the worker creates.
 ///
@@ -60,19 +60,19 @@ pub(crate) struct TopicSettings {
 pub(crate) struct TopicCreation {
     /// Whether the worker creates topics at all.
     enabled: bool,
-    groups: Vec<Group>,
+    groups: Vec<TopicGroup>,
     default: TopicSettings,
 }
 
 #[derive(Clone, Debug)]
-struct Group {
+struct TopicGroup {
     include: RegexSet,
     exclude: RegexSet,
     settings: TopicSettings,
 }
 
-impl Group {
-    fn takes(&self, topic: &str) -> bool {
+impl TopicGroup {
+    fn matches(&self, topic: &str) -> bool {
         self.include.is_match(topic) && !self.exclude.is_match(topic)
     }
 }
@@ -89,18 +89,19 @@ impl TopicCreation {
         enabled: bool,
     ) -> Result<Self, Vec<Problem>> {
         let mut names = config.list(GROUPS);
-        let mut problems = misnamed(&names);
-        names.truncate(MOST_GROUPS);
+        let mut problems = group_name_problems(&names);
+        names.truncate(MAX_GROUPS);
         let options = options(properties, &names, &mut problems);
-        let unsaid = TopicSettings {
+        let built_in = TopicSettings {
             partitions: 1,
             replication: -1,
             replication_key: key(DEFAULT, REPLICATION),
-            configs: unsaid_configs(max_record_bytes),
+            configs: default_configs(max_record_bytes),
         };
-        let mut reader = Reader { options: &options, problems };
-        let default = reader.settings(DEFAULT, &unsaid);
-        let inherited = TopicSettings { configs: unsaid.configs, ..default.clone() };
+        let mut reader = GroupParser { options: &options, problems };
+        let default = reader.settings(DEFAULT, &built_in);
+        // Other groups inherit the default group's partitions and replication, but not its topic options.
+        let inherited = TopicSettings { configs: built_in.configs, ..default.clone() };
         let others = names.iter().filter(|name| **name != DEFAULT);
         let groups = others.map(|name| reader.group(name, &inherited)).collect();
         if reader.problems.is_empty() {
@@ -112,7 +113,7 @@ impl TopicCreation {
 
     /// Returns the settings for creating `topic`, or `None` if topic creation is disabled.
     pub(crate) fn of(&self, topic: &str) -> Option<&TopicSettings> {
-        let group = self.groups.iter().find(|group| group.takes(topic));
+        let group = self.groups.iter().find(|group| group.matches(topic));
         let settings = group.map_or(&self.default, |group| &group.settings);
         self.enabled.then_some(settings)
     }
@@ -125,24 +126,24 @@ fn key(group: &str, option: &str) -> String {
 
 /// Returns true if the key is an option of a topic group. Such keys contain a user-defined group
 /// name.
-pub(crate) fn is_of_a_group(key: &str) -> bool {
+pub(crate) fn is_group_option(key: &str) -> bool {
     key.starts_with(PREFIX) && key != GROUPS
 }
 
-fn unsaid_configs(max_record_bytes: usize) -> BTreeMap<String, String> {
+fn default_configs(max_record_bytes: usize) -> BTreeMap<String, String> {
     let max_bytes = max_record_bytes.saturating_add(REQUEST_OVERHEAD).to_string();
     let configs =
         DEFAULT_TOPIC_CONFIGS.into_iter().chain([("max.message.bytes", max_bytes.as_str())]);
     configs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-fn misnamed(names: &[&str]) -> Vec<Problem> {
+fn group_name_problems(names: &[&str]) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
     let twice = names.iter().filter(|name| !seen.insert(**name));
     let mut problems: Vec<_> =
         twice.map(|name| Problem::new(GROUPS, format!("names {name} twice"))).collect();
-    if names.len() > MOST_GROUPS {
-        problems.push(Problem::new(GROUPS, format!("names more than {MOST_GROUPS} groups")));
+    if names.len() > MAX_GROUPS {
+        problems.push(Problem::new(GROUPS, format!("names more than {MAX_GROUPS} groups")));
     }
     problems
 }
@@ -156,7 +157,7 @@ fn options<'a>(
     problems: &mut Vec<Problem>,
 ) -> Options<'a> {
     let mut options = Options::new();
-    for (key, value) in properties.iter().filter(|(key, _)| is_of_a_group(key)) {
+    for (key, value) in properties.iter().filter(|(key, _)| is_group_option(key)) {
         match split(key, names) {
             Some((group, option)) => {
                 options.entry(group).or_default().insert(option, value.trim());
@@ -183,24 +184,24 @@ fn split<'a>(key: &'a str, names: &[&'a str]) -> Option<(&'a str, &'a str)> {
 }
 
 /// Parses topic groups and collects their problems.
-struct Reader<'a> {
+struct GroupParser<'a> {
     options: &'a Options<'a>,
     problems: Vec<Problem>,
 }
 
-impl Reader<'_> {
-    fn group(&mut self, name: &str, inherited: &TopicSettings) -> Group {
+impl GroupParser<'_> {
+    fn group(&mut self, name: &str, inherited: &TopicSettings) -> TopicGroup {
         let settings = self.settings(name, inherited);
         let include = self.patterns(name, INCLUDE);
         let exclude = self.patterns(name, EXCLUDE);
-        if !self.says(name, INCLUDE) {
+        if !self.has_option(name, INCLUDE) {
             self.refuse(name, INCLUDE, "is required and has no default".to_owned());
         }
-        Group { include, exclude, settings }
+        TopicGroup { include, exclude, settings }
     }
 
-    fn settings(&mut self, name: &str, unsaid: &TopicSettings) -> TopicSettings {
-        let mut settings = unsaid.clone();
+    fn settings(&mut self, name: &str, inherited: &TopicSettings) -> TopicSettings {
+        let mut settings = inherited.clone();
         for (option, value) in self.options.get(name).into_iter().flatten() {
             match *option {
                 PARTITIONS => {
@@ -224,7 +225,7 @@ impl Reader<'_> {
                 "max.message.bytes" if exceeds_request(value) => {
                     settings.configs.insert((*option).to_owned(), MAX_REQUEST_BYTES.to_string());
                 }
-                option => match topic_options::misspelt(option, &OWN) {
+                option => match topic_options::misspelt(option, &GROUP_OPTIONS) {
                     Some(why) => self.refuse(name, option, why),
                     None => drop(settings.configs.insert(option.to_owned(), (*value).to_owned())),
                 },
@@ -252,14 +253,14 @@ impl Reader<'_> {
         })
     }
 
-    fn says(&self, name: &str, option: &str) -> bool {
+    fn has_option(&self, name: &str, option: &str) -> bool {
         self.options.get(name).is_some_and(|options| options.contains_key(option))
     }
 
     fn patterns(&mut self, name: &str, option: &str) -> RegexSet {
         let text = self.options.get(name).and_then(|options| options.get(option)).copied();
         let items = text.unwrap_or_default().split(',').map(str::trim);
-        whole(items.filter(|item| !item.is_empty())).unwrap_or_else(|error| {
+        compile_anchored(items.filter(|item| !item.is_empty())).unwrap_or_else(|error| {
             self.refuse(name, option, format!("contains an invalid regular expression: {error}"));
             RegexSet::empty()
         })
@@ -271,9 +272,9 @@ impl Reader<'_> {
 }
 
 /// Compiles patterns into a set in which each must match an entire name.
-fn whole<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<RegexSet, regex::Error> {
-    let whole = patterns.map(|pattern| format!("\\A(?:{pattern})\\z"));
-    RegexSetBuilder::new(whole).size_limit(LARGEST_PATTERNS).build()
+fn compile_anchored<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<RegexSet, regex::Error> {
+    let anchored = patterns.map(|pattern| format!("\\A(?:{pattern})\\z"));
+    RegexSetBuilder::new(anchored).size_limit(MAX_PATTERN_BYTES).build()
 }
 
 /// Returns the key type of a partition count or replication factor. Its range includes 0, which is

@@ -12,7 +12,7 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 
 /// Default number of validation threads: an eighth of a runtime's blocking threads.
-const MOST: usize = 64;
+const DEFAULT_THREADS: usize = 64;
 
 /// A limited set of threads that validate configurations. Clones share the threads.
 #[derive(Clone, Debug)]
@@ -49,9 +49,9 @@ impl ValidationPool {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Unanswered> {
         let free = timeout(limit, Arc::clone(&self.free).acquire_owned()).await;
-        let Ok(Ok(taken)) = free else { return Err(Unanswered::NoneFree(self.number)) };
+        let Ok(Ok(permit)) = free else { return Err(Unanswered::NoneFree(self.number)) };
         let thread = spawn_blocking(move || {
-            let _taken = taken;
+            let _permit = permit;
             work()
         });
         match timeout(limit, thread).await {
@@ -63,7 +63,7 @@ impl ValidationPool {
 
 impl Default for ValidationPool {
     fn default() -> Self {
-        Self::new(MOST)
+        Self::new(DEFAULT_THREADS)
     }
 }
 

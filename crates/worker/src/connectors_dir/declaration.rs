@@ -11,7 +11,7 @@ use crate::storage::TargetState;
 
 /// The JSON fields that `GET /connectors/NAME` returns but that are not part of a connector's
 /// definition.
-const REPORTED: [&str; 2] = ["tasks", "type"];
+const RESPONSE_ONLY_FIELDS: [&str; 2] = ["tasks", "type"];
 
 /// The connector that a file defines.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub struct Declaration {
 }
 
 impl Declaration {
-    /// Parses the text of a connector file. `unnamed` is the connector's name if the text has none.
+    /// Parses the text of a connector file. `default_name` is the connector's name if the text has none.
     ///
     /// The file's extension determines the format. With an unknown extension, the format is
     /// detected from the text.
@@ -36,9 +36,9 @@ impl Declaration {
     /// # Errors
     /// Returns the cause, with the line and the key where they are known. The message never quotes
     /// a value.
-    pub fn read(file: &Path, text: &str, unnamed: &str) -> Result<Self, String> {
+    pub fn read(file: &Path, text: &str, default_name: &str) -> Result<Self, String> {
         let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        Format::of(&name).unwrap_or_else(|| Format::detect(text)).parse(text, unnamed)
+        Format::of(&name).unwrap_or_else(|| Format::detect(text)).parse(text, default_name)
     }
 
     /// Returns the body of the request that creates the connector.
@@ -47,58 +47,63 @@ impl Declaration {
         json!({ "name": name, "config": properties, "initial_state": target.initial() })
     }
 
-    fn of(entries: Vec<Entry>, unnamed: &str) -> Result<Self, String> {
+    fn of(entries: Vec<Entry>, default_name: &str) -> Result<Self, String> {
+        // A wrapped file has the form of a REST request: the properties are inside `config`, and
+        // `name` and `initial_state` are outside it.
         let is_wrapped = entries.iter().any(|it| it.path.len() > 1 && it.path[0] == "config");
         let mut properties = BTreeMap::<String, String>::new();
-        let mut lines = BTreeMap::new();
+        let mut first_lines = BTreeMap::new();
         let mut ambiguities = Vec::new();
         let mut target = TargetState::Started;
         let mut outer_name = None;
         for Entry { line, path, value, lost_backslash } in entries {
             let is_outer = is_wrapped && (path.len() == 1 || path[0] != "config");
+            // A wrapped property loses its leading `config`.
             let key = path[usize::from(is_wrapped && !is_outer)..].join(".");
-            let at = |cause: &str| format!("line {line}: {key} {cause}");
+            let message_at_line = |cause: &str| format!("line {line}: {key} {cause}");
             let is_optional = key == keys::NAME || key == "initial_state";
             if is_outer
-                && (REPORTED.contains(&key.as_str()) || is_optional && value == Err(document::NULL))
+                && (RESPONSE_ONLY_FIELDS.contains(&key.as_str())
+                    || is_optional && value == Err(document::NULL))
             {
                 continue;
             }
 
-            let value = value.map_err(at)?;
+            let value = value.map_err(message_at_line)?;
             if lost_backslash {
-                ambiguities
-                    .push(at(r"has a single backslash, which a properties file drops; write \\"));
+                ambiguities.push(message_at_line(
+                    r"has a single backslash, which a properties file drops; write \\",
+                ));
             }
 
             let earlier = match (is_outer, key.as_str()) {
                 (true, "initial_state") => {
                     target = TargetState::from_initial(&value)
-                        .ok_or_else(|| at("must be RUNNING, PAUSED or STOPPED"))?;
+                        .ok_or_else(|| message_at_line("must be RUNNING, PAUSED or STOPPED"))?;
                     continue;
                 }
                 (true, keys::NAME) => outer_name.replace(value.clone()),
-                (true, _) => return Err(at("must be inside config")),
+                (true, _) => return Err(message_at_line("must be inside config")),
                 (false, _) => properties.insert(key.clone(), value.clone()),
             };
-            let first = *lines.entry((is_outer, key.clone())).or_insert(line);
+            let first_line = *first_lines.entry((is_outer, key.clone())).or_insert(line);
             if earlier.is_some_and(|earlier| earlier != value) {
-                ambiguities.push(at(&format!(
-                    "is repeated, with another value than in line {first}; keep only one"
+                ambiguities.push(message_at_line(&format!(
+                    "is repeated, with another value than in line {first_line}; keep only one"
                 )));
             }
         }
 
-        let name = outer_name.as_deref().unwrap_or(unnamed);
-        let inner =
+        let name = outer_name.as_deref().unwrap_or(default_name);
+        let inner_name =
             properties.entry(keys::NAME.to_owned()).or_insert_with(|| name.to_owned()).clone();
-        if let Some(outer) = outer_name.filter(|outer| *outer != inner) {
-            return Err(format!("the name is {outer}, but {inner} inside config"));
+        if let Some(outer) = outer_name.filter(|outer| *outer != inner_name) {
+            return Err(format!("the name is {outer}, but {inner_name} inside config"));
         }
         if !properties.contains_key(keys::CLASS) {
             return Err(format!("the file has no {}", keys::CLASS));
         }
-        Ok(Self { name: inner, properties, ambiguities, target })
+        Ok(Self { name: inner_name, properties, ambiguities, target })
     }
 }
 
@@ -125,6 +130,7 @@ impl Format {
     fn detect(text: &str) -> Self {
         let first =
             text.lines().map(str::trim).find(|it| !it.is_empty() && !it.starts_with(['#', '!']));
+        // The first bracket or separator of the first line that is not a comment decides.
         match first.unwrap_or("{").chars().find(|char| "{[=:".contains(*char)) {
             Some('{' | '[') => Self::Json,
             Some('=') => Self::Properties,
@@ -140,13 +146,13 @@ impl Format {
         (has("source") || has("destinations")) && !has("config") && !has(keys::CLASS)
     }
 
-    pub(super) fn parse(self, text: &str, unnamed: &str) -> Result<Declaration, String> {
+    pub(super) fn parse(self, text: &str, default_name: &str) -> Result<Declaration, String> {
         let entries = match self {
             Self::Json => document::of_json(text),
             Self::Yaml => document::of_yaml(text),
             Self::Properties => document::of_properties(text),
         };
-        Declaration::of(entries?, unnamed)
+        Declaration::of(entries?, default_name)
     }
 }
 

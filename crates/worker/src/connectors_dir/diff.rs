@@ -1,20 +1,20 @@
 //! Computes the changes that make the connectors match a folder of connector files. Performs no
 //! I/O.
 //!
-//! When a connector is created or updated from a file, the worker stores a record (`Mark`) in the
+//! When a connector is created or updated from a file, the worker stores a record (`FileMark`) in the
 //! log. The record names the file and says whether the file created the connector. Removing a file
 //! deletes its connector only if the file created it.
 
 use super::Declaration;
 use super::files::{FileState, FolderScan};
 use crate::config::debezium;
-use crate::storage::{ConfigState, Mark};
+use crate::storage::{ConfigState, FileMark};
 
 /// One change to a connector that follows from the folder's files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     /// Create or update a connector.
-    Put(Declaration, Mark),
+    Put(Declaration, FileMark),
     /// Delete a connector whose file was removed.
     Delete(String),
     /// Stop treating this connector as managed by a file, without deleting the connector.
@@ -37,7 +37,7 @@ pub(crate) fn changes(
     now: &FolderScan,
 ) -> Vec<Change> {
     let wanted = now.wanted().connectors;
-    let ended = configs
+    let removals = configs
         .marks()
         .iter()
         .filter(|(name, mark)| {
@@ -49,31 +49,32 @@ pub(crate) fn changes(
             Some(_) if now.pipelines().any(|(file, _)| file == mark.file) => {
                 Change::Release(name.clone())
             }
-            Some(_) if mark.made => Change::Delete(name.clone()),
+            Some(_) if mark.is_created_from_file => Change::Delete(name.clone()),
             _ => Change::Release(name.clone()),
         });
     let put = wanted.iter().filter_map(|(name, (file, declaration))| {
         let stored = configs.properties(name);
         let mark = configs.mark(name);
-        let made = mark.map_or(stored.is_none(), |mark| mark.made);
-        let new = Mark { file: (*file).to_owned(), made };
-        let same = stored.map(debezium::as_given).as_ref() == Some(&declaration.properties)
+        let is_created_from_file = mark.map_or(stored.is_none(), |mark| mark.is_created_from_file);
+        let new = FileMark { file: (*file).to_owned(), is_created_from_file };
+        let is_unchanged = stored.map(debezium::as_given).as_ref() == Some(&declaration.properties)
             && mark == Some(&new);
-        (!same).then(|| Change::Put((*declaration).clone(), new))
+        (!is_unchanged).then(|| Change::Put((*declaration).clone(), new))
     });
-    ended.chain(put).collect()
+    removals.chain(put).collect()
 }
 
 /// Returns true if the file that defined a connector was removed or now defines another connector.
-fn is_gone(mark: &Mark, name: &str, before: Option<&FolderScan>, now: &FolderScan) -> bool {
+fn is_gone(mark: &FileMark, name: &str, before: Option<&FolderScan>, now: &FolderScan) -> bool {
     match now.files.get(&mark.file) {
         Some((_, FileState::Read(Ok(declaration)))) => declaration.name != name,
         Some((_, FileState::Pipeline(_))) => true,
         // An invalid or half-written file may still define the connector.
         Some((_, FileState::Read(Err(_)) | FileState::Unsettled)) => false,
         None => {
-            let was = before.is_none_or(|before| before.files.contains_key(&mark.file));
-            !was && !now.files.is_empty()
+            let was_in_previous_scan =
+                before.is_none_or(|before| before.files.contains_key(&mark.file));
+            !was_in_previous_scan && !now.files.is_empty()
         }
     }
 }

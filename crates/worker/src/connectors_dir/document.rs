@@ -31,7 +31,7 @@ fn entry(line: usize, path: Vec<String>, value: Result<String, &'static str>) ->
 
 /// Returns `path` extended by `key`. Fails if the path is too deep or too long, which keeps the
 /// flattened keys of a file small.
-fn below(path: &[String], key: String, line: usize) -> Result<Vec<String>, String> {
+fn child_path(path: &[String], key: String, line: usize) -> Result<Vec<String>, String> {
     if path.len() >= MAX_DEPTH || path.concat().len() + key.len() > MAX_KEY_BYTES {
         return Err(format!(
             "line {line}: a key has more than {MAX_DEPTH} levels or {MAX_KEY_BYTES} bytes"
@@ -43,8 +43,13 @@ fn below(path: &[String], key: String, line: usize) -> Result<Vec<String>, Strin
 pub(super) fn of_properties(text: &str) -> Result<Vec<Entry>, String> {
     let entry = |properties::Entry { line, key, value, lost_backslash }| {
         // Kafka Connect trims values. A secret may end in a blank on purpose.
-        let is_kept = crate::config::masking::is_suspect(&key) || value.trim().is_empty();
-        let value = if is_kept { value } else { value.trim_end_matches([' ', '\t']).to_owned() };
+        let keeps_trailing_blanks =
+            crate::config::masking::is_suspect(&key) || value.trim().is_empty();
+        let value = if keeps_trailing_blanks {
+            value
+        } else {
+            value.trim_end_matches([' ', '\t']).to_owned()
+        };
         Entry { line, path: vec![key], value: Ok(value), lost_backslash }
     };
     Ok(properties::entries(text)?.into_iter().map(entry).collect())
@@ -54,10 +59,11 @@ pub(super) fn of_json(text: &str) -> Result<Vec<Entry>, String> {
     let text = &with_lower_case_booleans(text);
     let members: Members<'_> =
         serde_json::from_str(text).map_err(|error| json_error(text, &error))?;
-    let ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
     let line = |value: &RawValue| {
+        // A raw value is a slice of `text`, so its address gives its position.
         let offset = value.get().as_ptr().addr() - text.as_ptr().addr();
-        ends.partition_point(|end| *end < offset) + 1
+        line_ends.partition_point(|end| *end < offset) + 1
     };
     let mut entries = Vec::new();
     flatten_json(&[], members, &line, &mut entries)?;
@@ -77,11 +83,12 @@ fn flatten_json(
         _ => Ok(value.get().to_owned()),
     };
     for (key, value) in members {
-        let path = below(path, key, line(value))?;
+        let path = child_path(path, key, line(value))?;
         if let Ok(members) = serde_json::from_str(value.get()) {
             flatten_json(&path, members, line, entries)?;
             continue;
         }
+        // A list is joined with commas, and any other value counts as a list of one.
         let items = serde_json::from_str(value.get()).unwrap_or_else(|_| vec![value]);
         let items: Result<Vec<String>, _> = items.into_iter().map(scalar).collect();
         entries.push(entry(line(value), path, items.map(|items| items.join(","))));
@@ -173,6 +180,7 @@ pub(super) fn of_yaml(text: &str) -> Result<Vec<Entry>, String> {
         }
     }
 
+    // Only empty documents may follow the first one.
     match reader.events.find(|(event, _)| event.scalar().is_none_or(|(text, _)| !is_null(text))) {
         Some((_, line)) => {
             Err(format!("line {line}: a second document begins; a file defines one connector"))
@@ -208,7 +216,7 @@ impl YamlReader {
         {
             let (key, _) =
                 key.scalar().ok_or_else(|| format!("line {line}: a key must be a string"))?;
-            let path = below(path, key.to_owned(), line)?;
+            let path = child_path(path, key.to_owned(), line)?;
             let value = match self.events.next().map(|(event, _)| event) {
                 Some(Event::MappingStart { .. }) => {
                     self.mapping(&path)?;

@@ -84,9 +84,9 @@ impl FolderScan {
                 Ok(found) if found.is_file() && is_text => Stamp::of(&found),
                 // The file was removed after the directory was listed.
                 Err(_) if fs::symlink_metadata(entry.path()).is_err() => continue,
-                unfit => {
+                unusable => {
                     // The entry still exists, so the connector that it last defined is kept.
-                    let why = match unfit {
+                    let why = match unusable {
                         Ok(found) if found.is_file() => {
                             "the file name is not valid UTF-8".to_owned()
                         }
@@ -125,11 +125,11 @@ impl FolderScan {
     /// Returns the connectors that the files define, and the errors by file. If two files define
     /// the same connector, both are in error.
     pub(crate) fn wanted(&self) -> Wanted<'_> {
-        let Wanted { mut connectors, mut wrong } = Wanted::default();
+        let Wanted { mut connectors, mut errors } = Wanted::default();
         for (file, (_, found)) in &self.files {
             match found {
                 FileState::Unsettled | FileState::Pipeline(_) => {}
-                FileState::Read(Err(why)) => drop(wrong.insert(file, why.clone())),
+                FileState::Read(Err(why)) => drop(errors.insert(file, why.clone())),
                 FileState::Read(Ok(declaration)) => match connectors.entry(&declaration.name) {
                     Entry::Vacant(free) => drop(free.insert((file, declaration))),
                     Entry::Occupied(taken) => {
@@ -137,14 +137,14 @@ impl FolderScan {
                         let twice = |file: &str| {
                             format!("connector {} is also defined in {file}", declaration.name)
                         };
-                        wrong.insert(other, twice(file));
-                        wrong.insert(file, twice(other));
+                        errors.insert(other, twice(file));
+                        errors.insert(file, twice(other));
                     }
                 },
             }
         }
-        connectors.retain(|_, (file, _)| !wrong.contains_key(*file));
-        Wanted { connectors, wrong }
+        connectors.retain(|_, (file, _)| !errors.contains_key(*file));
+        Wanted { connectors, errors }
     }
 }
 
@@ -172,15 +172,15 @@ pub fn check_files_without(
     worker: &WorkerConfig,
 ) -> io::Result<BTreeMap<String, String>> {
     // Scan twice, because a recently modified file is read only at the second scan.
-    let look = FolderScan::at(folder, &FolderScan::at(folder, &FolderScan::default())?)?;
+    let scan = FolderScan::at(folder, &FolderScan::at(folder, &FolderScan::default())?)?;
     let plugins = Plugins::new(plugins, missing);
-    let wanted = look.wanted();
+    let wanted = scan.wanted();
     let refused = wanted.connectors.into_iter().filter_map(|(name, (file, declaration))| {
         let problems = Plan::of(name, &declaration.properties, &[], &plugins, worker).err()?;
         Some((file, listed(&problems)))
     });
-    let wrong = wanted.wrong.into_iter().chain(refused);
-    Ok(wrong.map(|(file, why)| (file.to_owned(), why)).collect())
+    let errors = wanted.errors.into_iter().chain(refused);
+    Ok(errors.map(|(file, why)| (file.to_owned(), why)).collect())
 }
 
 /// The connectors that a folder's files define, and the files in error.
@@ -189,7 +189,7 @@ pub(crate) struct Wanted<'a> {
     /// The file name and definition, by connector name.
     pub(crate) connectors: BTreeMap<&'a str, (&'a str, &'a Declaration)>,
     /// Error messages by file name.
-    pub(crate) wrong: BTreeMap<&'a str, String>,
+    pub(crate) errors: BTreeMap<&'a str, String>,
 }
 
 fn read(format: Format, path: &Path, name: &str, stamp: Stamp) -> FileState {

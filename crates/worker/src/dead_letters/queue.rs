@@ -61,7 +61,7 @@ impl<'a> Queue<'a> {
         for partition in (0..).take(count.unwrap_or(0)) {
             let start = cluster.reader.list_offset(topic, partition, OffsetSpec::Earliest).await?;
             let end = cluster.reader.list_offset(topic, partition, OffsetSpec::Latest).await?;
-            let [start, end] = [start, end].map(|edge| edge.map_or(0, |edge| edge.offset));
+            let [start, end] = [start, end].map(|listed| listed.map_or(0, |listed| listed.offset));
             // This merges the ranges that retention has passed, and makes `count` start over.
             resolved.add(partition, 0..start);
             partitions.insert(partition, start..end);
@@ -88,7 +88,8 @@ impl<'a> Queue<'a> {
         Ok(())
     }
 
-    /// Returns false if `visit` ended the scan.
+    /// Passes one partition's letters to `visit`, and skips the resolved ones unless `with_resolved` is
+    /// set. Returns false if `visit` ended the scan.
     async fn scan_partition(
         &self,
         LetterId { partition, offset }: LetterId,
@@ -167,7 +168,7 @@ impl<'a> Queue<'a> {
         let mut value = SourceOffset::default();
         value.set(FIELD, self.resolved.encode());
         let record =
-            offset_store::edited_record(self.offsets.written(None), &key, Some(&value), "");
+            offset_store::edited_record(self.offsets.write_topic(None), &key, Some(&value), "");
         (!self.resolved.is_full()).then_some(record)
     }
 }

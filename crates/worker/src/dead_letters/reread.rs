@@ -41,12 +41,14 @@ pub(crate) fn plan(
 ) -> Result<Reread, String> {
     let name = change.qualified_table().ok_or("the record names no table")?;
     let version = change.hw.table_version;
-    let then = tables.iter().rfind(|table| table.table == name && Some(table.version) == version);
-    let now = match then.and_then(|then| then.identity.id.as_ref()) {
+    // The table as it was at the change, and as it is today. Its id finds it after a rename.
+    let at_change =
+        tables.iter().rfind(|table| table.table == name && Some(table.version) == version);
+    let current = match at_change.and_then(|at_change| at_change.identity.id.as_ref()) {
         Some(id) => tables.iter().rfind(|table| table.identity.id.as_ref() == Some(id)),
         None => tables.iter().rfind(|table| table.table == name),
     };
-    if now.is_some_and(|now| now.identity.is_dropped) {
+    if current.is_some_and(|current| current.identity.is_dropped) {
         return Err(format!("table {name} was dropped"));
     }
 
@@ -54,13 +56,14 @@ pub(crate) fn plan(
     let rows = match key.filter(|key| !key.0.is_empty() && keeps_key(change, key)) {
         None => Rows::Sweep,
         Some(key) => {
-            let known = then.zip(now).zip(dialect);
-            let condition =
-                known.and_then(|((then, now), dialect)| condition(&key, then, now, dialect));
+            let known = at_change.zip(current).zip(dialect);
+            let condition = known.and_then(|((at_change, current), dialect)| {
+                condition(&key, at_change, current, dialect)
+            });
             condition.map_or(Rows::All, Rows::Matching)
         }
     };
-    Ok(Reread { table: now.map_or(name, |now| &now.table).to_owned(), rows })
+    Ok(Reread { table: current.map_or(name, |current| &current.table).to_owned(), rows })
 }
 
 /// Returns true if the change only writes the row with this key, and removes no row.
@@ -72,20 +75,22 @@ fn keeps_key(change: &ChangeEvent<'_>, key: &Image<'_>) -> bool {
         && change.envelope.before.and_then(Image::parse).is_none_or(is_same)
 }
 
+/// Builds the SQL condition that selects the row with this key, under the columns' current names.
+/// Returns `None` if a key column is gone, masked or of another type, or has no safe literal.
 fn condition(
     key: &Image<'_>,
-    then: &TableDescription,
-    now: &TableDescription,
+    at_change: &TableDescription,
+    current: &TableDescription,
     dialect: Dialect,
 ) -> Option<String> {
     let terms = key.0.iter().map(|(name, json)| {
-        let old = then.columns.iter().find(|column| column.name == *name)?;
-        let new = now.columns.iter().find(|new| match &old.id {
+        let old = at_change.columns.iter().find(|column| column.name == *name)?;
+        let new = current.columns.iter().find(|new| match &old.id {
             Some(_) => new.id == old.id,
             None => new.name == old.name,
         })?;
-        let is_masked = then.identity.hidden.iter().any(|hidden| hidden.name == old.name);
-        let value = literal(&DescribedType::of(now, new), json, dialect)
+        let is_masked = at_change.identity.hidden.iter().any(|hidden| hidden.name == old.name);
+        let value = literal(&DescribedType::of(current, new), json, dialect)
             .filter(|_| !is_masked && new.source_type == old.source_type)?;
         Some(format!("{} = {value}", dialect.quote(&new.name)))
     });

@@ -47,6 +47,7 @@ impl Resolved {
         range.map_or(offset, |(_, end)| offset.max(*end))
     }
 
+    /// Adds a range of offsets, and merges it with the ranges that it overlaps or touches.
     pub(super) fn add(&mut self, partition: i32, mut offsets: Range<i64>) {
         let ranges = self.ranges.entry(partition).or_default();
         while let Some((&start, &end)) = ranges.range(..=offsets.end).next_back()

@@ -66,7 +66,8 @@ pub(crate) fn assign(
     }
 
     let earlier = std::mem::take(moves);
-    let home = |work: &Work| match owners.get(work).map(Vec::as_slice) {
+    // Work stays with its only owner. Otherwise it goes where the last rebalance meant to move it.
+    let preferred_member = |work: &Work| match owners.get(work).map(Vec::as_slice) {
         Some([only]) => Some(*only),
         _ => earlier.get(work).map(String::as_str),
     };
@@ -74,7 +75,7 @@ pub(crate) fn assign(
     let mut balance = Balance(running.keys().map(|member| (member.as_str(), Vec::new())).collect());
     let mut unplaced = Vec::new();
     for unit in units(wanted, bundles) {
-        let member = unit.iter().find_map(|work| home(work));
+        let member = unit.iter().find_map(|work| preferred_member(work));
         match member.and_then(|member| balance.0.get_mut(member)) {
             Some(share) => share.push(unit),
             None => unplaced.push(unit),
@@ -104,7 +105,7 @@ pub(crate) fn assign(
 /// A connector, or tasks that must share a worker.
 type PlacementUnit<'a> = Vec<&'a Work>;
 
-/// Divides the wanted work into the bundles, and one unit for everything else.
+/// Divides the wanted work into one unit for each bundle, and one for each remaining item.
 fn units<'a>(wanted: &'a BTreeSet<Work>, bundles: &'a [Vec<Work>]) -> Vec<PlacementUnit<'a>> {
     let mut rest: BTreeSet<_> = wanted.iter().collect();
     let mut units = Vec::new();
@@ -119,8 +120,8 @@ fn units<'a>(wanted: &'a BTreeSet<Work>, bundles: &'a [Vec<Work>]) -> Vec<Placem
 /// The work that each member is meant to run in the end.
 struct Balance<'a>(BTreeMap<&'a str, Vec<PlacementUnit<'a>>>);
 
-fn load(share: &[PlacementUnit<'_>], counts: impl Fn(&Work) -> bool) -> usize {
-    share.iter().flatten().filter(|work| counts(work)).count()
+fn load(share: &[PlacementUnit<'_>], is_counted: impl Fn(&Work) -> bool) -> usize {
+    share.iter().flatten().filter(|work| is_counted(work)).count()
 }
 
 impl<'a> Balance<'a> {

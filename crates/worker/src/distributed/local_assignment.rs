@@ -34,7 +34,7 @@ pub(crate) struct Membership {
 }
 
 /// The group generation that a worker reports when it is not in a group.
-const ALONE: i32 = 1;
+const GENERATION_OUTSIDE_GROUP: i32 = 1;
 
 impl LocalAssignment {
     pub(crate) fn has(&self, work: &Work) -> bool {
@@ -108,7 +108,7 @@ impl LocalAssignment {
 
     pub(crate) const fn generation(&self) -> i32 {
         match self {
-            Self::Alone | Self::Out => ALONE,
+            Self::Alone | Self::Out => GENERATION_OUTSIDE_GROUP,
             Self::In(membership) => membership.generation,
         }
     }

@@ -50,9 +50,9 @@ pub(crate) struct Share {
 }
 
 /// Serializes a group message.
-pub(crate) fn encode(text: &impl Serialize) -> Bytes {
+pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     // Serialization cannot fail, because all map keys are strings.
-    serde_json::to_vec(text).unwrap_or_default().into()
+    serde_json::to_vec(message).unwrap_or_default().into()
 }
 
 /// Parses a group message from another worker.
@@ -99,10 +99,10 @@ mod works {
         deserializer: D,
     ) -> Result<BTreeSet<Work>, D::Error> {
         let Text { connectors, tasks } = Text::deserialize(deserializer)?;
-        let of = |(name, ids): (String, BTreeSet<u32>)| {
+        let tasks_of = |(name, ids): (String, BTreeSet<u32>)| {
             ids.into_iter().map(move |id| Work::Task(name.clone(), id))
         };
-        let tasks = tasks.into_iter().flat_map(of);
+        let tasks = tasks.into_iter().flat_map(tasks_of);
         Ok(connectors.into_iter().map(Work::Connector).chain(tasks).collect())
     }
 }

@@ -1,4 +1,5 @@
-//! Findings about connectors, for `highwater doctor`.
+//! Findings about connectors, for `highwater doctor`. Each `of_…` function returns the findings about
+//! one subject.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +20,10 @@ use crate::status::{
 use crate::telemetry::Move;
 
 /// Number of checks that run concurrently, so that the timeouts of unresponsive sources overlap.
-const TOGETHER: usize = 16;
+const MAX_CONCURRENT_CHECKS: usize = 16;
 
 /// Maximum number of partitions listed in a finding.
-const NAMED: usize = 10;
+const MAX_LISTED_PARTITIONS: usize = 10;
 
 /// Checks all connectors and their sources, the connector files, the offsets topic and the other
 /// workers.
@@ -40,9 +41,10 @@ pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     found.extend(of_workers(herder).await);
     // Boxed, because a future that contains a source's connection exceeds the compiler's type depth
     // limit.
-    let looks = names.into_iter().map(|name| Box::pin(of_connector(Arc::clone(herder), name)));
-    let (own, slots) = tokio::join!(together(looks), Box::pin(herder.examine_slots()));
-    found.extend(own.into_iter().chain(slots));
+    let checks = names.into_iter().map(|name| Box::pin(of_connector(Arc::clone(herder), name)));
+    let (of_connectors, slots) =
+        tokio::join!(run_concurrently(checks), Box::pin(herder.examine_slots()));
+    found.extend(of_connectors.into_iter().chain(slots));
     found
 }
 
@@ -81,17 +83,17 @@ fn of_offsets(herder: &Herder) -> Option<Finding> {
 async fn of_workers(herder: &Herder) -> Vec<Finding> {
     let Some(sharing) = &herder.config.sharing else { return Vec::new() };
     let others = herder.assignment().others(&herder.config.worker_id);
-    let looks = others.into_iter().map(|worker| {
+    let checks = others.into_iter().map(|worker| {
         let tls = sharing.tls.clone();
         async move {
             let refused = forward::reach(&worker.url, &tls).await.err();
-            refused.map(|refusal| unreached(&worker.id, &refusal)).into_iter().collect()
+            refused.map(|refusal| unreachable_worker(&worker.id, &refusal)).into_iter().collect()
         }
     });
-    together(looks).await
+    run_concurrently(checks).await
 }
 
-fn unreached(worker_id: &str, refusal: &Refusal) -> Finding {
+fn unreachable_worker(worker_id: &str, refusal: &Refusal) -> Finding {
     let (code, what) = match refusal {
         Refusal::Unreached { url, why } => {
             ("WORKER_UNREACHED", format!("the worker cannot be reached at {url}: {why}"))
@@ -106,20 +108,20 @@ fn unreached(worker_id: &str, refusal: &Refusal) -> Finding {
 }
 
 /// Runs the checks concurrently, and returns their findings in the order of the checks.
-async fn together<L>(looks: impl Iterator<Item = L>) -> Vec<Finding>
+async fn run_concurrently<L>(checks: impl Iterator<Item = L>) -> Vec<Finding>
 where
     L: Future<Output = Vec<Finding>> + Send + 'static,
 {
     let mut found = BTreeMap::new();
-    let mut looking = JoinSet::new();
-    for (place, look) in looks.enumerate() {
-        if looking.len() == TOGETHER {
-            found.extend(looking.join_next().await.and_then(Result::ok));
+    let mut running = JoinSet::new();
+    for (index, check) in checks.enumerate() {
+        if running.len() == MAX_CONCURRENT_CHECKS {
+            found.extend(running.join_next().await.and_then(Result::ok));
         }
-        looking.spawn(async move { (place, look.await) });
+        running.spawn(async move { (index, check.await) });
     }
-    while let Some(looked) = looking.join_next().await {
-        found.extend(looked.ok());
+    while let Some(finished) = running.join_next().await {
+        found.extend(finished.ok());
     }
     found.into_values().flatten().collect()
 }
@@ -134,14 +136,15 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     findings.extend(herder.plan(&name).ok().and_then(|plan| of_keys(&plan.without_effect)));
     if let Ok(plan) = herder.plan(&name) {
         // The log's own check reports a log that is unavailable.
-        findings = joined(findings, herder.check_source(&plan, failed).await.unwrap_or_default());
+        findings =
+            merge_findings(findings, herder.check_source(&plan, failed).await.unwrap_or_default());
     }
     findings.into_iter().map(|finding| finding.of(&name)).collect()
 }
 
 /// Returns the findings that only this server has about a connector's tasks. No I/O.
 pub(crate) fn of_local_tasks(herder: &Herder, name: &str) -> Vec<Finding> {
-    let mut findings = of_still(herder, name, impact(herder, name));
+    let mut findings = of_stalled_tasks(herder, name, impact(herder, name));
     findings.extend(of_moves(herder, name));
     findings.extend(history::examine(herder, name));
     findings.extend(stale::of_tasks(herder, name));
@@ -165,18 +168,22 @@ async fn of_all_tasks(herder: &Herder, name: &str) -> Vec<Finding> {
     findings
 }
 
-/// Merges the findings from a connector's status (`said`) with those from checking its source
-/// (`asked`).
+/// Merges the findings from a connector's status (`from_status`) with those from checking its source
+/// (`from_source`).
 ///
 /// A source finding replaces a status finding with the same code. If the status finding has the
 /// severity `Error`, the messages must also be identical.
-fn joined(said: Vec<Finding>, asked: Vec<Finding>) -> Vec<Finding> {
-    let is_same = |said: &Finding, asked: &Finding| {
-        asked.code == said.code && (said.severity != Severity::Error || asked.what == said.what)
+fn merge_findings(from_status: Vec<Finding>, from_source: Vec<Finding>) -> Vec<Finding> {
+    let is_same = |from_status: &Finding, from_source: &Finding| {
+        from_source.code == from_status.code
+            && (from_status.severity != Severity::Error || from_source.what == from_status.what)
     };
-    let is_answered = |said: &Finding| asked.iter().any(|asked| is_same(said, asked));
-    let mut findings: Vec<_> = said.into_iter().filter(|said| !is_answered(said)).collect();
-    findings.extend(asked);
+    let is_replaced = |from_status: &Finding| {
+        from_source.iter().any(|from_source| is_same(from_status, from_source))
+    };
+    let mut findings: Vec<_> =
+        from_status.into_iter().filter(|from_status| !is_replaced(from_status)).collect();
+    findings.extend(from_source);
     findings
 }
 
@@ -202,11 +209,11 @@ fn of_parts(
     remote: impl Fn(&RemoteStatus) -> Option<Finding>,
 ) -> Vec<Finding> {
     let parts = || std::iter::once(&status.connector).chain(status.tasks.values());
-    let mut found = Parts::default();
-    let here = parts().filter_map(KnownStatus::here).filter_map(|part| of_part(part, impact));
-    here.for_each(|finding| found.add("", finding));
+    let mut found = DistinctFindings::default();
+    let local = parts().filter_map(KnownStatus::here).filter_map(|part| of_part(part, impact));
+    local.for_each(|finding| found.add("", finding));
     for part in parts().filter_map(KnownStatus::remote) {
-        let worker = part.said.worker_id.as_str();
+        let worker = part.stored.worker_id.as_str();
         remote(part).into_iter().for_each(|finding| found.add(worker, finding));
     }
     found.findings
@@ -215,15 +222,16 @@ fn of_parts(
 /// Deduplicated findings for a connector and its tasks. Each error code is reported once per
 /// worker, and a pause or stop once in total.
 #[derive(Default)]
-struct Parts {
+struct DistinctFindings {
     findings: Vec<Finding>,
-    said: BTreeSet<(String, Cow<'static, str>)>,
+    /// The worker and error code of each finding so far. The worker is empty for this one.
+    reported: BTreeSet<(String, Cow<'static, str>)>,
 }
 
-impl Parts {
+impl DistinctFindings {
     fn add(&mut self, worker: &str, finding: Finding) {
         let worker = if finding.code == NOT_RUNNING { "" } else { worker };
-        if self.said.insert((worker.to_owned(), finding.code.clone())) {
+        if self.reported.insert((worker.to_owned(), finding.code.clone())) {
             self.findings.push(finding);
         }
     }
@@ -258,7 +266,7 @@ fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
                 status.state.name().to_lowercase(),
                 status.since
             ),
-            impact.at_rest,
+            impact.paused,
             RESUME.to_string(),
         )),
         _ => None,
@@ -266,17 +274,17 @@ fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
 }
 
 /// Reports tasks that are running but make no progress.
-fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
+fn of_stalled_tasks(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
     let Some((_, tasks)) = herder.runners.statuses(name).0 else { return Vec::new() };
-    let still = tasks.iter().filter_map(|(id, task)| {
+    let stalled = tasks.iter().filter_map(|(id, task)| {
         // The log's own check reports a full log.
         let cause = &task.blocked.as_ref().filter(|it| it.cause.code == STANDS_STILL)?.cause;
         let what = format!("task {id}: {}: {}", cause.what, task.activity);
         let severity =
             if cause.kind == ErrorKind::Sink { Severity::Error } else { Severity::Warning };
-        Some(Finding::new(severity, STANDS_STILL, what, impact.still, &cause.remedy))
+        Some(Finding::new(severity, STANDS_STILL, what, impact.stalled, &cause.remedy))
     });
-    still.collect()
+    stalled.collect()
 }
 
 /// Reports transforms and predicates that have no effect.
@@ -306,7 +314,7 @@ fn of_moves(herder: &Herder, name: &str) -> Option<Finding> {
 /// Reports partitions in which a sink's offset was reset because it was out of range. The sink may
 /// have missed records, and the operator must be told.
 fn moved(moves: &BTreeMap<TopicPartition, Move>) -> Option<Finding> {
-    let said = |(partition, Move { from, to, at }): (&TopicPartition, &Move)| {
+    let describe = |(partition, Move { from, to, at }): (&TopicPartition, &Move)| {
         let gap = if to > from {
             "the records in between were not delivered"
         } else {
@@ -316,9 +324,9 @@ fn moved(moves: &BTreeMap<TopicPartition, Move>) -> Option<Finding> {
             "{partition} at {at}: offset {from} was out of range, reading resumed at {to}, {gap}"
         )
     };
-    let more = moves.len().saturating_sub(NAMED);
+    let more = moves.len().saturating_sub(MAX_LISTED_PARTITIONS);
     let more = if more > 0 { format!("; {more} more partitions") } else { String::new() };
-    let moves: Vec<_> = moves.iter().take(NAMED).map(said).collect();
+    let moves: Vec<_> = moves.iter().take(MAX_LISTED_PARTITIONS).map(describe).collect();
     (!moves.is_empty()).then(|| {
         Finding::new(
             Severity::Warning,
@@ -394,7 +402,7 @@ mod tests {
             finding(Severity::Note, "CONNECTOR_SECRET_LITERAL"),
         ];
         let asked = vec![finding(Severity::Error, "PG_CONNECTION")];
-        let found = joined(said, asked);
+        let found = merge_findings(said, asked);
         let found: Vec<_> = found.iter().map(|each| (each.severity, &*each.code)).collect();
         assert_eq!(
             found,
@@ -424,7 +432,7 @@ mod tests {
 
     #[test]
     fn errors_are_reported_once_per_worker_and_a_stop_once_in_total() {
-        let mut parts = Parts::default();
+        let mut parts = DistinctFindings::default();
         for (worker, code) in [
             ("", "X_1"),
             ("a:1", "X_1"),
@@ -465,7 +473,7 @@ mod tests {
         let failed = part(State::Failed, Some(error));
         let found = of_parts(&status(stopped, vec![retried, failed]), Impact::BY_SINK, |_| None);
         let reasons: Vec<_> = found.iter().map(|finding| finding.reason.as_str()).collect();
-        assert_eq!(reasons[..2], [Impact::BY_SINK.at_rest, Impact::BY_SINK.retried]);
+        assert_eq!(reasons[..2], [Impact::BY_SINK.paused, Impact::BY_SINK.retried]);
         assert!(reasons[2].starts_with(Impact::BY_SINK.failed), "{reasons:?}");
         assert!(!format!("{found:?}").contains("source"), "{found:?}");
     }
@@ -512,9 +520,10 @@ mod tests {
             tokio::time::sleep(TIMEOUT - Duration::from_millis(place as u64)).await;
             vec![Finding::new(Severity::Note, "X_1", place.to_string(), "r", "d")]
         };
-        let found = together((0..TOGETHER).map(look)).await;
+        let found = run_concurrently((0..MAX_CONCURRENT_CHECKS).map(look)).await;
         assert_eq!(began.elapsed(), TIMEOUT);
-        let places: Vec<String> = (0..TOGETHER).map(|place| place.to_string()).collect();
+        let places: Vec<String> =
+            (0..MAX_CONCURRENT_CHECKS).map(|place| place.to_string()).collect();
         assert_eq!(found.into_iter().map(|finding| finding.what).collect::<Vec<_>>(), places);
     }
 }

@@ -15,7 +15,7 @@ use crate::herder::Herder;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum number of connector topics that are checked.
-const TOPICS: usize = 200;
+const MAX_TOPICS: usize = 200;
 
 /// Replicas needed to survive the loss of one broker while another restarts.
 const REPLICAS: usize = 3;
@@ -32,7 +32,7 @@ const FREE_PERCENT: u64 = 10;
 
 /// The purpose of a topic, which determines the settings that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Use {
+enum TopicPurpose {
     /// Connector configurations: compacted, with one partition.
     Configs,
     /// Offsets, statuses or connector state: compacted.
@@ -42,7 +42,7 @@ enum Use {
 }
 
 /// A topic's partitions and configuration, as the cluster reports them.
-struct Seen {
+struct DescribedTopic {
     partitions: Vec<PartitionDescription>,
     config: BTreeMap<String, String>,
 }
@@ -50,29 +50,30 @@ struct Seen {
 /// Runs all checks of the cluster, within a timeout.
 pub(crate) async fn examine(herder: &Herder) -> Vec<Finding> {
     let admin = &herder.shared.cluster.admin;
-    let looking = async {
+    let checks = async {
         let mut findings = Vec::new();
         for (topic, purpose) in topics(herder) {
-            match look(admin, &topic).await {
-                Ok(seen) => findings.extend(of_topic(&topic, purpose, seen.as_ref())),
-                Err(error) => findings.push(unseen(&topic, &error)),
+            match describe(admin, &topic).await {
+                Ok(described) => findings.extend(of_topic(&topic, purpose, described.as_ref())),
+                Err(error) => findings.push(undescribable_topic(&topic, &error)),
             }
         }
         findings.extend(of_clocks(herder).await);
         findings.extend(admin.volumes().await.unwrap_or_default().iter().filter_map(of_volume));
         findings
     };
-    timeout(CHECK_TIMEOUT, looking).await.unwrap_or_else(|_| vec![silent()])
+    timeout(CHECK_TIMEOUT, checks).await.unwrap_or_else(|_| vec![slow_cluster()])
 }
 
 /// Returns the topics that the worker relies on, with their purposes.
-fn topics(herder: &Herder) -> Vec<(String, Use)> {
+fn topics(herder: &Herder) -> Vec<(String, TopicPurpose)> {
     let config = &herder.config;
     let mut topics = vec![
-        (config.configs_topic.clone(), Use::Configs),
-        (config.offsets_topic.clone(), Use::State),
-        (config.status_topic.clone(), Use::State),
+        (config.configs_topic.clone(), TopicPurpose::Configs),
+        (config.offsets_topic.clone(), TopicPurpose::State),
+        (config.status_topic.clone(), TopicPurpose::State),
     ];
+    // The connectors' topics, each with whether it holds state.
     let mut more = BTreeSet::new();
     for plan in herder.plans.others("") {
         more.extend(plan.settings.offsets_topic.clone().map(|topic| (topic, true)));
@@ -85,25 +86,26 @@ fn topics(herder: &Herder) -> Vec<(String, Use)> {
     }
 
     let own: BTreeSet<String> = topics.iter().map(|(topic, _)| topic.clone()).collect();
-    let more = more.into_iter().filter(|(topic, _)| !own.contains(topic)).take(TOPICS);
-    topics
-        .extend(more.map(|(topic, state)| (topic, if state { Use::State } else { Use::Records })));
+    let more = more.into_iter().filter(|(topic, _)| !own.contains(topic)).take(MAX_TOPICS);
+    topics.extend(more.map(|(topic, is_state)| {
+        (topic, if is_state { TopicPurpose::State } else { TopicPurpose::Records })
+    }));
     topics
 }
 
-async fn look(admin: &Admin, topic: &str) -> Result<Option<Seen>, KafkaError> {
+async fn describe(admin: &Admin, topic: &str) -> Result<Option<DescribedTopic>, KafkaError> {
     let Some(partitions) = admin.partitions(topic).await? else { return Ok(None) };
-    Ok(Some(Seen { partitions, config: admin.topic_config(topic).await? }))
+    Ok(Some(DescribedTopic { partitions, config: admin.topic_config(topic).await? }))
 }
 
-fn unseen(topic: &str, error: &KafkaError) -> Finding {
+fn undescribable_topic(topic: &str, error: &KafkaError) -> Finding {
     let reason = "the topic's durability settings cannot be checked";
     let remedy = "grant the server's user permission to describe the topic and its configuration";
     Finding::new(Severity::Note, "KAFKA_TOPIC_UNSEEN", error.to_string(), reason, remedy)
         .about(format!("topic {topic}"))
 }
 
-fn silent() -> Finding {
+fn slow_cluster() -> Finding {
     let what =
         format!("the cluster did not answer all requests within {} s", CHECK_TIMEOUT.as_secs());
     let reason = "the remaining checks were skipped";
@@ -117,19 +119,23 @@ fn silent() -> Finding {
     .about("Kafka")
 }
 
-fn alter(topic: &str, setting: &str) -> String {
+fn alter_command(topic: &str, setting: &str) -> String {
     format!(
         "kafka-configs.sh --bootstrap-server HOST:9092 --alter --topic {topic} --add-config {setting}"
     )
 }
 
-/// Returns the findings for one topic. `seen` is `None` if the topic does not exist.
-fn of_topic(topic: &str, purpose: Use, seen: Option<&Seen>) -> Vec<Finding> {
-    let Some(Seen { partitions, config }) = seen else {
-        return gone(topic, purpose).into_iter().collect();
+/// Returns the findings for one topic. `described` is `None` if the topic does not exist.
+fn of_topic(
+    topic: &str,
+    purpose: TopicPurpose,
+    described: Option<&DescribedTopic>,
+) -> Vec<Finding> {
+    let Some(DescribedTopic { partitions, config }) = described else {
+        return missing_topic(topic, purpose).into_iter().collect();
     };
     [
-        shape(topic, purpose, partitions.len()),
+        partition_count(topic, purpose, partitions.len()),
         policy(topic, purpose, config),
         leaders(topic, partitions),
         replicas(topic, partitions),
@@ -144,8 +150,8 @@ fn of_topic(topic: &str, purpose: Use, seen: Option<&Seen>) -> Vec<Finding> {
 
 /// Reports a missing topic. A record topic is not reported, because it is created with its first
 /// record.
-fn gone(topic: &str, purpose: Use) -> Option<Finding> {
-    (purpose != Use::Records).then(|| {
+fn missing_topic(topic: &str, purpose: TopicPurpose) -> Option<Finding> {
+    (purpose != TopicPurpose::Records).then(|| {
         let reason = "the connector state stored in this topic is lost; running connectors continue until the \
              next restart";
         let remedy = "restore the topic from a backup before restarting the server";
@@ -154,8 +160,8 @@ fn gone(topic: &str, purpose: Use) -> Option<Finding> {
     })
 }
 
-fn shape(topic: &str, purpose: Use, partitions: usize) -> Option<Finding> {
-    (purpose == Use::Configs && partitions != 1).then(|| {
+fn partition_count(topic: &str, purpose: TopicPurpose, partitions: usize) -> Option<Finding> {
+    (purpose == TopicPurpose::Configs && partitions != 1).then(|| {
         let what = format!("the topic has {partitions} partitions");
         let reason = "configurations must be read in write order, which requires a single partition: after a \
              restart, an older configuration may take effect";
@@ -167,9 +173,13 @@ fn shape(topic: &str, purpose: Use, partitions: usize) -> Option<Finding> {
     })
 }
 
-fn policy(topic: &str, purpose: Use, config: &BTreeMap<String, String>) -> Option<Finding> {
+fn policy(
+    topic: &str,
+    purpose: TopicPurpose,
+    config: &BTreeMap<String, String>,
+) -> Option<Finding> {
     let policy = config.get("cleanup.policy")?;
-    (purpose != Use::Records && policy != "compact").then(|| {
+    (purpose != TopicPurpose::Records && policy != "compact").then(|| {
         let what = format!("the topic's cleanup.policy is {policy}");
         let reason =
             "retention deletes the topic's records, so configurations and offsets are lost";
@@ -178,7 +188,7 @@ fn policy(topic: &str, purpose: Use, config: &BTreeMap<String, String>) -> Optio
             "KAFKA_TOPIC_POLICY",
             what,
             reason,
-            alter(topic, "cleanup.policy=compact"),
+            alter_command(topic, "cleanup.policy=compact"),
         )
     })
 }
@@ -188,20 +198,20 @@ fn numbers(partitions: &[i32]) -> String {
 }
 
 fn leaders(topic: &str, partitions: &[PartitionDescription]) -> Option<Finding> {
-    let of = |wanted: fn(&PartitionDescription) -> bool| -> Vec<i32> {
+    let partitions_where = |wanted: fn(&PartitionDescription) -> bool| -> Vec<i32> {
         partitions.iter().filter(|it| wanted(it)).map(|it| it.index).collect()
     };
-    let without = of(|it| it.leader.is_none());
-    if !without.is_empty() {
-        let what = format!("partitions {} have no leader", numbers(&without));
+    let leaderless = partitions_where(|it| it.leader.is_none());
+    if !leaderless.is_empty() {
+        let what = format!("partitions {} have no leader", numbers(&leaderless));
         let reason = "these partitions cannot be written or read";
         let remedy = "restart the brokers that host these partitions";
         return Some(Finding::new(Severity::Error, "KAFKA_TOPIC_OFFLINE", what, reason, remedy));
     }
 
-    let behind = of(|it| it.in_sync.len() < it.replicas.len());
-    (!behind.is_empty()).then(|| {
-        let what = format!("replicas of partitions {} are not in sync", numbers(&behind));
+    let out_of_sync = partitions_where(|it| it.in_sync.len() < it.replicas.len());
+    (!out_of_sync.is_empty()).then(|| {
+        let what = format!("replicas of partitions {} are not in sync", numbers(&out_of_sync));
         let reason = "losing another broker may block writes or lose acknowledged records";
         let remedy = format!(
             "find the affected brokers with kafka-topics.sh --bootstrap-server HOST:9092 --describe --topic \
@@ -238,7 +248,7 @@ fn in_sync(topic: &str, config: &BTreeMap<String, String>) -> Option<Finding> {
             "KAFKA_TOPIC_MIN_IN_SYNC",
             what,
             reason,
-            alter(topic, "min.insync.replicas=2"),
+            alter_command(topic, "min.insync.replicas=2"),
         )
     })
 }
@@ -253,7 +263,7 @@ fn unclean(topic: &str, config: &BTreeMap<String, String>) -> Option<Finding> {
             "KAFKA_TOPIC_UNCLEAN_ELECTION",
             "the topic's unclean.leader.election.enable is true",
             reason,
-            alter(topic, "unclean.leader.election.enable=false"),
+            alter_command(topic, "unclean.leader.election.enable=false"),
         )
     })
 }
@@ -272,32 +282,35 @@ async fn of_clocks(herder: &Herder) -> Option<Finding> {
         let Ok(Some(newest)) = reader.list_offset(topic, 0, OffsetSpec::MaxTimestamp).await else {
             continue;
         };
-        let heard = herder.shared.meters.of(&plan.name, 0).and_then(|it| it.last_record.get());
-        let off = clock_off(newest.timestamp, heard, Timestamp::now().as_millisecond());
-        if let Some(off) = off.filter(|off| worst.as_ref().is_none_or(|it| off.abs() > it.0.abs()))
+        let acknowledged_at =
+            herder.shared.meters.of(&plan.name, 0).and_then(|it| it.last_record.get());
+        let skew = clock_skew(newest.timestamp, acknowledged_at, Timestamp::now().as_millisecond());
+        if let Some(skew) =
+            skew.filter(|skew| worst.as_ref().is_none_or(|it| skew.abs() > it.0.abs()))
         {
-            worst = Some((off, topic.clone()));
+            worst = Some((skew, topic.clone()));
         }
     }
-    worst.map(|(off, topic)| clock(off, &topic))
+    worst.map(|(skew, topic)| clock(skew, &topic))
 }
 
 /// Returns how many milliseconds the broker's clock is ahead of the local clock (negative if
-/// behind), or `None` if the skew is acceptable. `appended` is the broker's timestamp of a record.
-fn clock_off(appended: i64, heard: Option<i64>, now: i64) -> Option<i64> {
+/// behind), or `None` if the skew is acceptable. `appended` is the broker's timestamp of a record,
+/// and `acknowledged_at` is the local time of its acknowledgement.
+fn clock_skew(appended: i64, acknowledged_at: Option<i64>, now: i64) -> Option<i64> {
     if appended < 0 {
         return None;
     }
     if appended - now > CLOCK_AHEAD {
         return Some(appended - now);
     }
-    let behind = heard? - appended;
+    let behind = acknowledged_at? - appended;
     (behind > CLOCK_BEHIND).then_some(-behind)
 }
 
-fn clock(off: i64, topic: &str) -> Finding {
-    let seconds = off.unsigned_abs() as f64 / 1e3;
-    let side = if off > 0 { "ahead of" } else { "behind" };
+fn clock(skew: i64, topic: &str) -> Finding {
+    let seconds = skew.unsigned_abs() as f64 / 1e3;
+    let side = if skew > 0 { "ahead of" } else { "behind" };
     let what = format!(
         "the broker's clock is {seconds:.1} s {side} this machine's, measured on topic {topic}"
     );
@@ -310,8 +323,8 @@ fn clock(off: i64, topic: &str) -> Finding {
 
 fn of_volume(volume: &Volume) -> Option<Finding> {
     let Volume { broker, folder, total, free } = volume;
-    let short = *total > 0 && free.saturating_mul(100) < total.saturating_mul(FREE_PERCENT);
-    short.then(|| {
+    let is_low = *total > 0 && free.saturating_mul(100) < total.saturating_mul(FREE_PERCENT);
+    is_low.then(|| {
         let what = format!("{free} of {total} bytes are free under {folder}");
         let reason = "a broker whose disk is full stops, and nothing is captured";
         let remedy =
@@ -345,12 +358,12 @@ mod tests {
     }
 
     fn codes(
-        purpose: Use,
+        purpose: TopicPurpose,
         partitions: Vec<PartitionDescription>,
         config: &[(&str, &str)],
     ) -> Vec<Cow<'static, str>> {
-        let seen = Seen { partitions, config: properties(config) };
-        let found = of_topic("t", purpose, Some(&seen));
+        let described = DescribedTopic { partitions, config: properties(config) };
+        let found = of_topic("t", purpose, Some(&described));
         assert!(found.iter().all(|finding| finding.subject == "topic t"));
         found.into_iter().map(|finding| finding.code).collect()
     }
@@ -363,7 +376,7 @@ mod tests {
 
     #[test]
     fn well_configured_topic_has_no_findings() {
-        for purpose in [Use::Configs, Use::State, Use::Records] {
+        for purpose in [TopicPurpose::Configs, TopicPurpose::State, TopicPurpose::Records] {
             assert_eq!(codes(purpose, vec![partition(0, Some(1), 3, 3)], &GOOD), [""; 0]);
         }
     }
@@ -375,34 +388,37 @@ mod tests {
             GOOD.map(|(known, good)| (known, if known == key { value } else { good }))
         };
         let two = vec![partition(0, Some(1), 3, 3), partition(1, Some(1), 3, 3)];
-        assert_eq!(codes(Use::Configs, two.clone(), &GOOD), ["KAFKA_TOPIC_PARTITIONS"]);
-        assert_eq!(codes(Use::State, two, &GOOD), [""; 0]);
+        assert_eq!(codes(TopicPurpose::Configs, two.clone(), &GOOD), ["KAFKA_TOPIC_PARTITIONS"]);
+        assert_eq!(codes(TopicPurpose::State, two, &GOOD), [""; 0]);
         let deletes = with("cleanup.policy", "delete");
-        assert_eq!(codes(Use::State, one(3, 3), &deletes), ["KAFKA_TOPIC_POLICY"]);
+        assert_eq!(codes(TopicPurpose::State, one(3, 3), &deletes), ["KAFKA_TOPIC_POLICY"]);
         assert_eq!(
-            codes(Use::State, one(3, 3), &with("cleanup.policy", "compact,delete")),
+            codes(TopicPurpose::State, one(3, 3), &with("cleanup.policy", "compact,delete")),
             ["KAFKA_TOPIC_POLICY"]
         );
-        assert_eq!(codes(Use::Records, one(3, 3), &deletes), [""; 0]);
-        assert_eq!(codes(Use::State, one(2, 2), &GOOD), ["KAFKA_TOPIC_REPLICAS"]);
-        assert_eq!(codes(Use::State, one(3, 2), &GOOD), ["KAFKA_TOPIC_OUT_OF_SYNC"]);
+        assert_eq!(codes(TopicPurpose::Records, one(3, 3), &deletes), [""; 0]);
+        assert_eq!(codes(TopicPurpose::State, one(2, 2), &GOOD), ["KAFKA_TOPIC_REPLICAS"]);
+        assert_eq!(codes(TopicPurpose::State, one(3, 2), &GOOD), ["KAFKA_TOPIC_OUT_OF_SYNC"]);
         let leaderless = vec![partition(0, None, 3, 0)];
-        assert_eq!(codes(Use::State, leaderless, &GOOD), ["KAFKA_TOPIC_OFFLINE"]);
+        assert_eq!(codes(TopicPurpose::State, leaderless, &GOOD), ["KAFKA_TOPIC_OFFLINE"]);
         assert_eq!(
-            codes(Use::State, one(3, 3), &with("min.insync.replicas", "1")),
+            codes(TopicPurpose::State, one(3, 3), &with("min.insync.replicas", "1")),
             ["KAFKA_TOPIC_MIN_IN_SYNC"]
         );
         let unclean = with("unclean.leader.election.enable", "true");
-        assert_eq!(codes(Use::Records, one(3, 3), &unclean), ["KAFKA_TOPIC_UNCLEAN_ELECTION"]);
+        assert_eq!(
+            codes(TopicPurpose::Records, one(3, 3), &unclean),
+            ["KAFKA_TOPIC_UNCLEAN_ELECTION"]
+        );
         // Settings that the cluster does not report are not checked.
-        assert_eq!(codes(Use::State, one(3, 3), &[]), [""; 0]);
+        assert_eq!(codes(TopicPurpose::State, one(3, 3), &[]), [""; 0]);
     }
 
     #[test]
     fn missing_topic_is_an_error_unless_it_holds_records() {
         let code = |purpose| of_topic("t", purpose, None).pop().map(|it| (it.code, it.severity));
-        assert_eq!(code(Use::Configs), Some(("KAFKA_TOPIC_GONE".into(), Severity::Error)));
-        assert_eq!(code(Use::Records), None);
+        assert_eq!(code(TopicPurpose::Configs), Some(("KAFKA_TOPIC_GONE".into(), Severity::Error)));
+        assert_eq!(code(TopicPurpose::Records), None);
     }
 
     #[test]
@@ -418,7 +434,7 @@ mod tests {
             (now - 3_600_000, Some(now), Some(-3_600_000)),
             (-1, Some(now), None),
         ] {
-            assert_eq!(clock_off(appended, heard, now), off, "{appended} {heard:?}");
+            assert_eq!(clock_skew(appended, heard, now), off, "{appended} {heard:?}");
         }
         assert!(clock(-90_500, "t").what.contains("90.5 s behind"), "{}", clock(-90_500, "t").what);
     }

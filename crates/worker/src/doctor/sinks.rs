@@ -39,7 +39,8 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     findings.chain(partial.ok().flatten()).chain(warnings.into_iter().map(of_rule)).collect()
 }
 
-/// The source's own check reports a database that does not answer.
+/// Reports a webhook whose updates omit values. A database that does not answer yields no finding,
+/// because the source's own check reports it.
 async fn of_partial_rows(herder: &Herder, plan: &Plan) -> Option<Finding> {
     let sink = plan.sink()?;
     let webhook = ReplacingWebhook::of(|key| sink.config.text(key))?;

@@ -11,7 +11,7 @@ use crate::herder::Herder;
 use crate::status::{State, Status};
 
 /// Maximum number of tables listed in the finding.
-const NAMED: usize = 10;
+const MAX_LISTED_TABLES: usize = 10;
 
 /// Returns a finding that lists the tables whose downstream copies no longer match the source.
 /// It covers the connector's tasks on this server.
@@ -32,13 +32,13 @@ pub(super) async fn of_report(herder: &Herder, name: &str) -> Option<Finding> {
     }
 
     let report = herder.report(name, "snapshot").await.ok()?;
-    finding(&reported(serde_json::from_value(report).ok()?))
+    finding(&stale_tables_in(serde_json::from_value(report).ok()?))
 }
 
 /// Returns a finding if a sink's task reports incomplete tables in its target.
 fn of_sink(task: &Status) -> Option<Finding> {
     let fact = |wanted| task.facts.iter().find(|(name, _)| *name == wanted).map(|(_, text)| text);
-    // No snapshot passes the record or the error that has stopped a table.
+    // A snapshot cannot fix a table that a record or an error has stopped.
     if let Some((what, remedy)) = fact("table_failure").zip(fact("table_remedy")) {
         let effect = "readers get the table's last version, and the sink's offset does not advance";
         return Some(Finding::new(
@@ -62,7 +62,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
     }
 
     let tables: Vec<_> =
-        fact("tables_incomplete")?.split(", ").take(NAMED).map(shell_word).collect();
+        fact("tables_incomplete")?.split(", ").take(MAX_LISTED_TABLES).map(shell_word).collect();
     Some(Finding::new(
         Severity::Warning,
         "TABLE_STALE",
@@ -75,7 +75,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
     ))
 }
 
-fn reported(report: SnapshotProgress) -> Vec<StaleTable> {
+fn stale_tables_in(report: SnapshotProgress) -> Vec<StaleTable> {
     let stale = report.tables.into_iter().filter(|entry| entry.state == SnapshotState::Stale);
     stale
         .map(|entry| StaleTable { table: entry.table, reason: entry.reason.unwrap_or_default() })
@@ -83,12 +83,12 @@ fn reported(report: SnapshotProgress) -> Vec<StaleTable> {
 }
 
 fn finding(stale: &[StaleTable]) -> Option<Finding> {
-    let named = &stale[..stale.len().min(NAMED)];
+    let named = &stale[..stale.len().min(MAX_LISTED_TABLES)];
     let sentence =
         |StaleTable { table, reason }: &StaleTable| format!("{table} is stale: {reason}");
     let mut sentences: Vec<_> = named.iter().map(sentence).collect();
-    if stale.len() > NAMED {
-        sentences.push(format!("{} more tables are stale", stale.len() - NAMED));
+    if stale.len() > MAX_LISTED_TABLES {
+        sentences.push(format!("{} more tables are stale", stale.len() - MAX_LISTED_TABLES));
     }
 
     let tables: Vec<_> = named.iter().map(|stale| stale.table.clone()).collect();

@@ -16,7 +16,7 @@ use super::error::{Refusal, ResourceKind};
 use super::leftovers::FORGET_SLOT;
 use super::{Herder, OffsetChangeOptions};
 use crate::plan::SourcePipeline;
-use crate::plugins::silent;
+use crate::plugins::no_response_error;
 use crate::storage::{PartitionMove, TargetState, topics};
 use crate::task::table_descriptions;
 
@@ -47,7 +47,7 @@ impl Herder {
             _ => self.with_present_names(&pipeline).await,
         };
         let asked = connector.report(&config, report, offset.as_ref(), &self.shared.cluster);
-        let answer = self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?;
+        let answer = self.await_source(&pipeline, report, asked).await?.ok_or_else(unknown)?;
         Ok((pipeline, answer))
     }
 
@@ -83,19 +83,19 @@ impl Herder {
             return Ok(json!({ "forgotten": self.forget_slots(name).await? }));
         }
 
-        let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
+        let (pipeline, outcome) = self.plan_action(name, order, arguments).await?;
         if !outcome.moves_offset() {
             return self.carry_out(&pipeline, outcome, (false, None)).await;
         }
 
         self.set_target(name, TargetState::Stopped).await?;
-        let done = async {
-            let _turn = self.turn().await?;
+        let stopped_steps = async {
+            let _turn = self.lock_changes().await?;
             self.fence(&*self.stopped(name)?).await?;
-            let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
+            let (pipeline, outcome) = self.plan_action(name, order, arguments).await?;
             self.carry_out(&pipeline, outcome, (true, who)).await
         };
-        done.await.map_err(|refusal| after_stop(name, refusal))
+        stopped_steps.await.map_err(|refusal| refusal_after_stop(name, refusal))
     }
 
     /// Runs the action `snapshot` for a program that has no operator's consent to remove rows. The
@@ -106,7 +106,7 @@ impl Herder {
         arguments: &Value,
         reason: ReadReason,
     ) -> Result<Value, Refusal> {
-        let (pipeline, mut outcome) = self.outcome(name, "snapshot", arguments).await?;
+        let (pipeline, mut outcome) = self.plan_action(name, "snapshot", arguments).await?;
         let id = reason.request_id(&Generation::mint().to_string());
 
         for write in &mut outcome.writes {
@@ -125,7 +125,8 @@ impl Herder {
         self.carry_out(&pipeline, outcome, (false, None)).await
     }
 
-    async fn outcome(
+    /// Asks the source to plan an action, without applying it.
+    async fn plan_action(
         &self,
         name: &str,
         order: &str,
@@ -134,10 +135,11 @@ impl Herder {
         let unknown = || unknown(name, "order", order);
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
-        let given = OperatorAction { name: order.to_owned(), arguments: arguments.clone(), offset };
+        let action =
+            OperatorAction { name: order.to_owned(), arguments: arguments.clone(), offset };
         let config = self.with_present_names(&pipeline).await;
-        let asked = pipeline.connector.order(&config, &given);
-        let outcome = self.answer(&pipeline, order, asked).await?.ok_or_else(unknown)?;
+        let asked = pipeline.connector.order(&config, &action);
+        let outcome = self.await_source(&pipeline, order, asked).await?.ok_or_else(unknown)?;
         Ok((pipeline, outcome))
     }
 
@@ -170,7 +172,8 @@ impl Herder {
         reader.fresh(&self.config).await.map(Some).map_err(Refusal::Connector)
     }
 
-    async fn answer<T>(
+    /// Awaits a call to the source within the timeout, and converts its error into a refusal.
+    async fn await_source<T>(
         &self,
         pipeline: &SourcePipeline,
         about: &str,
@@ -178,7 +181,7 @@ impl Herder {
     ) -> Result<T, Refusal> {
         let limit = self.config.source_timeout;
         let answer = tokio::time::timeout(limit, pipeline.redacted(asked)).await;
-        answer.unwrap_or_else(|_| Err(silent(about, limit))).map_err(|error| {
+        answer.unwrap_or_else(|_| Err(no_response_error(about, limit))).map_err(|error| {
             let error = error.of(&pipeline.name).keeping("everything: nothing was changed");
             match error.retry {
                 Retry::Never => Refusal::Connector(error),
@@ -187,6 +190,8 @@ impl Herder {
         })
     }
 
+    /// Performs an action's writes and returns its response. `is_stopped` is true if the connector was
+    /// stopped for the action, and `who` is the author of an offset move.
     async fn carry_out(
         &self,
         pipeline: &SourcePipeline,
@@ -195,10 +200,10 @@ impl Herder {
     ) -> Result<Value, Refusal> {
         // The topics do not exist yet if the connector has never run.
         let created = &self.shared.active_topics.created;
-        let made = topics::ensure_connector(&self.shared.cluster.admin, pipeline, created).await;
-        made.map_err(Refusal::Source)?;
+        let ensured = topics::ensure_connector(&self.shared.cluster.admin, pipeline, created).await;
+        ensured.map_err(Refusal::Source)?;
         for write in writes {
-            self.write_ordered(pipeline, write, who.clone()).await?;
+            self.apply_write(pipeline, write, who.clone()).await?;
         }
         if let Some(answer) = answer.as_object_mut() {
             answer.insert("stopped".to_owned(), is_stopped.into());
@@ -206,7 +211,7 @@ impl Herder {
         Ok(pipeline.redactor.json(answer))
     }
 
-    async fn write_ordered(
+    async fn apply_write(
         &self,
         pipeline: &SourcePipeline,
         write: ActionWrite,
@@ -245,7 +250,7 @@ fn unknown(connector: &str, kind: &str, name: &str) -> Refusal {
 
 /// Rewrites an error that occurred after the connector was stopped, so that the message does not
 /// claim that nothing changed.
-fn after_stop(name: &str, refusal: Refusal) -> Refusal {
+fn refusal_after_stop(name: &str, refusal: Refusal) -> Refusal {
     let name = shell_word(name);
     let kept = format!(
         "the stored offset; the connector was asked to stop, and highwater connector resume {name} resumes it"
@@ -272,7 +277,7 @@ mod tests {
     fn error_after_the_stop_says_how_to_resume() {
         let refused = ConnectorError::stop("X", ErrorKind::Position, "gone", "restore");
         for refusal in [Refusal::Connector(refused), Refusal::NotStopped("shop".to_owned())] {
-            let said = after_stop("shop", refusal).message();
+            let said = refusal_after_stop("shop", refusal).message();
             assert!(said.contains("highwater connector resume shop"), "{said}");
         }
     }

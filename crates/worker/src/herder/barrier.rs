@@ -18,7 +18,7 @@ use crate::storage::TargetState;
 
 /// Maximum time that one HTTP request waits for a source to catch up. The time is short, so that a
 /// proxy or a shutdown does not interrupt the request.
-const WAIT: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// Interval at which a request that waits for a source to catch up checks whether the connector was
 /// paused, stopped or has failed.
@@ -67,21 +67,24 @@ impl Herder {
             self.read_configs().await.map_err(Refusal::Unread)?;
         }
 
-        let deadline = Instant::now() + WAIT.min(self.config.request_timeout / 2);
+        let deadline = Instant::now() + MAX_WAIT.min(self.config.request_timeout / 2);
         loop {
             let routing = self.barrier_routing(name)?;
             let task = self.barrier_task(name)?;
             if let Some(Status { barriers, .. }) = &task {
-                let own = *ticket.insert(barriers.request(ticket));
-                if let Ok(Some(end)) = timeout(STATE_INTERVAL, barriers.end_of(own)).await {
+                // The ticket is kept, so that the next round waits for the same barrier.
+                let current = *ticket.insert(barriers.request(ticket));
+                if let Ok(Some(end)) = timeout(STATE_INTERVAL, barriers.end_of(current)).await {
                     return self.reached(name, routing, end).await;
                 }
             } else {
                 sleep(STATE_INTERVAL).await;
             }
             if Instant::now() >= deadline {
-                let activity =
-                    task.map_or_else(|| "The task has not started".to_owned(), |task| task.says());
+                let activity = task.map_or_else(
+                    || "The task has not started".to_owned(),
+                    |task| task.full_activity(),
+                );
                 return Ok(BarrierState::Waiting { ticket, activity });
             }
         }

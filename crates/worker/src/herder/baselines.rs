@@ -1,4 +1,4 @@
-//! Finds the snapshots from which new consumers start, and requests the missing ones.
+//! Finds the snapshots from which new consumers start (their *baselines*), and requests the missing ones.
 //!
 //! Everything goes through the log: the source's state topic lists its tables, and its signals
 //! topic takes the request. Any server can therefore do this, wherever the source runs.
@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::{Herder, Refusal, ResourceKind};
 use crate::config::keys::follows_readers;
 use crate::plan::SourcePipeline;
-use crate::plugins::silent;
+use crate::plugins::no_response_error;
 use crate::storage::{TrailScan, log_error};
 use crate::task::fill::SharedFill;
 use crate::task::hidden_history::{self, HiddenHistory};
@@ -43,7 +43,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(200);
 const REQUEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// The number of reads of a table that may end without a usable snapshot (rule R8).
-const ATTEMPTS: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 /// The time for which a table is not requested after its last attempt has failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
@@ -58,19 +58,19 @@ const FAILED: &str = "BASELINE_FAILED";
 
 /// The trails on which consumers have started, by topic.
 #[derive(Default)]
-pub(super) struct Trails(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<Trail>>>>);
+pub(super) struct BaselineTrails(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<BaselineTrail>>>>);
 
-impl Trails {
-    fn get(&self, topic: &str) -> Arc<Mutex<Trail>> {
+impl BaselineTrails {
+    fn get(&self, topic: &str) -> Arc<Mutex<BaselineTrail>> {
         Arc::clone(self.0.lock().entry(topic.to_owned()).or_default())
     }
 }
 
 #[derive(Default)]
-struct Trail {
+struct BaselineTrail {
     scan: TrailScan,
-    source: Option<Arc<Source>>,
-    attempts: BTreeMap<String, Attempts>,
+    source: Option<Arc<TrailSource>>,
+    attempts: BTreeMap<String, TableRequests>,
     /// The time at which the last record of an unlisted table was first noticed, by its offset.
     unlisted: BTreeMap<i64, Instant>,
     /// The sinks that have met a default which they cannot apply, each with the gap record's offset.
@@ -78,7 +78,7 @@ struct Trail {
 }
 
 /// The source connector of a trail, as of one moment.
-struct Source {
+struct TrailSource {
     pipeline: Arc<SourcePipeline>,
     report: SourceTables,
     ancestors: Ancestors,
@@ -87,7 +87,7 @@ struct Source {
 }
 
 /// The requests for a table since it last had a usable snapshot.
-struct Attempts {
+struct TableRequests {
     count: u32,
     last: Instant,
     /// The last time that a consumer waited for the table, before it was given up.
@@ -95,7 +95,8 @@ struct Attempts {
     is_given_up: bool,
 }
 
-/// Keeps a new consumer from starting at a table's retained snapshot.
+/// Keeps a new consumer from starting at a table's retained snapshot. If `may_request` is set, an idle
+/// table becomes stale, so that a new snapshot is requested.
 fn rule_out(state: &mut ReadState, may_request: bool) {
     match state {
         ReadState::Idle if may_request => *state = ReadState::Stale,
@@ -119,7 +120,7 @@ fn avoid_hidden(
     }
 }
 
-impl Trail {
+impl BaselineTrail {
     /// Rules out the snapshots that begin before the last record of a table that is no longer
     /// captured. The consumer would get a copy of that table that is never updated, and its stored
     /// position cannot say which tables to hide.
@@ -144,38 +145,39 @@ impl Trail {
 
     /// Forgets the attempts of consumers that have left, and keeps those for `tables` in force.
     fn note_awaited(&mut self, tables: &BTreeMap<String, ReadState>) {
-        self.attempts.retain(|_, past| past.awaited.elapsed() < FAILURE_PAUSE);
-        for (table, past) in &mut self.attempts {
-            if tables.contains_key(table) && !past.is_given_up {
-                past.awaited = Instant::now();
+        self.attempts.retain(|_, earlier| earlier.awaited.elapsed() < FAILURE_PAUSE);
+        for (table, earlier) in &mut self.attempts {
+            if tables.contains_key(table) && !earlier.is_given_up {
+                earlier.awaited = Instant::now();
             }
         }
     }
 
     /// Counts a request for those of `tables` that are due, and returns them.
-    fn attempt(
+    fn take_due_requests(
         &mut self,
-        source: &Source,
+        source: &TrailSource,
         tables: Vec<String>,
     ) -> Result<Vec<String>, ConnectorError> {
         let now = Instant::now();
         let mut due = Vec::new();
         for table in tables.into_iter().take(source.report.request_limit) {
             match self.attempts.get_mut(&table) {
-                Some(past) if source.asked_at < past.last + REQUEST_PAUSE => {}
-                Some(past) if past.count >= ATTEMPTS => {
-                    past.is_given_up = true;
-                    return Err(failed(source, &table));
+                // This report may be too old to show the last request.
+                Some(earlier) if source.asked_at < earlier.last + REQUEST_PAUSE => {}
+                Some(earlier) if earlier.count >= MAX_ATTEMPTS => {
+                    earlier.is_given_up = true;
+                    return Err(attempts_exhausted(source, &table));
                 }
                 _ => due.push(table),
             }
         }
 
         for table in &due {
-            let count = self.attempts.get(table).map_or(0, |past| past.count) + 1;
+            let count = self.attempts.get(table).map_or(0, |earlier| earlier.count) + 1;
             self.attempts.insert(
                 table.clone(),
-                Attempts { count, last: now, awaited: now, is_given_up: false },
+                TableRequests { count, last: now, awaited: now, is_given_up: false },
             );
         }
         Ok(due)
@@ -184,13 +186,13 @@ impl Trail {
 
 impl Herder {
     /// Reads the state of the database source that writes the trail `topic`, if there is one.
-    async fn trail_source(&self, topic: &str) -> Result<Option<Source>, ConnectorError> {
-        let writes = |name: &String| {
+    async fn trail_source(&self, topic: &str) -> Result<Option<TrailSource>, ConnectorError> {
+        let writes_trail = |name: &String| {
             let Ok(plan) = self.plan(name) else { return false };
             let routing = plan.topics.as_ref().map(|topics| &topics.routing);
             matches!(routing, Some(Routing::Trail(trail)) if trail == topic)
         };
-        let Some(connector) = self.names().into_iter().find(writes) else { return Ok(None) };
+        let Some(connector) = self.names().into_iter().find(writes_trail) else { return Ok(None) };
         let asked_at = Instant::now();
         let (pipeline, report) = match self.unredacted_report(&connector, baseline::REPORT).await {
             Ok(answer) => answer,
@@ -207,7 +209,7 @@ impl Herder {
             ),
             None => Ancestors::default(),
         };
-        Ok(Some(Source { pipeline, report, ancestors, asked_at, answered_at: Instant::now() }))
+        Ok(Some(TrailSource { pipeline, report, ancestors, asked_at, answered_at: Instant::now() }))
     }
 
     /// Returns the described tables whose changes the trail no longer receives.
@@ -215,7 +217,7 @@ impl Herder {
         // The descriptions come first, so that the report has every table that was added before.
         let described = self.described_tables(&*self.source_writing(topic)?).await.ok()?;
         let described = SchemaHistory::new(described).current();
-        let Some(Source { report, .. }) = self.trail_source(topic).await.ok()? else {
+        let Some(TrailSource { report, .. }) = self.trail_source(topic).await.ok()? else {
             return Some(Vec::new());
         };
         let captured = report.tables?;
@@ -230,11 +232,11 @@ impl Herder {
 
     async fn request_baseline(
         &self,
-        trail: &mut Trail,
-        source: &Source,
+        trail: &mut BaselineTrail,
+        source: &TrailSource,
         tables: Vec<String>,
     ) -> Result<(), ConnectorError> {
-        let tables = trail.attempt(source, tables)?;
+        let tables = trail.take_due_requests(source, tables)?;
         if tables.is_empty() {
             return Ok(());
         }
@@ -251,12 +253,13 @@ impl Herder {
             return;
         }
 
-        let unique = format!("default/{sink}/{offset}/{}", jiff::Timestamp::now().as_millisecond());
+        let unique_id =
+            format!("default/{sink}/{offset}/{}", jiff::Timestamp::now().as_millisecond());
         let mut repair = Repair::default();
-        repair.id = ReadReason::Change.request_id(&unique);
+        repair.id = ReadReason::Change.request_id(&unique_id);
         (repair.sink, repair.table) = (sink.to_owned(), table.to_owned());
         let source = Box::pin(self.trail_source(topic)).await.ok().flatten();
-        let has_table = |source: &Source| {
+        let has_table = |source: &TrailSource| {
             source.report.tables.as_ref().is_some_and(|tables| tables.contains_key(table))
         };
         if let Some(source) = source.filter(has_table)
@@ -288,7 +291,7 @@ impl Herder {
         self.shared.journal.write(vec![record]).await.map_err(|error| log_error(&error))
     }
 
-    fn waiting_for(&self, source: &Source, work: &str) -> Answer {
+    fn waiting_for(&self, source: &TrailSource, work: &str) -> Answer {
         let name = &source.pipeline.name;
         let state = self.status(name).map_or("UNASSIGNED", |status| status.state().name());
         Answer::Waiting(format!("Waiting for connector {name} ({state}) to {work}"))
@@ -305,6 +308,7 @@ impl Baselines for Herder {
     ) -> Result<Answer, ConnectorError> {
         let called_at = Instant::now();
         let mut trail = self.trails.get(topic).lock_owned().await;
+        // A report that was requested after this call began is recent enough to share.
         if trail.source.as_ref().is_none_or(|source| source.asked_at < called_at) {
             if let Some(source) = &trail.source {
                 tokio::time::sleep_until(source.answered_at + REPORT_PAUSE).await;
@@ -348,12 +352,12 @@ impl Baselines for Herder {
                 Err(missing) => missing,
             };
         if !to_request.is_empty() && !source.report.takes_requests {
-            let lack = match hidden_before {
+            let cause = match hidden_before {
                 0 => format!("topic {topic} no longer holds that snapshot"),
                 _ => "that snapshot may hold values that the connector hides today".to_owned(),
             };
             return Ok(Answer::Unsupported(format!(
-                "the snapshot mode of connector {} reads its tables only once, and {lack}",
+                "the snapshot mode of connector {} reads its tables only once, and {cause}",
                 source.pipeline.name
             )));
         }
@@ -481,7 +485,7 @@ impl SinkBaselines for Herder {
     }
 
     async fn complete_fill(&self, topic: &str, fill: &SharedFill) -> Result<(), ConnectorError> {
-        let mut requests = Trail::default();
+        let mut requests = BaselineTrail::default();
         loop {
             tokio::time::sleep(FILL_PAUSE).await;
             let Some(source) = Box::pin(self.trail_source(topic)).await? else { continue };
@@ -499,7 +503,7 @@ impl SinkBaselines for Herder {
                 continue;
             }
 
-            let tables = requests.attempt(&source, to_request)?;
+            let tables = requests.take_due_requests(&source, to_request)?;
             if !tables.is_empty() {
                 let value = baseline::request(&fill.lock().fingerprint(), &tables);
                 self.signal(&source.report, value).await?;
@@ -518,18 +522,21 @@ impl SinkBaselines for Herder {
         let config = self.with_present_names(&source).await;
         let read = source.redacted(source.connector.definitions(&config, Detail::Tables));
         let read = tokio::time::timeout(DEFINITIONS_TIMEOUT, read).await;
-        read.unwrap_or_else(|_| Err(silent("definitions", DEFINITIONS_TIMEOUT)))
+        read.unwrap_or_else(|_| Err(no_response_error("definitions", DEFINITIONS_TIMEOUT)))
     }
 }
 
-fn failed(Source { pipeline, report, .. }: &Source, table: &str) -> ConnectorError {
+fn attempts_exhausted(
+    TrailSource { pipeline, report, .. }: &TrailSource,
+    table: &str,
+) -> ConnectorError {
     let connector = &pipeline.name;
     let cause = match report.tables.as_ref().and_then(|tables| tables.get(table)) {
         Some(ReadState::Failed(cause)) => cause,
         _ => "retention deleted its first records, or the server's log names another cause",
     };
     let what = format!(
-        "connector {connector} could not provide the current rows of {table} in {ATTEMPTS} attempts: {cause}"
+        "connector {connector} could not provide the current rows of {table} in {MAX_ATTEMPTS} attempts: {cause}"
     );
     let remedy = format!(
         "fix the cause, and start the consumer again after a minute; or first send the table \

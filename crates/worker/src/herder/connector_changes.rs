@@ -18,17 +18,17 @@ use crate::config::{debezium, keys, ownership};
 use crate::connectors_dir::Declaration;
 use crate::distributed::Work;
 use crate::plan::{Plan, SourcePipeline};
-use crate::plugins::{Properties, silent};
+use crate::plugins::{Properties, no_response_error};
 use crate::status::{State, Status};
-use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records};
+use crate::storage::{FileMark, Restart, StoredStatuses, TargetState, config_records};
 
 /// Extra time that a request waits for a connector to stop, in addition to the time that its tasks
 /// have to finish their transactions (the drain timeout).
-const END_GRACE: Duration = Duration::from_secs(10);
+const STOP_GRACE: Duration = Duration::from_secs(10);
 
 /// Maximum time that a request waits for a connector to stop. The value leaves time to query the
 /// source afterwards, within the REST client's 90 s timeout.
-const LONGEST_END: Duration = Duration::from_secs(50);
+const MAX_STOP_WAIT: Duration = Duration::from_secs(50);
 
 /// Whether a configuration created a connector or updated one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,7 +103,7 @@ impl Herder {
     pub(crate) async fn declare(
         &self,
         declaration: &Declaration,
-        mark: &Mark,
+        mark: &FileMark,
     ) -> Result<(), Refusal> {
         let Declaration { name, properties, target, .. } = declaration;
         if self.configs().mark(name) != Some(mark) {
@@ -121,12 +121,18 @@ impl Herder {
     ///
     /// # Errors
     /// The log fails.
-    pub(crate) async fn set_mark(&self, name: &str, mark: Option<&Mark>) -> Result<(), Refusal> {
-        let _turn = self.turn().await?;
+    pub(crate) async fn set_mark(
+        &self,
+        name: &str,
+        mark: Option<&FileMark>,
+    ) -> Result<(), Refusal> {
+        let _turn = self.lock_changes().await?;
         let record = config_records::put_mark(&self.config.configs_topic, name, mark);
         self.write(vec![record]).await.map_err(Refusal::Log)
     }
 
+    /// Stores a validated configuration. A new connector first loses the state that a deleted one of its
+    /// name has left.
     async fn put(
         &self,
         name: &str,
@@ -138,7 +144,7 @@ impl Herder {
             self.store_audit(name, None).await.map_err(Refusal::Log)?;
         }
         if self.configs().properties(name).is_none() {
-            self.forget_evidence(name).await.map_err(Refusal::Source)?;
+            self.clear_removal_evidence(name).await.map_err(Refusal::Source)?;
             Box::pin(self.forget_events(name)).await;
         }
         let topic = &self.config.configs_topic;
@@ -155,10 +161,10 @@ impl Herder {
     /// # Errors
     /// The connector does not exist, or the log fails.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Refusal> {
-        let turn = self.turn().await?;
+        let turn = self.lock_changes().await?;
         // The slot is stored first, so that a crash cannot lose track of it.
-        Box::pin(self.note_slot(name, &self.properties(name)?)).await;
-        let bound = self.end_bound(name);
+        Box::pin(self.record_left_slot(name, &self.properties(name)?)).await;
+        let stop_timeout = self.stop_timeout(name);
         let plan = self.plan(name);
         let topic = &self.config.configs_topic;
         let mut records = config_records::delete(topic, name, self.configs().tasks(name));
@@ -171,16 +177,16 @@ impl Herder {
         let status = self.runners.watch(name);
         self.write(records).await.map_err(Refusal::Log)?;
         drop(turn);
-        let ended = async {
+        let tasks_stopped = async {
             if let Some(mut status) = status {
                 // The runner drops the status sender when it exits.
                 drop(status.wait_for(|_| false).await);
             }
             self.wait_for_others(name).await;
         };
-        drop(tokio::time::timeout(bound, ended).await);
+        drop(tokio::time::timeout(stop_timeout, tasks_stopped).await);
         if let Ok(plan) = plan {
-            Box::pin(self.note_sink_offsets(&plan)).await;
+            Box::pin(self.record_sink_offsets(&plan)).await;
         }
         Box::pin(self.forget_health(name)).await;
         Box::pin(self.forget_events(name)).await;
@@ -202,7 +208,7 @@ impl Herder {
     /// # Errors
     /// The connector does not exist, or the log fails.
     pub(crate) async fn set_target(&self, name: &str, target: TargetState) -> Result<(), Refusal> {
-        let turn = self.turn().await?;
+        let turn = self.lock_changes().await?;
         let unknown = || Refusal::NotFound(format!("Unknown connector {name}"));
         self.properties(name).map_err(|_| unknown())?;
         if self.configs().target(name) != target {
@@ -234,14 +240,14 @@ impl Herder {
     /// source error, the connector stays stopped.
     pub(crate) async fn release(&self, name: &str) -> Result<Option<String>, Refusal> {
         self.set_target(name, TargetState::Stopped).await?;
-        let _turn = self.turn().await?;
+        let _turn = self.lock_changes().await?;
         let plan = self.stopped(name)?;
         let tasks = plan.readers().into_iter();
         // Release concurrently, because other changes are waiting for the lock.
-        let released = join_all(tasks.map(|task| self.release_task(task))).await;
-        let released: Vec<_> = released.into_iter().collect::<Result<_, _>>()?;
-        let released: Vec<String> = released.into_iter().flatten().collect();
-        Box::pin(self.note_release(name)).await;
+        let results = join_all(tasks.map(|task| self.release_task(task))).await;
+        let per_task: Vec<_> = results.into_iter().collect::<Result<_, _>>()?;
+        let released: Vec<String> = per_task.into_iter().flatten().collect();
+        Box::pin(self.forget_released_slot(name)).await;
         Ok((!released.is_empty()).then(|| released.join("; ")))
     }
 
@@ -249,23 +255,26 @@ impl Herder {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
         let offset = self.offset_of(&pipeline).await?;
         let limit = self.config.source_timeout;
-        let released = pipeline.connector.release(&pipeline.config, offset.as_ref());
-        let released = pipeline.redacted(released);
-        let failed = |error: ConnectorError| {
+        let request = pipeline.connector.release(&pipeline.config, offset.as_ref());
+        let request = pipeline.redacted(request);
+        let with_context = |error: ConnectorError| {
             let kept = "the connector (now stopped), its topics and its offset";
             error.of(&pipeline.name).keeping(kept)
         };
-        match tokio::time::timeout(limit, released).await {
+        match tokio::time::timeout(limit, request).await {
             Ok(Ok(released)) => Ok(released),
-            Ok(Err(error)) if error.retry == Retry::Never => Err(Refusal::Connector(failed(error))),
+            Ok(Err(error)) if error.retry == Retry::Never => {
+                Err(Refusal::Connector(with_context(error)))
+            }
             Ok(Err(mut error)) => {
                 // The task is stopped, so nothing retries automatically.
                 error.remedy = "retry when the source is reachable".to_owned();
-                Err(Refusal::Source(failed(error)))
+                Err(Refusal::Source(with_context(error)))
             }
-            Err(_) => {
-                Err(Refusal::Source(failed(silent("a request to release its resources", limit))))
-            }
+            Err(_) => Err(Refusal::Source(with_context(no_response_error(
+                "a request to release its resources",
+                limit,
+            )))),
         }
     }
 
@@ -276,31 +285,32 @@ impl Herder {
                 drop(status.wait_for(|status: &Status| status.state == State::Stopped).await);
             }
             self.wait_for_others(name).await;
-            self.wait_until_said_stopped(name).await;
+            self.wait_for_stored_stop(name).await;
         };
         // Another request may have resumed or deleted the connector, in which case it never reaches
         // STOPPED.
         let mut configs = self.configs.subscribe();
-        let overtaken = configs.wait_for(|configs| configs.target(name) != TargetState::Stopped);
+        let target_changed =
+            configs.wait_for(|configs| configs.target(name) != TargetState::Stopped);
         let settled = async {
             tokio::select! {
                 () = stopped => {}
-                _ = overtaken => {}
+                _ = target_changed => {}
             }
         };
-        drop(tokio::time::timeout(self.end_bound(name), settled).await);
+        drop(tokio::time::timeout(self.stop_timeout(name), settled).await);
     }
 
     /// Waits until the status topic shows the connector as stopped. Other workers answer status
     /// requests from that topic, so they would otherwise still report the connector as running.
-    async fn wait_until_said_stopped(&self, name: &str) {
+    async fn wait_for_stored_stop(&self, name: &str) {
         // Catch up first: the last status read so far may be from an earlier stop.
         if let Err(error) = self.read_statuses().await {
             tracing::debug!(%error, "the status topic could not be read to the end");
         }
-        let whole = Work::Connector(name.to_owned());
-        let is_stopped = |book: &StoredStatuses| {
-            book.get(&whole).is_some_and(|said| said.state == State::Stopped)
+        let instance = Work::Connector(name.to_owned());
+        let is_stopped = |statuses: &StoredStatuses| {
+            statuses.get(&instance).is_some_and(|stored| stored.state == State::Stopped)
         };
         drop(self.shared.statuses.subscribe().wait_for(is_stopped).await);
     }
@@ -311,9 +321,9 @@ impl Herder {
     }
 
     /// Returns the time to wait for a connector to stop, based on its drain timeout.
-    fn end_bound(&self, name: &str) -> Duration {
+    fn stop_timeout(&self, name: &str) -> Duration {
         let planned = self.plan(name).map(|plan| plan.settings.drain_timeout);
-        end_bound(planned.unwrap_or(self.config.drain_timeout))
+        capped_stop_timeout(planned.unwrap_or(self.config.drain_timeout))
     }
 
     /// Restarts a connector and, if requested, its tasks. Each task is drained first.
@@ -321,10 +331,10 @@ impl Herder {
     /// # Errors
     /// The connector does not exist, or the log fails.
     pub(crate) async fn restart(&self, name: &str, restart: Restart) -> Result<(), Refusal> {
-        let _turn = self.turn().await?;
-        self.known(name)?;
-        let told = config_records::restart(&self.config.configs_topic, name, restart);
-        self.write(vec![told]).await.map_err(Refusal::Log)?;
+        let _turn = self.lock_changes().await?;
+        self.require_connector(name)?;
+        let record = config_records::restart(&self.config.configs_topic, name, restart);
+        self.write(vec![record]).await.map_err(Refusal::Log)?;
         // A connector whose configuration was invalid before may have tasks now.
         let changed = self.changed_tasks(name);
         if changed.is_empty() { Ok(()) } else { self.write(changed).await.map_err(Refusal::Log) }
@@ -358,12 +368,13 @@ impl Herder {
     /// # Errors
     /// The connector or task does not exist, or the task is being moved between workers.
     pub(crate) fn restart_task(&self, name: &str, id: u32) -> Result<(), Refusal> {
-        self.known(name)?;
+        self.require_connector(name)?;
         let is_here = self.runners.restart(name, |task, _| task == id);
         if is_here { Ok(()) } else { Err(Refusal::rebalancing()) }
     }
 
-    fn known(&self, name: &str) -> Result<Properties, Refusal> {
+    /// Returns a connector's configuration, or the error for an unknown connector.
+    fn require_connector(&self, name: &str) -> Result<Properties, Refusal> {
         let unknown = |_| Refusal::NotFound(format!("Unknown connector: {name}"));
         self.properties(name).map_err(unknown)
     }
@@ -387,8 +398,8 @@ fn check_new_names(Plan { name, topics, .. }: &Plan) -> Result<(), Refusal> {
     Err(Refusal::Invalid(vec![Problem::new(keys::NAME, rule)]))
 }
 
-fn end_bound(drain: Duration) -> Duration {
-    (drain + END_GRACE).min(LONGEST_END)
+fn capped_stop_timeout(drain: Duration) -> Duration {
+    (drain + STOP_GRACE).min(MAX_STOP_WAIT)
 }
 
 #[cfg(test)]
@@ -397,7 +408,7 @@ mod tests {
 
     #[test]
     fn stop_timeout_exceeds_the_drain_timeout_up_to_a_limit() {
-        let bound = |seconds| end_bound(Duration::from_secs(seconds)).as_secs();
+        let bound = |seconds| capped_stop_timeout(Duration::from_secs(seconds)).as_secs();
         assert_eq!([5, 30, 600].map(bound), [15, 40, 50]);
     }
 }

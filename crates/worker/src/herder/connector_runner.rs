@@ -20,7 +20,7 @@ use crate::telemetry::counters;
 const FENCE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Activity text of a connector that this worker no longer runs.
-const LEFT: &str = "Shut down by its worker";
+const SHUT_DOWN_ACTIVITY: &str = "Shut down by its worker";
 
 /// The desired state of a connector. `Portion` selects the tasks and connector instance that are
 /// assigned to this worker.
@@ -66,56 +66,57 @@ impl Here {
 
 /// The worker's handle to a connector's runner.
 pub(crate) struct Handle {
-    wish: watch::Sender<ConnectorCommand>,
+    command: watch::Sender<ConnectorCommand>,
     status: watch::Receiver<Status>,
     here: watch::Receiver<Here>,
-    ended: JoinHandle<()>,
+    join_handle: JoinHandle<()>,
 }
 
 impl Handle {
     /// Spawns the runner of connector `name`. It starts after `predecessor` has exited.
     pub(crate) fn spawn(
         name: &str,
-        wish: ConnectorCommand,
+        command: ConnectorCommand,
         shared: Arc<Shared>,
         predecessor: Option<JoinHandle<()>>,
     ) -> Self {
-        let (wish, wishes) = watch::channel(wish);
-        let (status, shown) = watch::channel(Status::unassigned());
-        let (seen, here) = watch::channel(Here::default());
+        let (command, commands) = watch::channel(command);
+        let (status, status_receiver) = watch::channel(Status::unassigned());
+        let (here_sender, here) = watch::channel(Here::default());
         let runner = ConnectorRunner {
             name: name.to_owned(),
             version: None,
             warnings: Vec::new(),
-            wishes,
+            commands,
             status,
-            here: seen,
+            here: here_sender,
             tasks: BTreeMap::new(),
             portion: Portion::none(),
             shared,
         };
         let span = tracing::error_span!("connector", connector = name);
-        let life = async move {
+        let run = async move {
             if let Some(predecessor) = predecessor {
                 // Any panic of the predecessor has already been logged.
                 drop(predecessor.await);
             }
             runner.run().await;
         };
-        let ended = tokio::spawn(life.instrument(span));
-        Self { wish, status: shown, here, ended }
+        let join_handle = tokio::spawn(run.instrument(span));
+        Self { command, status: status_receiver, here, join_handle }
     }
 
     /// Sets the connector's desired state.
-    pub(crate) fn send(&self, wish: ConnectorCommand) {
-        self.wish.send_replace(wish);
+    pub(crate) fn send(&self, command: ConnectorCommand) {
+        self.command.send_replace(command);
     }
 
     /// Restarts the local tasks that `which` selects. Returns true if there were any.
     pub(crate) fn restart(&self, which: impl Fn(u32, &Status) -> bool) -> bool {
         let here = self.here.borrow();
-        let tasks = here.tasks.iter().filter(|(id, line)| which(**id, &line.status()));
-        tasks.map(|(_, line)| line.repeat()).count() > 0
+        let tasks = here.tasks.iter().filter(|(id, handle)| which(**id, &handle.status()));
+        // `count` drives the iterator, so every selected task is restarted.
+        tasks.map(|(_, handle)| handle.repeat()).count() > 0
     }
 
     /// Returns the status of the connector instance.
@@ -125,7 +126,7 @@ impl Handle {
 
     /// Returns the statuses of the local tasks.
     pub(crate) fn tasks(&self) -> BTreeMap<u32, Status> {
-        self.here.borrow().tasks.iter().map(|(id, line)| (*id, line.status())).collect()
+        self.here.borrow().tasks.iter().map(|(id, handle)| (*id, handle.status())).collect()
     }
 
     /// Returns a channel that reports which of the connector's tasks and instance run on this
@@ -140,32 +141,32 @@ impl Handle {
     }
 
     /// Sends the final state, `Leave` or `Vanish`, and returns the runner's join handle.
-    pub(crate) fn end(self, wish: ConnectorCommand) -> JoinHandle<()> {
-        self.send(wish);
-        self.ended
+    pub(crate) fn end(self, command: ConnectorCommand) -> JoinHandle<()> {
+        self.send(command);
+        self.join_handle
     }
 }
 
 /// A local task with its runner and current plan.
-struct Kept {
-    line: TaskHandle,
+struct LocalTask {
+    handle: TaskHandle,
     plan: TaskPlan,
     paused: bool,
-    ended: JoinHandle<()>,
+    join_handle: JoinHandle<()>,
 }
 
-impl Kept {
+impl LocalTask {
     /// Sends the plan and the pause flag to the task, unless both are unchanged.
-    fn steer(&mut self, plan: &TaskPlan, paused: bool) {
+    fn update(&mut self, plan: &TaskPlan, paused: bool) {
         if self.paused == paused && self.plan.is(plan) {
             return;
         }
         (self.plan, self.paused) = (plan.clone(), paused);
-        self.line.send(task_wish(plan, paused));
+        self.handle.send(task_command(plan, paused));
     }
 }
 
-fn task_wish(plan: &TaskPlan, paused: bool) -> TaskCommand {
+fn task_command(plan: &TaskPlan, paused: bool) -> TaskCommand {
     if paused { TaskCommand::Pause(plan.clone()) } else { TaskCommand::Run(plan.clone()) }
 }
 
@@ -174,11 +175,11 @@ struct ConnectorRunner {
     version: Option<&'static str>,
     /// The configuration warnings that were last logged.
     warnings: Vec<String>,
-    wishes: watch::Receiver<ConnectorCommand>,
+    commands: watch::Receiver<ConnectorCommand>,
     status: watch::Sender<Status>,
     /// Publishes the parts of the connector that run on this worker.
     here: watch::Sender<Here>,
-    tasks: BTreeMap<u32, Kept>,
+    tasks: BTreeMap<u32, LocalTask>,
     /// The part of the connector that is assigned to this worker.
     portion: Portion,
     shared: Arc<Shared>,
@@ -187,46 +188,47 @@ struct ConnectorRunner {
 impl ConnectorRunner {
     async fn run(mut self) {
         loop {
-            let wish = self.wishes.borrow_and_update().clone();
-            let at_rest = matches!(wish, ConnectorCommand::Pause(..) | ConnectorCommand::Stop(..));
+            let command = self.commands.borrow_and_update().clone();
+            let at_rest =
+                matches!(command, ConnectorCommand::Pause(..) | ConnectorCommand::Stop(..));
             counters::wanted(&self.name, !at_rest);
-            match wish {
+            match command {
                 ConnectorCommand::Run(plan, portion) => {
-                    self.take(portion).await;
-                    self.enter(&plan, State::Running, &tasks_run(plan.tasks.len())).await;
-                    self.keep(&plan, false).await;
+                    self.adopt_portion(portion).await;
+                    self.enter(&plan, State::Running, &running_activity(plan.tasks.len())).await;
+                    self.reconcile_tasks(&plan, false).await;
                     self.fence_or_change(&plan).await;
                 }
                 ConnectorCommand::Pause(plan, portion) => {
-                    self.take(portion).await;
+                    self.adopt_portion(portion).await;
                     let activity = "Paused by an operator; nothing is read";
                     self.enter(&plan, State::Paused, activity).await;
-                    self.keep(&plan, true).await;
+                    self.reconcile_tasks(&plan, true).await;
                     self.changed().await;
                 }
                 ConnectorCommand::Stop(plan, portion) => {
-                    self.take(portion).await;
+                    self.adopt_portion(portion).await;
                     self.stop(plan).await;
                 }
                 ConnectorCommand::Refuse(error, portion) => {
-                    self.take(portion).await;
+                    self.adopt_portion(portion).await;
                     let activity = failed(&error);
                     self.run_nothing(State::Failed, Some(error), &activity).await;
                 }
                 ConnectorCommand::Wait(reason, portion) => {
-                    self.take(portion).await;
+                    self.adopt_portion(portion).await;
                     self.run_nothing(State::Unassigned, None, &reason).await;
                 }
                 ConnectorCommand::Leave => {
                     self.end_tasks(|_, _| true).await;
                     counters::connector_gone(&self.name);
-                    self.stand(State::Unassigned, None, LEFT).await;
+                    self.set_state(State::Unassigned, None, SHUT_DOWN_ACTIVITY).await;
                     return;
                 }
                 ConnectorCommand::Vanish => {
                     self.end_all().await;
                     counters::connector_gone(&self.name);
-                    self.vanish().await;
+                    self.delete_statuses().await;
                     return;
                 }
             }
@@ -235,17 +237,17 @@ impl ConnectorRunner {
 
     /// Adopts a new assignment of the connector's parts to this worker. Reports UNASSIGNED if the
     /// connector instance was revoked.
-    async fn take(&mut self, portion: Portion) {
+    async fn adopt_portion(&mut self, portion: Portion) {
         if self.portion.has_connector() && !portion.has_connector() {
-            self.stand(State::Unassigned, None, LEFT).await;
+            self.set_state(State::Unassigned, None, SHUT_DOWN_ACTIVITY).await;
         }
         self.portion = portion;
-        self.show();
+        self.publish_local_parts();
     }
 
     /// Removes a deleted connector's status and active topics, if this worker owned the connector
     /// instance.
-    async fn vanish(&self) {
+    async fn delete_statuses(&self) {
         if !self.portion.has_connector() {
             return;
         }
@@ -259,20 +261,24 @@ impl ConnectorRunner {
     async fn run_nothing(&mut self, state: State, error: Option<ConnectorError>, activity: &str) {
         self.end_all().await;
         counters::running(&self.name, 0, false);
-        self.stand(state, error, activity).await;
+        self.set_state(state, error, activity).await;
         // The connector's own worker may accept the configuration, and would report it as running.
+        // This worker therefore writes the status for the tasks that are assigned to it.
         let tasks = match &self.portion {
             Portion::Part { connector: false, tasks } => tasks.clone(),
             _ => Default::default(),
         };
         let status = self.status.borrow().clone();
         for id in &tasks {
-            self.shared.say(Work::Task(self.name.clone(), *id), &status, self.version).await;
+            self.shared
+                .publish_status(Work::Task(self.name.clone(), *id), &status, self.version)
+                .await;
         }
 
         self.changed().await;
-        if matches!(*self.wishes.borrow(), ConnectorCommand::Stop(..) | ConnectorCommand::Vanish) {
-            self.forget(tasks.into_iter()).await;
+        if matches!(*self.commands.borrow(), ConnectorCommand::Stop(..) | ConnectorCommand::Vanish)
+        {
+            self.delete_task_statuses(tasks.into_iter()).await;
         }
     }
 
@@ -280,11 +286,12 @@ impl ConnectorRunner {
         self.end_all().await;
         counters::running(&self.name, 0, false);
         let activity = "Stopped by an operator; the stored offset is kept";
-        self.stand(State::Stopped, None, activity).await;
+        self.set_state(State::Stopped, None, activity).await;
         // Any task's pipeline can report how much log the source retains while the connector is
         // stopped.
         let pipeline = plan.and_then(|plan| plan.tasks.first()?.source().cloned());
-        let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
+        let retention_probe =
+            self.shared.retention_probe.clone().run(pipeline, self.status.clone());
         tokio::select! {
             () = self.changed() => {}
             never = retention_probe => match never {},
@@ -293,23 +300,23 @@ impl ConnectorRunner {
 
     /// Waits until the desired state changes. A dropped sender counts as `Leave`.
     async fn changed(&mut self) {
-        if self.wishes.changed().await.is_err() {
-            let (sender, wishes) = watch::channel(ConnectorCommand::Leave);
+        if self.commands.changed().await.is_err() {
+            let (sender, commands) = watch::channel(ConnectorCommand::Leave);
             drop(sender);
-            self.wishes = wishes;
+            self.commands = commands;
         }
     }
 
     async fn enter(&mut self, plan: &Plan, state: State, activity: &str) {
         self.version = plan.tasks.first().map(TaskPlan::version);
-        self.warn_of(plan.warnings());
-        self.stand(state, None, activity).await;
+        self.log_warnings(plan.warnings());
+        self.set_state(state, None, activity).await;
         // From now on the tasks report the source's retention.
         self.status.send_modify(|status| status.held = None);
     }
 
     /// Logs the warnings about the connector's configuration once.
-    fn warn_of(&mut self, warnings: Vec<String>) {
+    fn log_warnings(&mut self, warnings: Vec<String>) {
         if self.portion.has_connector() && self.warnings != warnings {
             warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
             self.warnings = warnings;
@@ -324,11 +331,11 @@ impl ConnectorRunner {
     async fn fence_or_change(&mut self, plan: &Plan) {
         let is_source = plan.tasks.first().and_then(TaskPlan::source).is_some();
         let support = self.shared.worker.exactly_once;
-        let passes = is_source && support.passes_fences() && self.portion.has_connector();
+        let must_fence = is_source && support.passes_fences() && self.portion.has_connector();
         let shared = Arc::clone(&self.shared);
         let name = self.name.clone();
         let fencing = async move {
-            if passes {
+            if must_fence {
                 while let Err(error) = shared.pass_fence(&name).await {
                     tracing::warn!(%error, "the previous tasks are not fenced yet");
                     tokio::time::sleep(FENCE_PAUSE).await;
@@ -343,83 +350,85 @@ impl ConnectorRunner {
     }
 
     /// Runs the tasks of `plan` that are assigned to this worker, and stops all others.
-    async fn keep(&mut self, plan: &Plan, paused: bool) {
+    async fn reconcile_tasks(&mut self, plan: &Plan, paused: bool) {
         let own = plan.tasks.iter().filter(|task| self.portion.has_task(task.id()));
         let wanted: BTreeMap<u32, TaskPlan> = own.map(|task| (task.id(), task.clone())).collect();
         // Stop tasks whose partitions change first, so that two tasks never read the same
         // partition.
-        let moved = |id: u32, kept: &Kept| {
-            wanted.get(&id).is_none_or(|task| task.partitions() != kept.plan.partitions())
+        let must_stop = |id: u32, local: &LocalTask| {
+            wanted.get(&id).is_none_or(|task| task.partitions() != local.plan.partitions())
         };
-        let ended = self.end_tasks(moved).await;
+        let stopped = self.end_tasks(must_stop).await;
         let exists = |id: &u32| plan.tasks.iter().any(|task| task.id() == *id);
-        self.forget(ended.into_iter().filter(|id| !exists(id))).await;
+        self.delete_task_statuses(stopped.into_iter().filter(|id| !exists(id))).await;
         for (id, task) in wanted {
-            if let Some(kept) = self.tasks.get_mut(&id) {
-                kept.steer(&task, paused);
+            if let Some(local) = self.tasks.get_mut(&id) {
+                local.update(&task, paused);
                 continue;
             }
-            let wish = task_wish(&task, paused);
-            let (line, ended) = runner::spawn(&self.name, id, wish, &self.shared);
-            self.tasks.insert(id, Kept { line, plan: task, paused, ended });
+            let command = task_command(&task, paused);
+            let (handle, join_handle) = runner::spawn(&self.name, id, command, &self.shared);
+            self.tasks.insert(id, LocalTask { handle, plan: task, paused, join_handle });
         }
-        self.show();
+        self.publish_local_parts();
     }
 
     /// Stops all tasks and deletes their statuses.
     async fn end_all(&mut self) {
-        let ended = self.end_tasks(|_, _| true).await;
-        self.forget(ended.into_iter()).await;
+        let stopped = self.end_tasks(|_, _| true).await;
+        self.delete_task_statuses(stopped.into_iter()).await;
     }
 
     /// Drains the selected tasks concurrently and waits for them to exit. Returns their IDs.
-    async fn end_tasks(&mut self, which: impl Fn(u32, &Kept) -> bool) -> Vec<u32> {
+    async fn end_tasks(&mut self, which: impl Fn(u32, &LocalTask) -> bool) -> Vec<u32> {
         let leaving: Vec<u32> =
-            self.tasks.iter().filter(|(id, kept)| which(**id, kept)).map(|(id, _)| *id).collect();
+            self.tasks.iter().filter(|(id, local)| which(**id, local)).map(|(id, _)| *id).collect();
         for id in &leaving {
-            if let Some(kept) = self.tasks.get(id) {
-                kept.line.send(TaskCommand::Leave);
+            if let Some(local) = self.tasks.get(id) {
+                local.handle.send(TaskCommand::Leave);
             }
         }
 
         for id in &leaving {
             // The task stays listed until it has exited. Any panic has already been logged.
-            if let Some(kept) = self.tasks.get_mut(id) {
-                drop((&mut kept.ended).await);
+            if let Some(local) = self.tasks.get_mut(id) {
+                drop((&mut local.join_handle).await);
             }
             self.tasks.remove(id);
         }
-        self.show();
+        self.publish_local_parts();
         leaving
     }
 
     /// Deletes the statuses of tasks that no longer exist.
-    async fn forget(&self, tasks: impl Iterator<Item = u32>) {
+    async fn delete_task_statuses(&self, tasks: impl Iterator<Item = u32>) {
         let topic = &self.shared.worker.status_topic;
-        let gone = tasks.map(|id| Work::Task(self.name.clone(), id).status_tombstone(topic));
-        let gone: Vec<_> = gone.collect();
-        if !gone.is_empty() {
-            self.shared.write_statuses(gone).await;
+        let tombstones = tasks.map(|id| Work::Task(self.name.clone(), id).status_tombstone(topic));
+        let tombstones: Vec<_> = tombstones.collect();
+        if !tombstones.is_empty() {
+            self.shared.write_statuses(tombstones).await;
         }
     }
 
-    fn show(&self) {
-        let tasks = self.tasks.iter().map(|(id, kept)| (*id, kept.line.clone())).collect();
+    fn publish_local_parts(&self) {
+        let tasks = self.tasks.iter().map(|(id, local)| (*id, local.handle.clone())).collect();
         self.here.send_replace(Here { connector: self.portion.has_connector(), tasks });
     }
 
     /// Sets the connector's state, and writes it to the status topic if this worker owns the
     /// connector instance.
-    async fn stand(&self, state: State, error: Option<ConnectorError>, activity: &str) {
+    async fn set_state(&self, state: State, error: Option<ConnectorError>, activity: &str) {
         self.status.send_modify(|status| status.enter(state, error, activity));
         if self.portion.has_connector() {
             let status = self.status.borrow().clone();
-            self.shared.say(Work::Connector(self.name.clone()), &status, self.version).await;
+            self.shared
+                .publish_status(Work::Connector(self.name.clone()), &status, self.version)
+                .await;
         }
     }
 }
 
-fn tasks_run(tasks: usize) -> String {
+fn running_activity(tasks: usize) -> String {
     match tasks {
         1 => "Running one task".to_owned(),
         tasks => format!("Running {tasks} tasks"),

@@ -16,12 +16,12 @@ use crate::config::debezium;
 use crate::config::edit::{Difference, Patch, patched};
 use crate::config::effects::Reconfiguration;
 use crate::plan::{Plan, SinkPipeline};
-use crate::plugins::{Properties, silent};
+use crate::plugins::{Properties, no_response_error};
 
 /// Timeout of the check of a sink's target, and of reading a source's table descriptions.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Tells this process's revisions from those of another server or an earlier start.
+/// Distinguishes this process's revisions from those of another server or an earlier start.
 static PROCESS: LazyLock<u64> = LazyLock::new(rand::random);
 
 /// The preview of a patch.
@@ -75,7 +75,7 @@ impl Herder {
         let revision = self.revision(name);
         let stored = debezium::as_given(&self.properties_at(name, options.revision.as_deref())?);
         let mut wanted = patched(stored.clone(), patch);
-        let planned = self.judged(name, &mut wanted).await;
+        let planned = self.validate_submitted(name, &mut wanted).await;
         let mut edit = EditPlan {
             revision,
             declared_in: match self.check_undeclared(name) {
@@ -91,7 +91,7 @@ impl Herder {
         edit.warnings =
             self.effects(&plan, Reconfiguration { before: &stored, after: &wanted }).await;
         edit.warnings.extend(plan.warnings());
-        edit.warnings.extend(Self::reselection(&stored, &wanted));
+        edit.warnings.extend(Self::reselection_warning(&stored, &wanted));
         if options.strict && wanted.get(Self::RULES) != stored.get(Self::RULES) {
             let review = self.review_rules(&plan).await;
             edit.problems.extend(Self::rule_problem(&review, stored.get(Self::RULES)));
@@ -133,8 +133,8 @@ impl Herder {
         }
 
         // Another host name may still lead to the same slot.
-        let left = current.claims.iter().filter(|claim| !plan.claims.contains(claim));
-        effects.extend(left.filter(|claim| claim.key == "slot.name").map(|claim| {
+        let abandoned = current.claims.iter().filter(|claim| !plan.claims.contains(claim));
+        effects.extend(abandoned.filter(|claim| claim.key == "slot.name").map(|claim| {
             format!(
                 "If the new settings lead to another slot, {} remains, and retains WAL until you \
                  drop it.",
@@ -152,7 +152,7 @@ impl Herder {
                 what: format!("the target did not respond within {TIMEOUT:?}"),
                 remedy: "check that the target is running and reachable from this server"
                     .to_owned(),
-                ..silent("a check", TIMEOUT)
+                ..no_response_error("a check", TIMEOUT)
             })
         });
         let findings = checked.unwrap_or_else(|error| Some(vec![Finding::from_error(&error)]))?;

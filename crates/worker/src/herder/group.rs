@@ -30,7 +30,7 @@ use crate::distributed::{
 
 /// Interval at which a busy worker signals to its Kafka group client (`Member`) that the worker is
 /// still alive.
-const HEAR: Duration = Duration::from_secs(1);
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay before rejoining after group membership failed.
 const REJOIN_PAUSE: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ const READ_PAUSE: Duration = Duration::from_secs(1);
 
 /// Maximum time that a rebalance waits for the leader to apply the configuration changes that it
 /// has read.
-const SETTLE: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout of a request to join the worker group. If no broker answers in this time, the worker
 /// reports the failure and tries again.
@@ -64,19 +64,19 @@ impl Round {
 
     /// Returns true if any worker may be running a task of the connector.
     pub(crate) fn has_tasks_of(&self, name: &str) -> bool {
-        let is_task = |work: &&Work| matches!(work, Work::Task(of, _) if of == name);
+        let is_task = |work: &&Work| matches!(work, Work::Task(connector, _) if connector == name);
         self.claimed.iter().chain(self.given.keys()).any(|work| is_task(&work))
     }
 }
 
 /// The background task that maintains group membership, and its stop signal.
 pub(crate) struct Joined {
-    leave_off: oneshot::Sender<()>,
-    life: JoinHandle<Option<Member>>,
+    stop: oneshot::Sender<()>,
+    membership_task: JoinHandle<Option<Member>>,
 }
 
 /// The channel that reports the error if the first attempt to join the worker group fails.
-type First = oneshot::Sender<KafkaError>;
+type FirstJoinError = oneshot::Sender<KafkaError>;
 
 impl Herder {
     /// Joins the group. Returns when this worker has an assignment or the start timeout expires.
@@ -86,18 +86,19 @@ impl Herder {
     /// The group rejects this worker.
     pub(crate) async fn join(self: &Arc<Self>, sharing: Sharing) -> Result<(), KafkaError> {
         let (failed, failure) = oneshot::channel();
-        let (leave_off, asked) = oneshot::channel();
-        let life = tokio::spawn(live(Arc::clone(self), sharing, failed, asked));
-        *self.joined.lock().await = Some(Joined { leave_off, life });
+        let (stop, stop_requested) = oneshot::channel();
+        let membership_task =
+            tokio::spawn(maintain_membership(Arc::clone(self), sharing, failed, stop_requested));
+        *self.joined.lock().await = Some(Joined { stop, membership_task });
         let mut assignment = self.shared.assignment.subscribe();
         let joined = assignment.wait_for(|assignment| matches!(assignment, LocalAssignment::In(_)));
-        let first = async {
+        let outcome = async {
             tokio::select! {
                 Ok(error) = failure => Err(error),
                 _ = joined => Ok(()),
             }
         };
-        match timeout(self.config.start_timeout, first).await {
+        match timeout(self.config.start_timeout, outcome).await {
             Ok(joined) => joined,
             Err(_) => {
                 tracing::warn!(
@@ -110,11 +111,11 @@ impl Herder {
     }
 
     /// Stops taking part in rebalances. The returned member still sends heartbeats.
-    pub(crate) async fn leave_off(&self) -> Option<Member> {
-        let Joined { leave_off, life } = self.joined.lock().await.take()?;
+    pub(crate) async fn stop_rebalancing(&self) -> Option<Member> {
+        let Joined { stop, membership_task } = self.joined.lock().await.take()?;
         // The task may already have exited.
-        let _ = leave_off.send(());
-        life.await.ok().flatten()
+        let _ = stop.send(());
+        membership_task.await.ok().flatten()
     }
 
     fn peer(&self, sharing: &Sharing) -> Peer {
@@ -123,18 +124,20 @@ impl Herder {
 
     /// Applies a new assignment of connectors and tasks. Returns true if any was revoked. The
     /// worker must then rejoin the group, so that the revoked work can be reassigned.
-    async fn take(&self, assigned: Assigned) -> bool {
+    async fn apply_assignment(&self, assigned: Assigned) -> bool {
         let Assigned { identity, leads, assignment, lease } = assigned;
-        let (leader, workers, has) = match protocol::decode::<Share>(&assignment) {
-            Ok(Share { leader, workers, has }) => (Some(leader), workers, has),
+        let (leader, workers, assigned_work) = match protocol::decode::<Share>(&assignment) {
+            Ok(Share { leader, workers, has: assigned_work }) => {
+                (Some(leader), workers, assigned_work)
+            }
             Err(error) => {
                 // The previous work may have been assigned to other workers.
                 tracing::error!(%error, "the leader's assignment cannot be decoded; this worker runs nothing");
                 (None, Vec::new(), BTreeSet::new())
             }
         };
-        let had = self.assignment().works();
-        let kept: BTreeSet<Work> = had.intersection(&has).cloned().collect();
+        let previous_work = self.assignment().works();
+        let kept: BTreeSet<Work> = previous_work.intersection(&assigned_work).cloned().collect();
         let membership = |works| {
             LocalAssignment::In(Membership {
                 generation: identity.generation,
@@ -144,10 +147,11 @@ impl Herder {
                 works,
             })
         };
-        let ends = kept != had;
-        if ends {
-            self.narrow(membership(kept)).await;
+        let is_revoked = kept != previous_work;
+        if is_revoked {
+            self.stop_revoked_work(membership(kept)).await;
         }
+        // The existing writers hold the previous lease, so a new lease needs new writers.
         if self.shared.cluster.write_under(lease.clone()) {
             self.close_journals().await;
         }
@@ -158,33 +162,33 @@ impl Herder {
             tracing::warn!(%error, "the configuration topic could not be read to the end");
             sleep(READ_PAUSE).await;
             if !lease.holds() {
-                return ends;
+                return is_revoked;
             }
         }
 
-        self.runners.assign(membership(has));
+        self.runners.assign(membership(assigned_work));
         // Plan concurrently, so that the timeouts of hanging validations overlap.
         join_all(self.names().iter().map(|name| self.replan(name))).await;
         self.update_wanted();
-        self.tell_all();
-        ends
+        self.update_all_runners();
+        is_revoked
     }
 
     /// Stops the work that is not in `assignment`, and waits until it has stopped.
-    async fn narrow(&self, assignment: LocalAssignment) {
+    async fn stop_revoked_work(&self, assignment: LocalAssignment) {
         self.runners.assign(assignment);
-        let ending = self.runners.portions();
-        ending.iter().for_each(|(name, ..)| self.tell(name));
-        for (_, mut here, portion) in ending {
+        let local_parts = self.runners.portions();
+        local_parts.iter().for_each(|(name, ..)| self.update_runner(name));
+        for (_, mut here, portion) in local_parts {
             // A runner that exits drops its sender, which ends the wait.
-            let ended = here.wait_for(|here| !portion.is_empty() && here.is_within(&portion));
-            drop(ended.await);
+            let narrowed = here.wait_for(|here| !portion.is_empty() && here.is_within(&portion));
+            drop(narrowed.await);
         }
-        self.runners.have_left().await;
+        self.runners.wait_for_unassigned().await;
     }
 
     /// Stops all work after the assignment was lost, because other workers may now own it.
-    async fn lose(&self, reason: &str) {
+    async fn lose_assignment(&self, reason: &str) {
         tracing::warn!(
             group = self.config.group_id,
             reason,
@@ -205,34 +209,34 @@ impl Herder {
 }
 
 /// Maintains group membership until asked to stop, or until the first join fails.
-async fn live(
+async fn maintain_membership(
     herder: Arc<Herder>,
     sharing: Sharing,
-    failed: First,
-    mut asked: oneshot::Receiver<()>,
+    failed: FirstJoinError,
+    mut stop_requested: oneshot::Receiver<()>,
 ) -> Option<Member> {
-    let mut was_in = false;
+    let mut has_joined = false;
     let mut failed = Some(failed);
     loop {
-        let mut member = enter(&herder, &sharing);
+        let mut member = start_member(&herder, &sharing);
         let error = tokio::select! {
-            error = follow(&herder, &mut member, &mut was_in) => error,
-            _ = &mut asked => return Some(member),
+            error = follow(&herder, &mut member, &mut has_joined) => error,
+            _ = &mut stop_requested => return Some(member),
         };
         drop(member);
-        herder.lose(&error.to_string()).await;
+        herder.lose_assignment(&error.to_string()).await;
         // Report the error if startup is still waiting. Otherwise keep trying to rejoin.
-        if !was_in && failed.take().is_some_and(|failed| failed.send(error).is_ok()) {
+        if !has_joined && failed.take().is_some_and(|failed| failed.send(error).is_ok()) {
             return None;
         }
         tokio::select! {
             () = sleep(REJOIN_PAUSE) => {}
-            _ = &mut asked => return None,
+            _ = &mut stop_requested => return None,
         }
     }
 }
 
-fn enter(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
+fn start_member(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
     let settings = MemberSettings {
         group: herder.config.group_id.clone(),
         instance_id: None,
@@ -253,34 +257,35 @@ fn enter(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
 }
 
 /// Handles group events until the membership fails, and returns the error.
-async fn follow(herder: &Arc<Herder>, member: &mut Member, was_in: &mut bool) -> KafkaError {
+async fn follow(herder: &Arc<Herder>, member: &mut Member, has_joined: &mut bool) -> KafkaError {
     // True if the worker has rejoined since its last assignment. Earlier events may still be
     // queued, and a second join would claim none of the work that is being assigned.
-    let mut joins = false;
+    let mut is_rejoining = false;
     loop {
-        let must_join = match next(member).await {
+        let must_join = match next_event(member).await {
             GroupEvent::Assigned(assigned) => {
-                (*was_in, joins) = (true, false);
-                heard(member, herder.take(assigned)).await
+                (*has_joined, is_rejoining) = (true, false);
+                with_liveness(member, herder.apply_assignment(assigned)).await
             }
             GroupEvent::Revoking => true,
             GroupEvent::Lost(reason) => {
-                heard(member, herder.lose(&reason)).await;
+                with_liveness(member, herder.lose_assignment(&reason)).await;
                 true
             }
             GroupEvent::Failed(error) => return error,
         };
-        if must_join && !joins {
+        if must_join && !is_rejoining {
             member.join().await;
-            joins = true;
+            is_rejoining = true;
         }
     }
 }
 
-async fn next(member: &mut Member) -> GroupEvent {
+/// Waits for the next group event, and meanwhile signals that the worker is alive.
+async fn next_event(member: &mut Member) -> GroupEvent {
     loop {
         member.hear();
-        if let Ok(event) = timeout(HEAR, member.event()).await {
+        if let Ok(event) = timeout(LIVENESS_INTERVAL, member.event()).await {
             return event;
         }
     }
@@ -288,11 +293,11 @@ async fn next(member: &mut Member) -> GroupEvent {
 
 /// Awaits `work`, and meanwhile signals periodically to the Kafka group client `member` that the
 /// worker is alive.
-async fn heard<T>(member: &Member, work: impl Future<Output = T>) -> T {
+async fn with_liveness<T>(member: &Member, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     loop {
         member.hear();
-        if let Ok(done) = timeout(HEAR, &mut work).await {
+        if let Ok(done) = timeout(LIVENESS_INTERVAL, &mut work).await {
             return done;
         }
     }
@@ -325,16 +330,16 @@ impl GroupProtocol for AssignmentProtocol {
         members: Vec<GroupMember>,
     ) -> Result<Vec<(String, Bytes)>, KafkaError> {
         let Some(herder) = self.herder.upgrade() else { return Ok(Vec::new()) };
-        if let Err(error) = herder.hear_configs().await {
+        if let Err(error) = herder.queue_config_effects().await {
             tracing::warn!(%error, "assigning work from configurations that may be out of date");
         }
 
         // Changes that take longer to apply are assigned in the next rebalance.
-        drop(timeout(SETTLE, herder.act()).await);
+        drop(timeout(APPLY_TIMEOUT, herder.apply_effects()).await);
         herder.update_wanted();
         self.wanted = herder.wanted.borrow().clone();
         let claims: BTreeMap<String, Claim> = members.into_iter().filter_map(claim).collect();
-        warn_of_namesakes(&claims);
+        warn_of_duplicate_urls(&claims);
         let running: Assignments =
             claims.iter().map(|(id, claim)| (id.clone(), claim.has.clone())).collect();
         let bundles = bundles::of_pipelines(&herder);
@@ -374,7 +379,7 @@ fn claim(member: GroupMember) -> Option<(String, Claim)> {
 
 /// Logs an error if two workers advertise the same URL, because requests for one would reach the
 /// other.
-fn warn_of_namesakes(claims: &BTreeMap<String, Claim>) {
+fn warn_of_duplicate_urls(claims: &BTreeMap<String, Claim>) {
     let mut urls = BTreeSet::new();
     for Claim { worker, .. } in claims.values() {
         if !urls.insert(&worker.url) {
@@ -387,8 +392,8 @@ fn warn_of_namesakes(claims: &BTreeMap<String, Claim>) {
 fn round(claims: &BTreeMap<String, Claim>, shares: &Assignments) -> Round {
     let claimed = claims.values().flat_map(|claim| claim.has.clone()).collect();
     let owned = |(id, works): (&String, &BTreeSet<Work>)| {
-        let place = claims.get(id).map(|claim| claim.worker.clone());
-        works.iter().cloned().zip(place.into_iter().cycle()).collect::<Vec<_>>()
+        let peer = claims.get(id).map(|claim| claim.worker.clone());
+        works.iter().cloned().zip(peer.into_iter().cycle()).collect::<Vec<_>>()
     };
     Round { claimed, given: shares.iter().flat_map(owned).collect() }
 }

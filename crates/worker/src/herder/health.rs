@@ -14,10 +14,10 @@ use crate::distributed::{LocalAssignment, Work};
 use crate::status::{Blocked, RemoteStatus, State, Whereabouts};
 
 /// Time for which the result of a log probe is cached, so that frequent checks add no load.
-const FRESH: Duration = Duration::from_secs(1);
+const PROBE_CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// Maximum number of tasks in each list of the health report, such as the list of failed tasks.
-const NAMED: usize = 100;
+const MAX_LISTED_TASKS: usize = 100;
 
 /// The time and result of the last probe of the log.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl LogProbe {
     async fn ask(&self, herder: &Herder, limit: Duration) -> Result<(), String> {
         let mut last = self.0.lock().await;
         if let Some((at, answer)) = &*last
-            && at.elapsed() < FRESH
+            && at.elapsed() < PROBE_CACHE_TIME
         {
             return answer.clone();
         }
@@ -54,7 +54,7 @@ pub(crate) enum Health {
 }
 
 /// Checks the worker's health within `health_timeout`.
-pub(crate) async fn look(herder: &Herder) -> Health {
+pub(crate) async fn check(herder: &Herder) -> Health {
     let limit = herder.config.health_timeout;
     let seconds = limit.as_secs_f64();
     let turn = async {
@@ -66,13 +66,14 @@ pub(crate) async fn look(herder: &Herder) -> Health {
         asked.unwrap_or_else(|_| Err("the log did not respond".to_owned()))
     };
     let (turn, log) = tokio::join!(turn, log);
-    let share = match *herder.assignment() {
+    let has_assignment = match *herder.assignment() {
         LocalAssignment::Out => {
             Err(format!("the worker has no assignment from group {}", herder.config.group_id))
         }
         LocalAssignment::Alone | LocalAssignment::In(_) => Ok(()),
     };
-    let failures: Vec<String> = [turn, log, share].into_iter().filter_map(Result::err).collect();
+    let failures: Vec<String> =
+        [turn, log, has_assignment].into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Health::Healthy } else { Health::Stuck(failures.join("; ")) }
 }
 
@@ -113,7 +114,7 @@ fn own_tasks(herder: &Herder) -> Value {
     });
     let mut counts = Map::new();
     let mut failed = Vec::new();
-    let mut still = Vec::new();
+    let mut stalled = Vec::new();
     for (name, id, status) in tasks {
         let count = counts.get(status.state.name()).and_then(Value::as_u64).unwrap_or(0);
         counts.insert(status.state.name().to_owned(), json!(count + 1));
@@ -124,24 +125,24 @@ fn own_tasks(herder: &Herder) -> Value {
         if let Some(blocked) = &status.blocked {
             let mut task = task(format!("{}: {}", blocked.cause.what, status.activity));
             task["code"] = json!(blocked.cause.code);
-            still.push(task);
+            stalled.push(task);
         }
     }
 
-    failed.truncate(NAMED);
-    still.truncate(NAMED);
-    json!({ "tasks": counts, "failed": failed, "still": still })
+    failed.truncate(MAX_LISTED_TASKS);
+    stalled.truncate(MAX_LISTED_TASKS);
+    json!({ "tasks": counts, "failed": failed, "still": stalled })
 }
 
 /// Returns the tasks of existing connectors that are not assigned to this worker.
 fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
     let configs = herder.configs();
     let assignment = herder.assignment();
-    let book = herder.shared.statuses.borrow();
-    let tasks = book.iter().filter_map(|(part, said)| match part {
-        Work::Task(name, id) if !assignment.has(part) => {
+    let statuses = herder.shared.statuses.borrow();
+    let tasks = statuses.iter().filter_map(|(work, stored)| match work {
+        Work::Task(name, id) if !assignment.has(work) => {
             configs.properties(name)?;
-            Some((name.clone(), *id, herder.remote_status(part, said, &assignment)))
+            Some((name.clone(), *id, herder.remote_status(work, stored, &assignment)))
         }
         Work::Task(..) | Work::Connector(_) => None,
     });
@@ -155,8 +156,15 @@ fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
     let mut failed = Vec::new();
     let mut gone = Vec::new();
     for (name, id, part) in tasks {
-        let state = part.said.state;
-        let task = || json!({ "connector": name, "task": id, "worker_id": part.said.worker_id, "what": part.activity() });
+        let state = part.stored.state;
+        let task = || {
+            json!({
+                "connector": name,
+                "task": id,
+                "worker_id": part.stored.worker_id,
+                "what": part.activity()
+            })
+        };
         if part.worker == Whereabouts::Gone {
             gone.push(task());
             continue;
@@ -167,8 +175,8 @@ fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
         }
     }
 
-    failed.truncate(NAMED);
-    gone.truncate(NAMED);
+    failed.truncate(MAX_LISTED_TASKS);
+    gone.truncate(MAX_LISTED_TASKS);
     json!({ "tasks": counts, "failed": failed, "gone": gone })
 }
 
@@ -180,7 +188,7 @@ mod tests {
     #[test]
     fn remote_tasks_are_counted_only_while_their_worker_is_in_the_group() {
         let part = |state, worker| RemoteStatus {
-            said: StoredStatus {
+            stored: StoredStatus {
                 state,
                 trace: (state == State::Failed).then(|| "odd".to_owned()),
                 worker_id: "b:1".to_owned(),

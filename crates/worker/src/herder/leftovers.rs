@@ -32,10 +32,10 @@ const KEPT_KEYS: [&str; 5] =
     ["connector.class", "topic.prefix", "publication.name", "debezium.defaults", OFFSETS_TOPIC];
 
 /// Maximum time for each step that delays a deletion. A slow or full log must not prevent it.
-const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of looking for a slot in its database.
-enum Sighting {
+enum SlotLookup {
     Present(Hold),
     Gone,
     /// No login is available, or the database did not answer.
@@ -51,6 +51,7 @@ fn left_slot(name: &str, slot: &str, plugin: Option<&Plugin>, properties: &Prope
     let shown = masking::masked(plugin, properties);
     let is_needed = |key: &str| key.starts_with("database.") || KEPT_KEYS.contains(&key);
     let needed = properties.clone().into_iter().filter(|(key, _)| is_needed(key));
+    // A value that masking changes is a secret, and is not stored.
     let (mut settings, secrets): (Properties, Properties) =
         needed.partition(|(key, value)| shown.get(key) == Some(value));
     settings.insert("name".to_owned(), name.to_owned());
@@ -65,7 +66,7 @@ fn left_slot(name: &str, slot: &str, plugin: Option<&Plugin>, properties: &Prope
 }
 
 /// Returns the remedy that needs no stored login.
-fn by_hand(LeftSlot { connector, slot, .. }: &LeftSlot) -> String {
+fn manual_remedy(LeftSlot { connector, slot, .. }: &LeftSlot) -> String {
     format!(
         "run SELECT pg_drop_replication_slot('{}') in the database, then run highwater connector \
          {FORGET_SLOT} {}",
@@ -74,10 +75,10 @@ fn by_hand(LeftSlot { connector, slot, .. }: &LeftSlot) -> String {
     )
 }
 
-fn finding(left: &LeftSlot, sighting: &Sighting, is_name_reused: bool) -> Finding {
+fn finding(left: &LeftSlot, lookup: &SlotLookup, is_name_reused: bool) -> Finding {
     let LeftSlot { connector, slot, server, .. } = left;
-    let state = match sighting {
-        Sighting::Present(hold) => hold.says.clone(),
+    let state = match lookup {
+        SlotLookup::Present(hold) => hold.says.clone(),
         _ if left.can_log_in => "the database cannot be asked whether it still exists".to_owned(),
         _ => {
             "the password was deleted with the connector, so the slot cannot be checked".to_owned()
@@ -88,9 +89,9 @@ fn finding(left: &LeftSlot, sighting: &Sighting, is_name_reused: bool) -> Findin
         true => format!(
             "run highwater connector delete {} --drop-slot; or {}",
             shell_word(connector),
-            by_hand(left)
+            manual_remedy(left)
         ),
-        false => by_hand(left),
+        false => manual_remedy(left),
     };
     Finding::new(
         Severity::Warning,
@@ -106,7 +107,7 @@ fn finding(left: &LeftSlot, sighting: &Sighting, is_name_reused: bool) -> Findin
 
 impl Herder {
     /// Stores the slot of a connector that is about to be deleted, if it has one.
-    pub(super) async fn note_slot(&self, name: &str, properties: &Properties) {
+    pub(super) async fn record_left_slot(&self, name: &str, properties: &Properties) {
         let plugin = self.plugin(properties);
         if !plugin.is_some_and(|it| it.config().keys().iter().any(|key| key.covers(SLOT))) {
             return;
@@ -115,7 +116,7 @@ impl Herder {
         let named = properties.get(OFFSETS_TOPIC).map(String::as_str).filter(|it| !it.is_empty());
         let configured = || self.slot_of(name);
         // Only an offset proves that the connector had a slot. If it cannot be read, assume so.
-        let slot = match timeout(NOTE_TIMEOUT, self.shared.offsets.all(named, name)).await {
+        let slot = match timeout(STORE_TIMEOUT, self.shared.offsets.all(named, name)).await {
             Ok(Ok(stored)) => {
                 let Some(offset) = stored.into_iter().find_map(|it| it.offset) else { return };
                 offset.text("slot").map(str::to_owned).or_else(configured)
@@ -125,15 +126,16 @@ impl Herder {
         let Some(slot) = slot else { return };
         let left = left_slot(name, &slot, plugin, properties);
         tracing::warn!(connector = name, slot, "the replication slot stays, and retains WAL");
-        self.note(async { Ok(vec![self.shared.offsets.left_slot_record(&left)]) }).await;
+        self.store_best_effort(async { Ok(vec![self.shared.offsets.left_slot_record(&left)]) })
+            .await;
     }
 
     /// Stores the offsets that a deleted sink has left in trails.
-    pub(super) async fn note_sink_offsets(&self, plan: &Plan) {
+    pub(super) async fn record_sink_offsets(&self, plan: &Plan) {
         let Some(sink) = plan.sink() else { return };
         let group = &sink.sink.consumer.group;
         let offsets = &self.shared.offsets;
-        self.note(async {
+        self.store_best_effort(async {
             let mut records = Vec::new();
             for (at, offset) in self.shared.cluster.admin.group_offsets(group).await? {
                 if at.partition == 0 && offsets.trail_selection(&at.topic).await?.is_some() {
@@ -147,17 +149,22 @@ impl Herder {
 
     /// Removes the stored warnings and times of a deleted connector.
     pub(super) async fn forget_health(&self, name: &str) {
-        self.note(self.shared.offsets.health_removals(name)).await;
+        self.store_best_effort(self.shared.offsets.health_removals(name)).await;
     }
 
-    async fn note(&self, records: impl Future<Output = Result<Vec<OutgoingRecord>, KafkaError>>) {
-        let written = timeout(NOTE_TIMEOUT, async { self.write_any(records.await?).await });
+    /// Writes the records within a timeout. A failure is only logged.
+    async fn store_best_effort(
+        &self,
+        records: impl Future<Output = Result<Vec<OutgoingRecord>, KafkaError>>,
+    ) {
+        let written =
+            timeout(STORE_TIMEOUT, async { self.write_unless_empty(records.await?).await });
         if !matches!(written.await, Ok(Ok(()))) {
             tracing::warn!("what the deleted connector leaves behind could not be stored");
         }
     }
 
-    async fn write_any(&self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError> {
+    async fn write_unless_empty(&self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError> {
         if records.is_empty() { Ok(()) } else { self.shared.journal.write(records).await }
     }
 
@@ -188,14 +195,14 @@ impl Herder {
 
     async fn remove_slots(&self, slots: &[LeftSlot]) -> Result<(), KafkaError> {
         let records = slots.iter().map(|left| self.shared.offsets.left_slot_removal(left));
-        self.write_any(records.collect()).await?;
+        self.write_unless_empty(records.collect()).await?;
         self.left_slots().await.map(drop)
     }
 
     /// Removes what an earlier deletion has stored about the slot that connector `name` has dropped.
-    pub(super) async fn note_release(&self, name: &str) {
+    pub(super) async fn forget_released_slot(&self, name: &str) {
         let offsets = &self.shared.offsets;
-        self.note(async {
+        self.store_best_effort(async {
             let own = offsets.left_slots().await?.into_iter().filter(|left| self.uses(name, left));
             Ok(own.map(|left| offsets.left_slot_removal(&left)).collect())
         })
@@ -220,8 +227,8 @@ impl Herder {
         })
     }
 
-    async fn look_for(&self, left: &LeftSlot) -> Sighting {
-        let ask = async {
+    async fn look_for(&self, left: &LeftSlot) -> SlotLookup {
+        let query = async {
             let pipeline = match self.other_login(left) {
                 Some(other) => other.fresh(&self.config).await.ok()?,
                 None => self.own_login(left).await?,
@@ -229,10 +236,10 @@ impl Herder {
             let config = pipeline.config.clone().with(SLOT, &left.slot);
             pipeline.redacted(pipeline.connector.hold(&config)).await.ok()
         };
-        match timeout(self.config.source_timeout, ask).await {
-            Ok(Some(Some(hold))) => Sighting::Present(hold),
-            Ok(Some(None)) => Sighting::Gone,
-            _ => Sighting::Unknown,
+        match timeout(self.config.source_timeout, query).await {
+            Ok(Some(Some(hold))) => SlotLookup::Present(hold),
+            Ok(Some(None)) => SlotLookup::Gone,
+            _ => SlotLookup::Unknown,
         }
     }
 
@@ -240,22 +247,20 @@ impl Herder {
     pub(crate) async fn examine_slots(&self) -> Vec<Finding> {
         // The log's own check reports a log that is unavailable.
         let slots = self.left_slots().await.unwrap_or_default();
-        let sightings = join_all(slots.iter().map(|left| Box::pin(self.look_for(left)))).await;
+        let lookups = join_all(slots.iter().map(|left| Box::pin(self.look_for(left)))).await;
         let mut gone = Vec::new();
         let mut findings = Vec::new();
-        for (left, sighting) in slots.into_iter().zip(sightings) {
-            match sighting {
-                Sighting::Gone => gone.push(left),
-                _ => findings.push(finding(
-                    &left,
-                    &sighting,
-                    self.properties(&left.connector).is_ok(),
-                )),
+        for (left, lookup) in slots.into_iter().zip(lookups) {
+            match lookup {
+                SlotLookup::Gone => gone.push(left),
+                _ => {
+                    findings.push(finding(&left, &lookup, self.properties(&left.connector).is_ok()))
+                }
             }
         }
 
         if !gone.is_empty() {
-            drop(timeout(NOTE_TIMEOUT, self.remove_slots(&gone)).await);
+            drop(timeout(STORE_TIMEOUT, self.remove_slots(&gone)).await);
         }
         findings
     }
@@ -280,7 +285,7 @@ impl Herder {
     /// The connector has left no slot, its password is gone, or the source rejects the request.
     pub(crate) async fn release_left(&self, name: &str) -> Result<Option<String>, Refusal> {
         // The lock keeps the connector from being created in the meantime.
-        let _turn = self.turn().await?;
+        let _turn = self.lock_changes().await?;
         let slots = self.slots_left_by(name).await?;
         if slots.is_empty() || self.properties(name).is_ok() {
             return Err(Refusal::NotFound(format!("Unknown connector {name}")));
@@ -296,14 +301,14 @@ impl Herder {
     async fn release_slot(&self, left: &LeftSlot) -> Result<Option<String>, Refusal> {
         let name = &left.connector;
         let offsets = &self.shared.offsets;
-        let kept = |cause: &str| {
+        let not_dropped = |cause: &str| {
             let what =
                 format!("slot {} of deleted connector {name} was not dropped: {cause}", left.slot);
-            let error = ConnectorError::stop(CODE, ErrorKind::Source, what, by_hand(left));
+            let error = ConnectorError::stop(CODE, ErrorKind::Source, what, manual_remedy(left));
             Refusal::Connector(error.keeping("the slot, and the connector's topics and offset"))
         };
         let Some(pipeline) = self.own_login(left).await else {
-            return Err(kept("its password is no longer available"));
+            return Err(not_dropped("its password is no longer available"));
         };
 
         let named = pipeline.settings.offsets_topic.as_deref();
@@ -313,14 +318,14 @@ impl Herder {
         let release =
             pipeline.redacted(pipeline.connector.release(&pipeline.config, offset.as_ref()));
         let released = match timeout(self.config.source_timeout, release).await {
-            Ok(released) => released.map_err(|error| kept(&error.what))?,
-            Err(_) => return Err(kept("the database did not answer")),
+            Ok(released) => released.map_err(|error| not_dropped(&error.what))?,
+            Err(_) => return Err(not_dropped("the database did not answer")),
         };
         // The offset can no longer be resumed from, and would make a new connector of this name fail.
         let key = offset_store::key(name, &pipeline.partition);
         let reset = |topic| offset_store::edited_record(topic, &key, None, "its slot was dropped");
-        let records = offsets.edited(named, None).into_iter().map(reset).collect();
-        self.write_any(records).await.map_err(Refusal::Log)?;
+        let records = offsets.topics_to_edit(named, None).into_iter().map(reset).collect();
+        self.write_unless_empty(records).await.map_err(Refusal::Log)?;
         Ok(released)
     }
 }
@@ -370,7 +375,7 @@ mod tests {
         for (password, is_name_reused, expected) in
             [("", false, true), ("", true, false), ("word", false, false)]
         {
-            let remedy = finding(&left(password), &Sighting::Unknown, is_name_reused).remedy;
+            let remedy = finding(&left(password), &SlotLookup::Unknown, is_name_reused).remedy;
             assert_eq!(remedy.contains("delete shop --drop-slot"), expected, "{remedy}");
             assert!(remedy.contains("SELECT pg_drop_replication_slot('s')"), "{remedy}");
         }

@@ -118,11 +118,11 @@ pub(crate) struct Herder {
     status_tail: tokio::sync::Mutex<Replay>,
     followers: Mutex<Vec<AbortHandle>>,
     probe: LogProbe,
-    trails: baselines::Trails,
+    trails: baselines::BaselineTrails,
 }
 
 /// A snapshot of a connector's stored configuration and task configurations.
-struct Given {
+struct StoredConfig {
     properties: Properties,
     revision: u64,
     tasks: Vec<Properties>,
@@ -158,7 +158,7 @@ impl Herder {
         if herder.leads() {
             herder.lead().await?;
         }
-        herder.tell_all();
+        herder.update_all_runners();
         herder.follow();
         Ok(herder)
     }
@@ -222,37 +222,38 @@ impl Herder {
         properties: &Properties,
         stored: &[Properties],
     ) -> Planned {
-        task_plan::within_time(name, properties, stored, &self.plugins, &self.config).await
+        task_plan::plan_with_timeout(name, properties, stored, &self.plugins, &self.config).await
     }
 
     /// Builds the plan for a connector's stored configuration, unless the cached plan is current.
     /// Every worker uses the task configurations that the leader stored.
     pub(crate) async fn replan(&self, name: &str) {
-        let Some(given) = self.given(name) else { return };
+        let Some(given) = self.stored_config(name) else { return };
         if !self.plans.fits(name, given.revision, &given.tasks) {
-            self.plan_given(name, given).await;
+            self.plan_stored(name, given).await;
         }
     }
 
     /// Rebuilds a connector's task plans from its stored configuration, bypassing the cache. The
     /// cached plans stay in use until the new ones are ready.
-    pub(crate) async fn plan_anew(&self, name: &str) {
-        if let Some(given) = self.given(name) {
-            self.plan_given(name, given).await;
+    pub(crate) async fn rebuild_plan(&self, name: &str) {
+        if let Some(given) = self.stored_config(name) {
+            self.plan_stored(name, given).await;
         }
     }
 
-    fn given(&self, name: &str) -> Option<Given> {
+    fn stored_config(&self, name: &str) -> Option<StoredConfig> {
         let configs = self.configs();
         let properties = configs.properties(name)?.clone();
         let tasks = configs.tasks(name).committed().unwrap_or_default();
         let tasks = tasks.into_iter().cloned().collect();
-        Some(Given { properties, revision: configs.revision(name), tasks })
+        Some(StoredConfig { properties, revision: configs.revision(name), tasks })
     }
 
-    async fn plan_given(&self, name: &str, given: Given) {
-        let Given { properties, revision, tasks } = given;
+    async fn plan_stored(&self, name: &str, given: StoredConfig) {
+        let StoredConfig { properties, revision, tasks } = given;
         let own = self.planned(name, &properties, &[]).await;
+        // A follower whose own division of the work differs from the stored one uses the leader's.
         let differs = own.as_ref().is_ok_and(|plan| plan.stored != tasks) && !tasks.is_empty();
         let (planned, division) = if differs && !self.leads() {
             (self.planned(name, &properties, &tasks).await, Division::Stored)
@@ -272,28 +273,31 @@ impl Herder {
     /// # Errors
     /// The connector does not exist.
     pub(crate) fn status(&self, name: &str) -> Result<ConnectorStatus, Refusal> {
-        let whole = Work::Connector(name.to_owned());
+        let instance = Work::Connector(name.to_owned());
         let (own, assignment) = self.runners.statuses(name);
-        let book = self.shared.statuses.borrow();
-        let remote = |work: &Work, said: &StoredStatus| {
-            let status = self.remote_status(work, said, &assignment);
+        let stored_statuses = self.shared.statuses.borrow();
+        let remote = |work: &Work, stored: &StoredStatus| {
+            let status = self.remote_status(work, stored, &assignment);
             // This worker wrote the status earlier, for work that it no longer owns.
-            if status.said.worker_id == self.shared.worker.worker_id {
-                return KnownStatus::Here(Status::let_go().into());
+            if status.stored.worker_id == self.shared.worker.worker_id {
+                return KnownStatus::Here(Status::released().into());
             }
             KnownStatus::Remote(status)
         };
-        let others = status_store::of_connector(&book, name)
+        let others = status_store::of_connector(&stored_statuses, name)
             .filter(|(id, _)| !assignment.has(&Work::Task(name.to_owned(), *id)));
-        let mut tasks: BTreeMap<u32, KnownStatus> =
-            others.map(|(id, said)| (id, remote(&Work::Task(name.to_owned(), id), said))).collect();
+        let mut tasks: BTreeMap<u32, KnownStatus> = others
+            .map(|(id, stored)| (id, remote(&Work::Task(name.to_owned(), id), stored)))
+            .collect();
         let (own, own_tasks) = own.unzip();
-        let here = own.filter(|_| assignment.has(&whole)).map(|own| KnownStatus::Here(own.into()));
-        let connector = here.or_else(|| book.get(&whole).map(|said| remote(&whole, said)));
+        let here =
+            own.filter(|_| assignment.has(&instance)).map(|own| KnownStatus::Here(own.into()));
+        let connector =
+            here.or_else(|| stored_statuses.get(&instance).map(|stored| remote(&instance, stored)));
         // A connector that has not been assigned yet still exists.
         let exists = self.configs().properties(name).is_some();
-        let nobodys = || exists.then(|| KnownStatus::Here(Status::unassigned().into()));
-        let connector = connector.or_else(nobodys);
+        let unassigned = || exists.then(|| KnownStatus::Here(Status::unassigned().into()));
+        let connector = connector.or_else(unassigned);
         let own_tasks = own_tasks.into_iter().flatten();
         tasks.extend(own_tasks.map(|(id, status)| (id, KnownStatus::Here(status.into()))));
         match connector {
@@ -306,7 +310,7 @@ impl Herder {
     pub(crate) async fn shutdown(&self) {
         let _turn = self.turn.lock().await;
         // Stop taking part in rebalances first, so that no new work is assigned.
-        let member = self.leave_off().await;
+        let member = self.stop_rebalancing().await;
         self.followers.lock().drain(..).for_each(|follower| follower.abort());
         self.runners.end_all().await;
         if let Some(member) = member {
@@ -321,7 +325,7 @@ impl Herder {
     ///
     /// # Errors
     /// This worker is not the leader once it has the lock.
-    pub(crate) async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Refusal> {
+    pub(crate) async fn lock_changes(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Refusal> {
         let turn = self.turn.lock().await;
         if self.leads() { Ok(turn) } else { Err(Refusal::rebalancing()) }
     }
@@ -345,23 +349,23 @@ impl Herder {
         let earlier = std::mem::replace(&mut *self.holds.lock(), holds.clone());
         for name in self.names() {
             if earlier.reason(&name) != holds.reason(&name) {
-                self.tell(&name);
+                self.update_runner(&name);
             }
         }
         Ok(())
     }
 
     /// Sends each connector's desired state to its runner.
-    pub(crate) fn tell_all(&self) {
-        self.names().iter().for_each(|name| self.tell(name));
+    pub(crate) fn update_all_runners(&self) {
+        self.names().iter().for_each(|name| self.update_runner(name));
     }
 
     /// Sends a connector's desired state to its runner.
-    pub(crate) fn tell(&self, name: &str) {
-        self.runners.steer(name, |portion| self.wish(name, portion));
+    pub(crate) fn update_runner(&self, name: &str) {
+        self.runners.steer(name, |portion| self.desired_state(name, portion));
     }
 
-    fn wish(&self, name: &str, portion: Portion) -> ConnectorCommand {
+    fn desired_state(&self, name: &str, portion: Portion) -> ConnectorCommand {
         let target = self.configs().target(name);
         match (target, self.plan(name)) {
             (TargetState::Stopped, plan) => ConnectorCommand::Stop(plan.ok(), portion),

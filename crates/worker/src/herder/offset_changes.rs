@@ -10,7 +10,7 @@ use super::Herder;
 use super::error::Refusal;
 use crate::config::{Delivery, keys};
 use crate::plan::{Plan, SourcePipeline};
-use crate::plugins::silent;
+use crate::plugins::no_response_error;
 use crate::status::State;
 use crate::storage::{PartitionMove, StoredOffset, TargetState, offset_store};
 use crate::task::Shared;
@@ -87,14 +87,14 @@ impl Herder {
         terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         self.await_stop(name).await;
-        let _turn = self.turn().await?;
+        let _turn = self.lock_changes().await?;
         let plan = self.stopped(name)?;
         if let Some(pipeline) = plan.sink() {
             return self.alter_sink_offsets(pipeline, wanted, terms).await;
         }
         self.fence(&plan).await?;
         let stored = self.offsets(name).await?;
-        self.change(&plan, &stored, wanted, terms).await
+        self.validate_and_write(&plan, &stored, wanted, terms).await
     }
 
     /// Resets all offsets of a connector. Succeeds if there are none.
@@ -107,7 +107,7 @@ impl Herder {
         terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         self.await_stop(name).await;
-        let _turn = self.turn().await?;
+        let _turn = self.lock_changes().await?;
         let plan = self.stopped(name)?;
         if let Some(pipeline) = plan.sink() {
             return self.reset_sink_offsets(pipeline, terms).await;
@@ -122,12 +122,13 @@ impl Herder {
             })
             .map(|stored| Wanted { partition: stored.partition.clone(), offset: None })
             .collect();
-        self.change(&plan, &stored, wanted, terms).await
+        self.validate_and_write(&plan, &stored, wanted, terms).await
     }
 
     /// Waits briefly for a stopping connector to finish. Scripts often send an offset change
     /// immediately after the stop request.
     async fn await_stop(&self, name: &str) {
+        // Poll for about two seconds.
         for _ in 0..100 {
             let is_stopping = matches!(self.stopped(name), Err(Refusal::NotStopped(_)));
             if !is_stopping || self.configs().target(name) != TargetState::Stopped {
@@ -141,9 +142,9 @@ impl Herder {
     /// changed.
     pub(crate) fn stopped(&self, name: &str) -> Result<Arc<Plan>, Refusal> {
         self.properties(name)?;
-        let ended =
+        let has_stopped =
             self.status(name)?.connector.state() == State::Stopped && !self.has_tasks_of(name);
-        if self.configs().target(name) != TargetState::Stopped || !ended {
+        if self.configs().target(name) != TargetState::Stopped || !has_stopped {
             return Err(Refusal::NotStopped(name.to_owned()));
         }
         self.plan(name).map_err(Refusal::Invalid)
@@ -161,7 +162,7 @@ impl Herder {
         }
     }
 
-    async fn change(
+    async fn validate_and_write(
         &self,
         plan: &Plan,
         stored: &[StoredOffset],
@@ -169,7 +170,8 @@ impl Herder {
         terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         // Validate concurrently, because other changes are waiting for the lock.
-        let edits = wanted.into_iter().map(|wanted| self.edit(plan, stored, wanted, terms));
+        let edits =
+            wanted.into_iter().map(|wanted| self.validate_change(plan, stored, wanted, terms));
         let changes = join_all(edits).await.into_iter().collect::<Result<_, _>>()?;
         self.write_offsets(plan, changes, terms).await
     }
@@ -186,7 +188,8 @@ impl Herder {
         for PartitionMove { partition, after, .. } in &changes {
             let key = offset_store::key(&plan.name, partition);
             let after = after.as_ref();
-            let topics = self.shared.offsets.edited(plan.settings.offsets_topic.as_deref(), after);
+            let topics =
+                self.shared.offsets.topics_to_edit(plan.settings.offsets_topic.as_deref(), after);
             let record = |topic| offset_store::edited_record(topic, &key, after, &terms.reason);
             records.extend(topics.into_iter().map(record));
         }
@@ -195,7 +198,7 @@ impl Herder {
 
     /// Validates one requested offset change with the source connector, and returns the partition
     /// with its old and new offsets.
-    async fn edit(
+    async fn validate_change(
         &self,
         plan: &Plan,
         stored: &[StoredOffset],
@@ -204,24 +207,30 @@ impl Herder {
     ) -> Result<PartitionMove, Refusal> {
         let Wanted { partition, offset } = wanted;
         let is_stored = stored.iter().any(|stored| stored.partition == partition);
-        let partition = if is_stored { partition } else { completed(plan, partition) };
+        let partition = if is_stored { partition } else { complete_partition(plan, partition) };
         let current = stored.iter().find(|stored| stored.partition == partition);
         let own = plan.readers().into_iter().find(|task| task.partition == partition);
         let offset = match (own, offset, current) {
             (Some(pipeline), wanted, _) => {
                 let current = current.and_then(|stored| stored.offset.clone());
                 let allow_skip = terms.allow_skip == Some(true);
-                self.ask(pipeline, OffsetChange { current, wanted, allow_skip }, terms).await?
+                self.check_with_source(
+                    pipeline,
+                    OffsetChange { current, wanted, allow_skip },
+                    terms,
+                )
+                .await?
             }
             // A partition of an earlier configuration may be cleaned up.
             (None, None, Some(_)) => None,
-            (None, ..) => return Err(foreign(plan, &partition)),
+            (None, ..) => return Err(foreign_partition(plan, &partition)),
         };
         let before = current.and_then(|stored| stored.offset.clone());
         Ok(PartitionMove { partition, before, after: offset })
     }
 
-    async fn ask(
+    /// Asks the source to check an offset change, and returns the offset to store.
+    async fn check_with_source(
         &self,
         planned: &Arc<SourcePipeline>,
         change: OffsetChange,
@@ -234,13 +243,16 @@ impl Herder {
         };
         let asked = pipeline.redacted(asked);
         match tokio::time::timeout(self.config.source_timeout, asked).await {
-            Ok(Ok(verdict)) => {
-                verdict.accepted().map_err(|it| Refusal::Connector(it.of(&pipeline.name)))
+            Ok(Ok(decision)) => {
+                decision.accepted().map_err(|it| Refusal::Connector(it.of(&pipeline.name)))
             }
             Ok(Err(error)) => Err(Refusal::Source(error.of(&pipeline.name))),
             Err(_) => Err(Refusal::Source(
-                silent("a request to validate the offset change", self.config.source_timeout)
-                    .keeping("the stored offset; nothing was changed"),
+                no_response_error(
+                    "a request to validate the offset change",
+                    self.config.source_timeout,
+                )
+                .keeping("the stored offset; nothing was changed"),
             )),
         }
     }
@@ -251,7 +263,7 @@ impl Herder {
 ///
 /// Users may omit fields, because they cannot know a partition's fingerprint before an offset is
 /// stored for that partition.
-fn completed(plan: &Plan, named: SourcePartition) -> SourcePartition {
+fn complete_partition(plan: &Plan, named: SourcePartition) -> SourcePartition {
     let mut readers = plan.readers();
     readers
         .retain(|it| named.0.iter().all(|(field, value)| it.partition.0.get(field) == Some(value)));
@@ -261,7 +273,7 @@ fn completed(plan: &Plan, named: SourcePartition) -> SourcePartition {
     }
 }
 
-fn foreign(plan: &Plan, partition: &SourcePartition) -> Refusal {
+fn foreign_partition(plan: &Plan, partition: &SourcePartition) -> Refusal {
     let text =
         |partition: &SourcePartition| serde_json::Value::from(partition.0.clone()).to_string();
     let own: Vec<_> = plan.readers().into_iter().map(|task| text(&task.partition)).collect();

@@ -16,24 +16,24 @@ use super::Herder;
 use super::error::Refusal;
 use crate::connectors_dir::files::SETTLED;
 use crate::connectors_dir::{Change, Declaration, FolderScan, changes};
-use crate::storage::Mark;
+use crate::storage::FileMark;
 
 /// Time after which an unfinished folder scan is reported.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Delay before a rejected connector file is applied again without having been edited. The cause of
 /// the rejection may have gone away.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The latest results of scanning the folder.
 #[derive(Default)]
 pub(crate) struct FolderState {
     /// The latest scan. `None` before the first.
-    look: Option<FolderScan>,
+    scan: Option<FolderScan>,
     /// Whether each file has had its chance to be read.
     is_read: bool,
     /// Errors by file name. The empty name stands for the folder itself.
-    wrong: BTreeMap<String, String>,
+    file_errors: BTreeMap<String, String>,
     /// The server's findings about the pipeline files.
     of_pipelines: Vec<Finding>,
 }
@@ -53,14 +53,14 @@ impl Folder {
     /// Returns true if the latest scan found this file, or if the folder has not been scanned yet.
     fn has(&self, file: &str) -> bool {
         let state = self.state.lock();
-        self.path.is_some() && state.look.as_ref().is_none_or(|look| look.files.contains_key(file))
+        self.path.is_some() && state.scan.as_ref().is_none_or(|scan| scan.files.contains_key(file))
     }
 
     /// Returns a finding for each error of the folder and its connector files.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(folder) = &self.path else { return Vec::new() };
         let state = self.state.lock();
-        state.wrong.iter().map(|(file, why)| finding(folder, file, why)).collect()
+        state.file_errors.iter().map(|(file, why)| finding(folder, file, why)).collect()
     }
 
     pub(crate) fn pipeline_findings(&self) -> Vec<Finding> {
@@ -73,11 +73,11 @@ impl Folder {
         let folder = self.path.as_ref()?;
         let state = self.state.lock();
         let folder = std::path::absolute(folder).ok()?;
-        let look = state.look.as_ref()?;
+        let scan = state.scan.as_ref()?;
         let mut files: BTreeMap<_, _> =
-            look.files.keys().map(|it| (folder.join(it), None)).collect();
+            scan.files.keys().map(|it| (folder.join(it), None)).collect();
         files.extend(
-            look.pipelines().map(|(file, text)| (folder.join(file), Some(text.to_owned()))),
+            scan.pipelines().map(|(file, text)| (folder.join(file), Some(text.to_owned()))),
         );
         Some(files)
     }
@@ -85,17 +85,18 @@ impl Folder {
     /// Returns true once the files were read, or the folder has failed.
     pub(crate) fn is_read(&self) -> bool {
         let state = self.state.lock();
-        self.path.is_none() || state.is_read || state.wrong.contains_key("")
+        self.path.is_none() || state.is_read || state.file_errors.contains_key("")
     }
 
     pub(crate) fn errors(&self) -> BTreeMap<String, String> {
-        self.state.lock().wrong.clone()
+        self.state.lock().file_errors.clone()
     }
 
-    fn set_scan(&self, look: FolderScan) {
+    fn set_scan(&self, scan: FolderScan) {
         let mut state = self.state.lock();
-        state.is_read = state.look.is_some() || look.is_settled();
-        state.look = Some(look);
+        // The second scan reads the files that the first found too new.
+        state.is_read = state.scan.is_some() || scan.is_settled();
+        state.scan = Some(scan);
     }
 
     pub(crate) fn set_pipeline_findings(&self, findings: Vec<Finding>) {
@@ -103,22 +104,24 @@ impl Folder {
     }
 
     /// Replaces the current errors, and logs each error that is new or resolved.
-    fn tell(&self, wrong: BTreeMap<String, String>) {
+    fn report(&self, file_errors: BTreeMap<String, String>) {
         let Some(folder) = &self.path else { return };
         let mut state = self.state.lock();
-        for (file, why) in wrong.iter().filter(|(file, why)| state.wrong.get(*file) != Some(why)) {
-            let file = place(folder, file).display().to_string();
+        for (file, why) in
+            file_errors.iter().filter(|(file, why)| state.file_errors.get(*file) != Some(why))
+        {
+            let file = path_of(folder, file).display().to_string();
             tracing::error!(
                 file,
                 why,
                 "a connector file was not applied; its connectors are unchanged"
             );
         }
-        for file in state.wrong.keys().filter(|file| !wrong.contains_key(*file)) {
-            let file = place(folder, file).display().to_string();
+        for file in state.file_errors.keys().filter(|file| !file_errors.contains_key(*file)) {
+            let file = path_of(folder, file).display().to_string();
             tracing::info!(file, "the connector file was fixed or removed");
         }
-        state.wrong = wrong;
+        state.file_errors = file_errors;
     }
 }
 
@@ -130,11 +133,11 @@ fn finding(folder: &Path, file: &str, why: &str) -> Finding {
         "the connectors defined there keep their previous configuration",
         "fix the error; the directory is rescanned every few seconds",
     )
-    .about(format!("file {}", place(folder, file).display()))
+    .about(format!("file {}", path_of(folder, file).display()))
 }
 
 /// Returns the path of a file, or of the folder itself for the empty name.
-fn place(folder: &Path, file: &str) -> PathBuf {
+fn path_of(folder: &Path, file: &str) -> PathBuf {
     if file.is_empty() { folder.to_owned() } else { folder.join(file) }
 }
 
@@ -192,11 +195,11 @@ struct ReconcileLoop {
 impl ReconcileLoop {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
         loop {
-            let look = tokio::select! {
-                look = self.look() => look,
+            let scan = tokio::select! {
+                scan = self.scan_folder() => scan,
                 _ = stopped.wait_for(|stopped| *stopped) => return,
             };
-            self.follow(look, &stopped).await;
+            self.reconcile(scan, &stopped).await;
 
             // The tasks of a new server wait for the second scan.
             let mut interval = self.herder.config.connectors_interval;
@@ -213,17 +216,17 @@ impl ReconcileLoop {
 
     /// Scans the folder. A scan that hangs is reported and awaited, so that blocked threads do not
     /// accumulate.
-    async fn look(&self) -> Result<FolderScan, String> {
+    async fn scan_folder(&self) -> Result<FolderScan, String> {
         let folder = self.folder.clone();
         let before = self.before.clone().unwrap_or_default();
-        let mut looking = tokio::task::spawn_blocking(move || FolderScan::at(&folder, &before));
+        let mut scanning = tokio::task::spawn_blocking(move || FolderScan::at(&folder, &before));
         loop {
-            match timeout(SCAN_TIMEOUT, &mut looking).await {
-                Ok(Ok(look)) => {
-                    return look.map_err(|error| format!("the directory cannot be read: {error}"));
+            match timeout(SCAN_TIMEOUT, &mut scanning).await {
+                Ok(Ok(scan)) => {
+                    return scan.map_err(|error| format!("the directory cannot be read: {error}"));
                 }
                 Ok(Err(error)) => return Err(format!("the directory scan failed: {error}")),
-                Err(_) => self.herder.folder.tell(BTreeMap::from([(
+                Err(_) => self.herder.folder.report(BTreeMap::from([(
                     String::new(),
                     format!("the directory scan did not finish within {SCAN_TIMEOUT:?}"),
                 )])),
@@ -231,17 +234,22 @@ impl ReconcileLoop {
         }
     }
 
-    async fn follow(&mut self, look: Result<FolderScan, String>, stopped: &watch::Receiver<bool>) {
-        let look = match look {
-            Ok(look) => look,
-            Err(why) => return self.herder.folder.tell(BTreeMap::from([(String::new(), why)])),
+    async fn reconcile(
+        &mut self,
+        scan: Result<FolderScan, String>,
+        stopped: &watch::Receiver<bool>,
+    ) {
+        let scan = match scan {
+            Ok(scan) => scan,
+            Err(why) => return self.herder.folder.report(BTreeMap::from([(String::new(), why)])),
         };
-        self.herder.folder.set_scan(look.clone());
-        let wrong: BTreeMap<String, String> =
-            look.wanted().wrong.into_iter().map(|(file, why)| (file.to_owned(), why)).collect();
-        self.refused.retain(|file, _| look.files.contains_key(file) && !wrong.contains_key(file));
+        self.herder.folder.set_scan(scan.clone());
+        let file_errors: BTreeMap<String, String> =
+            scan.wanted().errors.into_iter().map(|(file, why)| (file.to_owned(), why)).collect();
+        self.refused
+            .retain(|file, _| scan.files.contains_key(file) && !file_errors.contains_key(file));
         if self.herder.leads() {
-            let changes = changes(&self.herder.configs(), self.before.as_ref(), &look);
+            let changes = changes(&self.herder.configs(), self.before.as_ref(), &scan);
             for change in changes {
                 if *stopped.borrow() {
                     return;
@@ -251,18 +259,19 @@ impl ReconcileLoop {
         }
 
         let refused = self.refused.iter().map(|(file, (_, why, _))| (file.clone(), why.clone()));
-        let empty = self.empty(&look).map(|why| (String::new(), why));
-        self.herder.folder.tell(wrong.into_iter().chain(refused).chain(empty).collect());
-        self.before = Some(look);
+        let empty = self.empty_folder_error(&scan).map(|why| (String::new(), why));
+        self.herder.folder.report(file_errors.into_iter().chain(refused).chain(empty).collect());
+        self.before = Some(scan);
     }
 
     /// Returns an error message if the folder is empty although connectors were created from it.
-    fn empty(&self, look: &FolderScan) -> Option<String> {
+    fn empty_folder_error(&self, scan: &FolderScan) -> Option<String> {
         let configs = self.herder.configs();
-        let made = configs.marks().keys().filter(|name| configs.properties(name).is_some()).count();
-        (look.files.is_empty() && made > 0).then(|| {
+        let created_count =
+            configs.marks().keys().filter(|name| configs.properties(name).is_some()).count();
+        (scan.files.is_empty() && created_count > 0).then(|| {
             format!(
-                "the directory has no connector files, but {made} connectors were created from it: none is \
+                "the directory has no connector files, but {created_count} connectors were created from it: none is \
                  deleted, because the directory may not be mounted. To delete them: highwater connector \
                  delete NAME"
             )
@@ -292,10 +301,13 @@ impl ReconcileLoop {
         }
     }
 
-    async fn put(&mut self, declaration: Declaration, mark: Mark) {
+    async fn put(&mut self, declaration: Declaration, mark: FileMark) {
         let file = mark.file.clone();
-        let tried = self.refused.get(&file).filter(|(same, ..)| *same == declaration);
-        if tried.is_some_and(|(_, _, when)| when.elapsed() < RETRY) {
+        let tried = self
+            .refused
+            .get(&file)
+            .filter(|(refused_declaration, ..)| *refused_declaration == declaration);
+        if tried.is_some_and(|(_, _, when)| when.elapsed() < RETRY_DELAY) {
             return;
         }
 

@@ -21,7 +21,7 @@ impl Herder {
         sink: &str,
         change: impl FnOnce(&mut ExtraRows),
     ) -> Result<(), ConnectorError> {
-        let _alone = self.shared.audits.changing_extra_rows.lock().await;
+        let _guard = self.shared.audits.changing_extra_rows.lock().await;
         let stored = self.shared.audits.extra_rows(sink);
         let mut changed = stored.clone();
         change(&mut changed);
@@ -34,7 +34,7 @@ impl Herder {
     }
 
     /// Forgets the findings and the consent that concern an earlier sink of this name.
-    pub(super) async fn forget_evidence(&self, sink: &str) -> Result<(), ConnectorError> {
+    pub(super) async fn clear_removal_evidence(&self, sink: &str) -> Result<(), ConnectorError> {
         if self.shared.audits.rebuilds(sink) != RebuildLedger::default() {
             self.edit_rebuilds(sink, &|ledger| *ledger = RebuildLedger::default()).await?;
         }
@@ -126,7 +126,7 @@ impl SinkEvidence for Herder {
         sink: &str,
         edit: RebuildEdit<'_>,
     ) -> Result<RebuildLedger, ConnectorError> {
-        let _alone = self.shared.audits.changing_rebuilds.lock().await;
+        let _guard = self.shared.audits.changing_rebuilds.lock().await;
         // Another server may have stored a request just now.
         self.read_statuses().await.map_err(|error| log_error(&error))?;
         let stored = self.shared.audits.rebuilds(sink);

@@ -38,8 +38,8 @@ pub(crate) async fn restore(
 
     let cluster_id = cluster.admin.cluster_id().await?;
     let (configs, config_tail) = read_configs(&cluster, &config.configs_topic).await?;
-    let is_begun = topics::ensure_internal(&cluster.admin, &config.offsets_topic).await?;
-    let lost_offsets = is_begun && configs.names().next().is_some();
+    let is_created = topics::ensure_internal(&cluster.admin, &config.offsets_topic).await?;
+    let lost_offsets = is_created && configs.names().next().is_some();
     if lost_offsets {
         let topic = &config.offsets_topic;
         tracing::error!(
@@ -51,10 +51,10 @@ pub(crate) async fn restore(
     let active_topics = Arc::new(ActiveTopics::new(&cluster, config));
     let audits = Audits::default();
     let events = EventStore::new(journal(&cluster), &config.status_topic);
-    let (book, peers, status_tail) =
+    let (stored_statuses, peers, status_tail) =
         read_statuses(&cluster, &config.status_topic, &active_topics, &audits, &events).await?;
     let plans = plans(&configs, plugins, config).await;
-    let (configs, seen) = watch::channel(configs);
+    let (configs, config_receiver) = watch::channel(configs);
     let assignment = watch::Sender::new(match config.sharing {
         Some(_) => LocalAssignment::Out,
         None => LocalAssignment::Alone,
@@ -69,7 +69,7 @@ pub(crate) async fn restore(
         audits,
         worker: config.clone(),
         cluster: cluster.clone(),
-        fences: Fences::new(topic, group, seen, assignment.subscribe()),
+        fences: Fences::new(topic, group, config_receiver, assignment.subscribe()),
         baselines: Default::default(),
         stream_check: Default::default(),
         cleared_groups: Default::default(),
@@ -79,7 +79,7 @@ pub(crate) async fn restore(
         freshness: Default::default(),
         fills: Default::default(),
         is_log_crowded: Default::default(),
-        statuses: watch::Sender::new(book),
+        statuses: watch::Sender::new(stored_statuses),
         assignment,
     };
     let shared = Arc::new(shared);
@@ -114,7 +114,7 @@ async fn plans(configs: &ConfigState, plugins: &Plugins, worker: &WorkerConfig) 
     let plans = PlanCache::default();
     let each = configs.names().map(async |name| {
         let properties = configs.properties(name).cloned().unwrap_or_default();
-        let planned = task_plan::within_time(name, &properties, &[], plugins, worker).await;
+        let planned = task_plan::plan_with_timeout(name, &properties, &[], plugins, worker).await;
         plans.set(name, configs.revision(name), planned, Division::Own);
     });
     // Plan concurrently, so that the timeouts of hanging validations overlap.
@@ -170,10 +170,10 @@ async fn read_statuses(
     events: &EventStore,
 ) -> Result<(StoredStatuses, PeerReports, Replay), KafkaError> {
     let mut reports = BTreeMap::new();
-    let mut book = StoredStatuses::new();
+    let mut stored_statuses = StoredStatuses::new();
     let mut tail = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
     tail.catch_up(&mut |record| {
-        status_store::apply(&mut book, record.key.as_deref(), record.value.as_deref());
+        status_store::apply(&mut stored_statuses, record.key.as_deref(), record.value.as_deref());
         active_topics.apply(record.key.as_deref(), record.value.is_some());
         audits.apply(record.key.as_deref(), record.value.as_deref());
         events.logs.lock().apply(record.key.as_deref(), record.value.as_deref());
@@ -188,5 +188,5 @@ async fn read_statuses(
     for (key, value) in reports {
         peers.apply(&key, value.as_deref(), None);
     }
-    Ok((book, peers, tail))
+    Ok((stored_statuses, peers, tail))
 }

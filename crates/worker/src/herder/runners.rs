@@ -24,13 +24,13 @@ pub(crate) type TaskStatuses = BTreeMap<u32, Status>;
 /// The runners of all connectors that have a part on this worker.
 pub(crate) struct Runners {
     shared: Arc<Shared>,
-    kept: Mutex<Kept>,
+    runner_set: Mutex<RunnerSet>,
     /// Set while the embedded log is full.
     pub(crate) log_full: Mutex<Option<Blocked>>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct RunnerSet {
     running: BTreeMap<String, Handle>,
     /// Runners of revoked or deleted connectors that have not exited yet. A new runner of the same
     /// name waits for its predecessor.
@@ -39,43 +39,47 @@ struct Kept {
 
 impl Runners {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
-        Self { shared: Arc::clone(shared), kept: Mutex::default(), log_full: Mutex::default() }
+        Self {
+            shared: Arc::clone(shared),
+            runner_set: Mutex::default(),
+            log_full: Mutex::default(),
+        }
     }
 
     /// Replaces this worker's assignment.
     pub(crate) fn assign(&self, assignment: LocalAssignment) {
-        let _kept = self.kept.lock();
+        let _runner_set = self.runner_set.lock();
         self.shared.assignment.send_replace(assignment);
     }
 
     /// Sends the desired state to a connector's runner, spawning one if needed. If no part of the
     /// connector is assigned here, stops the runner instead.
-    pub(crate) fn steer(&self, name: &str, wish: impl FnOnce(Portion) -> ConnectorCommand) {
-        let mut kept = self.kept.lock();
+    pub(crate) fn steer(&self, name: &str, command: impl FnOnce(Portion) -> ConnectorCommand) {
+        let mut runner_set = self.runner_set.lock();
         let portion = self.shared.assignment.borrow().portion(name);
         if portion.is_empty() {
-            kept.leave(name, ConnectorCommand::Leave);
+            runner_set.leave(name, ConnectorCommand::Leave);
             return;
         }
-        let wish = wish(portion);
-        match kept.running.get(name) {
-            Some(handle) => handle.send(wish),
+        let command = command(portion);
+        match runner_set.running.get(name) {
+            Some(handle) => handle.send(command),
             None => {
-                let predecessor = kept.leaving.remove(name);
-                let handle = Handle::spawn(name, wish, Arc::clone(&self.shared), predecessor);
-                kept.running.insert(name.to_owned(), handle);
+                let predecessor = runner_set.leaving.remove(name);
+                let handle = Handle::spawn(name, command, Arc::clone(&self.shared), predecessor);
+                runner_set.running.insert(name.to_owned(), handle);
             }
         }
     }
 
     /// Stops the runner of a deleted connector.
     pub(crate) fn vanish(&self, name: &str) {
-        self.kept.lock().leave(name, ConnectorCommand::Vanish);
+        self.runner_set.lock().leave(name, ConnectorCommand::Vanish);
     }
 
     /// Drains all tasks, and waits until all runners have exited.
     pub(crate) async fn end_all(&self) {
-        let Kept { running, leaving } = std::mem::take(&mut *self.kept.lock());
+        let RunnerSet { running, leaving } = std::mem::take(&mut *self.runner_set.lock());
         let ending: Vec<_> =
             running.into_values().map(|it| it.end(ConnectorCommand::Leave)).collect();
         for ended in ending.into_iter().chain(leaving.into_values()) {
@@ -84,17 +88,17 @@ impl Runners {
     }
 
     /// Waits for the exiting runners of connectors that have no part assigned here.
-    pub(crate) async fn have_left(&self) {
-        let gone: Vec<_> = {
-            let mut kept = self.kept.lock();
+    pub(crate) async fn wait_for_unassigned(&self) {
+        let unassigned: Vec<_> = {
+            let mut runner_set = self.runner_set.lock();
             let assignment = self.shared.assignment.borrow().clone();
-            let (here, gone) = std::mem::take(&mut kept.leaving)
+            let (still_assigned, unassigned) = std::mem::take(&mut runner_set.leaving)
                 .into_iter()
                 .partition(|(name, _)| !assignment.portion(name).is_empty());
-            kept.leaving = here;
-            BTreeMap::into_values(gone).collect()
+            runner_set.leaving = still_assigned;
+            BTreeMap::into_values(unassigned).collect()
         };
-        for ended in gone {
+        for ended in unassigned {
             drop(ended.await);
         }
     }
@@ -102,19 +106,19 @@ impl Runners {
     /// Returns one entry for each connector that has a runner. An entry has the connector's name, a
     /// channel that reports what is running on this worker, and what is assigned to this worker.
     pub(crate) fn portions(&self) -> Vec<(String, watch::Receiver<Here>, Portion)> {
-        let kept = self.kept.lock();
+        let runner_set = self.runner_set.lock();
         let assignment = self.shared.assignment.borrow();
         let portion = |(name, handle): (&String, &Handle)| {
             (name.clone(), handle.watch_here(), assignment.portion(name))
         };
-        kept.running.iter().map(portion).collect()
+        runner_set.running.iter().map(portion).collect()
     }
 
     /// Returns the statuses of a connector and its local tasks, if it has a runner here, together
     /// with the current assignment.
     pub(crate) fn statuses(&self, name: &str) -> (Option<(Status, TaskStatuses)>, LocalAssignment) {
-        let kept = self.kept.lock();
-        let here = kept.running.get(name).map(|handle| {
+        let runner_set = self.runner_set.lock();
+        let here = runner_set.running.get(name).map(|handle| {
             let mut own = handle.status();
             own.facts
                 .extend(self.shared.freshness.lock().get(name).iter().flat_map(|it| it.facts()));
@@ -125,8 +129,9 @@ impl Runners {
 
     /// Returns the statuses of all local tasks, by connector name.
     pub(crate) fn tasks(&self) -> BTreeMap<String, TaskStatuses> {
-        let kept = self.kept.lock();
-        kept.running
+        let runner_set = self.runner_set.lock();
+        runner_set
+            .running
             .iter()
             .map(|(name, handle)| (name.clone(), self.tasks_of(name, handle)))
             .collect()
@@ -151,26 +156,26 @@ impl Runners {
 
     /// Returns true if any task of the connector is on this worker.
     pub(crate) fn has_tasks_of(&self, name: &str) -> bool {
-        let kept = self.kept.lock();
-        kept.running.get(name).is_some_and(|handle| handle.watch_here().borrow().has_tasks())
+        let runner_set = self.runner_set.lock();
+        runner_set.running.get(name).is_some_and(|handle| handle.watch_here().borrow().has_tasks())
     }
 
     /// Subscribes to the status of a connector instance. The channel closes when its runner exits.
     pub(crate) fn watch(&self, name: &str) -> Option<watch::Receiver<Status>> {
-        self.kept.lock().running.get(name).map(Handle::watch)
+        self.runner_set.lock().running.get(name).map(Handle::watch)
     }
 
     /// Restarts the connector's local tasks that `which` selects. Returns true if there were any.
     pub(crate) fn restart(&self, name: &str, which: impl Fn(u32, &Status) -> bool) -> bool {
-        let kept = self.kept.lock();
-        kept.running.get(name).is_some_and(|handle| handle.restart(which))
+        let runner_set = self.runner_set.lock();
+        runner_set.running.get(name).is_some_and(|handle| handle.restart(which))
     }
 }
 
-impl Kept {
-    fn leave(&mut self, name: &str, wish: ConnectorCommand) {
+impl RunnerSet {
+    fn leave(&mut self, name: &str, command: ConnectorCommand) {
         if let Some(handle) = self.running.remove(name) {
-            self.leaving.insert(name.to_owned(), handle.end(wish));
+            self.leaving.insert(name.to_owned(), handle.end(command));
         }
     }
 }

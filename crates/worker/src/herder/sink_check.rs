@@ -35,11 +35,12 @@ impl Herder {
         wanted: &Properties,
         stored: Option<&Properties>,
     ) -> Result<(), Vec<Problem>> {
-        let is_kept = |key: &str| stored.is_some_and(|stored| stored.get(key) == wanted.get(key));
+        let is_unchanged =
+            |key: &str| stored.is_some_and(|stored| stored.get(key) == wanted.get(key));
         let Some(given) = sink.connector.rules(&sink.config) else { return Ok(()) };
         let rules = Rules::from_json(&given.rules).unwrap_or_default();
         if !rules.filters_values()
-            || [Self::RULES, "http.mode", "topics"].into_iter().all(is_kept)
+            || [Self::RULES, "http.mode", "topics"].into_iter().all(is_unchanged)
             || !matches!(sink.connector.replay(&sink.config), Replay::Reread { .. })
         {
             return Ok(());
@@ -109,6 +110,7 @@ impl Herder {
     ) -> Result<Option<String>, String> {
         let topics = self.topics_read(sink).await.unwrap_or_default();
         for (name, source) in self.sources_writing(&topics) {
+            // An Oracle source can omit unchanged large objects, which its table versions show without a query.
             let lob_mode = source.config.text(LOB_MODE);
             let omits_by_choice =
                 lob_mode == "reselect" && source.config.text("cdc.lob.unchanged.mode") == "omit";
@@ -119,11 +121,11 @@ impl Herder {
             };
             let catalog = catalog.ok_or(name)?;
 
-            let mut own: Vec<&str> = topics.iter().map(|topic| &**topic).collect();
-            own.retain(|topic| ownership::writes(&source.topics, topic));
-            let mut partial = webhook.partial_tables(&catalog, &own);
+            let mut source_topics: Vec<&str> = topics.iter().map(|topic| &**topic).collect();
+            source_topics.retain(|topic| ownership::writes(&source.topics, topic));
+            let mut partial = webhook.partial_tables(&catalog, &source_topics);
             if let Some(earlier) = earlier {
-                partial.remove_stored(&earlier.partial_tables(&catalog, &own));
+                partial.remove_stored(&earlier.partial_tables(&catalog, &source_topics));
             }
             if omits_by_choice && !partial.is_empty() {
                 return Ok(Some(format!(
@@ -140,7 +142,7 @@ impl Herder {
     }
 
     /// Warns if new settings give a copy other rows or values than its receiver already has.
-    pub(crate) fn reselection(stored: &Properties, wanted: &Properties) -> Option<String> {
+    pub(crate) fn reselection_warning(stored: &Properties, wanted: &Properties) -> Option<String> {
         let mut keys = [Self::RULES, "http.masks", "shape", "http.mode"].into_iter();
         let key = keys.find(|key| stored.get(*key) != wanted.get(*key))?;
         (wanted.get("http.mode")? == "copy").then(|| {
@@ -184,11 +186,11 @@ impl Herder {
         let mut all_tables = Vec::new();
         let mut catalog = SourceCatalog::default();
         let mut warnings = Vec::new();
-        let mut encoded = Review::default();
+        let mut encoding_review = Review::default();
         for (name, source) in self.sources_writing(&topics) {
             let tables = self.table_versions(&source).await?;
             if rules.tests_columns() {
-                let ask = async {
+                let query_source = async {
                     let partial: Vec<OldValues> =
                         self.source_report(&name, OLD_VALUES_REPORT).await?;
                     if rules.needs_catalog(&tables) {
@@ -197,17 +199,17 @@ impl Herder {
                     }
                     Some(rules.undecidable(&tables, &partial))
                 };
-                warnings.extend(ask.await.unwrap_or_else(|| vec![Warning::unanswered()]));
+                warnings.extend(query_source.await.unwrap_or_else(|| vec![Warning::unanswered()]));
             }
 
             if let Ok(Some(modes)) = ValueModes::read(&source.config, true) {
-                encoded.add(Review::of_encodings(&rules, &tables, &modes));
+                encoding_review.add(Review::of_encodings(&rules, &tables, &modes));
             }
             all_tables.extend(tables);
         }
 
         let mut review = Review::of(&rules, &masks, &all_tables, &catalog);
-        review.add(encoded);
+        review.add(encoding_review);
         review.warnings.extend(warnings);
         let topics: Vec<_> = topics.iter().map(|topic| &**topic).collect();
         review.warnings.extend(rules.passing_tables(&all_tables, &topics));

@@ -87,7 +87,7 @@ impl Herder {
         self.plan(name).map_err(|problems| unplannable(name, &problems))
     }
 
-    fn effective(&self, task: &TaskPlan) -> EffectiveSettings {
+    fn effective_settings(&self, task: &TaskPlan) -> EffectiveSettings {
         let (classes, config, given): (_, &Config, &Properties) = match task {
             TaskPlan::Source(own) => (own.connector.classes(), &own.config, &own.given),
             TaskPlan::Sink(own) => (own.connector.classes(), &own.config, &own.given),
@@ -108,7 +108,7 @@ impl Herder {
     ) -> Result<EffectiveSettings, ConnectorError> {
         let plan = self.valid_plan(name)?;
         let task = plan.tasks.first().ok_or_else(|| unplannable(name, &[]))?;
-        Ok(self.effective(&task.fresh(&self.config).await?))
+        Ok(self.effective_settings(&task.fresh(&self.config).await?))
     }
 
     /// Returns a sink's settings and feeds, or `None` for a source.
@@ -138,7 +138,8 @@ impl Herder {
                     feed.class = source.connector.classes().first().copied().unwrap_or_default();
                     let database = source.given.get("database.dbname");
                     feed.database = database.filter(|name| !has_reference(name)).cloned();
-                    feed.descriptions = self.described_tables(&source).await.map_err(unread)?;
+                    feed.descriptions =
+                        self.described_tables(&source).await.map_err(to_connector_error)?;
                 }
                 if matches!(&source.topics.routing, Routing::Trail(trail) if *trail == topic) {
                     feed.trail = Some(topic.clone());
@@ -149,7 +150,7 @@ impl Herder {
         }
 
         Ok(Some(SinkInputs {
-            settings: self.effective(&TaskPlan::Sink(Arc::clone(sink))),
+            settings: self.effective_settings(&TaskPlan::Sink(Arc::clone(sink))),
             rules: sink.connector.rules(&sink.config).map(|settings| settings.rules),
             reroutes: sink.conversion.rerouting().is_some(),
             feeds: feeds.into_values().collect(),
@@ -176,10 +177,10 @@ impl Herder {
         let start = offsets.sink_start(group, trail).await.map_err(|error| log_error(&error))?;
         let moves = offsets.moves(sink).await.map_err(|error| log_error(&error))?;
         let (pipeline, captured) =
-            self.unredacted_report(source, baseline::REPORT).await.map_err(unread)?;
+            self.unredacted_report(source, baseline::REPORT).await.map_err(to_connector_error)?;
         let mut snapshots = match self.unredacted_report(source, "snapshot").await {
             Err(Refusal::Unknown(..)) => Value::Null,
-            report => report.map_err(unread)?.1,
+            report => report.map_err(to_connector_error)?.1,
         };
         let tables = snapshots.get_mut("tables").and_then(Value::as_array_mut);
         for reason in tables.into_iter().flatten().filter_map(|table| table.get_mut("reason")) {
@@ -202,6 +203,7 @@ fn has_skipped(moves: &[Move], trail: &str) -> bool {
     let number = |offset: &Option<SourceOffset>| {
         offset.as_ref().and_then(|offset| offset.number(OFFSET)).unwrap_or(0)
     };
+    // The lowest offset that this move or a later one went to. Above the move's start, it left a gap.
     let mut reread_from = i64::MAX;
     let changes = moves.iter().flat_map(|moved| &moved.changes);
     changes.filter(|change| change.partition.0.get(TOPIC).is_some_and(|topic| topic == trail)).any(
@@ -212,7 +214,7 @@ fn has_skipped(moves: &[Move], trail: &str) -> bool {
     )
 }
 
-fn unread(refusal: Refusal) -> ConnectorError {
+fn to_connector_error(refusal: Refusal) -> ConnectorError {
     match refusal {
         Refusal::Connector(error) | Refusal::Source(error) => error,
         other => ConnectorError::again("REQUEST_NOT_DONE", ErrorKind::Log, other.message()),

@@ -14,7 +14,7 @@ use super::Herder;
 use super::error::Refusal;
 use super::offset_changes::{OffsetChangeOptions, Wanted};
 use crate::plan::SinkPipeline;
-use crate::plugins::{isolated, silent};
+use crate::plugins::{isolated, no_response_error};
 use crate::storage::{PartitionMove, StoredOffset};
 
 pub(super) const TOPIC: &str = "kafka_topic";
@@ -22,7 +22,7 @@ pub(super) const PARTITION: &str = "kafka_partition";
 pub(super) const OFFSET: &str = "kafka_offset";
 
 /// The requested consumer group offset of each partition. `None` deletes the partition's offset.
-type Wishes = BTreeMap<TopicPartition, Option<i64>>;
+type RequestedOffsets = BTreeMap<TopicPartition, Option<i64>>;
 
 impl Herder {
     /// Returns the committed offsets of the sink's consumer group.
@@ -50,19 +50,20 @@ impl Herder {
         wanted: Vec<Wanted>,
         terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
-        let wishes: Wishes = wanted.iter().map(wish).collect::<Result<_, _>>()?;
-        self.check_partitions(pipeline, &wishes).await?;
+        let requested: RequestedOffsets =
+            wanted.iter().map(parse_entry).collect::<Result<_, _>>()?;
+        self.check_partitions(pipeline, &requested).await?;
         self.check_group(pipeline).await?;
-        self.ask_sink(pipeline, &wishes).await?;
-        let mut record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        self.check_with_sink(pipeline, &requested).await?;
+        let mut records = self.sink_history_record(pipeline, &requested, terms).await?;
         let copies = self.shared.offsets.offset_copy_edits(&pipeline.name, |copy| {
-            wishes.get(&copy.at).copied().unwrap_or(Some(copy.offset))
+            requested.get(&copy.at).copied().unwrap_or(Some(copy.offset))
         });
-        record.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
+        records.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
         let refused = |error| refusal(pipeline, error);
         let admin = &self.shared.cluster.admin;
         let group = &pipeline.sink.consumer.group;
-        let removed: BTreeSet<_> = wishes
+        let removed: BTreeSet<_> = requested
             .iter()
             .filter(|(_, offset)| offset.is_none())
             .map(|(at, _)| at.clone())
@@ -70,16 +71,16 @@ impl Herder {
         if !removed.is_empty() {
             let is_reset = |topic: &str| removed.iter().any(|at| *at.topic == *topic);
             let ends = self.shared.offsets.topic_ends_removals(&pipeline.name, is_reset);
-            record.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
+            records.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
             admin.delete_group_offsets(group, &removed).await.map_err(refused)?;
         }
 
         let set: BTreeMap<_, _> =
-            wishes.into_iter().filter_map(|(at, offset)| Some((at, offset?))).collect();
+            requested.into_iter().filter_map(|(at, offset)| Some((at, offset?))).collect();
         if !set.is_empty() {
             admin.alter_group_offsets(group, &set).await.map_err(refused)?;
         }
-        self.shared.journal.write(record).await.map_err(Refusal::Log)
+        self.shared.journal.write(records).await.map_err(Refusal::Log)
     }
 
     /// Deletes the sink's consumer group. Succeeds if it does not exist.
@@ -95,16 +96,16 @@ impl Herder {
         let admin = &self.shared.cluster.admin;
         let group = &pipeline.sink.consumer.group;
         let offsets = admin.group_offsets(group).await.map_err(Refusal::Unread)?;
-        let wishes = offsets.into_keys().map(|partition| (partition, None)).collect();
-        self.ask_sink(pipeline, &wishes).await?;
-        let mut record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        let requested = offsets.into_keys().map(|partition| (partition, None)).collect();
+        self.check_with_sink(pipeline, &requested).await?;
+        let mut records = self.sink_history_record(pipeline, &requested, terms).await?;
         let ends = self.shared.offsets.topic_ends_removals(&pipeline.name, |_| true);
-        record.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
+        records.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
         let copies = self.shared.offsets.offset_copy_edits(&pipeline.name, |_| None);
-        record.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
+        records.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
         admin.delete_group(group).await.map_err(|error| refusal(pipeline, error))?;
         self.clear_shortfall(&pipeline.name, None).await?;
-        self.shared.journal.write(record).await.map_err(Refusal::Log)
+        self.shared.journal.write(records).await.map_err(Refusal::Log)
     }
 
     /// Builds the history record for a change of a sink's offsets. The caller writes the record
@@ -112,14 +113,14 @@ impl Herder {
     async fn sink_history_record(
         &self,
         pipeline: &Arc<SinkPipeline>,
-        wishes: &Wishes,
+        requested: &RequestedOffsets,
         terms: &OffsetChangeOptions,
     ) -> Result<Vec<OutgoingRecord>, Refusal> {
         let committed =
             self.shared.cluster.admin.group_offsets(&pipeline.sink.consumer.group).await;
         let committed = committed.map_err(Refusal::Unread)?;
-        let changes = wishes.iter().map(|(at, wish)| {
-            let [before, after] = [committed.get(at).copied(), *wish]
+        let changes = requested.iter().map(|(at, new_offset)| {
+            let [before, after] = [committed.get(at).copied(), *new_offset]
                 .map(|offset| offset.and_then(|offset| stored(at, offset).offset));
             PartitionMove { partition: stored(at, 0).partition, before, after }
         });
@@ -131,13 +132,13 @@ impl Herder {
     async fn check_partitions(
         &self,
         pipeline: &SinkPipeline,
-        wishes: &Wishes,
+        requested: &RequestedOffsets,
     ) -> Result<(), Refusal> {
-        if wishes.values().all(Option::is_none) {
+        if requested.values().all(Option::is_none) {
             return Ok(());
         }
         let topics = self.shared.cluster.admin.topics().await.map_err(Refusal::Unread)?;
-        let mut set = wishes.iter().filter(|(_, offset)| offset.is_some());
+        let mut set = requested.iter().filter(|(_, offset)| offset.is_some());
         match set.find_map(|(at, _)| missing(at, &topics)) {
             None => Ok(()),
             Some(missing) => Err(Refusal::BadRequest(format!(
@@ -157,17 +158,23 @@ impl Herder {
         if members.is_empty() { Ok(()) } else { Err(in_use(pipeline, &members)) }
     }
 
-    async fn ask_sink(&self, planned: &Arc<SinkPipeline>, wishes: &Wishes) -> Result<(), Refusal> {
+    async fn check_with_sink(
+        &self,
+        planned: &Arc<SinkPipeline>,
+        requested: &RequestedOffsets,
+    ) -> Result<(), Refusal> {
         let limit = self.config.source_timeout;
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
-        let asked = isolated(pipeline.connector.alter_offsets(&pipeline.config, wishes));
+        let asked = isolated(pipeline.connector.alter_offsets(&pipeline.config, requested));
         let failed = |error: ConnectorError| {
             let error = pipeline.redactor.error(error);
             Refusal::Connector(error.of(&pipeline.name).keeping("the offsets; nothing was changed"))
         };
         match tokio::time::timeout(limit, asked).await {
             Ok(answer) => answer.map_err(failed),
-            Err(_) => Err(failed(silent("a request to validate the offset change", limit))),
+            Err(_) => {
+                Err(failed(no_response_error("a request to validate the offset change", limit)))
+            }
         }
     }
 }
@@ -186,18 +193,18 @@ fn missing(at: &TopicPartition, topics: &[TopicDescription]) -> Option<String> {
 }
 
 /// Maximum number of group members listed in an error.
-const NAMED: usize = 3;
+const MAX_LISTED_MEMBERS: usize = 3;
 
 fn in_use(pipeline: &SinkPipeline, members: &[GroupMemberDescription]) -> Refusal {
     let consumer = &pipeline.sink.consumer;
     // Escape the names, because clients can choose any text.
-    let named = members.iter().take(NAMED).map(|member| match &member.instance_id {
+    let named = members.iter().take(MAX_LISTED_MEMBERS).map(|member| match &member.instance_id {
         Some(instance) => format!("static member {instance:?} at {:?}", member.client_host),
         None => format!("{:?} at {:?}", member.client_id, member.client_host),
     });
     let mut named: Vec<_> = named.collect();
-    if members.len() > NAMED {
-        named.push(format!("{} more", members.len() - NAMED));
+    if members.len() > MAX_LISTED_MEMBERS {
+        named.push(format!("{} more", members.len() - MAX_LISTED_MEMBERS));
     }
 
     Refusal::GroupInUse {
@@ -219,6 +226,7 @@ fn refusal(pipeline: &SinkPipeline, error: KafkaError) -> Refusal {
     }
 }
 
+/// Represents a group's offset in the form that the offsets API uses for sources.
 pub(super) fn stored(at: &TopicPartition, offset: i64) -> StoredOffset {
     let object = |pairs: &[(&str, Value)]| -> Map<String, Value> {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
@@ -235,7 +243,7 @@ pub(super) fn stored(at: &TopicPartition, offset: i64) -> StoredOffset {
 }
 
 /// Parses one entry of a request. Numbers may be given as strings.
-pub(super) fn wish(wanted: &Wanted) -> Result<(TopicPartition, Option<i64>), Refusal> {
+pub(super) fn parse_entry(wanted: &Wanted) -> Result<(TopicPartition, Option<i64>), Refusal> {
     let refused = |what: String| Refusal::BadRequest(what);
     let partition = &wanted.partition.0;
     let topic = partition.get(TOPIC).and_then(Value::as_str).filter(|topic| !topic.is_empty());
@@ -274,7 +282,7 @@ mod tests {
     use super::*;
 
     fn read(partition: Value, offset: Value) -> Result<(TopicPartition, Option<i64>), Refusal> {
-        wish(&Wanted {
+        parse_entry(&Wanted {
             partition: serde_json::from_value(partition).unwrap(),
             offset: serde_json::from_value(offset).unwrap(),
         })
@@ -300,7 +308,7 @@ mod tests {
     fn reported_offset_can_be_parsed_back() {
         let at = TopicPartition::new("lines", 3);
         let StoredOffset { partition, offset, .. } = stored(&at, 7);
-        assert_eq!(wish(&Wanted { partition, offset }).unwrap(), (at, Some(7)));
+        assert_eq!(parse_entry(&Wanted { partition, offset }).unwrap(), (at, Some(7)));
     }
 
     #[test]

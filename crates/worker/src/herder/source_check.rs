@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::{Herder, Refusal};
 use crate::plan::{Plan, SourcePipeline};
-use crate::plugins::silent;
+use crate::plugins::no_response_error;
 
 /// Timeout of a source check. It exceeds the default connect timeouts, so that a source can report
 /// which address did not respond.
@@ -61,7 +61,7 @@ impl Herder {
         let stored = self.shared.offsets.find(topic, &plan.name, &reader.partition);
         let stored = timeout(TIMEOUT, Box::pin(stored))
             .await
-            .map_err(|_| Refusal::Source(silent("reading its offset", TIMEOUT)))?;
+            .map_err(|_| Refusal::Source(no_response_error("reading its offset", TIMEOUT)))?;
         Ok(stored.map_err(Refusal::Unread)?.and_then(|stored| stored.offset))
     }
 
@@ -71,7 +71,7 @@ impl Herder {
         offset: Option<SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
         let found = timeout(TIMEOUT, self.examine(reader, offset)).await;
-        found.unwrap_or_else(|_| Err(silent("a health check", TIMEOUT)))
+        found.unwrap_or_else(|_| Err(no_response_error("a health check", TIMEOUT)))
     }
 
     async fn examine(

@@ -20,11 +20,11 @@ use crate::storage::{
 use crate::telemetry::LogLevel;
 
 /// Delay before retrying a state topic that could not be read.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A state topic that the herder follows.
 #[derive(Clone, Copy, Debug)]
-enum Topic {
+enum StateTopic {
     Configs,
     Statuses,
 }
@@ -32,29 +32,31 @@ enum Topic {
 impl Herder {
     /// Spawns the background tasks that follow the state topics and apply them until shutdown.
     pub(crate) fn follow(self: &Arc<Self>) {
-        for topic in [Topic::Configs, Topic::Statuses] {
+        for topic in [StateTopic::Configs, StateTopic::Statuses] {
             let follower = tokio::spawn(follow(Arc::downgrade(self), topic)).abort_handle();
             self.followers.lock().push(follower);
         }
-        let leading = put_in_order(Arc::downgrade(self), self.shared.assignment.subscribe());
-        let doing = do_what_is_read(Arc::downgrade(self), self.configs.subscribe());
+        let leader_repair =
+            repair_on_assignment(Arc::downgrade(self), self.shared.assignment.subscribe());
+        let effects = apply_queued_effects(Arc::downgrade(self), self.configs.subscribe());
         let counting = super::dead_letters::keep_counting(Arc::downgrade(self));
         let slots = tokio::spawn(super::leftovers::keep_counting(Arc::downgrade(self)));
-        let own = [tokio::spawn(leading), tokio::spawn(doing), tokio::spawn(counting), slots];
-        self.followers.lock().extend(own.map(|follower| follower.abort_handle()));
+        let tasks =
+            [tokio::spawn(leader_repair), tokio::spawn(effects), tokio::spawn(counting), slots];
+        self.followers.lock().extend(tasks.map(|follower| follower.abort_handle()));
     }
 
-    async fn read(&self, topic: Topic) -> Result<(), KafkaError> {
+    async fn read(&self, topic: StateTopic) -> Result<(), KafkaError> {
         match topic {
-            Topic::Configs => self.hear_configs().await,
-            Topic::Statuses => self.read_statuses().await,
+            StateTopic::Configs => self.queue_config_effects().await,
+            StateTopic::Statuses => self.read_statuses().await,
         }
     }
 
-    async fn news(&self, topic: Topic) -> Result<WatermarkWatch, KafkaError> {
+    async fn watch_topic(&self, topic: StateTopic) -> Result<WatermarkWatch, KafkaError> {
         match topic {
-            Topic::Configs => self.config_tail.lock().await.news().await,
-            Topic::Statuses => self.status_tail.lock().await.news().await,
+            StateTopic::Configs => self.config_tail.lock().await.watch_watermarks().await,
+            StateTopic::Statuses => self.status_tail.lock().await.watch_watermarks().await,
         }
     }
 
@@ -63,8 +65,8 @@ impl Herder {
     /// # Errors
     /// The log cannot be read. The records read so far are still applied.
     pub(crate) async fn read_configs(&self) -> Result<(), KafkaError> {
-        let read = self.hear_configs().await;
-        self.act().await;
+        let read = self.queue_config_effects().await;
+        self.apply_effects().await;
         read
     }
 
@@ -72,7 +74,7 @@ impl Herder {
     ///
     /// # Errors
     /// The log cannot be read.
-    pub(crate) async fn hear_configs(&self) -> Result<(), KafkaError> {
+    pub(crate) async fn queue_config_effects(&self) -> Result<(), KafkaError> {
         let mut each = |record: highwater_kafka::ReadRecord| {
             self.configs.send_modify(|configs| {
                 let effect = configs.apply(record.key.as_deref(), record.value.as_deref());
@@ -84,13 +86,13 @@ impl Herder {
 
     /// Applies the configuration changes that have been read and queued. A change that hangs does
     /// not block reading the configuration topic.
-    pub(crate) async fn act(&self) {
+    pub(crate) async fn apply_effects(&self) {
         let _acting = self.acting.lock().await;
         let effects: Vec<Effect> = self.pending_effects.lock().iter().cloned().collect();
         let names: BTreeSet<&str> = effects.iter().map(Effect::name).collect();
         let each = names.into_iter().map(async |name| {
             for effect in effects.iter().filter(|effect| effect.name() == name) {
-                self.do_one(effect).await;
+                self.apply_effect(effect).await;
             }
         });
         // Handle connectors concurrently, so that the timeouts of hanging validations overlap.
@@ -113,7 +115,7 @@ impl Herder {
                 return;
             }
 
-            self.shared.statuses.send_modify(|book| status_store::apply(book, key, value));
+            self.shared.statuses.send_modify(|statuses| status_store::apply(statuses, key, value));
             self.shared.events.logs.lock().apply(key, value);
             active_topics.apply(key, value.is_some());
             self.shared.audits.apply(key, value);
@@ -136,10 +138,10 @@ impl Herder {
         self.read_statuses().await
     }
 
-    async fn do_one(&self, effect: &Effect) {
+    async fn apply_effect(&self, effect: &Effect) {
         match effect {
             Effect::Settled(name) => self.settle(name).await,
-            Effect::Restart(name, restart) => self.start_anew(name, *restart).await,
+            Effect::Restart(name, restart) => self.apply_restart(name, *restart).await,
             Effect::Level(name, level) => {
                 if let Some(level) = LogLevel::from_name(level) {
                     self.config.loggers.set(name, level);
@@ -153,7 +155,7 @@ impl Herder {
         let exists = self.configs().properties(name).is_some();
         if exists {
             self.replan(name).await;
-            self.tell(name);
+            self.update_runner(name);
         } else {
             self.plans.remove(name);
             self.runners.vanish(name);
@@ -161,10 +163,11 @@ impl Herder {
         self.update_wanted();
     }
 
-    async fn start_anew(&self, name: &str, restart: Restart) {
+    /// Handles a restart request. An invalid configuration is planned again first.
+    async fn apply_restart(&self, name: &str, restart: Restart) {
         if self.plan(name).is_err() {
             self.replan(name).await;
-            self.tell(name);
+            self.update_runner(name);
             self.update_wanted();
         }
         if restart.tasks {
@@ -185,17 +188,17 @@ impl Herder {
         }
 
         self.read_configs().await?;
-        let theirs = self.plans.divided_by_others();
-        join_all(theirs.iter().map(|name| self.plan_anew(name))).await;
+        let from_other_leader = self.plans.divided_by_others();
+        join_all(from_other_leader.iter().map(|name| self.rebuild_plan(name))).await;
         let names = self.names();
         let records: Vec<_> = names.iter().flat_map(|name| self.changed_tasks(name)).collect();
         if !records.is_empty() {
             self.write(records).await?;
         }
 
-        let there = self.everything();
-        let book = self.shared.statuses.borrow().clone();
-        let stale = book.keys().filter(|part| !there.contains(part));
+        let existing = self.all_work();
+        let statuses = self.shared.statuses.borrow().clone();
+        let stale = statuses.keys().filter(|part| !existing.contains(part));
         let stale: Vec<_> =
             stale.map(|part| part.status_tombstone(&self.shared.worker.status_topic)).collect();
         if stale.is_empty() {
@@ -210,7 +213,7 @@ impl Herder {
     }
 
     /// Returns all connectors and tasks in the configuration topic.
-    fn everything(&self) -> BTreeSet<Work> {
+    fn all_work(&self) -> BTreeSet<Work> {
         self.names().iter().flat_map(|name| self.works(name)).collect()
     }
 
@@ -227,15 +230,16 @@ impl Herder {
             // Compute under the channel's lock, so that an older result never overwrites a newer
             // one.
             let names = self.names();
-            let orderly = names.iter().filter(|name| self.is_orderly(name));
-            let wanted: BTreeSet<Work> = orderly.flat_map(|name| self.works(name)).collect();
+            let settled = names.iter().filter(|name| self.has_settled_tasks(name));
+            let wanted: BTreeSet<Work> = settled.flat_map(|name| self.works(name)).collect();
             let changed = *old != wanted;
             *old = wanted;
             changed
         });
     }
 
-    fn is_orderly(&self, name: &str) -> bool {
+    /// Returns true if the stored task configurations are complete and will not be rewritten.
+    fn has_settled_tasks(&self, name: &str) -> bool {
         let configs = self.configs();
         let stored = configs.tasks(name).committed();
         match (stored, self.plan(name)) {
@@ -253,7 +257,10 @@ impl Herder {
 ///
 /// Runs as a separate async task. The repair may wait for a change that an unresponsive source
 /// blocks, and group membership must continue meanwhile.
-async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<LocalAssignment>) {
+async fn repair_on_assignment(
+    herder: Weak<Herder>,
+    mut assignment: watch::Receiver<LocalAssignment>,
+) {
     while assignment.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };
         if let Err(error) = herder.lead().await {
@@ -264,37 +271,38 @@ async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<Loca
 
 /// Applies queued configuration changes. Runs as a separate async task, so that reading the
 /// configuration topic is never blocked.
-async fn do_what_is_read(herder: Weak<Herder>, mut configs: watch::Receiver<ConfigState>) {
+async fn apply_queued_effects(herder: Weak<Herder>, mut configs: watch::Receiver<ConfigState>) {
     while configs.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };
-        herder.act().await;
+        herder.apply_effects().await;
     }
 }
 
 /// Reads a state topic whenever it has new records.
-async fn follow(herder: Weak<Herder>, topic: Topic) {
+async fn follow(herder: Weak<Herder>, topic: StateTopic) {
     while let Some(strong) = herder.upgrade() {
-        let news = match strong.news(topic).await {
-            Ok(news) => strong.read(topic).await.map(|()| news),
+        let watermarks = match strong.watch_topic(topic).await {
+            Ok(watermarks) => strong.read(topic).await.map(|()| watermarks),
             Err(error) => Err(error),
         };
         drop(strong);
-        if let Err(error) = match news {
-            Ok(news) => while_new(&herder, topic, news).await,
+        if let Err(error) = match watermarks {
+            Ok(watermarks) => read_on_change(&herder, topic, watermarks).await,
             Err(error) => Err(error),
         } {
             tracing::warn!(?topic, %error, "a worker state topic cannot be read");
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-async fn while_new(
+/// Reads a state topic after each change of its watermarks, until the watch ends.
+async fn read_on_change(
     herder: &Weak<Herder>,
-    topic: Topic,
-    mut news: WatermarkWatch,
+    topic: StateTopic,
+    mut watermarks: WatermarkWatch,
 ) -> Result<(), KafkaError> {
-    while news.wait().await {
+    while watermarks.wait().await {
         let Some(herder) = herder.upgrade() else { return Ok(()) };
         herder.read(topic).await?;
     }

@@ -15,7 +15,7 @@ use crate::task::sink::log_record;
 /// running task finds the same problems, only later.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-const PARTITIONS: usize = 32;
+const MAX_PARTITIONS: usize = 32;
 const RECORDS_PER_PARTITION: i64 = 200;
 const FETCH_BYTES: u32 = 256 << 10;
 
@@ -46,7 +46,7 @@ impl Herder {
         let mut partitions = sink.partitions(admin).await?;
         // Every topic gets a turn before the second partition of any.
         partitions.sort_by_key(|at| at.partition);
-        for at in partitions.into_iter().take(PARTITIONS) {
+        for at in partitions.into_iter().take(MAX_PARTITIONS) {
             let start = reader.list_offset(&at.topic, at.partition, OffsetSpec::Earliest).await?;
             let end = reader.list_offset(&at.topic, at.partition, OffsetSpec::Latest).await?;
             let Some((start, end)) = start.zip(end) else { continue };

@@ -14,7 +14,7 @@ use crate::storage::StoredOffset;
 
 /// Maximum number of attempts to validate a configuration. A validation is repeated if another
 /// request changes the connector meanwhile.
-const ATTEMPTS: usize = 10;
+const MAX_ATTEMPTS: usize = 10;
 
 /// A validated connector configuration, with the guard of the lock that serializes configuration
 /// changes.
@@ -41,14 +41,15 @@ impl Herder {
         wanted: impl Fn() -> Result<Properties, Refusal>,
     ) -> Result<Admitted<'_>, Refusal> {
         check_name(name)?;
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let revision = self.configs().revision(name);
             let mut properties = wanted()?;
             check_named(name, &mut properties)?;
-            let plan = self.fitting(name, &mut properties).await.map_err(Refusal::Invalid)?;
-            let turn = self.turn().await?;
+            let plan =
+                self.plan_submitted(name, &mut properties).await.map_err(Refusal::Invalid)?;
+            let turn = self.lock_changes().await?;
             if self.configs().revision(name) == revision {
-                self.check_others(&plan).map_err(Refusal::Invalid)?;
+                self.check_conflicts(&plan).map_err(Refusal::Invalid)?;
                 return Ok(Admitted { turn, properties, plan });
             }
         }
@@ -60,19 +61,23 @@ impl Herder {
     ///
     /// # Errors
     /// The configuration's problems.
-    pub(crate) async fn judged(&self, name: &str, properties: &mut Properties) -> Planned {
-        let plan = self.fitting(name, properties).await?;
-        self.check_others(&plan)?;
+    pub(crate) async fn validate_submitted(
+        &self,
+        name: &str,
+        properties: &mut Properties,
+    ) -> Planned {
+        let plan = self.plan_submitted(name, properties).await?;
+        self.check_conflicts(&plan)?;
         Ok(plan)
     }
 
     /// Validates and plans a submitted configuration, without checking for conflicts with other
     /// connectors.
-    async fn fitting(&self, name: &str, properties: &mut Properties) -> Planned {
-        self.checked(name, properties).await.map_err(size_limits::abridged)
+    async fn plan_submitted(&self, name: &str, properties: &mut Properties) -> Planned {
+        self.run_checks(name, properties).await.map_err(size_limits::abridged)
     }
 
-    async fn checked(&self, name: &str, properties: &mut Properties) -> Planned {
+    async fn run_checks(&self, name: &str, properties: &mut Properties) -> Planned {
         size_limits::check_key_count(properties)?;
         let given = properties.clone();
         let lists = tokio::task::spawn_blocking(move || size_limits::check_long_lists(&given));
@@ -125,8 +130,10 @@ impl Herder {
             it.partition == reader.partition
                 && it.offset.as_ref().is_some_and(|it| !it.0.is_empty())
         };
+        // Returns the value of `debezium.defaults` with which the offset was stored, if it is known.
         let choice = |it: &StoredOffset| {
-            // A start marks Kafka Connect's offset, which has no version, even if the source then rejects it.
+            // An offset from Kafka Connect has no version field `v`. A start adds a generation mark to it
+            // even if the source then rejects the offset, so that mark proves nothing.
             let is_taken_over = it.tail.0.is_empty()
                 && it.offset.as_ref().is_some_and(|it| !it.0.contains_key("v"));
             it.mark
@@ -144,7 +151,7 @@ impl Herder {
         }
     }
 
-    fn check_others(&self, plan: &Plan) -> Result<(), Vec<Problem>> {
+    fn check_conflicts(&self, plan: &Plan) -> Result<(), Vec<Problem>> {
         self.check_owner(plan)?;
         self.check_claims(plan)
     }

@@ -63,16 +63,18 @@ impl ConversionChain {
     ) -> Result<Self, Vec<Problem>> {
         let mut problems = plugin_versions::of_parts(properties);
         problems.extend(misspelt(properties));
-        let is_wrong = !problems.is_empty();
-        let mut keep = |found: Vec<Problem>| problems.extend(found);
-        let key = RoleConverter::new(Role::Key, properties, &defaults.key).map_err(&mut keep).ok();
+        let has_problems = !problems.is_empty();
+        let mut collect = |found: Vec<Problem>| problems.extend(found);
+        let key =
+            RoleConverter::new(Role::Key, properties, &defaults.key).map_err(&mut collect).ok();
         let value =
-            RoleConverter::new(Role::Value, properties, &defaults.value).map_err(&mut keep).ok();
-        let header =
-            RoleConverter::new(Role::Header, properties, &defaults.header).map_err(&mut keep).ok();
-        let chain = Chain::new(properties).map_err(&mut keep).ok();
+            RoleConverter::new(Role::Value, properties, &defaults.value).map_err(&mut collect).ok();
+        let header = RoleConverter::new(Role::Header, properties, &defaults.header)
+            .map_err(&mut collect)
+            .ok();
+        let chain = Chain::new(properties).map_err(&mut collect).ok();
         match (key, value, header, chain) {
-            (Some(key), Some(value), Some(header), Some(chain)) if !is_wrong => Ok(Self {
+            (Some(key), Some(value), Some(header), Some(chain)) if !has_problems => Ok(Self {
                 key,
                 value,
                 header,
@@ -117,15 +119,15 @@ impl ConversionChain {
 
     /// Deserializes a log record into Connect values.
     pub(crate) async fn read(&self, record: &LogRecord) -> Result<Record, Box<Failure>> {
-        self.values(record).await.map_err(|failure| self.redacted(failure))
+        self.deserialize(record).await.map_err(|failure| self.redacted(failure))
     }
 
     /// Serializes a record for the log.
     pub(crate) async fn write(&self, record: &Record) -> Result<OutgoingRecord, Box<Failure>> {
-        self.bytes(record).await.map_err(|failure| self.redacted(failure))
+        self.serialize(record).await.map_err(|failure| self.redacted(failure))
     }
 
-    async fn values(&self, record: &LogRecord) -> Result<Record, Box<Failure>> {
+    async fn deserialize(&self, record: &LogRecord) -> Result<Record, Box<Failure>> {
         let key = self.key.read(record.key.as_ref(), record).await?;
         let value = self.value.read(record.value.as_ref(), record).await?;
         let mut headers = Vec::with_capacity(record.headers.len());
@@ -148,7 +150,7 @@ impl ConversionChain {
         })
     }
 
-    async fn bytes(&self, record: &Record) -> Result<OutgoingRecord, Box<Failure>> {
+    async fn serialize(&self, record: &Record) -> Result<OutgoingRecord, Box<Failure>> {
         let topic = &record.topic;
         let mut headers = Vec::with_capacity(record.headers.len());
         for Header { name, value } in &record.headers {
@@ -276,11 +278,11 @@ fn shape(class: &str, options: &Properties) -> Shape {
 
 /// Returns a problem for each option that no converter has.
 fn misspelt(properties: &Properties) -> Vec<Problem> {
-    let of_place = |role| {
+    let of_role = |role| {
         let key = converter_key(role);
         prefixed(key, unknown_options(&converter_options(role, properties), &format!("{key}.")))
     };
-    [Role::Key, Role::Value, Role::Header].into_iter().flat_map(of_place).collect()
+    [Role::Key, Role::Value, Role::Header].into_iter().flat_map(of_role).collect()
 }
 
 /// Prefixes the problems' keys with the converter's key. An empty key refers to the class itself.

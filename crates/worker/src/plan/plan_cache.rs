@@ -14,9 +14,9 @@ pub(crate) type Planned = Result<Arc<Plan>, Vec<Problem>>;
 
 /// Each connector's plan, kept until its configuration changes.
 #[derive(Default)]
-pub(crate) struct PlanCache(Mutex<BTreeMap<String, Known>>);
+pub(crate) struct PlanCache(Mutex<BTreeMap<String, CachedPlan>>);
 
-struct Known {
+struct CachedPlan {
     /// The revision of the configuration that was planned.
     revision: u64,
     planned: Planned,
@@ -37,48 +37,48 @@ impl PlanCache {
     /// Returns a connector's cached plan. If none is cached, returns `Err` with an empty list of
     /// problems.
     pub(crate) fn get(&self, name: &str) -> Planned {
-        self.0.lock().get(name).map_or_else(|| Err(Vec::new()), |known| known.planned.clone())
+        self.0.lock().get(name).map_or_else(|| Err(Vec::new()), |cached| cached.planned.clone())
     }
 
     /// Returns the valid plans of all connectors except `name`.
     pub(crate) fn others(&self, name: &str) -> Vec<Arc<Plan>> {
-        let known = self.0.lock();
-        let others = known.iter().filter(|(other, _)| other.as_str() != name);
-        others.filter_map(|(_, known)| known.planned.as_ref().ok().cloned()).collect()
+        let cached = self.0.lock();
+        let others = cached.iter().filter(|(other, _)| other.as_str() != name);
+        others.filter_map(|(_, cached)| cached.planned.as_ref().ok().cloned()).collect()
     }
 
     /// Stores a plan, unless a later revision is cached. An unchanged plan is not replaced, so that
     /// its tasks keep running.
     pub(crate) fn set(&self, name: &str, revision: u64, planned: Planned, division: Division) {
-        let mut known = self.0.lock();
-        if known.get(name).is_some_and(|known| known.revision > revision) {
+        let mut cached = self.0.lock();
+        if cached.get(name).is_some_and(|cached| cached.revision > revision) {
             return;
         }
-        if let Some(known) = known.get_mut(name)
-            && known.revision == revision
-            && let (Ok(old), Ok(new)) = (&known.planned, &planned)
+        if let Some(cached) = cached.get_mut(name)
+            && cached.revision == revision
+            && let (Ok(old), Ok(new)) = (&cached.planned, &planned)
             && old.stored == new.stored
         {
-            known.division = division;
+            cached.division = division;
             return;
         }
-        known.insert(name.to_owned(), Known { revision, planned, division });
+        cached.insert(name.to_owned(), CachedPlan { revision, planned, division });
     }
 
     /// Returns true if the connector's cached plan can be reused. The plan must be valid and built
     /// from configuration `revision`. If `stored` is not empty, the plan must also have those task
     /// configurations.
     pub(crate) fn fits(&self, name: &str, revision: u64, stored: &[Properties]) -> bool {
-        self.0.lock().get(name).is_some_and(|known| {
-            let divided = |plan: &Arc<Plan>| stored.is_empty() || plan.stored == stored;
-            known.revision == revision && known.planned.as_ref().is_ok_and(divided)
+        self.0.lock().get(name).is_some_and(|cached| {
+            let has_stored_tasks = |plan: &Arc<Plan>| stored.is_empty() || plan.stored == stored;
+            cached.revision == revision && cached.planned.as_ref().is_ok_and(has_stored_tasks)
         })
     }
 
     /// Returns the connectors whose plans use task configurations read from the log.
     pub(crate) fn divided_by_others(&self) -> Vec<String> {
-        let known = self.0.lock();
-        let others = known.iter().filter(|(_, known)| known.division == Division::Stored);
+        let cached = self.0.lock();
+        let others = cached.iter().filter(|(_, cached)| cached.division == Division::Stored);
         others.map(|(name, _)| name.clone()).collect()
     }
 

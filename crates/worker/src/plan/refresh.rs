@@ -11,7 +11,7 @@ use super::sink_pipeline::SinkPipeline;
 use super::source_pipeline::SourcePipeline;
 use super::task_plan::TaskPlan;
 use crate::config::{Unanswered, WorkerConfig, keys, none_free};
-use crate::plugins::{Properties, listed, panic_guard, silent};
+use crate::plugins::{Properties, listed, no_response_error, panic_guard};
 use crate::secrets::has_reference;
 
 impl TaskPlan {
@@ -40,13 +40,14 @@ impl SourcePipeline {
         let plan = move |worker: &WorkerConfig| {
             Self::plan(&old.name, old.task, &old.connector, &old.given, worker)
         };
-        let new = renewed(&self.given, worker, plan).await?;
-        let leads_to = |it: &Self| {
-            let several = it.several.iter().map(|reader| reader.partition.clone());
-            let partitions: Vec<_> = several.chain([it.partition.clone()]).collect();
+        let new = replan_with_secrets(&self.given, worker, plan).await?;
+        let endpoints = |it: &Self| {
+            let partition_readers =
+                it.partition_readers.iter().map(|reader| reader.partition.clone());
+            let partitions: Vec<_> = partition_readers.chain([it.partition.clone()]).collect();
             (it.topics.clone(), partitions, it.connector.claims(&it.config))
         };
-        unmoved(self, new, &self.name, leads_to)
+        require_same_endpoints(self, new, &self.name, endpoints)
     }
 }
 
@@ -63,26 +64,26 @@ impl SinkPipeline {
         let plan = move |worker: &WorkerConfig| {
             Self::plan(&old.name, old.task, &old.connector, &old.given, worker)
         };
-        let new = renewed(&self.given, worker, plan).await?;
-        unmoved(self, new, &self.name, |it| it.connector.claims(&it.config))
+        let new = replan_with_secrets(&self.given, worker, plan).await?;
+        require_same_endpoints(self, new, &self.name, |it| it.connector.claims(&it.config))
     }
 }
 
 /// Returns the pipeline `new`, which was rebuilt with the current secrets, or `old` if nothing was
 /// rebuilt.
 ///
-/// Fails if the two pipelines use a different source, sink or topics. `leads_to` extracts the value
+/// Fails if the two pipelines use a different source, sink or topics. `endpoints` extracts the value
 /// to compare from a pipeline.
-fn unmoved<T, U: PartialEq>(
+fn require_same_endpoints<T, U: PartialEq>(
     old: &Arc<T>,
     new: Option<T>,
     name: &str,
-    leads_to: impl Fn(&T) -> U,
+    endpoints: impl Fn(&T) -> U,
 ) -> Result<Arc<T>, ConnectorError> {
     match new {
         None => Ok(Arc::clone(old)),
-        Some(new) if leads_to(&new) == leads_to(old) => Ok(Arc::new(new)),
-        Some(_) => Err(moved(name)),
+        Some(new) if endpoints(&new) == endpoints(old) => Ok(Arc::new(new)),
+        Some(_) => Err(reference_moved(name)),
     }
 }
 
@@ -91,7 +92,7 @@ fn unmoved<T, U: PartialEq>(
 ///
 /// Reading a secret's file can block indefinitely, so `plan` runs on a validation thread with a
 /// timeout.
-async fn renewed<T: Send + 'static>(
+async fn replan_with_secrets<T: Send + 'static>(
     given: &Properties,
     worker: &WorkerConfig,
     plan: impl FnOnce(&WorkerConfig) -> Result<T, Vec<Problem>> + Send + 'static,
@@ -105,27 +106,28 @@ async fn renewed<T: Send + 'static>(
     let limit = worker.source_timeout;
     let checks = worker.checks.clone();
     let work = move || {
-        let looked = worker.secrets.resolve(&given).map_err(|problems| unavailable(&problems))?;
+        let resolved =
+            worker.secrets.resolve(&given).map_err(|problems| secret_unavailable(&problems))?;
         // `plan` resolves the references again. If a file changed in between, the error names the
         // key.
         let planned = panic_guard::caught(|| plan(&worker));
         let planned =
-            planned.map_err(|panic| panic_guard::panicked(&looked.redactor.text(&panic)))?;
-        planned.map_err(|problems| unfit(&problems))
+            planned.map_err(|panic| panic_guard::panicked(&resolved.redactor.text(&panic)))?;
+        planned.map_err(|problems| invalid_secret(&problems))
     };
     match checks.run(limit, work).await {
         Ok(planned) => planned.map(Some),
         Err(Unanswered::NoneFree(number)) => {
-            Err(unavailable(&[Problem::new(keys::CLASS, none_free(number))]))
+            Err(secret_unavailable(&[Problem::new(keys::CLASS, none_free(number))]))
         }
-        Err(Unanswered::Silent) => Err(silent("a request for its secrets", limit)),
+        Err(Unanswered::Silent) => Err(no_response_error("a request for its secrets", limit)),
         Err(Unanswered::Broken(error)) => Err(panic_guard::panicked(&error.to_string())),
     }
 }
 
 /// Returns the error for secret references that cannot be resolved. The error is retriable, because
 /// a secret's file may be in the middle of being replaced.
-fn unavailable(problems: &[Problem]) -> ConnectorError {
+fn secret_unavailable(problems: &[Problem]) -> ConnectorError {
     let what = format!("a secret is unavailable: {}", listed(problems));
     ConnectorError {
         remedy: format!(
@@ -135,7 +137,7 @@ fn unavailable(problems: &[Problem]) -> ConnectorError {
     }
 }
 
-fn unfit(problems: &[Problem]) -> ConnectorError {
+fn invalid_secret(problems: &[Problem]) -> ConnectorError {
     ConnectorError::stop(
         "CONFIG_INVALID",
         ErrorKind::Configuration,
@@ -152,7 +154,7 @@ fn unfit(problems: &[Problem]) -> ConnectorError {
 ///
 /// The change is rejected because conflicts with other connectors are checked only when a
 /// configuration is submitted.
-fn moved(name: &str) -> ConnectorError {
+fn reference_moved(name: &str) -> ConnectorError {
     ConnectorError::stop(
         "REFERENCE_MOVED",
         ErrorKind::Configuration,

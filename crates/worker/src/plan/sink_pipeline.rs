@@ -113,13 +113,13 @@ impl SinkPipeline {
         worker: &WorkerConfig,
     ) -> Result<(Config, TaskSettings, SinkSettings), Vec<Problem>> {
         let mut problems = Vec::new();
-        let mut keep = |found: Vec<Problem>| problems.extend(found);
-        let also = [keys::worker_keys(), record_keys(), sink_keys()].concat();
+        let mut collect = |found: Vec<Problem>| problems.extend(found);
+        let worker_defined = [keys::worker_keys(), record_keys(), sink_keys()].concat();
         let others = without_overrides(&without_parts(properties), connector.config());
-        let config = connector.config().parse(&others, &also).map_err(&mut keep).ok();
-        let settings = TaskSettings::read(properties, worker).map_err(&mut keep).ok();
-        let sink = SinkSettings::read(name, task, properties).map_err(&mut keep).ok();
-        keep(client_overrides::problems(properties, &also));
+        let config = connector.config().parse(&others, &worker_defined).map_err(&mut collect).ok();
+        let settings = TaskSettings::read(properties, worker).map_err(&mut collect).ok();
+        let sink = SinkSettings::read(name, task, properties).map_err(&mut collect).ok();
+        collect(client_overrides::problems(properties, &worker_defined));
         match (config, settings, sink) {
             (Some(config), Some(settings), Some(sink)) if problems.is_empty() => {
                 Ok((config, settings, sink))

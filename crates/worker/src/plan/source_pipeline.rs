@@ -41,7 +41,7 @@ pub(crate) struct SourcePipeline {
     pub(crate) skips: SkipList,
     /// One pipeline for each source partition, if the task reads several partitions. The task then
     /// runs these pipelines instead of the enclosing one.
-    pub(crate) several: Vec<Arc<Self>>,
+    pub(crate) partition_readers: Vec<Arc<Self>>,
 }
 
 impl SourcePipeline {
@@ -73,9 +73,9 @@ impl SourcePipeline {
             reader.settings.delivery = Delivery::AtLeastOnce;
             Ok::<_, Vec<Problem>>(Arc::new(reader))
         };
-        let several = connector.readers(properties, &config);
+        let partition_readers = connector.readers(properties, &config);
         Ok(Self {
-            several: several.iter().map(reader).collect::<Result<_, _>>()?,
+            partition_readers: partition_readers.iter().map(reader).collect::<Result<_, _>>()?,
             name: name.to_owned(),
             task,
             topics: connector.topics(&config),
@@ -94,7 +94,11 @@ impl SourcePipeline {
 
     /// Returns one pipeline for each source partition that the task reads.
     pub(crate) fn readers(self: &Arc<Self>) -> &[Arc<Self>] {
-        if self.several.is_empty() { std::slice::from_ref(self) } else { &self.several }
+        if self.partition_readers.is_empty() {
+            std::slice::from_ref(self)
+        } else {
+            &self.partition_readers
+        }
     }
 
     /// Awaits a call into the connector, catching panics and removing secrets from its error.
@@ -161,28 +165,28 @@ fn own_config(
     connector: &dyn SourceConnector,
     properties: &Properties,
 ) -> Result<Config, Vec<Problem>> {
-    let mut also = keys::worker_keys();
-    also.push(skip::KEY);
+    let mut worker_defined = keys::worker_keys();
+    worker_defined.push(skip::KEY);
     if connector.form() == RecordForm::Values {
-        also.extend(record_keys());
-        return connector.config().parse(&without_parts(properties), &also);
+        worker_defined.extend(record_keys());
+        return connector.config().parse(&without_parts(properties), &worker_defined);
     }
     if connector.form() == RecordForm::Either {
-        also.extend(record_keys());
-        let config = connector.config().parse(&debezium::of_source(properties), &also)?;
+        worker_defined.extend(record_keys());
+        let config = connector.config().parse(&debezium::of_source(properties), &worker_defined)?;
         return Ok(debezium::path(properties).applied(config));
     }
 
     let is_own = |key: &str| connector.config().keys().iter().any(|own| own.name == key);
-    let strange = converter_keys::of_parts(properties, is_own);
-    let others = properties.iter().filter(|(key, _)| !strange.contains(key));
+    let unsupported_keys = converter_keys::of_parts(properties, is_own);
+    let others = properties.iter().filter(|(key, _)| !unsupported_keys.contains(key));
     let others = others.map(|(key, value)| (key.clone(), value.clone())).collect();
-    let parsed = connector.config().parse(&others, &also);
-    if strange.is_empty() {
+    let parsed = connector.config().parse(&others, &worker_defined);
+    if unsupported_keys.is_empty() {
         return parsed;
     }
 
-    let not_taken = |key| {
+    let unsupported = |key| {
         Problem {
         key,
         message:
@@ -191,7 +195,11 @@ fn own_config(
                 .to_owned(),
     }
     };
-    Err(strange.into_iter().map(not_taken).chain(parsed.err().unwrap_or_default()).collect())
+    Err(unsupported_keys
+        .into_iter()
+        .map(unsupported)
+        .chain(parsed.err().unwrap_or_default())
+        .collect())
 }
 
 /// A source's parsed configuration: the worker's settings and the connector's own.
@@ -264,9 +272,10 @@ fn parse_resolved(
     let settings = TaskSettings::read(properties, worker);
     let mut known = without_overrides(properties, connector.config());
     known.retain(|key, _| {
-        !topic_creation::is_of_a_group(key) && !client_overrides::is_of_dead_letters(key)
+        !topic_creation::is_group_option(key) && !client_overrides::is_dead_letter_key(key)
     });
-    // A source that may start over unattended must tell its readers of the gap.
+    // The source gets these two worker keys too, because it must report the gap to its readers if it
+    // starts over unattended.
     let config = own_config(connector, &known).map(|config| {
         [RECOVERY_POLICY, keys::RECOVERY_GAP].into_iter().fold(config, |config, key| {
             match known.get(key) {

@@ -160,8 +160,8 @@ impl Plan {
         }
 
         let plan = || match plugin {
-            Plugin::Source(source) => divide(name, properties, stored, source, worker),
-            Plugin::Sink(sink) => multiply(name, properties, stored, sink, worker),
+            Plugin::Source(source) => plan_source(name, properties, stored, source, worker),
+            Plugin::Sink(sink) => plan_sink(name, properties, stored, sink, worker),
         };
         panic_guard::caught(plan).unwrap_or_else(|panic| {
             let redactor = worker.secrets.resolve(properties).map(|resolved| resolved.redactor);
@@ -179,7 +179,7 @@ impl Plan {
 ///
 /// # Errors
 /// Returns all problems found.
-pub(crate) async fn within_time(
+pub(crate) async fn plan_with_timeout(
     name: &str,
     properties: &Properties,
     stored: &[Properties],
@@ -206,7 +206,8 @@ pub(crate) async fn within_time(
     Err(vec![Problem::new(keys::CLASS, message)])
 }
 
-fn divide(
+/// Plans a source, which divides its work among its tasks.
+fn plan_source(
     name: &str,
     properties: &Properties,
     stored: &[Properties],
@@ -239,7 +240,7 @@ fn divide(
         let divided = connector.tasks(properties, &config, settings.tasks_max);
         let divided = divided
             .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
-        check_number(divided.len(), &settings)?;
+        check_task_count(divided.len(), &settings)?;
         check_references(properties, &divided)?;
         divided
     } else {
@@ -275,7 +276,7 @@ fn divide(
 
 /// Plans a sink. Its tasks have identical configurations, and their consumer group divides the
 /// partitions among them.
-fn multiply(
+fn plan_sink(
     name: &str,
     properties: &Properties,
     stored: &[Properties],
@@ -284,10 +285,11 @@ fn multiply(
 ) -> Result<Plan, Vec<Problem>> {
     let plan = |id| SinkPipeline::plan(name, id, connector, properties, worker).map(Arc::new);
     let first = plan(0)?;
-    let number = u32::try_from(stored.len()).ok().filter(|stored| *stored > 0);
-    let number = number.unwrap_or(first.settings.tasks_max);
-    let others = (1..number).map(plan).collect::<Result<Vec<_>, _>>()?;
-    let stored = vec![with_task_class(properties.clone(), connector.classes()); number as usize];
+    let task_count = u32::try_from(stored.len()).ok().filter(|stored| *stored > 0);
+    let task_count = task_count.unwrap_or(first.settings.tasks_max);
+    let others = (1..task_count).map(plan).collect::<Result<Vec<_>, _>>()?;
+    let stored =
+        vec![with_task_class(properties.clone(), connector.classes()); task_count as usize];
     Ok(Plan {
         name: name.to_owned(),
         topics: None,
@@ -323,10 +325,10 @@ fn without_task_class(stored: &Properties) -> Properties {
     properties
 }
 
-fn check_number(tasks: usize, settings: &TaskSettings) -> Result<(), Vec<Problem>> {
+fn check_task_count(tasks: usize, settings: &TaskSettings) -> Result<(), Vec<Problem>> {
     let max = settings.tasks_max;
-    let more = u32::try_from(tasks).is_ok_and(|tasks| tasks > max);
-    if more && settings.tasks_max_enforced {
+    let exceeds_max = u32::try_from(tasks).is_ok_and(|tasks| tasks > max);
+    if exceeds_max && settings.tasks_max_enforced {
         let message = format!(
             "is {max}, but the connector has generated {tasks} tasks; raise it, or set tasks.max.enforce=false"
         );

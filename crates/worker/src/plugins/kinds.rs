@@ -50,13 +50,13 @@ pub(crate) fn resolved<'a>(classes: &'a [String], named: &str) -> Option<&'a str
 /// Returns a converter's keys without their prefix, or `None` if `class` is not a converter.
 pub(crate) fn keys_of_converter(class: &str) -> Option<Vec<ConfigKey>> {
     let keys = converter_keys(class)?;
-    let place = (!class.ends_with("SimpleHeaderConverter")).then_some(CONVERTER_PLACE);
-    Some(place.into_iter().chain(keys).collect())
+    let role_key = (!class.ends_with("SimpleHeaderConverter")).then_some(CONVERTER_TYPE);
+    Some(role_key.into_iter().chain(keys).collect())
 }
 
 /// The setting with which Kafka Connect tells a converter whether it converts keys, values or
 /// headers. Highwater's converters ignore the setting.
-const CONVERTER_PLACE: ConfigKey = ConfigKey::new(
+const CONVERTER_TYPE: ConfigKey = ConfigKey::new(
     "converter.type",
     KeyType::String,
     None,

@@ -7,7 +7,7 @@ pub(crate) mod kinds;
 pub(crate) mod panic_guard;
 
 pub(crate) use kinds::{Part, VERSION};
-pub(crate) use panic_guard::{isolated, silent};
+pub(crate) use panic_guard::{isolated, no_response_error};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

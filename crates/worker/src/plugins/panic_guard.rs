@@ -10,7 +10,7 @@ use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
 /// Runs `call`, and returns a description of its panic as the error. After a panic, anything that
 /// the call borrowed may be inconsistent and must not be used.
 pub(crate) fn caught<T>(call: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| in_words(panic.as_ref()))
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| describe_panic(panic.as_ref()))
 }
 
 /// Awaits a call into a connector, and turns a panic into a `TASK_PANICKED` error.
@@ -19,8 +19,10 @@ pub(crate) fn isolated<'a, T: 'a>(
 ) -> impl Future<Output = Result<T, ConnectorError>> + Send + 'a {
     // Boxed, because a connector's future would exceed the compiler's type depth limit in the
     // caller.
-    let ended = AssertUnwindSafe(call.boxed()).catch_unwind();
-    ended.map(|ended| ended.unwrap_or_else(|panic| Err(panicked(&in_words(panic.as_ref())))))
+    let guarded = AssertUnwindSafe(call.boxed()).catch_unwind();
+    guarded.map(|guarded| {
+        guarded.unwrap_or_else(|panic| Err(panicked(&describe_panic(panic.as_ref()))))
+    })
 }
 
 /// Returns the retriable `TASK_PANICKED` error. `how` describes the panic.
@@ -36,7 +38,7 @@ pub(crate) fn panicked(how: &str) -> ConnectorError {
 }
 
 /// Returns the retriable error for a source that did not respond within `timeout`.
-pub(crate) fn silent(about: &str, timeout: Duration) -> ConnectorError {
+pub(crate) fn no_response_error(about: &str, timeout: Duration) -> ConnectorError {
     let what = format!("the source did not respond to {about} within {timeout:?}");
     ConnectorError {
         remedy: "check that the source is running and reachable from this server, then retry"
@@ -45,10 +47,10 @@ pub(crate) fn silent(about: &str, timeout: Duration) -> ConnectorError {
     }
 }
 
-fn in_words(panic: &(dyn Any + Send)) -> String {
-    let said = panic.downcast_ref::<&str>().copied();
-    let said = said.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("panicked: {}", said.unwrap_or("no message"))
+fn describe_panic(panic: &(dyn Any + Send)) -> String {
+    let message = panic.downcast_ref::<&str>().copied();
+    let message = message.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    format!("panicked: {}", message.unwrap_or("no message"))
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub(crate) fn of_plugin(plugin: &Plugin) -> Vec<KeyDefinition> {
         all.extend_from_slice(crate::plan::dead_letter_keys(source.as_ref()));
     }
     if is_sink {
-        all.retain(|key| !keys::is_of_sources(key.name));
+        all.retain(|key| !keys::is_source_only(key.name));
         all.extend(sink_keys());
     }
     all.iter().map(|key| of_version(KeyDefinition::of_connector(key), plugin.version())).collect()
@@ -60,18 +60,23 @@ pub(crate) fn of_config(
         return all;
     }
 
-    for (role, kind) in CONVERTERS {
-        let at = converter_key(role);
+    for (role, plugin_type) in CONVERTERS {
+        let key_name = converter_key(role);
         let default = &defaults.of(role).class;
-        let place = ConverterKey { at, classes: kinds::classes(kind), default: default.clone() };
-        all = all.into_iter().map(|key| place.refined(key, given)).collect();
-        let options = place.keys(given);
+        let converter = ConverterKey {
+            at: key_name,
+            classes: kinds::classes(plugin_type),
+            default: default.clone(),
+        };
+        all = all.into_iter().map(|key| converter.refined(key, given)).collect();
+        let options = converter.keys(given);
         all.retain(|key| options.iter().all(|option| option.name != key.name));
         all.extend(options);
     }
 
-    let transforms = Links { list: "transforms", kind: "transformation", title: "Transformation" };
-    let predicates = Links { list: "predicates", kind: "predicate", title: "Predicate" };
+    let transforms =
+        AliasList { list: "transforms", kind: "transformation", title: "Transformation" };
+    let predicates = AliasList { list: "predicates", kind: "predicate", title: "Predicate" };
     all.extend(transforms.keys(given));
     all.extend(predicates.keys(given));
     all
@@ -121,25 +126,25 @@ impl ConverterKey {
             return Vec::new();
         }
         let keys = self.class(given).and_then(kinds::keys_of_converter).unwrap_or_default();
-        let place = self.at.split('.').next().unwrap_or_default();
+        let role = self.at.split('.').next().unwrap_or_default();
         let prefix = format!("{}.", self.at);
         let described = |key: &ConfigKey| {
-            let described = KeyDefinition::of_converter(key).behind(&prefix);
-            let is_place = key.name == "converter.type";
-            if is_place { described.implying(place.to_owned()) } else { described }
+            let described = KeyDefinition::of_converter(key).with_prefix(&prefix);
+            let is_role_key = key.name == "converter.type";
+            if is_role_key { described.implying(role.to_owned()) } else { described }
         };
         keys.iter().map(described).collect()
     }
 }
 
 /// A key that lists the aliases of transforms or predicates.
-struct Links {
+struct AliasList {
     list: &'static str,
     kind: &'static str,
     title: &'static str,
 }
 
-impl Links {
+impl AliasList {
     fn keys(&self, given: &Properties) -> Vec<KeyDefinition> {
         let listed = given.get(self.list).map(String::as_str).unwrap_or_default();
         let mut names: Vec<&str> = Vec::new();
@@ -169,7 +174,8 @@ impl Links {
         ];
         keys.extend(class.map(|class| self.options(&class)).unwrap_or_default());
         let group = format!("{}{}: {name}", self.list[..1].to_uppercase(), &self.list[1..]);
-        let placed = |(order, key): (i32, KeyDefinition)| key.behind(&prefix).within(&group, order);
+        let placed =
+            |(order, key): (i32, KeyDefinition)| key.with_prefix(&prefix).within(&group, order);
         (0..).zip(keys).map(placed).collect()
     }
 
@@ -224,7 +230,8 @@ mod tests {
 
     fn links(pairs: &[(&str, &str)]) -> Vec<(String, serde_json::Value)> {
         let given: Properties = properties(pairs);
-        let links = Links { list: "transforms", kind: "transformation", title: "Transformation" };
+        let links =
+            AliasList { list: "transforms", kind: "transformation", title: "Transformation" };
         let keys = links.keys(&given).into_iter();
         keys.map(|key| (key.name.clone(), key.definition())).collect()
     }

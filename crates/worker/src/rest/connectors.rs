@@ -11,14 +11,16 @@ use highwater_api::internal::{ConnectorStatus as ShownStatus, TaskStatus};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::request::{Body, Configuration, Form, Given, Params, Segments, Text, truth, whole};
+use super::request::{
+    Body, Configuration, Form, Params, RawProperties, Segments, Text, into_properties, truth,
+};
 use super::{Answer, App};
 use crate::config::debezium;
 use crate::config::masking;
 use crate::herder::{Herder, OffsetChangeOptions, Put, Refusal, ResourceKind};
 use crate::plugins::{Plugin, Properties};
 use crate::status::{ConnectorStatus, KnownStatus, RemoteStatus, State as TaskState};
-use crate::storage::{Restart as Anew, TargetState};
+use crate::storage::{Restart as RestartOptions, TargetState};
 
 /// Handles `GET /connectors`. `expand` may be repeated, and unknown values are ignored.
 pub(crate) async fn list(
@@ -54,7 +56,7 @@ pub(crate) struct Create {
     #[serde(default)]
     name: Text,
     #[serde(default)]
-    config: Option<Given>,
+    config: Option<RawProperties>,
     #[serde(default)]
     initial_state: Option<String>,
 }
@@ -71,7 +73,7 @@ pub(crate) async fn create(
     State(herder): App,
     Body(create): Body<Create>,
 ) -> Result<Response, Refusal> {
-    let properties = whole(create.config.unwrap_or_default())?;
+    let properties = into_properties(create.config.unwrap_or_default())?;
     let name = create.name.into_inner().unwrap_or_default();
     let name = name.trim_matches(|char| BLANK.contains(&char)).to_owned();
     let target = match create.initial_state.as_deref() {
@@ -97,7 +99,7 @@ pub(crate) async fn info(State(herder): App, Segments(name): Segments<String>) -
 }
 
 pub(crate) async fn config(State(herder): App, Segments(name): Segments<String>) -> Answer {
-    Ok(Json(json!(shown(&herder, &herder.properties(&name)?))))
+    Ok(Json(json!(masked(&herder, &herder.properties(&name)?))))
 }
 
 pub(crate) async fn put_config(
@@ -105,7 +107,7 @@ pub(crate) async fn put_config(
     Segments(name): Segments<String>,
     Body(Configuration(given)): Body<Configuration>,
 ) -> Result<Response, Refusal> {
-    let properties = whole(given)?;
+    let properties = into_properties(given)?;
     herder.check_undeclared(&name)?;
     let before = herder.properties(&name).unwrap_or_default();
     match herder.put_config(&name, properties).await? {
@@ -117,7 +119,7 @@ pub(crate) async fn put_config(
 fn updated(herder: &Herder, name: &str, before: &Properties) -> Answer {
     let mut info = info_json(herder, name)?;
     let after = herder.properties(name)?;
-    if let Some(warning) = Herder::reselection(before, &after) {
+    if let Some(warning) = Herder::reselection_warning(before, &after) {
         tracing::warn!(connector = name, "{warning}");
         info["warnings"] = json!([warning]);
     }
@@ -197,8 +199,8 @@ pub(crate) struct Restart {
     only_failed: bool,
 }
 
-/// Returns true if a restart of this task confirms its warnings. A task that has failed or is
-/// stalled is restarted for that reason, perhaps by a script.
+/// Returns true if the task is healthy, so that its restart means that the operator acknowledges its
+/// warnings. A task that has failed or is stalled is restarted for that reason, perhaps by a script.
 fn is_working(herder: &Herder, name: &str, id: u32, task: &KnownStatus) -> bool {
     let meter = herder.shared.meters.of(name, id);
     matches!(task.state(), TaskState::Running | TaskState::Paused)
@@ -219,13 +221,13 @@ pub(crate) async fn restart(
         .status(&name)
         .map_err(|_| Refusal::NotFound(format!("Unknown connector: {name}")))?;
     let affected = |part: &KnownStatus| !query.only_failed || part.state() == TaskState::Failed;
-    let connector = affected(&status.connector);
+    let is_connector_affected = affected(&status.connector);
     let tasks: Vec<u32> = status
         .tasks
         .iter()
         .filter_map(|(id, task)| (query.include_tasks && affected(task)).then_some(*id))
         .collect();
-    let wanted = Anew { tasks: query.include_tasks, only_failed: query.only_failed };
+    let wanted = RestartOptions { tasks: query.include_tasks, only_failed: query.only_failed };
     let are_working = status.tasks.iter().all(|(id, task)| is_working(&herder, &name, *id, task));
     if !tasks.is_empty() && !query.only_failed && are_working {
         herder.clear_shortfall(&name, None).await?;
@@ -236,15 +238,15 @@ pub(crate) async fn restart(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
 
-    let mut plan = status;
-    if connector {
-        plan.connector = plan.connector.restarting();
+    let mut restarting_status = status;
+    if is_connector_affected {
+        restarting_status.connector = restarting_status.connector.restarting();
     }
 
     for id in tasks {
-        plan.tasks.entry(id).and_modify(|task| *task = task.clone().restarting());
+        restarting_status.tasks.entry(id).and_modify(|task| *task = task.clone().restarting());
     }
-    Ok((StatusCode::ACCEPTED, Json(status_of(&herder, &name, &plan))).into_response())
+    Ok((StatusCode::ACCEPTED, Json(status_of(&herder, &name, &restarting_status))).into_response())
 }
 
 pub(crate) async fn pause(
@@ -274,7 +276,12 @@ pub(crate) async fn stop(
 pub(crate) async fn tasks(State(herder): App, Segments(name): Segments<String>) -> Answer {
     herder.properties(&name)?;
     let configs = herder.configs().tasks(&name).clone();
-    let task = |(id, properties): (u32, &Properties)| json!({ "id": task_id(&name, id), "config": shown(&herder, properties) });
+    let task = |(id, properties): (u32, &Properties)| {
+        json!({
+            "id": task_id(&name, id),
+            "config": masked(&herder, properties)
+        })
+    };
     let tasks: Vec<_> = (0..).zip(configs.committed().unwrap_or_default()).map(task).collect();
     Ok(Json(json!(tasks)))
 }
@@ -318,7 +325,7 @@ fn info_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
     let properties = herder.properties(name)?;
     Ok(json!({
         "name": name,
-        "config": shown(herder, &properties),
+        "config": masked(herder, &properties),
         "tasks": task_ids(herder, name),
         "type": kind(herder, name),
     }))
@@ -360,7 +367,7 @@ fn version<'a>(herder: &'a Herder, name: &str) -> Option<&'a str> {
     Some(herder.plugin(&properties)?.version())
 }
 
-fn shown(herder: &Herder, properties: &Properties) -> Properties {
+fn masked(herder: &Herder, properties: &Properties) -> Properties {
     masking::masked(herder.plugin(properties), &debezium::as_given(properties))
 }
 

@@ -56,7 +56,8 @@ pub(crate) async fn list(
     let queue = herder.dead_letter_queue(&name).await?;
     let mut letters = Vec::new();
     let mut add = |letter| {
-        letters.push(listed(&letter));
+        letters.push(to_response(&letter));
+        // Read one letter beyond the limit, to find out whether another page follows.
         letters.len() <= limit
     };
     queue.scan(from.unwrap_or_default(), page.all, &mut add).await.map_err(Refusal::Unread)?;
@@ -78,7 +79,7 @@ pub(crate) async fn list(
     })))
 }
 
-fn listed(letter: &Letter) -> DeadLetter {
+fn to_response(letter: &Letter) -> DeadLetter {
     let cause = letter.cause.as_ref();
     let key = letter.record.key.as_deref().map(|key| {
         let key = key_columns(key).map_or(key, |columns| columns.get().as_bytes());
@@ -132,11 +133,11 @@ async fn resolve(
     Ok(Json(build!(DeadLetterResults {
         note: note.map(str::to_owned),
         remaining: remaining.map(LetterId::to_string).collect(),
-        results: outcomes.into_iter().map(|(id, outcome)| result(id, outcome)).collect()
+        results: outcomes.into_iter().map(|(id, outcome)| letter_result(id, outcome)).collect()
     })))
 }
 
-fn result(id: LetterId, outcome: LetterOutcome) -> LetterResult {
+fn letter_result(id: LetterId, outcome: LetterOutcome) -> LetterResult {
     let (state, detail) = match outcome {
         LetterOutcome::Delivered => (LetterResolution::Delivered, None),
         LetterOutcome::Excluded => (LetterResolution::Excluded, None),

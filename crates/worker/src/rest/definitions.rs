@@ -32,13 +32,14 @@ pub(crate) struct KeyDefinition {
 impl KeyDefinition {
     /// Describes a connector key.
     pub(crate) fn of_connector(key: &ConfigKey) -> Self {
-        let mut described = Self::of(key, key_groups::of_connectors(key.name)).titled_bare();
+        let mut definition =
+            Self::of(key, key_groups::of_connectors(key.name)).with_unprefixed_title();
         if key.name == keys::NAME {
             // In Kafka Connect, `name` has no default. Highwater's is empty, because a connector
             // file may omit the name.
-            described = described.without_default(true);
+            definition = definition.without_default(true);
         }
-        described
+        definition
     }
 
     /// Describes a converter key, without its prefix.
@@ -58,38 +59,38 @@ impl KeyDefinition {
         let text = "A Kafka client setting. See the client overrides reference.";
         let unnamed = ConfigKey::new("", key_type, Some(""), Importance::Medium, text);
         Self { name: key.to_owned(), ..Self::of(&unnamed, None).without_default(false) }
-            .titled_bare()
+            .with_unprefixed_title()
     }
 
     /// Sets the display name of a Kafka client override to the setting name, without a prefix such
     /// as `producer.override.`.
-    fn titled_bare(self) -> Self {
+    fn with_unprefixed_title(self) -> Self {
         match client_overrides::setting(&self.name) {
             Some(setting) => Self { title: setting.to_owned(), ..self },
             None => self,
         }
     }
 
-    fn of(key: &ConfigKey, place: Option<&KeyPlacement>) -> Self {
-        let described = Self {
+    fn of(key: &ConfigKey, placement: Option<&KeyPlacement>) -> Self {
+        let definition = Self {
             name: key.name.to_owned(),
             kind: type_of(key),
             required: key.default.is_none() && !key.has_placeholder(),
             default: key.default.map(str::to_owned),
             importance: key.importance,
             documentation: key.documentation.to_owned(),
-            group: place.and_then(|place| place.group).map(str::to_owned),
-            order: place.map_or(-1, |place| place.order),
-            width: place.map_or("NONE", |place| place.width),
-            title: place.map_or(key.name, |place| place.title).to_owned(),
+            group: placement.and_then(|placement| placement.group).map(str::to_owned),
+            order: placement.map_or(-1, |placement| placement.order),
+            width: placement.map_or("NONE", |placement| placement.width),
+            title: placement.map_or(key.name, |placement| placement.title).to_owned(),
             recommended: Vec::new(),
             visible: true,
             implied: None,
         };
         if key.default.is_some() && key_groups::is_without_default(key.name) {
-            return described.without_default(false);
+            return definition.without_default(false);
         }
-        described
+        definition
     }
 
     fn without_default(self, required: bool) -> Self {
@@ -117,7 +118,7 @@ impl KeyDefinition {
     }
 
     /// Prepends a prefix to the key's name.
-    pub(crate) fn behind(self, prefix: &str) -> Self {
+    pub(crate) fn with_prefix(self, prefix: &str) -> Self {
         Self { name: format!("{prefix}{}", self.name), ..self }
     }
 
@@ -165,7 +166,7 @@ impl KeyDefinition {
         let text = given.get(&self.name).or(self.implied.as_ref()).or(self.default.as_ref());
         json!({
             "name": self.name,
-            "value": text.and_then(|text| self.shown(text)),
+            "value": text.and_then(|text| self.display_value(text)),
             "recommended_values": self.recommended,
             "errors": errors(&self.name, problems),
             "visible": self.visible,
@@ -174,11 +175,11 @@ impl KeyDefinition {
 
     /// Returns a value normalized for its type and with passwords masked, or `None` if it cannot be
     /// parsed.
-    fn shown(&self, text: &str) -> Option<String> {
+    fn display_value(&self, text: &str) -> Option<String> {
         let trimmed = text.trim();
-        let number = |least: i64, most: i64| {
+        let number = |min: i64, max: i64| {
             let number = trimmed.parse::<i64>().ok()?;
-            (least..=most).contains(&number).then(|| number.to_string())
+            (min..=max).contains(&number).then(|| number.to_string())
         };
         match self.kind {
             "PASSWORD" if !text.is_empty() && !is_reference(text) => Some(MASK.to_owned()),
@@ -323,8 +324,9 @@ mod tests {
 
     #[test]
     fn values_are_normalized_for_their_type() {
-        let shown =
-            |name, key_type, text| KeyDefinition::of_connector(&key(name, key_type)).shown(text);
+        let shown = |name, key_type, text| {
+            KeyDefinition::of_connector(&key(name, key_type)).display_value(text)
+        };
         let read = |text: &str| Some(text.to_owned());
         assert_eq!(shown("a", KeyType::String, "  shop "), read("shop"));
         assert_eq!(shown("a", KeyType::List, " b ,c"), read("b,c"));
@@ -335,7 +337,7 @@ mod tests {
         let classes = ["org.example.JsonConverter".to_owned()].to_vec();
         let converter = KeyDefinition::of_connector(&key("key.converter", KeyType::String));
         let converter = converter.recommending(classes);
-        assert_eq!(converter.shown("JsonConverter"), read("org.example.JsonConverter"));
-        assert_eq!(converter.shown("Nope"), None);
+        assert_eq!(converter.display_value("JsonConverter"), read("org.example.JsonConverter"));
+        assert_eq!(converter.display_value("Nope"), None);
     }
 }

@@ -166,7 +166,7 @@ impl Refusal {
                  requires a client certificate, or the other server's http.tls.cert",
             ),
             Self::Http(status, _) => {
-                let (code, remedy) = http(*status);
+                let (code, remedy) = code_and_remedy(*status);
                 parts(code, UNCHANGED, remedy)
             }
         }
@@ -174,7 +174,7 @@ impl Refusal {
 }
 
 /// Returns the error code and remedy for a request that was rejected before it reached a handler.
-const fn http(status: StatusCode) -> (&'static str, &'static str) {
+const fn code_and_remedy(status: StatusCode) -> (&'static str, &'static str) {
     match status {
         StatusCode::NOT_FOUND => {
             ("PATH_UNKNOWN", "use a path of the Kafka Connect REST API, such as GET /connectors")

@@ -28,16 +28,17 @@ const PROBE: &str = "/highwater/v1/health/live";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Maximum size of a forwarded request or response body, in bytes.
-const LONGEST_BODY: usize = 16 << 20;
+const MAX_BODY_BYTES: usize = 16 << 20;
 
 /// The query parameter that limits forwarding hops, as in Kafka Connect.
 const FORWARD: &str = "forward";
 
 /// Request headers that are forwarded.
-const ASKED: [HeaderName; 3] = [header::AUTHORIZATION, header::CONTENT_TYPE, header::ACCEPT];
+const REQUEST_HEADERS: [HeaderName; 3] =
+    [header::AUTHORIZATION, header::CONTENT_TYPE, header::ACCEPT];
 
 /// Response headers that are passed back.
-const ANSWERED: [HeaderName; 4] =
+const RESPONSE_HEADERS: [HeaderName; 4] =
     [header::CONTENT_TYPE, header::LOCATION, header::ALLOW, header::WWW_AUTHENTICATE];
 
 /// Header that names the user for whom a worker forwards a request, encoded as a path segment. The
@@ -66,13 +67,13 @@ pub(crate) async fn forwarded(
     next: Next,
 ) -> Response {
     let (mut parts, body) = request.into_parts();
-    let url = match doer(&herder, &mut parts).await {
+    let url = match forward_target(&herder, &mut parts).await {
         ForwardTarget::Here => return next.run(Request::from_parts(parts, body)).await,
         ForwardTarget::There(url) => url,
         ForwardTarget::Nobody => return Refusal::rebalancing().into_response(),
     };
     let tls = herder.config.sharing.as_ref().map(|sharing| sharing.tls.clone());
-    let answer = bring(&url, &tls.unwrap_or_default(), parts, body).await;
+    let answer = forward_request(&url, &tls.unwrap_or_default(), parts, body).await;
     if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
         // Catch up, so that the next request to this worker sees the change.
         for read in [herder.read_configs().await, herder.read_statuses().await] {
@@ -84,8 +85,10 @@ pub(crate) async fn forwarded(
     answer.unwrap_or_else(IntoResponse::into_response)
 }
 
-async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
-    // Only the worker that runs a task has its attempts.
+/// Chooses the worker that must handle a request. A request for another worker's task goes through
+/// the leader.
+async fn forward_target(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
+    // Any worker can handle a read, except of delivery attempts, which only the task's worker has.
     let is_attempts =
         parts.uri.path().starts_with("/highwater/") && parts.uri.path().ends_with("/attempts");
     if parts.method.is_safe() && !is_attempts || parts.uri.path().ends_with("/topics/reset") {
@@ -103,7 +106,7 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
         return ForwardTarget::Here;
     }
 
-    // A source that has barriers has one task.
+    // A source that supports barriers has only one task, so the request goes to task 0.
     let is_barrier =
         parts.uri.path().starts_with("/highwater/") && parts.uri.path().ends_with("/barrier");
     let task =
@@ -132,6 +135,7 @@ fn next_query(uri: &Uri) -> Option<String> {
     let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
     let (hops, others): (Vec<&str>, Vec<&str>) =
         pairs.partition(|pair| pair.split('=').next() == Some(FORWARD));
+    // The first hop adds `forward=true`, and the second changes it to `false`. There is no third.
     let next = match hops.first().and_then(|pair| pair.split_once('=')) {
         None => "true",
         Some((_, "true")) => "false",
@@ -167,15 +171,20 @@ fn on_behalf(url: &str, tls: &ClientTls, parts: &Parts) -> Result<Option<HeaderV
     }
 }
 
-async fn bring(url: &str, tls: &ClientTls, parts: Parts, body: Body) -> Result<Response, Refusal> {
+async fn forward_request(
+    url: &str,
+    tls: &ClientTls,
+    parts: Parts,
+    body: Body,
+) -> Result<Response, Refusal> {
     let query = next_query(&parts.uri).ok_or_else(Refusal::rebalancing)?;
     let behalf = on_behalf(url, tls, &parts)?;
-    let body = to_bytes(body, LONGEST_BODY).await.map_err(|error| {
+    let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|error| {
         Refusal::BadRequest(format!("the body of the request cannot be read: {error}"))
     })?;
     let mut request = Request::new(body);
     *request.method_mut() = parts.method;
-    copy(&parts.headers, request.headers_mut(), &ASKED);
+    copy_headers(&parts.headers, request.headers_mut(), &REQUEST_HEADERS);
     request.headers_mut().extend(behalf.map(|name| (ON_BEHALF_OF, name)));
     send(url, tls, &format!("{}?{query}", literal_path(parts.uri.path())?), request).await
 }
@@ -198,9 +207,9 @@ fn literal_path(path: &str) -> Result<String, Refusal> {
 /// # Errors
 /// The worker is unreachable, or the TLS handshake fails.
 pub(crate) async fn reach(url: &str, tls: &ClientTls) -> Result<(), Refusal> {
-    let silent = format!("no response within {} ms", PROBE_TIMEOUT.as_millis());
+    let no_response = format!("no response within {} ms", PROBE_TIMEOUT.as_millis());
     let answered = timeout(PROBE_TIMEOUT, send(url, tls, PROBE, Request::default())).await;
-    answered.unwrap_or_else(|_| Err(Refusal::unreached(url, &silent))).map(drop)
+    answered.unwrap_or_else(|_| Err(Refusal::unreached(url, &no_response))).map(drop)
 }
 
 /// Sends a request to the worker at `url`. The caller limits the total time.
@@ -221,7 +230,7 @@ async fn send(
         tls: url.starts_with("https://").then(|| tls.config()).transpose().map_err(untrusted)?,
         connect_timeout: CONNECT_TIMEOUT,
         response_timeout: Duration::MAX,
-        max_response_bytes: LONGEST_BODY,
+        max_response_bytes: MAX_BODY_BYTES,
     };
     *request.uri_mut() = uri;
     request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -243,11 +252,11 @@ async fn send(
     let (parts, body) = answer.into_parts();
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = parts.status;
-    copy(&parts.headers, response.headers_mut(), &ANSWERED);
+    copy_headers(&parts.headers, response.headers_mut(), &RESPONSE_HEADERS);
     Ok(response)
 }
 
-fn copy(from: &HeaderMap, to: &mut HeaderMap, names: &[HeaderName]) {
+fn copy_headers(from: &HeaderMap, to: &mut HeaderMap, names: &[HeaderName]) {
     for name in names {
         to.extend(from.get(name).map(|value| (name.clone(), value.clone())));
     }

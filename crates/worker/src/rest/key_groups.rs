@@ -22,7 +22,7 @@ const fn place(
 const COMMON: &str = "Common";
 const ERRORS: &str = "Error Handling";
 const TOPICS: &str = "Topic Creation";
-const ONCE: &str = "Exactly Once Support";
+const EXACTLY_ONCE: &str = "Exactly Once Support";
 
 /// Display properties of the worker's connector keys.
 const OF_CONNECTORS: &[KeyPlacement] = &[
@@ -69,9 +69,15 @@ const OF_CONNECTORS: &[KeyPlacement] = &[
         "Enable Error Context Headers",
     ),
     place("topic.creation.groups", TOPICS, 1, "LONG", "Topic Creation Groups"),
-    place("exactly.once.support", ONCE, 2, "SHORT", "Exactly once support"),
-    place("transaction.boundary", ONCE, 3, "SHORT", "Transaction Boundary"),
-    place("transaction.boundary.interval.ms", ONCE, 4, "SHORT", "Transaction boundary interval"),
+    place("exactly.once.support", EXACTLY_ONCE, 2, "SHORT", "Exactly once support"),
+    place("transaction.boundary", EXACTLY_ONCE, 3, "SHORT", "Transaction Boundary"),
+    place(
+        "transaction.boundary.interval.ms",
+        EXACTLY_ONCE,
+        4,
+        "SHORT",
+        "Transaction boundary interval",
+    ),
     place("offsets.storage.topic", "offsets.topic", 1, "LONG", "Offsets topic"),
 ];
 

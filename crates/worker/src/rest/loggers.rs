@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::request::{Body, Given, Params, Segments};
+use super::request::{Body, Params, RawProperties, Segments};
 use super::{Answer, App};
 use crate::herder::{Refusal, ResourceKind};
 use crate::storage::{LOGGER, record};
@@ -23,20 +23,25 @@ pub(crate) struct ScopeQuery {
 
 pub(crate) async fn list(State(herder): App) -> Json<Value> {
     let all = herder.config.loggers.all();
-    Json(all.into_iter().map(|(name, logger)| (name, shown(logger))).collect::<Map<_, _>>().into())
+    Json(
+        all.into_iter()
+            .map(|(name, logger)| (name, logger_json(logger)))
+            .collect::<Map<_, _>>()
+            .into(),
+    )
 }
 
 pub(crate) async fn get(State(herder): App, Segments(name): Segments<String>) -> Answer {
     let found = herder.config.loggers.all().get(canonical(&name)).copied();
     let missing = || Refusal::Unknown(ResourceKind::Logger, format!("Logger {name} not found."));
-    found.map(shown).map(Json).ok_or_else(missing)
+    found.map(logger_json).map(Json).ok_or_else(missing)
 }
 
 pub(crate) async fn set(
     State(herder): App,
     Segments(name): Segments<String>,
     Params(query): Params<ScopeQuery>,
-    Body(mut given): Body<Given>,
+    Body(mut given): Body<RawProperties>,
 ) -> Result<Response, Refusal> {
     let wanted = given.remove("level").and_then(|level| level.into_inner()).ok_or_else(|| {
         Refusal::BadRequest("Desired 'level' parameter was not specified in request.".to_owned())
@@ -53,8 +58,8 @@ pub(crate) async fn set(
             // it.
             let key = format!("{LOGGER}{name}");
             let value = json!({ "level": level.name() });
-            let told = record(&herder.config.configs_topic, &key, Some(&value));
-            herder.shared.journal.write(vec![told]).await.map_err(Refusal::Log)?;
+            let level_record = record(&herder.config.configs_topic, &key, Some(&value));
+            herder.shared.journal.write(vec![level_record]).await.map_err(Refusal::Log)?;
         }
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
@@ -65,6 +70,6 @@ fn canonical(name: &str) -> &str {
     if name.eq_ignore_ascii_case(ROOT) { ROOT } else { name }
 }
 
-fn shown(logger: Logger) -> Value {
+fn logger_json(logger: Logger) -> Value {
     json!({ "level": logger.level.name(), "last_modified": logger.last_modified })
 }

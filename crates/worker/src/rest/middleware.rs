@@ -37,7 +37,7 @@ pub(crate) async fn bounded(limit: Duration, request: Request, next: Next) -> Re
 
 /// Rejects a request whose `Accept` header excludes JSON.
 pub(crate) async fn negotiated(request: Request, next: Next) -> Response {
-    if request.method() != Method::OPTIONS && !takes_json(request.headers()) {
+    if request.method() != Method::OPTIONS && !accepts_json(request.headers()) {
         let text = "HTTP 406 Not Acceptable".to_owned();
         return Refusal::Http(StatusCode::NOT_ACCEPTABLE, text).into_response();
     }
@@ -54,7 +54,7 @@ pub(crate) fn options(methods: &str) -> Response {
 
 /// Returns true if `Accept` is absent or has a media range that includes JSON. Quality values are
 /// ignored.
-fn takes_json(headers: &HeaderMap) -> bool {
+fn accepts_json(headers: &HeaderMap) -> bool {
     let mut given = headers.get_all(header::ACCEPT).iter().peekable();
     given.peek().is_none() || given.any(|value| value.to_str().is_ok_and(has_json))
 }
@@ -68,14 +68,14 @@ fn has_json(accept: &str) -> bool {
 
 /// Routes the request again without the trailing slash of its path.
 pub(crate) async fn without_slash(mut routes: Router, mut request: Request) -> Response {
-    if let Some(uri) = shorter(request.uri()) {
+    if let Some(uri) = strip_trailing_slash(request.uri()) {
         *request.uri_mut() = uri;
     }
     let answered: Result<Response, Infallible> = routes.call(request).await;
     answered.unwrap_or_else(|never| match never {})
 }
 
-fn shorter(uri: &Uri) -> Option<Uri> {
+fn strip_trailing_slash(uri: &Uri) -> Option<Uri> {
     let path = uri.path().strip_suffix('/').filter(|path| !path.is_empty())?;
     let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
     let mut parts = uri.clone().into_parts();
@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn trailing_slash_is_removed_and_the_query_is_kept() {
-        let shorter = |text: &str| shorter(&text.parse().unwrap()).map(|uri| uri.to_string());
+        let shorter =
+            |text: &str| strip_trailing_slash(&text.parse().unwrap()).map(|uri| uri.to_string());
         assert_eq!(shorter("/connectors/?expand=info").unwrap(), "/connectors?expand=info");
         assert_eq!(shorter("/connectors"), None);
         assert_eq!(shorter("/"), None);
@@ -99,7 +100,7 @@ mod tests {
     fn json_is_acceptable_if_a_media_range_includes_it() {
         let takes = |accept: &str| {
             let value = HeaderValue::from_str(accept).unwrap();
-            takes_json(&HeaderMap::from_iter([(header::ACCEPT, value)]))
+            accepts_json(&HeaderMap::from_iter([(header::ACCEPT, value)]))
         };
         for accept in ["*/*", "application/*", "text/html, Application/JSON;q=0.5"] {
             assert!(takes(accept), "{accept}");
@@ -107,7 +108,7 @@ mod tests {
         for accept in ["text/plain", "application/xml", "garbage", ""] {
             assert!(!takes(accept), "{accept}");
         }
-        assert!(takes_json(&HeaderMap::new()));
+        assert!(accepts_json(&HeaderMap::new()));
     }
 
     async fn asked(path: &str) -> (StatusCode, String) {

@@ -67,7 +67,7 @@ const CONNECT_VERSION: &str = "4.3.1";
 fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
     let config =
         get(connectors::config).put(connectors::put_config).patch(connectors::patch_config);
-    let stored = get(offsets::list).patch(offsets::alter).delete(offsets::reset);
+    let offset_methods = get(offsets::list).patch(offsets::alter).delete(offsets::reset);
     vec![
         ("/", get(root)),
         ("/health", get(health)),
@@ -88,7 +88,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
         ("/connectors/{connector}/tasks", get(connectors::tasks)),
         ("/connectors/{connector}/tasks/{task}/status", get(connectors::task_status)),
         ("/connectors/{connector}/tasks/{task}/restart", post(connectors::restart_task)),
-        ("/connectors/{connector}/offsets", stored),
+        ("/connectors/{connector}/offsets", offset_methods),
         (edit_plan::PATH, post(edit_plan::plan)),
         (moves::PLAN, post(moves::plan)),
         (moves::APPLY, post(moves::apply)),
@@ -126,8 +126,10 @@ pub(crate) fn router(herder: Arc<Herder>) -> Router {
         }))
         .fallback(not_found)
         .with_state(herder);
-    let again = router.clone();
-    router.fallback(async move |request: Request| middleware::without_slash(again, request).await)
+    let retry_router = router.clone();
+    router.fallback(async move |request: Request| {
+        middleware::without_slash(retry_router, request).await
+    })
 }
 
 async fn root(State(herder): App) -> Json<Value> {
@@ -143,7 +145,7 @@ async fn root(State(herder): App) -> Json<Value> {
 /// Handles `GET /health`. While the worker is still starting, this router does not exist and the
 /// HTTP server responds with 503.
 async fn health(State(herder): App) -> (StatusCode, Json<Value>) {
-    let (code, status, mut message) = match health::look(&herder).await {
+    let (code, status, mut message) = match health::check(&herder).await {
         Health::Healthy => (StatusCode::OK, "healthy", HEALTHY.to_owned()),
         Health::Stuck(why) => {
             (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", format!("{STUCK} {why}"))
@@ -155,8 +157,8 @@ async fn health(State(herder): App) -> (StatusCode, Json<Value>) {
         message = format!("{message} {}: {}", full.cause.code, full.cause.what);
     }
 
-    let ours = health::summary(&herder, log_full.as_ref());
-    (code, Json(json!({ "status": status, "message": message, "highwater": ours })))
+    let summary = health::summary(&herder, log_full.as_ref());
+    (code, Json(json!({ "status": status, "message": message, "highwater": summary })))
 }
 
 const HEALTHY: &str = "Worker has completed startup and is ready to handle requests.";
@@ -180,7 +182,7 @@ mod tests {
     #[test]
     fn openapi_document_lists_every_route() {
         let served: BTreeSet<_> = routes().into_iter().map(|(path, _)| path.to_owned()).collect();
-        let document = openapi::whole(None);
+        let document = openapi::build_document(None);
         let named: BTreeSet<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
         assert_eq!(served, named);
     }

@@ -21,7 +21,7 @@ pub(crate) struct ChangeQuery {
 }
 
 impl ChangeQuery {
-    fn by(self, Requester(who): Requester) -> OffsetChangeOptions {
+    fn into_options(self, Requester(who): Requester) -> OffsetChangeOptions {
         OffsetChangeOptions {
             allow_skip: self.allow_skip,
             reason: self.reason,
@@ -85,8 +85,8 @@ pub(crate) async fn alter(
     Body(body): Body<Offsets>,
 ) -> Answer {
     let wanted = wanted(body)?;
-    herder.alter_offsets(&name, wanted, &query.by(requester)).await?;
-    Ok(message("altered"))
+    herder.alter_offsets(&name, wanted, &query.into_options(requester)).await?;
+    Ok(success_message("altered"))
 }
 
 pub(crate) async fn reset(
@@ -95,11 +95,11 @@ pub(crate) async fn reset(
     Params(query): Params<ChangeQuery>,
     requester: Requester,
 ) -> Answer {
-    herder.reset_offsets(&name, &query.by(requester)).await?;
-    Ok(message("reset"))
+    herder.reset_offsets(&name, &query.into_options(requester)).await?;
+    Ok(success_message("reset"))
 }
 
-fn message(done: &str) -> Json<Value> {
+fn success_message(done: &str) -> Json<Value> {
     Json(
         json!({ "message": format!("The offsets for this connector have been {done} successfully") }),
     )
@@ -126,16 +126,16 @@ impl Entry {
         let partition = self
             .partition
             .ok_or_else(|| Refusal::BadRequest("The partition of an offset is missing".into()))?;
-        primitive("partition", &partition)?;
+        check_primitive("partition", &partition)?;
         if let Some(offset) = &self.offset {
-            primitive("offset", offset)?;
+            check_primitive("offset", offset)?;
         }
         Ok(Wanted { partition: SourcePartition(partition), offset: self.offset.map(SourceOffset) })
     }
 }
 
 /// Rejects nested values, because source partitions and offsets must be flat maps.
-fn primitive(what: &str, map: &Map<String, Value>) -> Result<(), Refusal> {
+fn check_primitive(what: &str, map: &Map<String, Value>) -> Result<(), Refusal> {
     match map.iter().find(|(_, value)| value.is_object() || value.is_array()) {
         None => Ok(()),
         Some((key, _)) => Err(Refusal::BadRequest(format!(

@@ -15,9 +15,9 @@ struct Operation {
     method: &'static str,
     summary: &'static str,
     /// The success statuses, each with the schema name of its body.
-    answers: &'static [(u16, &'static str)],
+    successes: &'static [(u16, &'static str)],
     /// The error statuses, in addition to those that any request can return.
-    refusals: &'static [u16],
+    error_statuses: &'static [u16],
     /// The names of the query parameters.
     query: &'static [&'static str],
     /// The schema name of the request body.
@@ -25,43 +25,43 @@ struct Operation {
 }
 
 /// The schema name that stands for no body.
-const NOTHING: &str = "";
+const NO_BODY: &str = "";
 
 const fn operation(
     method: &'static str,
     path: &'static str,
     summary: &'static str,
-    answers: &'static [(u16, &'static str)],
+    successes: &'static [(u16, &'static str)],
 ) -> Operation {
-    Operation { path, method, summary, answers, refusals: &[], query: &[], body: NOTHING }
+    Operation { path, method, summary, successes, error_statuses: &[], query: &[], body: NO_BODY }
 }
 
 impl Operation {
-    const fn refused(mut self, refusals: &'static [u16]) -> Self {
-        self.refusals = refusals;
+    const fn with_errors(mut self, error_statuses: &'static [u16]) -> Self {
+        self.error_statuses = error_statuses;
         self
     }
 
-    const fn asked(mut self, query: &'static [&'static str]) -> Self {
+    const fn with_query(mut self, query: &'static [&'static str]) -> Self {
         self.query = query;
         self
     }
 
-    const fn taking(mut self, body: &'static str) -> Self {
+    const fn with_body(mut self, body: &'static str) -> Self {
         self.body = body;
         self
     }
 
     /// Returns all error statuses of the operation.
-    fn all_refusals(&self) -> BTreeSet<u16> {
+    fn all_error_statuses(&self) -> BTreeSet<u16> {
         // Any request can fail on authentication, authorization, `Accept`, rate limits or an
         // internal error.
         let mut all = BTreeSet::from([401, 403, 406, 429, 500]);
-        all.extend(self.refusals);
+        all.extend(self.error_statuses);
         if self.path.contains('{') || !self.query.is_empty() {
             all.insert(400);
         }
-        if self.body != NOTHING {
+        if self.body != NO_BODY {
             all.extend([400, 413]);
         }
         if self.method != "get" {
@@ -85,179 +85,179 @@ const OPERATIONS: &[Operation] = &[
     ),
     operation("get", "/openapi.json", "Get this OpenAPI document", &[(200, "Document")]),
     operation("get", "/connector-plugins", "List the plugins", &[(200, "Plugins")])
-        .asked(&["connectorsOnly"]),
+        .with_query(&["connectorsOnly"]),
     operation(
         "get",
         "/connector-plugins/{plugin}/config",
         "List a plugin's configuration keys",
         &[(200, "Definitions")],
     )
-    .refused(&[400, 404])
-    .asked(&["version"]),
+    .with_errors(&[400, 404])
+    .with_query(&["version"]),
     operation(
         "put",
         "/connector-plugins/{plugin}/config/validate",
         "Validate a configuration",
         &[(200, "Validation")],
     )
-    .refused(&[400])
-    .taking("GivenConfig"),
+    .with_errors(&[400])
+    .with_body("GivenConfig"),
     operation("get", "/admin/loggers", "List the log levels", &[(200, "Loggers")]),
     operation("get", "/admin/loggers/{logger}", "Get a logger's level", &[(200, "Logger")])
-        .refused(&[404]),
+        .with_errors(&[404]),
     operation(
         "put",
         "/admin/loggers/{logger}",
         "Set a logger's level on this worker or on all workers",
-        &[(200, "Names"), (204, NOTHING)],
+        &[(200, "Names"), (204, NO_BODY)],
     )
-    .refused(&[400, 404])
-    .asked(&["scope"])
-    .taking("Level"),
+    .with_errors(&[400, 404])
+    .with_query(&["scope"])
+    .with_body("Level"),
     operation(
         "get",
         "/connectors",
         "List the connectors, optionally with details",
         &[(200, "Connectors")],
     )
-    .asked(&["expand"]),
+    .with_query(&["expand"]),
     operation("post", "/connectors", "Create a connector", &[(201, "Connector")])
-        .refused(&[400, 409])
-        .taking("NewConnector"),
+        .with_errors(&[400, 409])
+        .with_body("NewConnector"),
     operation("get", CONNECTOR, "Get a connector's configuration and tasks", &[(200, "Connector")])
-        .refused(&[404]),
+        .with_errors(&[404]),
     operation(
         "delete",
         CONNECTOR,
         "Delete a connector; its topics and offsets are kept",
-        &[(200, "Released"), (204, NOTHING)],
+        &[(200, "Released"), (204, NO_BODY)],
     )
-    .refused(&[404])
-    .asked(&["release"]),
+    .with_errors(&[404])
+    .with_query(&["release"]),
     operation("get", "/connectors/{connector}/config", "Configuration", &[(200, "Config")])
-        .refused(&[404]),
+        .with_errors(&[404]),
     operation(
         "put",
         "/connectors/{connector}/config",
         "Create a connector or replace its configuration",
         &[(200, "Connector"), (201, "Connector")],
     )
-    .refused(&[400, 409])
-    .taking("GivenConfig"),
+    .with_errors(&[400, 409])
+    .with_body("GivenConfig"),
     operation(
         "patch",
         "/connectors/{connector}/config",
         "Patch the configuration; null removes a key",
         &[(200, "Connector")],
     )
-    .refused(&[400, 404, 409])
-    .asked(&["revision"])
-    .taking("GivenConfig"),
+    .with_errors(&[400, 404, 409])
+    .with_query(&["revision"])
+    .with_body("GivenConfig"),
     operation(
         "get",
         "/connectors/{connector}/status",
         "Get a connector's status",
         &[(200, "Status")],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "post",
         "/connectors/{connector}/restart",
         "Restart the connector, its tasks, or only failed instances",
-        &[(202, "Status"), (204, NOTHING)],
+        &[(202, "Status"), (204, NO_BODY)],
     )
-    .refused(&[404])
-    .asked(&["includeTasks", "onlyFailed"]),
+    .with_errors(&[404])
+    .with_query(&["includeTasks", "onlyFailed"]),
     operation(
         "put",
         "/connectors/{connector}/pause",
         "Pause a connector; its tasks are kept",
-        &[(202, NOTHING)],
+        &[(202, NO_BODY)],
     )
-    .refused(&[404]),
-    operation("put", "/connectors/{connector}/resume", "Resume a connector", &[(202, NOTHING)])
-        .refused(&[404]),
+    .with_errors(&[404]),
+    operation("put", "/connectors/{connector}/resume", "Resume a connector", &[(202, NO_BODY)])
+        .with_errors(&[404]),
     operation(
         "put",
         "/connectors/{connector}/stop",
         "Stop a connector and its tasks, so that offsets can be changed",
-        &[(204, NOTHING)],
+        &[(204, NO_BODY)],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "get",
         "/connectors/{connector}/tasks",
         "List the tasks and their configurations",
         &[(200, "Tasks")],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "get",
         "/connectors/{connector}/tasks/{task}/status",
         "Get a task's status",
         &[(200, "TaskState")],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "post",
         "/connectors/{connector}/tasks/{task}/restart",
         "Restart a task",
-        &[(204, NOTHING)],
+        &[(204, NO_BODY)],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "get",
         "/connectors/{connector}/offsets",
         "Get the stored offsets",
         &[(200, "Offsets")],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "patch",
         "/connectors/{connector}/offsets",
         "Change offsets of a stopped connector",
         &[(200, "Message")],
     )
-    .refused(&[400, 404, 409])
-    .asked(&["allowSkip", "reason"])
-    .taking("WantedOffsets"),
+    .with_errors(&[400, 404, 409])
+    .with_query(&["allowSkip", "reason"])
+    .with_body("WantedOffsets"),
     operation(
         "delete",
         "/connectors/{connector}/offsets",
         "Reset all offsets of a stopped connector",
         &[(200, "Message")],
     )
-    .refused(&[400, 404, 409])
-    .asked(&["allowSkip", "reason"]),
+    .with_errors(&[400, 404, 409])
+    .with_query(&["allowSkip", "reason"]),
     operation(
         "get",
         "/connectors/{connector}/reports/{report}",
         "Get a report from the connector's source",
         &[(200, "OfSource")],
     )
-    .refused(&[404]),
+    .with_errors(&[404]),
     operation(
         "post",
         "/connectors/{connector}/orders/{order}",
         "Run a source action; an action that moves the offset stops the connector",
         &[(200, "OfSource")],
     )
-    .refused(&[404, 409])
-    .taking("OfSource"),
+    .with_errors(&[404, 409])
+    .with_body("OfSource"),
     operation(
         "get",
         "/connectors/{connector}/topics",
         "List the topics that the connector has used",
         &[(200, "Topics")],
     )
-    .refused(&[403]),
+    .with_errors(&[403]),
     operation(
         "put",
         "/connectors/{connector}/topics/reset",
         "Reset the list of topics that the connector has used",
-        &[(202, NOTHING)],
+        &[(202, NO_BODY)],
     )
-    .refused(&[403]),
+    .with_errors(&[403]),
 ];
 
 /// Returns the `Allow` header value for a path.
@@ -274,10 +274,10 @@ pub(crate) fn methods(path: &str) -> String {
 }
 
 pub(crate) async fn document(scope: Option<Extension<AllRoutes>>) -> Json<Value> {
-    Json(whole(scope.map(|Extension(all)| all)))
+    Json(build_document(scope.map(|Extension(all)| all)))
 }
 
-pub(super) fn whole(scope: Option<AllRoutes>) -> Value {
+pub(super) fn build_document(scope: Option<AllRoutes>) -> Value {
     let served = super::routes();
     let is_served =
         |route: &&Route| scope.is_some() || served.iter().any(|(path, _)| *path == route.path());
@@ -290,7 +290,7 @@ fn connect_part() -> Value {
     let mut paths = Map::new();
     for operation in OPERATIONS {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
-        path[operation.method] = described(operation);
+        path[operation.method] = describe_operation(operation);
     }
     json!({
         "openapi": "3.1.0",
@@ -303,16 +303,16 @@ fn connect_part() -> Value {
     })
 }
 
-fn described(operation: &Operation) -> Value {
+fn describe_operation(operation: &Operation) -> Value {
     let mut responses = Map::new();
-    for status in operation.all_refusals() {
+    for status in operation.all_error_statuses() {
         let mut refusal = content("Error");
         refusal["description"] = json!("Refused");
         responses.insert(status.to_string(), refusal);
     }
 
-    for (status, shape) in operation.answers {
-        let mut answer = if *shape == NOTHING { json!({}) } else { content(shape) };
+    for (status, shape) in operation.successes {
+        let mut answer = if *shape == NO_BODY { json!({}) } else { content(shape) };
         answer["description"] = json!("Done");
         // A status that is also an error status can have either body.
         if let Some(refusal) = responses.get(&status.to_string()) {
@@ -328,7 +328,7 @@ fn described(operation: &Operation) -> Value {
         "parameters": parameters(operation),
         "responses": responses,
     });
-    if operation.body != NOTHING {
+    if operation.body != NO_BODY {
         described["requestBody"] = content(operation.body);
         described["requestBody"]["required"] = json!(true);
     }
@@ -340,9 +340,9 @@ fn content(shape: &str) -> Value {
 }
 
 fn parameters(operation: &Operation) -> Vec<Value> {
-    let parameter = |name: &str, place: &str| {
-        let required = place == "path";
-        json!({ "name": name, "in": place, "required": required, "schema": { "type": "string" } })
+    let parameter = |name: &str, location: &str| {
+        let required = location == "path";
+        json!({ "name": name, "in": location, "required": required, "schema": { "type": "string" } })
     };
     let names =
         operation.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
@@ -356,7 +356,7 @@ mod tests {
 
     #[test]
     fn derived_schemas_exist_and_replace_none_of_kafka_connect() {
-        let document = whole(Some(AllRoutes::default()));
+        let document = build_document(Some(AllRoutes::default()));
         let all = &document["components"]["schemas"];
         for (name, schema) in schemas::all().as_object().unwrap() {
             assert_eq!(all[name], *schema, "{name}");
@@ -371,8 +371,8 @@ mod tests {
     fn every_schema_of_an_operation_exists() {
         let shapes = schemas::all();
         for operation in OPERATIONS {
-            let answers = operation.answers.iter().map(|(_, shape)| *shape);
-            for shape in answers.chain([operation.body]).filter(|shape| *shape != NOTHING) {
+            let successes = operation.successes.iter().map(|(_, shape)| *shape);
+            for shape in successes.chain([operation.body]).filter(|shape| *shape != NO_BODY) {
                 assert!(shapes.get(shape).is_some(), "{shape} of {}", operation.path);
             }
         }
@@ -380,7 +380,7 @@ mod tests {
 
     #[test]
     fn responses_use_their_schema_and_errors_the_error_schema() {
-        let paths = whole(None)["paths"].clone();
+        let paths = build_document(None)["paths"].clone();
         let put = &paths["/connectors/{connector}/config"]["put"]["responses"];
         let shape = |status: &str| put[status]["content"]["application/json"]["schema"].clone();
         assert_eq!(shape("201"), schemas::reference("Connector"));

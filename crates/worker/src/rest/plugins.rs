@@ -57,7 +57,7 @@ pub(crate) async fn config(
         return Err(Refusal::Unknown(ResourceKind::Plugin, message));
     }
 
-    let (keys, version) = described(herder.plugins.find(&name), &name)
+    let (keys, version) = keys_and_version(herder.plugins.find(&name), &name)
         .ok_or_else(|| Refusal::Unknown(ResourceKind::Plugin, format!("Unknown plugin {name}.")))?;
     if let Some(wanted) = wanted.version.filter(|wanted| wanted != version && wanted != "latest") {
         return Err(Refusal::BadRequest(format!(
@@ -69,7 +69,7 @@ pub(crate) async fn config(
 }
 
 /// Returns the keys and version of a connector, converter, transform or predicate.
-fn described(
+fn keys_and_version(
     connector: Option<&Plugin>,
     class: &str,
 ) -> Option<(Vec<KeyDefinition>, &'static str)> {
@@ -133,7 +133,7 @@ pub(crate) async fn validate(
     };
     let plugin = herder.plugins.find(&class).ok_or_else(unknown)?;
     let mut unmasked = given.clone();
-    let planned = herder.judged(name_of(&given), &mut unmasked).await;
+    let planned = herder.validate_submitted(name_of(&given), &mut unmasked).await;
     let mut problems = planned.as_ref().err().cloned().unwrap_or_default();
     let mut rule_warnings = Vec::new();
     if let Ok(plan) = &planned {
@@ -148,18 +148,18 @@ pub(crate) async fn validate(
     }
 
     let keys = config_keys::of_config(plugin, &given, &herder.config.converters);
-    let mut verdict = verdict(&class, &keys, &given, problems);
+    let mut response = validation_response(&class, &keys, &given, problems);
     if let Ok(plan) = &planned {
         if query.compare && plan.sink().is_some() {
             let is_stored = herder.configs().properties(&plan.name) == Some(&unmasked);
-            verdict["highwater"]["unchanged"] = json!(is_stored);
+            response["highwater"]["unchanged"] = json!(is_stored);
         }
         let mut warnings = plan.warnings();
         let stored = herder.properties(&plan.name).ok();
-        warnings.extend(stored.and_then(|stored| Herder::reselection(&stored, &unmasked)));
+        warnings.extend(stored.and_then(|stored| Herder::reselection_warning(&stored, &unmasked)));
         warnings.extend(rule_warnings.into_iter().map(|warning| warning.what));
         if !warnings.is_empty() {
-            verdict["highwater"]["warnings"] = json!(warnings);
+            response["highwater"]["warnings"] = json!(warnings);
         }
     }
 
@@ -168,9 +168,9 @@ pub(crate) async fn validate(
         let names: Vec<_> = keys.iter().map(|key| key.name.as_str()).collect();
         let keyed = |finding| KeyedFinding::new(finding, &plan.name, &names, &given);
         let findings: Vec<_> = findings.into_iter().map(keyed).collect();
-        verdict["highwater"]["findings"] = json!(findings);
+        response["highwater"]["findings"] = json!(findings);
     }
-    Ok(Json(verdict))
+    Ok(Json(response))
 }
 
 fn name_of(given: &Properties) -> &str {
@@ -182,7 +182,7 @@ fn stem(class: &str) -> &str {
     class.strip_suffix("Connector").unwrap_or(class)
 }
 
-fn verdict(
+fn validation_response(
     class: &str,
     defined: &[KeyDefinition],
     given: &Properties,
@@ -193,12 +193,12 @@ fn verdict(
         problems.push(Problem::new(keys::NAME, message));
     }
 
-    let known = |key: &KeyDefinition| json!({ "definition": key.definition(), "value": key.value(given, &problems) });
+    let entry = |key: &KeyDefinition| json!({ "definition": key.definition(), "value": key.value(given, &problems) });
     let stray = problems
         .iter()
         .filter(|problem| defined.iter().all(|key| key.name != problem.key))
         .map(|problem| definitions::stray(problem, given));
-    let configs: Vec<Value> = defined.iter().map(known).chain(stray).collect();
+    let configs: Vec<Value> = defined.iter().map(entry).chain(stray).collect();
     json!({
         "name": class,
         "error_count": problems.len(),

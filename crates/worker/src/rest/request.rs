@@ -89,9 +89,9 @@ fn is_json(request: &Request) -> bool {
 }
 
 /// A flat map of [`Text`].
-pub(crate) type Given = BTreeMap<String, Text>;
+pub(crate) type RawProperties = BTreeMap<String, Text>;
 
-impl Form for Given {
+impl Form for RawProperties {
     const FORM: &'static str =
         r#"{"KEY": VALUE, …}, in which each value is a string, a number, true, false or null"#;
 }
@@ -99,7 +99,7 @@ impl Form for Given {
 /// A request body that consists only of configuration keys.
 #[derive(Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Configuration(pub(crate) Given);
+pub(crate) struct Configuration(pub(crate) RawProperties);
 
 impl Form for Configuration {
     const FORM: &'static str = r#"only the keys, {"KEY": VALUE, …}, without "name" and "config" around them; each value is a string, a number, true, false or null"#;
@@ -109,7 +109,7 @@ impl Form for Configuration {
 ///
 /// # Errors
 /// A value is null. The error names the key.
-pub(crate) fn whole(given: Given) -> Result<Properties, Refusal> {
+pub(crate) fn into_properties(given: RawProperties) -> Result<Properties, Refusal> {
     let text = |(key, value): (String, Text)| match value.into_inner() {
         Some(value) => Ok((key, value)),
         None => Err(Refusal::BadRequest(format!(
@@ -125,19 +125,21 @@ mod tests {
 
     #[test]
     fn scalars_become_text_and_other_values_are_rejected() {
-        let given: Given =
+        let given: RawProperties =
             serde_json::from_str(r#"{"a": 3, "b": true, "c": 1.50, "d": "x"}"#).unwrap();
-        let found: Vec<_> = whole(given).unwrap().into_values().collect();
+        let found: Vec<_> = into_properties(given).unwrap().into_values().collect();
         assert_eq!(found, ["3", "true", "1.50", "x"]);
         for wrong in [r#"{"a": []}"#, r#"{"a": {}}"#, "[]", "null"] {
-            assert!(serde_json::from_str::<Given>(wrong).is_err(), "{wrong}");
+            assert!(serde_json::from_str::<RawProperties>(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn error_for_a_null_value_names_the_key() {
-        let given: Given = serde_json::from_str(r#"{"a": "1", "gone": null}"#).unwrap();
-        assert!(matches!(whole(given), Err(Refusal::BadRequest(text)) if text.contains("gone")));
+        let given: RawProperties = serde_json::from_str(r#"{"a": "1", "gone": null}"#).unwrap();
+        assert!(
+            matches!(into_properties(given), Err(Refusal::BadRequest(text)) if text.contains("gone"))
+        );
     }
 
     #[test]

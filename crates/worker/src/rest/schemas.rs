@@ -54,7 +54,7 @@ fn number() -> Value {
     json!({ "type": "integer" })
 }
 
-fn truth() -> Value {
+fn boolean() -> Value {
     json!({ "type": "boolean" })
 }
 
@@ -62,7 +62,7 @@ fn one_of(values: &[&str]) -> Value {
     json!({ "type": "string", "enum": values })
 }
 
-fn ours() -> Value {
+fn highwater_additions() -> Value {
     json!({ "type": "object", "description": "Highwater's additions to the Kafka Connect response." })
 }
 
@@ -76,10 +76,10 @@ fn errors() -> Value {
 
 fn worker() -> Value {
     let root = json!({
-        "version": text(), "commit": text(), "kafka_cluster_id": text(), "highwater": ours(),
+        "version": text(), "commit": text(), "kafka_cluster_id": text(), "highwater": highwater_additions(),
     });
     let health = json!({
-        "status": one_of(&["healthy", "starting", "unhealthy"]), "message": text(), "highwater": ours(),
+        "status": one_of(&["healthy", "starting", "unhealthy"]), "message": text(), "highwater": highwater_additions(),
     });
     json!({
         "Worker": object(root, &[]),
@@ -95,7 +95,7 @@ fn connectors() -> Value {
         "name": text(), "config": reference("Config"), "tasks": list(reference("TaskId")), "type": kind(),
     });
     let expanded = json!({ "info": reference("Connector"), "status": reference("Status") });
-    let made = json!({
+    let new_connector = json!({
         "name": { "type": ["string", "number", "boolean", "null"] },
         "config": reference("GivenConfig"),
         "initial_state": {
@@ -105,7 +105,7 @@ fn connectors() -> Value {
     json!({
         "Config": map(text()),
         "GivenConfig": map(json!({ "type": ["string", "number", "boolean", "null"] })),
-        "NewConnector": object(made, &["name", "initial_state"]),
+        "NewConnector": object(new_connector, &["name", "initial_state"]),
         "TaskId": object(id, &[]),
         "Connector": object(info, &[]),
         "Connectors": { "oneOf": [
@@ -135,7 +135,7 @@ fn plugins() -> Value {
     let types =
         ["BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"];
     let definition = json!({
-        "name": text(), "type": one_of(&types), "required": truth(), "default_value": text_or_null(),
+        "name": text(), "type": one_of(&types), "required": boolean(), "default_value": text_or_null(),
         "importance": one_of(&["HIGH", "MEDIUM", "LOW"]), "documentation": text(),
         "group": text_or_null(), "order_in_group": number(),
         "width": one_of(&["NONE", "SHORT", "MEDIUM", "LONG"]), "display_name": text(),
@@ -143,12 +143,13 @@ fn plugins() -> Value {
     });
     let value = json!({
         "name": text(), "value": text_or_null(), "recommended_values": list(text()),
-        "errors": list(text()), "visible": truth(),
+        "errors": list(text()), "visible": boolean(),
     });
-    let both = json!({ "definition": reference("Definition"), "value": reference("Value") });
+    let config_entry =
+        json!({ "definition": reference("Definition"), "value": reference("Value") });
     let validation = json!({
         "name": text(), "error_count": number(), "groups": list(text()),
-        "configs": list(object(both, &[])), "highwater": ours(),
+        "configs": list(object(config_entry, &[])), "highwater": highwater_additions(),
     });
     json!({
         "Plugins": list(object(plugin, &["version"])),

@@ -13,7 +13,7 @@ use crate::herder::Refusal;
 /// Lists a connector's active topics. As in Kafka Connect, an unknown connector has an empty list.
 pub(crate) async fn list(State(herder): App, Segments(name): Segments<String>) -> Answer {
     if herder.config.topic_tracking == TopicTracking::Off {
-        return Err(off("Topic tracking is disabled."));
+        return Err(forbidden("Topic tracking is disabled."));
     }
     let topics = herder.shared.active_topics.of(&name);
     Ok(Json(json!({ name: { "topics": topics } })))
@@ -24,8 +24,8 @@ pub(crate) async fn reset(
     Segments(name): Segments<String>,
 ) -> Result<StatusCode, Refusal> {
     match herder.config.topic_tracking {
-        TopicTracking::Off => Err(off("Topic tracking is disabled.")),
-        TopicTracking::WithoutReset => Err(off("Topic tracking reset is disabled.")),
+        TopicTracking::Off => Err(forbidden("Topic tracking is disabled.")),
+        TopicTracking::WithoutReset => Err(forbidden("Topic tracking reset is disabled.")),
         TopicTracking::On => {
             herder.shared.active_topics.reset(&name).await.map_err(Refusal::Log)?;
             Ok(StatusCode::ACCEPTED)
@@ -33,6 +33,6 @@ pub(crate) async fn reset(
     }
 }
 
-fn off(text: &str) -> Refusal {
+fn forbidden(text: &str) -> Refusal {
     Refusal::Http(StatusCode::FORBIDDEN, text.to_owned())
 }

@@ -20,15 +20,15 @@ use super::references::{Piece, Provider, Reference, UrlReference, has_reference,
 use crate::plugins::Properties;
 
 /// Maximum size of a referenced file, in bytes.
-const MAX_FILE: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Configuration keys whose values cannot contain a secret reference. These values become parts of
 /// other keys or of Kafka's responses, where a secret could not be redacted.
-const NAMES: [&str; 4] =
+const LITERAL_KEYS: [&str; 4] =
     ["transforms", "predicates", "topic.creation.groups", "offsets.storage.topic"];
 
-/// Takes the key of a password, a database's URL and, for a whole login, the connector's
-/// configuration. Returns the settings that the URL gives.
+/// Extracts connector settings from a database URL. The arguments are the password's key, the URL
+/// and, for `${url-login:…}`, the connector's configuration.
 type LoginReader = Arc<
     dyn Fn(&str, &str, Option<&Properties>) -> Result<Properties, String>
         + Send
@@ -122,18 +122,18 @@ impl SecretProviders {
     /// Returns a problem for each reference that cannot be resolved. It has the key, the reference
     /// and the cause, but never a secret.
     pub(crate) fn resolve(&self, given: &Properties) -> Result<Resolved, Vec<Problem>> {
-        let mut look =
+        let mut resolver =
             SecretResolver { providers: self, files: BTreeMap::new(), found: Vec::new() };
         let mut properties = given.clone();
         let mut problems = Vec::new();
         for (key, value) in properties.iter_mut().filter(|(_, value)| has_reference(value)) {
-            let resolved = if NAMES.contains(&key.as_str()) {
+            let resolved = if LITERAL_KEYS.contains(&key.as_str()) {
                 Err("cannot be a reference, because it names keys or a topic, which are displayed; specify \
                      the value directly".to_owned())
             } else if UrlReference::parse(value).is_some() {
                 continue;
             } else {
-                look.value(value)
+                resolver.value(value)
             };
             match resolved {
                 Ok(resolved) => *value = resolved,
@@ -141,17 +141,19 @@ impl SecretProviders {
             }
         }
 
-        // These come last, because a login is compared with the resolved address.
+        // URL references come last, because a login is compared with the resolved address.
         for (key, value) in given {
             let Some(reference) = UrlReference::parse(value) else { continue };
-            match look.login(key, &reference, &properties) {
+            match resolver.login(key, &reference, &properties) {
                 Ok(login) => properties.extend(login),
                 Err(message) => problems.push(Problem { key: key.clone(), message }),
             }
         }
 
-        let pasted = properties.values().flat_map(|value| url_passwords(value)).map(str::to_owned);
-        let redactor = Redactor::of(look.found.into_iter().chain(pasted));
+        // Passwords that are written directly in URLs are masked too.
+        let inline_passwords =
+            properties.values().flat_map(|value| url_passwords(value)).map(str::to_owned);
+        let redactor = Redactor::of(resolver.found.into_iter().chain(inline_passwords));
         if problems.is_empty() { Ok(Resolved { properties, redactor }) } else { Err(problems) }
     }
 }
@@ -178,6 +180,7 @@ pub(crate) struct Resolved {
 struct SecretResolver<'a> {
     providers: &'a SecretProviders,
     files: BTreeMap<String, Properties>,
+    /// The resolved secrets, which messages must mask.
     found: Vec<String>,
 }
 
@@ -213,7 +216,8 @@ impl SecretResolver<'_> {
                 return problem;
             }
 
-            // The stored reference can spell out the old address, so no patch of the address passes.
+            // The URL is valid, but does not match the configuration. If the reference itself contains
+            // the old address, no change of the address keys alone can succeed.
             let setting = shell_word(&format!("{key}=${{url-password:{shown}}}"));
             format!("{problem}; if this URL still has the old address, also set {setting}")
         })?;
@@ -224,7 +228,7 @@ impl SecretResolver<'_> {
         Ok(login)
     }
 
-    /// Resolves a URL. A reference that stands for the password alone needs no percent-encoding.
+    /// Resolves the references in a URL. A reference that makes up the whole password is percent-encoded.
     fn url(&mut self, written: &str) -> Result<String, String> {
         let mut url = String::new();
         let mut rest = pieces(written).into_iter().peekable();
@@ -266,7 +270,7 @@ impl SecretResolver<'_> {
                 found.ok_or_else(|| format!("{path} has no key {key}"))
             }
             // As in Kafka Connect, a trailing newline is kept, and the name must not be a path.
-            Provider::Dir if is_name(key) => self.providers.file(&Path::new(path).join(key)),
+            Provider::Dir if is_file_name(key) => self.providers.file(&Path::new(path).join(key)),
             Provider::Dir => Err(format!("{key:?} is not a valid file name")),
         }
     }
@@ -283,7 +287,7 @@ impl SecretResolver<'_> {
     }
 }
 
-fn is_name(key: &str) -> bool {
+fn is_file_name(key: &str) -> bool {
     let mut parts = Path::new(key).components();
     matches!((parts.next(), parts.next()), (Some(Component::Normal(name)), None) if name == key)
 }
@@ -300,17 +304,17 @@ impl SecretProviders {
 
     /// Reads an entire file as text.
     fn file(&self, path: &Path) -> Result<String, String> {
-        let told = |error: io::Error| match error.kind() {
+        let describe_error = |error: io::Error| match error.kind() {
             // These errors need no path added.
             io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput => error.to_string(),
             _ => format!("{}: {error}", path.display()),
         };
-        let file = self.paths.open(path, OpenOptions::new().read(true)).map_err(told)?;
+        let file = self.paths.open(path, OpenOptions::new().read(true)).map_err(describe_error)?;
         let mut bytes = Vec::new();
         // Limit the read, because the file may grow after it is opened.
-        file.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(told)?;
-        if bytes.len() as u64 > MAX_FILE {
-            return Err(format!("{} is larger than {MAX_FILE} bytes", path.display()));
+        file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(describe_error)?;
+        if bytes.len() as u64 > MAX_FILE_BYTES {
+            return Err(format!("{} is larger than {MAX_FILE_BYTES} bytes", path.display()));
         }
         files::decode(&bytes).map_err(|cause| format!("{}: {cause}", path.display()))
     }

@@ -12,11 +12,11 @@ pub(crate) const MASK: &str = "********";
 
 /// Maximum length of a secret that is masked only where it appears as a whole word. Such a short
 /// secret would otherwise match inside many unrelated words.
-const SHORT: usize = 3;
+const MAX_SHORT_SECRET_BYTES: usize = 3;
 
 /// Minimum length at which a single line of a multi-line secret is masked separately. A shorter
 /// line, such as a bracket, reveals nothing.
-const LINE: usize = 8;
+const MIN_LINE_BYTES: usize = 8;
 
 /// Masks a configuration's resolved secrets in text. The type does not implement `Debug`, so that
 /// the secrets cannot be logged by accident.
@@ -31,7 +31,8 @@ impl Redactor {
     /// Creates a redactor that masks each of `values` and the individual lines of multi-line
     /// values. Their escaped forms are masked too.
     pub(crate) fn of(values: impl IntoIterator<Item = String>) -> Self {
-        let mut secrets: Vec<String> = values.into_iter().flat_map(|value| forms(&value)).collect();
+        let mut secrets: Vec<String> =
+            values.into_iter().flat_map(|value| strings_to_mask(&value)).collect();
         secrets.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
         secrets.dedup();
         Self { secrets: secrets.into() }
@@ -44,7 +45,7 @@ impl Redactor {
     /// Returns the text with its secrets masked.
     pub(crate) fn text(&self, text: &str) -> String {
         let redacted = |text: String, secret: &String| match secret.len() {
-            ..=SHORT => without_word(&text, secret),
+            ..=MAX_SHORT_SECRET_BYTES => mask_word(&text, secret),
             _ => text.replace(secret.as_str(), MASK),
         };
         self.secrets.iter().fold(text.to_owned(), redacted)
@@ -117,34 +118,37 @@ fn unquoted(message: &str) -> String {
 
 /// Returns the strings to mask for one secret: the whole value and its individual lines, each in
 /// plain and in escaped form.
-fn forms(value: &str) -> Vec<String> {
-    let lines = value.lines().map(str::trim).filter(|line| line.len() >= LINE);
+fn strings_to_mask(value: &str) -> Vec<String> {
+    let lines = value.lines().map(str::trim).filter(|line| line.len() >= MIN_LINE_BYTES);
     let plain = std::iter::once(value.trim()).chain(lines);
-    let quoted = |text: &str| {
+    let with_escaped_forms = |text: &str| {
         let json = serde_json::Value::from(text).to_string();
-        let inner = |text: String| text.get(1..text.len() - 1).map(str::to_owned);
-        [Some(text.to_owned()), inner(json), inner(format!("{text:?}"))]
+        let strip_quotes = |text: String| text.get(1..text.len() - 1).map(str::to_owned);
+        [Some(text.to_owned()), strip_quotes(json), strip_quotes(format!("{text:?}"))]
     };
-    let told = |text: &String| text.contains(|char| char != '*');
-    plain.flat_map(quoted).flatten().filter(told).collect()
+    // An empty string, or one that has only asterisks, needs no masking.
+    let is_revealing = |text: &String| text.contains(|char| char != '*');
+    plain.flat_map(with_escaped_forms).flatten().filter(is_revealing).collect()
 }
 
-fn without_word(text: &str, word: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
+/// Masks each occurrence of `word` that has no letter or digit next to it.
+fn mask_word(text: &str, word: &str) -> String {
+    let mut masked = String::with_capacity(text.len());
     let mut rest = text;
     let mut before: Option<char> = None;
     while let Some(at) = rest.find(word) {
         let (head, tail) = rest.split_at(at);
         let tail = &tail[word.len()..];
-        let joined = |char: Option<char>| char.is_some_and(char::is_alphanumeric);
-        let apart = !joined(head.chars().next_back().or(before)) && !joined(tail.chars().next());
-        plain.push_str(head);
-        plain.push_str(if apart { MASK } else { word });
+        let is_word_char = |char: Option<char>| char.is_some_and(char::is_alphanumeric);
+        let is_whole_word = !is_word_char(head.chars().next_back().or(before))
+            && !is_word_char(tail.chars().next());
+        masked.push_str(head);
+        masked.push_str(if is_whole_word { MASK } else { word });
         before = word.chars().next_back();
         rest = tail;
     }
-    plain.push_str(rest);
-    plain
+    masked.push_str(rest);
+    masked
 }
 
 #[cfg(test)]
@@ -224,7 +228,7 @@ mod tests {
                 .collect();
             let left = Redactor::of(secrets.clone()).text(&text);
             for secret in secrets.iter().map(|secret| secret.trim()) {
-                prop_assert!(secret.len() <= SHORT || !left.contains(secret), "{left}");
+                prop_assert!(secret.len() <= MAX_SHORT_SECRET_BYTES || !left.contains(secret), "{left}");
             }
         }
     }

@@ -107,11 +107,11 @@ pub(crate) fn is_reference(value: &str) -> bool {
         return url_passwords(reference.url).is_empty();
     }
 
-    let silent = |piece: &Piece<'_>| match piece {
+    let is_reference_or_separator = |piece: &Piece<'_>| match piece {
         Piece::Text(text) => !text.contains(char::is_alphanumeric),
         Piece::Reference(_) => true,
     };
-    has_reference(value) && pieces(value).iter().all(silent)
+    has_reference(value) && pieces(value).iter().all(is_reference_or_separator)
 }
 
 #[cfg(test)]

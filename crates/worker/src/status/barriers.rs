@@ -37,7 +37,7 @@ pub(crate) struct BarrierAnswer {
 
 #[derive(Debug)]
 struct Progress {
-    /// A random number that tells this task's tickets from those of other tasks and servers.
+    /// A random number that distinguishes this task's tickets from those of other tasks and servers.
     issuer: u64,
     /// The sequence number of the newest barrier request. Requests are numbered from 1.
     requested: u64,

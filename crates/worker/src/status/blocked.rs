@@ -16,11 +16,11 @@ pub(crate) const STANDS_STILL: &str = "TASK_STANDS_STILL";
 
 /// Time that a single operation must take before its task is reported as blocked. The limit is well
 /// above a normal poll (200 ms) or an fsync on a busy disk (seconds).
-const STILL: SignedDuration = SignedDuration::from_secs(30);
+const BLOCKED_AFTER: SignedDuration = SignedDuration::from_secs(30);
 
 /// Time that a task must have waited for a full log before the task is reported as blocked by that
 /// log.
-const WAITED: SignedDuration = SignedDuration::from_secs(1);
+const LOG_FULL_BLOCKED_AFTER: SignedDuration = SignedDuration::from_secs(1);
 
 /// A sink is reported as waiting once its target has confirmed nothing for this long.
 const UNCONFIRMED: SignedDuration = SignedDuration::from_secs(5);
@@ -55,32 +55,35 @@ impl Blocked {
             return None;
         }
 
-        let still = |since, kind, what: String, remedy: String| Self {
+        let blocked = |since, kind, what: String, remedy: String| Self {
             cause: ConnectorError::stop(STANDS_STILL, kind, what, remedy),
             since,
         };
         let restart = || RESTART.to_string();
-        let silent = status.stall.since().zip(status.stall.silence(now)).map(|(since, what)| {
-            still(since, ErrorKind::Log, what, "check the log: highwater doctor".to_owned())
-        });
-        let of_target = |since_ms, what: &str| {
-            let since = lasting(since_ms, now)?;
+        let log_stall =
+            status.stall.since().zip(status.stall.describe_stall(now)).map(|(since, what)| {
+                blocked(since, ErrorKind::Log, what, "check the log: highwater doctor".to_owned())
+            });
+        let blocked_by_target = |since_ms, what: &str| {
+            let since = long_wait_start(since_ms, now)?;
             let remedy = format!(
                 "fix the target; the sink continues by itself: {show}",
                 show = Action::Show
             );
-            Some(still(since, ErrorKind::Sink, format!("{what} since {since:.0}"), remedy))
+            Some(blocked(since, ErrorKind::Sink, format!("{what} since {since:.0}"), remedy))
         };
         let wait = &meter.target_wait;
-        let stalled = || of_target(wait.stalled_since.get(), "the target has confirmed no records");
-        let stuck = || of_target(wait.stuck_since.get(), "the target has kept failing one record");
+        let stalled =
+            || blocked_by_target(wait.stalled_since.get(), "the target has confirmed no records");
+        let stuck =
+            || blocked_by_target(wait.stuck_since.get(), "the target has kept failing one record");
         let hanging = || {
-            let since =
-                lasting(meter.turned.get(), now).filter(|_| status.state == State::Running)?;
+            let since = long_wait_start(meter.last_iteration.get(), now)
+                .filter(|_| status.state == State::Running)?;
             let what = format!("the task has been blocked in one operation since {since:.0}");
-            Some(still(since, ErrorKind::Source, what, restart()))
+            Some(blocked(since, ErrorKind::Source, what, restart()))
         };
-        silent.or_else(stalled).or_else(stuck).or_else(hanging)
+        log_stall.or_else(stalled).or_else(stuck).or_else(hanging)
     }
 
     /// Describes why the task is blocked, as a clause for the task's status message.
@@ -118,7 +121,7 @@ pub(crate) fn unconfirmed_since(meter: &TaskMetrics, now: Timestamp) -> Option<T
 /// Returns true if the task is waiting for the log. A source task also counts as waiting while it
 /// restarts or opens, because its writes time out while the log is full.
 fn waits_for_log(status: &Status, meter: &TaskMetrics, now: Timestamp) -> bool {
-    let has_waited = |since| now.duration_since(since) >= WAITED;
+    let has_waited = |since| now.duration_since(since) >= LOG_FULL_BLOCKED_AFTER;
     match status.state {
         State::Running => status.stall.since().is_some_and(has_waited),
         State::Restarting => status.error.as_ref().is_some_and(|it| it.kind == ErrorKind::Log),
@@ -127,9 +130,10 @@ fn waits_for_log(status: &Status, meter: &TaskMetrics, now: Timestamp) -> bool {
     }
 }
 
-fn lasting(since_ms: Option<i64>, now: Timestamp) -> Option<Timestamp> {
+/// Returns the start time of a wait, if the wait is long enough to be reported.
+fn long_wait_start(since_ms: Option<i64>, now: Timestamp) -> Option<Timestamp> {
     let since = Timestamp::from_millisecond(since_ms?).ok()?;
-    (now.duration_since(since) >= STILL).then_some(since)
+    (now.duration_since(since) >= BLOCKED_AFTER).then_some(since)
 }
 
 #[cfg(test)]
@@ -150,11 +154,11 @@ mod tests {
             |state| Blocked::of(&entered(state, None), &meter, None, now).map(|it| it.sentence());
         let ago = |seconds: i64| Some(now.as_millisecond() - seconds * 1_000);
         assert_eq!(what(State::Running), None, "it has not polled yet");
-        meter.turned.set(ago(29));
+        meter.last_iteration.set(ago(29));
         assert_eq!(what(State::Running), None);
-        meter.turned.set(ago(31));
+        meter.last_iteration.set(ago(31));
         assert!(what(State::Running).unwrap().contains("blocked in one operation"));
-        meter.turned.set(ago(0));
+        meter.last_iteration.set(ago(0));
         meter.target_wait.stuck_since.set(ago(31));
         assert!(what(State::Running).unwrap().contains("has kept failing one record"));
         meter.target_wait.stalled_since.set(ago(31));
@@ -171,7 +175,7 @@ mod tests {
         assert_eq!(unconfirmed_since(&meter, now), None);
         meter.target_wait.begin(now.as_millisecond() - 10_000);
         assert!(unconfirmed_since(&meter, now).is_some());
-        meter.moved_on(1);
+        meter.note_delivered(1);
         assert_eq!(unconfirmed_since(&meter, now), None);
         meter.target_wait.is_failing.store(true, Ordering::Relaxed);
         assert!(unconfirmed_since(&meter, now).is_some());

@@ -8,32 +8,36 @@ use std::collections::{BTreeMap, VecDeque};
 use highwater_connector::{Fact, TopicPartition};
 use jiff::Timestamp;
 
-/// The number of marks at which every second one is dropped.
+/// The number of marks at which a timeline is thinned out, by dropping every second mark.
 const MAX_MARKS: usize = 2048;
 
-/// The number of offsets in all marks at which the same happens, once there are [`MIN_MARKS`].
+/// The total number of offsets at which a timeline is thinned out, if it has [`MIN_MARKS`] marks.
 const MAX_OFFSETS: usize = 65_536;
 const MIN_MARKS: usize = 8;
 
 pub(crate) type PartitionOffsets = BTreeMap<TopicPartition, i64>;
 
+/// A passed barrier: its start time, and the end offsets of the source's topics when it passed.
 #[derive(Debug)]
-struct Mark {
+struct BarrierMark {
     time: Timestamp,
     ends: PartitionOffsets,
 }
 
 /// The passed barriers of one source, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Timeline(VecDeque<Mark>);
+pub(crate) struct Timeline(VecDeque<BarrierMark>);
 
 impl Timeline {
     /// Notes that the records before `ends` have every change that was committed before `time`.
     pub(crate) fn add(&mut self, time: Timestamp, ends: PartitionOffsets) {
         match self.0.back() {
+            // No record was written, so the new mark replaces the last one.
             Some(last) if last.ends == ends => drop(self.0.pop_back()),
             // A topic was recreated, so its earlier offsets mean nothing.
-            Some(last) if ends.iter().any(|(at, end)| last.ends.get(at) > Some(end)) => {
+            Some(last)
+                if ends.iter().any(|(partition, end)| last.ends.get(partition) > Some(end)) =>
+            {
                 self.0.clear()
             }
             _ => {}
@@ -41,19 +45,21 @@ impl Timeline {
         if self.0.len() >= (MAX_OFFSETS / ends.len().max(1)).clamp(MIN_MARKS, MAX_MARKS) {
             self.0 = self.0.drain(..).step_by(2).collect();
         }
-        self.0.push_back(Mark { time, ends });
+        self.0.push_back(BarrierMark { time, ends });
     }
 
     /// Returns the time up to which a reader has every change. `offsets` has each partition that it
     /// reads. A mark that lacks one of them proves nothing.
     pub(crate) fn complete_until(&self, offsets: &PartitionOffsets) -> Option<Timestamp> {
-        let is_passed = |mark: &&Mark| {
-            offsets.iter().all(|(at, offset)| mark.ends.get(at).is_some_and(|end| end <= offset))
+        let is_passed = |mark: &&BarrierMark| {
+            offsets.iter().all(|(partition, offset)| {
+                mark.ends.get(partition).is_some_and(|end| end <= offset)
+            })
         };
         self.0.iter().rev().find(is_passed).filter(|_| !offsets.is_empty()).map(|mark| mark.time)
     }
 
-    /// Forgets the marks that no reader needs which is complete until `time`.
+    /// Drops the marks before the newest one whose time is at or before `time`.
     pub(crate) fn forget_before(&mut self, time: Timestamp) {
         while self.0.get(1).is_some_and(|next| next.time <= time) {
             self.0.pop_front();

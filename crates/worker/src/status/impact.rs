@@ -14,26 +14,26 @@ pub(crate) struct Impact {
     pub(crate) retried: &'static str,
     /// The text with which `highwater doctor` explains the risk of leaving a connector paused or
     /// stopped, such as a full disk on the source.
-    pub(crate) at_rest: &'static str,
+    pub(crate) paused: &'static str,
     /// The text with which `highwater doctor` explains what happens to the data while a task is
     /// stalled.
-    pub(crate) still: &'static str,
+    pub(crate) stalled: &'static str,
 }
 
 impl Impact {
     pub(crate) const BY_SOURCE: Self = Self {
         failed: "nothing is captured until the error is fixed",
         retried: "nothing is captured until a retry succeeds",
-        at_rest: "the source retains unread changes, and its disk may fill",
-        still: "records already read are waiting, and the source retains the rest",
+        paused: "the source retains unread changes, and its disk may fill",
+        stalled: "records already read are waiting, and the source retains the rest",
     };
 
     pub(crate) const BY_SINK: Self = Self {
         failed: "nothing is delivered until the error is fixed",
         retried: "nothing is delivered until a retry succeeds",
-        at_rest: "nothing is delivered, and records that retention deletes before they are read are never \
+        paused: "nothing is delivered, and records that retention deletes before they are read are never \
              delivered",
-        still: "records already read are waiting, and records that retention deletes in the meantime are \
+        stalled: "records already read are waiting, and records that retention deletes in the meantime are \
              never delivered",
     };
 

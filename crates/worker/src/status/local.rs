@@ -80,7 +80,7 @@ impl KnownStatus {
     pub(crate) fn state(&self) -> State {
         match self {
             Self::Here(status) => status.state,
-            Self::Remote(part) => part.said.state,
+            Self::Remote(part) => part.stored.state,
         }
     }
 
@@ -104,7 +104,7 @@ impl KnownStatus {
     pub(crate) fn restarting(mut self) -> Self {
         match &mut self {
             Self::Here(status) => status.state = State::Restarting,
-            Self::Remote(part) => part.said.state = State::Restarting,
+            Self::Remote(part) => part.stored.state = State::Restarting,
         }
         self
     }
@@ -151,7 +151,7 @@ impl ConnectorStatus {
         connector
     }
 
-    /// Returns false if a server has not reported the present state of its part.
+    /// Returns false if another server runs the connector or a task, and has sent no current report.
     pub(crate) fn is_known(&self) -> bool {
         let parts = self.tasks.values().chain([&self.connector]);
         parts.filter_map(KnownStatus::remote).all(|part| part.report.is_some())
@@ -229,7 +229,7 @@ pub(crate) struct Status {
 impl Status {
     /// Returns the status of a connector or task that this worker has stopped running, for use
     /// until another worker reports a status.
-    pub(crate) fn let_go() -> Self {
+    pub(crate) fn released() -> Self {
         let activity =
             "Released by this server; no other server has reported taking over".to_owned();
         Self { activity, ..Self::unassigned() }
@@ -291,7 +291,7 @@ impl Status {
             worker_id: worker_id.to_owned(),
             trace: self.trace(),
             version: version.map(str::to_owned),
-            highwater: self.ours(),
+            highwater: self.highwater_fields(),
         }
     }
 
@@ -301,7 +301,7 @@ impl Status {
     }
 
     /// Returns the activity sentence, extended by any blocking condition and repeated restarts.
-    pub(crate) fn says(&self) -> String {
+    pub(crate) fn full_activity(&self) -> String {
         let restarts = self.restarts.as_ref().filter(|it| it.count > 1 && self.error.is_none());
         let restarts = restarts.map(|Restarts { count, error }| {
             format!("restarted {count} times in a row, last after {}: {}", error.code, error.what)
@@ -328,9 +328,10 @@ impl Status {
     }
 
     /// Returns the fields of the `highwater` member, which Kafka Connect does not have.
-    fn ours(&self) -> Value {
+    fn highwater_fields(&self) -> Value {
         let facts = self.all_facts();
-        let mut ours = json!({ "activity": self.says(), "since": self.since.to_string() });
+        let mut fields =
+            json!({ "activity": self.full_activity(), "since": self.since.to_string() });
         let extra = [
             ("last_record", self.last_record.map(|time| json!(time.to_string()))),
             ("position", self.position.as_ref().map(|position| json!(position.to_string()))),
@@ -346,12 +347,12 @@ impl Status {
             ),
             (HOLD, self.held.as_ref().map(Held::json)),
         ];
-        if let Value::Object(object) = &mut ours {
+        if let Value::Object(object) = &mut fields {
             object.extend(
                 extra.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))),
             );
         }
-        ours
+        fields
     }
 }
 
@@ -426,7 +427,7 @@ mod tests {
     #[test]
     fn retained_data_or_the_query_error_is_shown() {
         let mut status = entered(State::Stopped, None);
-        assert_eq!(status.ours().get("hold"), None, "not asked yet");
+        assert_eq!(status.highwater_fields().get("hold"), None, "not asked yet");
         let hold = Hold {
             says: "slot a holds 7 bytes".to_owned(),
             remedy: "resume".to_owned(),
@@ -435,12 +436,17 @@ mod tests {
             facts: vec![("held_bytes", "7".to_owned())],
         };
         status.held = Some(Held::now(Ok(Some(hold))));
-        assert_eq!(status.ours()["hold"]["facts"]["held_bytes"], "7");
-        assert_eq!(status.ours()["hold"]["by_hand"], "drop slot a");
+        assert_eq!(status.highwater_fields()["hold"]["facts"]["held_bytes"], "7");
+        assert_eq!(status.highwater_fields()["hold"]["by_hand"], "drop slot a");
         status.held = Some(Held::now(Ok(None)));
-        assert_eq!(status.ours()["hold"], Value::Null);
+        assert_eq!(status.highwater_fields()["hold"], Value::Null);
         status.held = Some(Held::now(Err("it is away".to_owned())));
-        assert!(status.ours()["hold"]["says"].as_str().unwrap().ends_with("unknown: it is away"));
+        assert!(
+            status.highwater_fields()["hold"]["says"]
+                .as_str()
+                .unwrap()
+                .ends_with("unknown: it is away")
+        );
         let tasks = [(0, KnownStatus::Here(status.clone().into()))].into();
         let of_task =
             ConnectorStatus { connector: KnownStatus::Here(Status::unassigned().into()), tasks };

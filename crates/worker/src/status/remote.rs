@@ -45,7 +45,7 @@ pub(crate) enum Whereabouts {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RemoteStatus {
     /// The last reported status.
-    pub(crate) said: StoredStatus,
+    pub(crate) stored: StoredStatus,
     /// The location of the worker that reported it.
     pub(crate) worker: Whereabouts,
     /// The whole state. `None` if the worker is dead or silent, or runs a release that shares none.
@@ -64,13 +64,13 @@ struct UnknownState {
 impl RemoteStatus {
     /// Returns Kafka Connect's status object, with Highwater's additional fields.
     pub(crate) fn shown(&self) -> InstanceStatus {
-        let StoredStatus { state, trace, worker_id, version, .. } = self.said.clone();
+        let StoredStatus { state, trace, worker_id, version, .. } = self.stored.clone();
         let ours = match &self.report {
             Some(report) => report.status.highwater.clone(),
             None => json!(UnknownState {
                 unknown: true,
                 activity: self.activity(),
-                error: self.told().map(|told| told.json())
+                error: self.trace_error().map(|error| error.json())
             }),
         };
 
@@ -85,24 +85,24 @@ impl RemoteStatus {
     }
 
     /// Returns the error parsed from the trace, if a Highwater worker wrote it.
-    fn told(&self) -> Option<TraceError> {
-        trace::told(self.said.trace.as_deref()?)
+    fn trace_error(&self) -> Option<TraceError> {
+        trace::told(self.stored.trace.as_deref()?)
     }
 
     /// Returns the error message of a Highwater trace, or else the trace's first line.
     fn what(&self) -> Option<String> {
-        self.told().map(|told| told.what).or_else(|| self.headline())
+        self.trace_error().map(|error| error.what).or_else(|| self.headline())
     }
 
     /// Returns the first line of the trace.
     fn headline(&self) -> Option<String> {
-        Some(trace::headline(self.said.trace.as_deref()?))
+        Some(trace::headline(self.stored.trace.as_deref()?))
     }
 
     /// Returns a status sentence for a connector or task on another worker. The sentence gives the
     /// error, or refers to that worker for details.
     pub(crate) fn activity(&self) -> String {
-        let id = &self.said.worker_id;
+        let id = &self.stored.worker_id;
         match (&self.worker, self.what()) {
             (Whereabouts::Gone, _) => {
                 format!("Worker {id} has left the group; another worker will take over")
@@ -121,13 +121,13 @@ impl RemoteStatus {
         redactor: &Redactor,
         impact: Impact,
     ) -> Option<Finding> {
-        let StoredStatus { state, worker_id, .. } = &self.said;
+        let StoredStatus { state, worker_id, .. } = &self.stored;
         if self.worker == Whereabouts::Gone {
             return Some(self.gone(group, redactor));
         }
 
-        let told = self.told().unwrap_or_else(|| self.untold(redactor));
-        let TraceError { code, what, kept, remedy } = told;
+        let error = self.trace_error().unwrap_or_else(|| self.foreign_error(redactor));
+        let TraceError { code, what, kept, remedy } = error;
         match state {
             State::Failed => Some(Finding::new(
                 Severity::Error,
@@ -147,7 +147,7 @@ impl RemoteStatus {
                 Severity::Warning,
                 NOT_RUNNING,
                 format!("{}, as reported by {worker_id}", state.name().to_lowercase()),
-                impact.at_rest,
+                impact.paused,
                 RESUME.to_string(),
             )),
             State::Unassigned | State::Running => None,
@@ -155,7 +155,7 @@ impl RemoteStatus {
     }
 
     /// Builds an error from a trace that is not in Highwater's format.
-    fn untold(&self, redactor: &Redactor) -> TraceError {
+    fn foreign_error(&self, redactor: &Redactor) -> TraceError {
         let headline = self.headline().unwrap_or_else(|| "no cause was reported".to_owned());
         TraceError {
             code: "TASK_FAILED_ELSEWHERE".to_owned(),
@@ -166,7 +166,7 @@ impl RemoteStatus {
     }
 
     fn gone(&self, group: &str, redactor: &Redactor) -> Finding {
-        let StoredStatus { state, worker_id, .. } = &self.said;
+        let StoredStatus { state, worker_id, .. } = &self.stored;
         let why = self.headline().map(|headline| format!(": {}", redactor.text(&headline)));
         Finding::new(
             Severity::Warning,
@@ -197,14 +197,14 @@ mod tests {
     }
 
     fn part(state: State, trace: Option<&str>, worker: Whereabouts) -> RemoteStatus {
-        let said = StoredStatus {
+        let stored = StoredStatus {
             state,
             trace: trace.map(str::to_owned),
             worker_id: "w2.example:8083".to_owned(),
             generation: 3,
             version: None,
         };
-        RemoteStatus { said, worker, report: None }
+        RemoteStatus { stored, worker, report: None }
     }
 
     fn ours() -> String {

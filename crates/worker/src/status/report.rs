@@ -103,11 +103,11 @@ impl TaskTotals {
 pub(crate) struct ServerReport {
     pub(crate) connector_files: Vec<SharedFinding>,
     pub(crate) pipeline_files: Vec<SharedFinding>,
-    /// Identifies the pipeline files of its folder.
+    /// Identifies the pipeline files in the server's folder.
     pub(crate) followed: BTreeSet<String>,
-    /// The files that it cannot apply because it is not the leader, by pipeline.
+    /// The files that the server cannot apply because it is not the leader, by pipeline.
     pub(crate) unapplied: BTreeMap<String, FileProblem>,
-    /// The streams that have clients on it.
+    /// The streams that have clients on the server.
     pub(crate) streams: Vec<StreamStatus>,
 }
 

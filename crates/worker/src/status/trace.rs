@@ -7,7 +7,7 @@ use highwater_connector::text::ends_in_row_data;
 use serde_json::{Value, json};
 
 /// Maximum number of characters in a text taken from a trace.
-const LONGEST: usize = 1_000;
+const MAX_CHARS: usize = 1_000;
 
 /// A Highwater error, parsed from the `trace` text in another worker's status.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,18 +32,18 @@ pub(crate) fn told(trace: &str) -> Option<TraceError> {
     let (code, rest) = trace.split_once(": ")?;
     let (rest, remedy) = rest.rsplit_once(". Do: ")?;
     let (what, kept) = rest.rsplit_once(". Kept: ")?;
-    // Row data can contain the separators. A part that began inside it would have no mark.
+    // Row data can contain the separators. A part that began inside it would not be marked as row data.
     if ends_in_row_data(what) || ends_in_row_data(rest) {
         return None;
     }
     let remedy = remedy.strip_suffix('.').unwrap_or(remedy);
-    let [what, kept, remedy] = [what, kept, remedy].map(bounded);
+    let [what, kept, remedy] = [what, kept, remedy].map(truncate);
     is_code(code).then(|| TraceError { code: code.to_owned(), what, kept, remedy })
 }
 
 /// Returns the first line of a trace, such as an exception and its message.
 pub(crate) fn headline(trace: &str) -> String {
-    bounded(trace.lines().next().unwrap_or_default().trim())
+    truncate(trace.lines().next().unwrap_or_default().trim())
 }
 
 fn is_code(text: &str) -> bool {
@@ -52,8 +52,8 @@ fn is_code(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(fits)
 }
 
-fn bounded(text: &str) -> String {
-    let mut short: String = text.chars().take(LONGEST).collect();
+fn truncate(text: &str) -> String {
+    let mut short: String = text.chars().take(MAX_CHARS).collect();
     if short.len() < text.len() {
         // Writing to a `String` cannot fail.
         let _ = write!(short, "… ({} bytes in total)", text.len());
@@ -100,7 +100,7 @@ mod tests {
         for odd in ["", ": ", "X_1: a", "x: a. Kept: b. Do: c.", "X 1: a. Kept: b. Do: c."] {
             assert_eq!(told(odd), None, "{odd:?}");
         }
-        let long = headline(&"é".repeat(LONGEST + 1));
+        let long = headline(&"é".repeat(MAX_CHARS + 1));
         assert!(long.ends_with("… (2002 bytes in total)") && long.len() < 2_100, "{long}");
     }
 

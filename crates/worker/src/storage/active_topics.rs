@@ -22,7 +22,7 @@ const TOPIC: &str = "status-topic-";
 const CONNECTOR: &str = ":connector-";
 
 /// Active topics by connector name.
-type Known = BTreeMap<String, BTreeSet<String>>;
+type TopicsByConnector = BTreeMap<String, BTreeSet<String>>;
 
 /// The active topics of all connectors, backed by the status topic.
 pub(crate) struct ActiveTopics {
@@ -32,7 +32,7 @@ pub(crate) struct ActiveTopics {
     journal: Arc<Journal>,
     /// The topics that connectors have created. They are recorded in every tracking mode.
     pub(crate) created: CreatedTopics,
-    known: Mutex<Known>,
+    known: Mutex<TopicsByConnector>,
     /// A counter that increases whenever an active topic is removed. When it changes, tasks report
     /// their topics again.
     resets: AtomicU64,
@@ -50,7 +50,7 @@ impl ActiveTopics {
         Self { status_topic, tracking, journal, created, known, resets: AtomicU64::new(0) }
     }
 
-    /// Applies one record of the status topic, from any worker.
+    /// Applies one record of the status topic, from any worker. `used` is false for a tombstone.
     pub(crate) fn apply(&self, key: Option<&[u8]>, used: bool) {
         self.created.apply(key, used);
         if apply(&mut self.known.lock(), key, used) == Applied::Forgotten {
@@ -74,8 +74,8 @@ impl ActiveTopics {
         if !new {
             return;
         }
-        let said = seen(&self.status_topic, connector, task, topic, Timestamp::now());
-        if let Err(error) = self.journal.write(vec![said]).await {
+        let entry = topic_record(&self.status_topic, connector, task, topic, Timestamp::now());
+        if let Err(error) = self.journal.write(vec![entry]).await {
             tracing::warn!(topic, %error, "a connector's active topic could not be recorded in the log");
             if let Some(topics) = self.known.lock().get_mut(connector) {
                 topics.remove(topic);
@@ -87,7 +87,7 @@ impl ActiveTopics {
     pub(crate) fn of_task(self: &Arc<Self>, connector: &str, task: u32) -> UsedTopics {
         let all = Arc::clone(self);
         let connector = connector.to_owned();
-        UsedTopics { all, connector, task, resets: 0, told: HashSet::new() }
+        UsedTopics { all, connector, task, resets: 0, reported: HashSet::new() }
     }
 
     /// Closes the connection to the log.
@@ -101,8 +101,8 @@ impl ActiveTopics {
     /// The write to the log failed. Nothing is cleared in that case.
     pub(crate) async fn reset(&self, connector: &str) -> Result<(), KafkaError> {
         let topics = self.of(connector);
-        let gone = |topic| record(&self.status_topic, &key(connector, topic), None);
-        let records: Vec<_> = topics.iter().map(|topic| gone(topic)).collect();
+        let tombstone = |topic| record(&self.status_topic, &key(connector, topic), None);
+        let records: Vec<_> = topics.iter().map(|topic| tombstone(topic)).collect();
         if !records.is_empty() {
             self.journal.write(records).await?;
         }
@@ -130,9 +130,9 @@ pub(crate) struct UsedTopics {
     connector: String,
     task: u32,
     /// The value of the shared reset counter at the last check. If the counter changes, the cache
-    /// of reported topics (`told`) is cleared.
+    /// of reported topics (`reported`) is cleared.
     resets: u64,
-    told: HashSet<Arc<str>>,
+    reported: HashSet<Arc<str>>,
 }
 
 impl UsedTopics {
@@ -152,9 +152,9 @@ impl UsedTopics {
         let resets = self.all.resets.load(Ordering::Relaxed);
         let is_reset = std::mem::replace(&mut self.resets, resets) != resets;
         if is_reset {
-            self.told.clear();
+            self.reported.clear();
         }
-        if self.told.insert(Arc::clone(topic)) {
+        if self.reported.insert(Arc::clone(topic)) {
             self.all.note(&self.connector, self.task, topic).await;
         }
         is_reset
@@ -165,7 +165,7 @@ fn key(connector: &str, topic: &str) -> String {
     format!("{TOPIC}{topic}{CONNECTOR}{connector}")
 }
 
-fn seen(
+fn topic_record(
     status_topic: &str,
     connector: &str,
     task: u32,
@@ -190,7 +190,7 @@ enum Applied {
 }
 
 /// Applies one record of the status topic.
-fn apply(known: &mut Known, key: Option<&[u8]>, used: bool) -> Applied {
+fn apply(known: &mut TopicsByConnector, key: Option<&[u8]>, used: bool) -> Applied {
     let key = key.and_then(|key| std::str::from_utf8(key).ok());
     let Some((topic, connector)) =
         key.and_then(|key| key.strip_prefix(TOPIC)?.split_once(CONNECTOR))
@@ -211,7 +211,8 @@ mod tests {
 
     #[test]
     fn the_format_is_kafka_connects() {
-        let said = seen("s", "a:connector-b", 3, "lines", Timestamp::from_millisecond(7).unwrap());
+        let said =
+            topic_record("s", "a:connector-b", 3, "lines", Timestamp::from_millisecond(7).unwrap());
         let key = String::from_utf8(said.key.unwrap().to_vec()).unwrap();
         assert_eq!(key, "status-topic-lines:connector-a:connector-b");
         let value: serde_json::Value = serde_json::from_slice(&said.value.unwrap()).unwrap();
@@ -221,7 +222,7 @@ mod tests {
 
     #[test]
     fn replay_restores_the_active_topics() {
-        let mut known = Known::new();
+        let mut known = TopicsByConnector::new();
         for (key, used) in [
             ("status-topic-t:connector-a", true),
             ("status-topic-u:connector-a", true),

@@ -15,13 +15,13 @@ const ANSWER: &str = "barrier_answered_for";
 pub(crate) struct BarrierRequest {
     source: String,
     sink: String,
-    /// A random value, so that the answer to an earlier request never fits.
+    /// A random value, so that the answer to an earlier request never matches.
     id: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BarrierReply {
-    /// `None` if the source has no barriers.
+    /// The end offset of the source's trail at the barrier. `None` if the source has no barriers.
     pub(crate) trail_end: Option<i64>,
 }
 

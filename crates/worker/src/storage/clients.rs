@@ -54,16 +54,16 @@ impl Cluster {
     /// Creates a writer with these producer settings. It is transactional if `transactions` is set.
     pub(crate) fn writer(
         &self,
-        sending: ProducerSettings,
+        producer: ProducerSettings,
         transactions: Option<TransactionSettings>,
     ) -> Result<Box<dyn Writer>, KafkaError> {
         let mut settings = WriterSettings::new(self.reader.bootstrap());
-        (settings.linger, settings.delivery_timeout) = (sending.linger, sending.delivery_timeout);
+        (settings.linger, settings.delivery_timeout) = (producer.linger, producer.delivery_timeout);
         settings.transactions = transactions;
-        settings.compression = sending.compression;
+        settings.compression = producer.compression;
         settings.lease.clone_from(&self.lease.lock());
-        settings.max_request_bytes = sending.max_record_bytes.saturating_add(REQUEST_OVERHEAD);
-        settings.max_in_flight_bytes = sending.buffer_bytes.max(settings.max_request_bytes);
+        settings.max_request_bytes = producer.max_record_bytes.saturating_add(REQUEST_OVERHEAD);
+        settings.max_in_flight_bytes = producer.buffer_bytes.max(settings.max_request_bytes);
         (self.writers)(&settings)
     }
 }
@@ -91,7 +91,7 @@ impl SideTopics for Cluster {
 }
 
 /// Broker errors that persist until an operator acts.
-const LASTING: [ErrorCode; 10] = [
+const PERMANENT_ERRORS: [ErrorCode; 10] = [
     ErrorCode::SASL_AUTHENTICATION_FAILED,
     ErrorCode::INVALID_TOPIC_EXCEPTION,
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -121,16 +121,16 @@ pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
         KafkaError::LeaseEnded => "WORKER_LEASE_ENDED",
         _ => "LOG_REFUSED",
     };
-    if !LASTING.into_iter().any(|lasting| error.is(lasting)) {
-        let mut passing = ConnectorError::again(code, ErrorKind::Log, error.to_string());
+    if !PERMANENT_ERRORS.into_iter().any(|permanent| error.is(permanent)) {
+        let mut retriable = ConnectorError::again(code, ErrorKind::Log, error.to_string());
         if error.is(ErrorCode::LEADER_NOT_AVAILABLE) {
             // The partition may be damaged, which retries cannot fix.
-            passing.remedy = format!(
+            retriable.remedy = format!(
                 "{TASK_RETRIES}; if the error persists, the partition is offline, and the log of the \
                  server that hosts it names the file and the remedy"
             );
         }
-        return passing;
+        return retriable;
     }
     ConnectorError::stop(code, ErrorKind::Log, error.to_string(), remedy(error))
 }
@@ -140,7 +140,7 @@ pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
 /// timeout there is no other owner, so the task retries from its stored position.
 fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
     let what = error.to_string();
-    let ended = match error {
+    let converted = match error {
         KafkaError::Fenced { .. } => ConnectorError::stop(
             "PRODUCER_FENCED",
             ErrorKind::Log,
@@ -159,7 +159,7 @@ fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
         },
         _ => return None,
     };
-    Some(ended.keeping(
+    Some(converted.keeping(
         "the stored position; uncommitted records are not visible to read_committed consumers",
     ))
 }

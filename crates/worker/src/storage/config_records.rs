@@ -26,7 +26,7 @@ pub(crate) const FENCING: &str = "tasks-fencing-";
 
 /// Upper limit on the task count read from a `tasks-fencing-NAME` record. Each task is fenced
 /// separately, so a huge count would cause a huge number of requests.
-const MOST_TASKS: u64 = 10_000;
+const MAX_FENCED_TASKS: u64 = 10_000;
 
 /// The options of a connector restart request: whether to include the tasks, and whether to restart
 /// only failed instances (KIP-745).
@@ -38,21 +38,21 @@ pub(crate) struct Restart {
 
 /// Marks a connector as managed by a connector file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Mark {
+pub(crate) struct FileMark {
     /// The name of the file that defines the connector.
     pub(crate) file: String,
     /// True if the connector was created from the file, and did not exist before.
-    pub(crate) made: bool,
+    pub(crate) is_created_from_file: bool,
 }
 
-impl Mark {
+impl FileMark {
     pub(crate) fn value(&self) -> Value {
-        json!({ "file": self.file, "made": self.made })
+        json!({ "file": self.file, "made": self.is_created_from_file })
     }
 
     pub(crate) fn from_value(value: &Value) -> Option<Self> {
         let file = value.get("file")?.as_str()?.to_owned();
-        Some(Self { file, made: value.get("made")?.as_bool()? })
+        Some(Self { file, is_created_from_file: value.get("made")?.as_bool()? })
     }
 }
 
@@ -99,8 +99,8 @@ pub(crate) fn put_tasks(topic: &str, name: &str, tasks: &[Properties]) -> Vec<Ou
 }
 
 /// Returns the record that stores which file manages a connector, or a tombstone for `None`.
-pub(crate) fn put_mark(topic: &str, name: &str, mark: Option<&Mark>) -> OutgoingRecord {
-    record(topic, &format!("{DECLARED}{name}"), mark.map(Mark::value).as_ref())
+pub(crate) fn put_mark(topic: &str, name: &str, mark: Option<&FileMark>) -> OutgoingRecord {
+    record(topic, &format!("{DECLARED}{name}"), mark.map(FileMark::value).as_ref())
 }
 
 /// Returns the record that stores a pipeline's state, or a tombstone for `None`.
@@ -117,7 +117,7 @@ pub(crate) fn restart(topic: &str, name: &str, restart: Restart) -> OutgoingReco
 
 /// Returns the tombstones that delete a connector and its tasks.
 pub(crate) fn delete(topic: &str, name: &str, tasks: &TaskConfigs) -> Vec<OutgoingRecord> {
-    let tasks = tasks.known().map(|id| format!("{TASK}{name}-{id}"));
+    let tasks = tasks.task_ids().map(|id| format!("{TASK}{name}-{id}"));
     [format!("{CONNECTOR}{name}"), format!("{TARGET}{name}")]
         .into_iter()
         .chain(tasks)
@@ -134,5 +134,5 @@ pub(crate) fn put_fencing(topic: &str, connector: &str, tasks: usize) -> Outgoin
 /// Reads the task count from a fencing record's value.
 pub(crate) fn tasks_of(value: &Value) -> Option<u32> {
     let tasks = value.get("task-count")?.as_u64()?;
-    u32::try_from(tasks.min(MOST_TASKS)).ok()
+    u32::try_from(tasks.min(MAX_FENCED_TASKS)).ok()
 }

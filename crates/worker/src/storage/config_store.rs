@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::config_records::{
-    COMMIT, CONNECTOR, DECLARED, FENCING, LOGGER, Mark, PIPELINE, RESTART, Restart, TARGET, TASK,
-    tasks_of,
+    COMMIT, CONNECTOR, DECLARED, FENCING, FileMark, LOGGER, PIPELINE, RESTART, Restart, TARGET,
+    TASK, tasks_of,
 };
 use super::target_state::TargetState;
 use super::task_configs::TaskConfigs;
@@ -50,14 +50,14 @@ pub(crate) struct ConfigState {
     revisions: BTreeMap<String, u64>,
     /// The number of connector configurations read so far, from which revisions are numbered. The
     /// count covers all connectors, so a recreated connector never reuses a revision.
-    given: u64,
+    last_revision: u64,
     targets: BTreeMap<String, TargetState>,
     tasks: BTreeMap<String, TaskConfigs>,
     /// The number of tasks in each connector's latest `tasks-fencing-NAME` record, by connector
     /// name.
     fenced: BTreeMap<String, u32>,
     /// The file that manages each file-defined connector, by connector name.
-    marks: BTreeMap<String, Mark>,
+    marks: BTreeMap<String, FileMark>,
     /// The record of each pipeline, by name.
     pipelines: BTreeMap<String, Value>,
     /// Connectors whose tasks changed since the last fencing, so that their previous tasks must
@@ -107,7 +107,7 @@ impl ConfigState {
     }
 
     /// Returns the file that manages each file-defined connector, by connector name.
-    pub(crate) const fn marks(&self) -> &BTreeMap<String, Mark> {
+    pub(crate) const fn marks(&self) -> &BTreeMap<String, FileMark> {
         &self.marks
     }
 
@@ -117,7 +117,7 @@ impl ConfigState {
     }
 
     /// Returns which file manages a connector, if any does.
-    pub(crate) fn mark(&self, name: &str) -> Option<&Mark> {
+    pub(crate) fn mark(&self, name: &str) -> Option<&FileMark> {
         self.marks.get(name)
     }
 
@@ -131,13 +131,13 @@ impl ConfigState {
     /// Returns true if no connector has any state left. Ignores the revision counter.
     #[cfg(any(test, feature = "fuzz"))]
     pub(crate) fn is_empty(&self) -> bool {
-        *self == Self { given: self.given, ..Self::default() }
+        *self == Self { last_revision: self.last_revision, ..Self::default() }
     }
 
     /// Applies one record of the topic and returns its effect. Unreadable records are ignored.
     pub(crate) fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Effect> {
         let key = key.and_then(|key| std::str::from_utf8(key).ok())?;
-        let read = if let Some(name) = key.strip_prefix(TARGET) {
+        let is_readable = if let Some(name) = key.strip_prefix(TARGET) {
             put(&mut self.targets, name, value, TargetState::from_value)
         } else if let Some(name) = key.strip_prefix(CONNECTOR) {
             self.apply_connector(name, value)
@@ -149,30 +149,31 @@ impl ConfigState {
             self.unfenced.remove(name);
             put(&mut self.fenced, name, value, tasks_of)
         } else if let Some(name) = key.strip_prefix(DECLARED) {
-            put(&mut self.marks, name, value, Mark::from_value)
+            put(&mut self.marks, name, value, FileMark::from_value)
         } else if let Some(name) = key.strip_prefix(PIPELINE) {
             put(&mut self.pipelines, name, value, |record| Some(record.clone()))
         } else {
             true
         };
-        if !read {
+        if !is_readable {
             tracing::error!(key, "ignoring an unreadable record in the configuration topic");
             return None;
         }
-        change(key, value)
+        effect_of(key, value)
     }
 
+    /// Returns false if the record is unreadable, as do `apply_task` and `apply_commit`.
     fn apply_connector(&mut self, name: &str, value: Option<&[u8]>) -> bool {
-        let read = put(&mut self.properties, name, value, properties_of);
+        let is_readable = put(&mut self.properties, name, value, properties_of);
         match value {
-            Some(_) if read => {
-                self.given += 1;
-                self.revisions.insert(name.to_owned(), self.given);
+            Some(_) if is_readable => {
+                self.last_revision += 1;
+                self.revisions.insert(name.to_owned(), self.last_revision);
             }
             Some(_) => {}
             None => drop(self.revisions.remove(name)),
         }
-        read
+        is_readable
     }
 
     fn apply_task(&mut self, task: &str, value: Option<&[u8]>) -> bool {
@@ -214,7 +215,7 @@ impl ConfigState {
 
 /// Returns a record's effect. A connector change takes effect only at its commit record, which is
 /// written last.
-fn change(key: &str, value: Option<&[u8]>) -> Option<Effect> {
+fn effect_of(key: &str, value: Option<&[u8]>) -> Option<Effect> {
     if let Some(name) = key.strip_prefix(COMMIT) {
         return Some(Effect::Settled(name.to_owned()));
     }
@@ -235,9 +236,9 @@ fn put<T>(
     map: &mut BTreeMap<String, T>,
     name: &str,
     value: Option<&[u8]>,
-    of: impl FnOnce(&Value) -> Option<T>,
+    parse: impl FnOnce(&Value) -> Option<T>,
 ) -> bool {
-    match read(value, of) {
+    match read(value, parse) {
         Ok(Some(value)) => drop(map.insert(name.to_owned(), value)),
         Ok(None) => drop(map.remove(name)),
         Err(Unreadable) => return false,
@@ -250,11 +251,11 @@ struct Unreadable;
 
 fn read<T>(
     value: Option<&[u8]>,
-    of: impl FnOnce(&Value) -> Option<T>,
+    parse: impl FnOnce(&Value) -> Option<T>,
 ) -> Result<Option<T>, Unreadable> {
     let Some(value) = value else { return Ok(None) };
     let value = serde_json::from_slice(value).map_err(|_| Unreadable)?;
-    of(&value).map(Some).ok_or(Unreadable)
+    parse(&value).map(Some).ok_or(Unreadable)
 }
 
 fn properties_of(value: &Value) -> Option<Properties> {

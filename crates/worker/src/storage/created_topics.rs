@@ -63,7 +63,7 @@ impl CreatedTopics {
 
     async fn store(&self, connector: &str, topic: &str) -> Result<(), KafkaError> {
         let Some(description) = self.admin.describe_topic(topic).await? else { return Ok(()) };
-        // A broker without topic ids gives all topics the same one, which would prove them all.
+        // A broker without topic ids gives all topics the nil id, so the record would match every topic.
         if description.id.is_nil() {
             return Ok(());
         }

@@ -22,7 +22,7 @@ const LOST: &str = "lost.";
 const DIFFERENCES: [&str; 2] = ["receiver_differs", "missed_changes"];
 const SEPARATOR: &str = "; ";
 
-/// The number of clauses that a fact keeps over any number of runs.
+/// Maximum number of clauses (parts between separators) that a fact accumulates across task runs.
 const MAX_CLAUSES: usize = 60;
 
 /// The longest wait for a source's open transaction, which must not keep other tasks from starting.
@@ -48,11 +48,12 @@ impl Shortfall {
     pub(crate) fn add_facts(&mut self, facts: &[Fact]) -> bool {
         let mut is_new = false;
         for (name, text) in facts.iter().filter(|(name, _)| DIFFERENCES.contains(name)) {
-            let kept = self.facts.entry(name).or_default();
+            let stored_text = self.facts.entry(name).or_default();
             for clause in text.split(SEPARATOR) {
-                let known = || kept.split(SEPARATOR);
+                let known = || stored_text.split(SEPARATOR);
                 if known().count() < MAX_CLAUSES && known().all(|known| known != clause) {
-                    kept.extend([if kept.is_empty() { "" } else { SEPARATOR }, clause]);
+                    stored_text
+                        .extend([if stored_text.is_empty() { "" } else { SEPARATOR }, clause]);
                     is_new = true;
                 }
             }
@@ -95,14 +96,17 @@ pub(crate) struct Reached {
     pub(crate) log_retention_seconds: Option<i64>,
 }
 
+/// Returns the name of the fictitious connector. No real connector's name can contain a tab.
 pub(super) fn owner(connector: &str) -> String {
     format!("{connector}\thighwater-health")
 }
 
 /// Returns true if a record is the shortfall of `task`, or with `None` of any task.
 fn is_shortfall(stored: &StoredOffset, task: Option<u32>) -> bool {
-    let own = stored.partition.0.get(TASK).and_then(Value::as_str);
-    stored.offset.is_some() && own.is_some_and(|own| task.is_none_or(|it| own == it.to_string()))
+    let stored_task = stored.partition.0.get(TASK).and_then(Value::as_str);
+    stored.offset.is_some()
+        && stored_task
+            .is_some_and(|stored_task| task.is_none_or(|it| stored_task == it.to_string()))
 }
 
 impl OffsetTopics {
@@ -113,7 +117,7 @@ impl OffsetTopics {
         connector: &str,
         task: Option<u32>,
     ) -> Result<Shortfall, KafkaError> {
-        Ok(sum(&self.stable.all_stable(&owner(connector)).await?, task))
+        Ok(total_shortfall(&self.stable.all_stable(&owner(connector)).await?, task))
     }
 
     /// Returns a task's shortfall, unless an operator has just cleared it.
@@ -122,11 +126,11 @@ impl OffsetTopics {
         connector: &str,
         task: u32,
     ) -> Result<Shortfall, KafkaError> {
-        // Only a sink that has one waits for open transactions, which can hide the clearing.
+        // An open transaction can hide the clearing. Wait for it only if there is a shortfall.
         if self.shortfall(connector, Some(task)).await?.is_empty() {
             return Ok(Shortfall::default());
         }
-        Ok(sum(&self.all(None, &owner(connector)).await?, Some(task)))
+        Ok(total_shortfall(&self.all(None, &owner(connector)).await?, Some(task)))
     }
 
     pub(crate) fn shortfall_record(
@@ -219,11 +223,11 @@ impl OffsetTopics {
     async fn removals(
         &self,
         connector: &str,
-        is_meant: impl Fn(&StoredOffset) -> bool,
+        is_selected: impl Fn(&StoredOffset) -> bool,
     ) -> Result<Vec<OutgoingRecord>, KafkaError> {
         let stored = self.stable.all_stable(&owner(connector)).await?;
-        let meant = stored.iter().filter(|stored| is_meant(stored));
-        Ok(meant.map(|stored| self.health_record(connector, &stored.partition, None)).collect())
+        let selected = stored.iter().filter(|stored| is_selected(stored));
+        Ok(selected.map(|stored| self.health_record(connector, &stored.partition, None)).collect())
     }
 
     pub(super) fn health_record(
@@ -233,14 +237,14 @@ impl OffsetTopics {
         value: Option<&SourceOffset>,
     ) -> OutgoingRecord {
         let key = offset_store::key(&owner(connector), partition);
-        offset_store::edited_record(self.written(None), &key, value, "")
+        offset_store::edited_record(self.write_topic(None), &key, value, "")
     }
 }
 
-fn sum(stored: &[StoredOffset], task: Option<u32>) -> Shortfall {
+fn total_shortfall(stored: &[StoredOffset], task: Option<u32>) -> Shortfall {
     let mut shortfall = Shortfall::default();
-    let meant = stored.iter().filter(|stored| is_shortfall(stored, task));
-    meant.filter_map(|stored| stored.offset.as_ref()).for_each(|it| shortfall.add_stored(it));
+    let selected = stored.iter().filter(|stored| is_shortfall(stored, task));
+    selected.filter_map(|stored| stored.offset.as_ref()).for_each(|it| shortfall.add_stored(it));
     shortfall
 }
 

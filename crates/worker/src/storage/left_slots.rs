@@ -24,7 +24,7 @@ pub(crate) struct LeftSlot {
     pub(crate) server: String,
     /// The connector's connection settings, without any literal secret.
     pub(crate) settings: BTreeMap<String, String>,
-    /// Whether `settings` lacks no secret.
+    /// Whether `settings` is complete, because no secret had to be removed.
     pub(crate) can_log_in: bool,
 }
 
@@ -49,6 +49,11 @@ impl OffsetTopics {
 
     fn slot_record(&self, left: &LeftSlot, value: Option<&SourceOffset>) -> OutgoingRecord {
         let slot = SourcePartition::of("slot", &format!("{}/{}", left.server, left.slot));
-        offset_store::edited_record(self.written(None), &offset_store::key(OWNER, &slot), value, "")
+        offset_store::edited_record(
+            self.write_topic(None),
+            &offset_store::key(OWNER, &slot),
+            value,
+            "",
+        )
     }
 }

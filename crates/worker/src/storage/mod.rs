@@ -32,7 +32,7 @@ pub(crate) use active_topics::{ActiveTopics, UsedTopics};
 pub(crate) use audits::{Audits, ExtraRows};
 pub(crate) use barrier_requests::{BarrierReply, BarrierRequest};
 pub(crate) use clients::{Cluster, TRANSACTION_TIMED_OUT, log_error};
-pub(crate) use config_records::{LOGGER, Mark, Restart, put_fencing};
+pub(crate) use config_records::{FileMark, LOGGER, Restart, put_fencing};
 pub(crate) use config_store::{ConfigState, Effect};
 pub(crate) use created_topics::CreatedTopics;
 pub(crate) use health::{Reached, Shortfall};

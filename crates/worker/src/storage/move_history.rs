@@ -64,6 +64,6 @@ impl OffsetTopics {
         let mut value = SourceOffset::default();
         value.set(FIELD, serde_json::to_string(moved).unwrap_or_default());
         let key = offset_store::key(&owner(connector), &slot);
-        offset_store::edited_record(self.written(None), &key, Some(&value), "")
+        offset_store::edited_record(self.write_topic(None), &key, Some(&value), "")
     }
 }

@@ -47,10 +47,10 @@ pub(crate) struct LastChange {
 /// An offsets topic and its cached contents.
 pub(crate) struct OffsetStore {
     topic: String,
-    book: Mutex<Book>,
+    cache: Mutex<OffsetCache>,
 }
 
-struct Book {
+struct OffsetCache {
     replay: Replay,
     entries: Entries,
 }
@@ -61,8 +61,8 @@ pub(crate) type Entries = BTreeMap<(String, String), StoredOffset>;
 impl OffsetStore {
     pub(crate) async fn open(cluster: &Cluster, topic: &str) -> Result<Self, KafkaError> {
         let replay = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
-        let book = Mutex::new(Book { replay, entries: Entries::new() });
-        Ok(Self { topic: topic.to_owned(), book })
+        let cache = Mutex::new(OffsetCache { replay, entries: Entries::new() });
+        Ok(Self { topic: topic.to_owned(), cache })
     }
 
     pub(crate) fn topic(&self) -> &str {
@@ -75,9 +75,9 @@ impl OffsetStore {
         connector: &str,
         partition: &SourcePartition,
     ) -> Result<Option<StoredOffset>, KafkaError> {
-        let mut book = self.book.lock().await;
-        book.catch_up().await?;
-        Ok(book.entries.get(&(connector.to_owned(), canonical(partition))).cloned())
+        let mut cache = self.cache.lock().await;
+        cache.catch_up().await?;
+        Ok(cache.entries.get(&(connector.to_owned(), canonical(partition))).cloned())
     }
 
     /// Returns the newest record of one source partition that precedes every open transaction.
@@ -86,7 +86,7 @@ impl OffsetStore {
         connector: &str,
         partition: &SourcePartition,
     ) -> Result<Option<StoredOffset>, KafkaError> {
-        let Book { replay, entries } = &mut *self.book.lock().await;
+        let OffsetCache { replay, entries } = &mut *self.cache.lock().await;
         replay.read_stable(&mut |record| apply(entries, &record)).await?;
         Ok(entries.get(&(connector.to_owned(), canonical(partition))).cloned())
     }
@@ -97,7 +97,7 @@ impl OffsetStore {
         &self,
         connector: &str,
     ) -> Result<Vec<StoredOffset>, KafkaError> {
-        let Book { replay, entries } = &mut *self.book.lock().await;
+        let OffsetCache { replay, entries } = &mut *self.cache.lock().await;
         replay.read_stable(&mut |record| apply(entries, &record)).await?;
         let own = entries.iter().filter(|((name, _), _)| name == connector);
         Ok(own.map(|(_, stored)| stored.clone()).collect())
@@ -106,14 +106,14 @@ impl OffsetStore {
     /// Catches up with the topic, and returns the newest record of each of a connector's
     /// partitions.
     pub(crate) async fn all(&self, connector: &str) -> Result<Vec<StoredOffset>, KafkaError> {
-        let mut book = self.book.lock().await;
-        book.catch_up().await?;
-        let entries = book.entries.iter().filter(|((name, _), _)| name == connector);
+        let mut cache = self.cache.lock().await;
+        cache.catch_up().await?;
+        let entries = cache.entries.iter().filter(|((name, _), _)| name == connector);
         Ok(entries.map(|(_, stored)| stored.clone()).collect())
     }
 }
 
-impl Book {
+impl OffsetCache {
     async fn catch_up(&mut self) -> Result<(), KafkaError> {
         let Self { replay, entries } = self;
         replay.catch_up(&mut |record| apply(entries, &record)).await
@@ -125,19 +125,19 @@ pub(crate) fn apply(entries: &mut Entries, record: &ReadRecord) {
     let Some((connector, partition)) = key else { return };
     let partition: SourcePartition = partition;
     let header = |name| record.header(name).map(Bytes::as_ref);
-    let place = (connector, canonical(&partition));
+    let entry_key = (connector, canonical(&partition));
     // A task's record always has a generation, so a record without one is an external change.
     let last_change = match header(GENERATION_HEADER) {
         None => Some(LastChange {
             at_ms: record.timestamp,
             reason: String::from_utf8_lossy(header(REASON_HEADER).unwrap_or_default()).into_owned(),
         }),
-        Some(_) => entries.get(&place).and_then(|stored| stored.last_change.clone()),
+        Some(_) => entries.get(&entry_key).and_then(|stored| stored.last_change.clone()),
     };
     let mut damage = None;
     let offset: Option<SourceOffset> =
-        kept(record.value.as_deref().map(serde_json::from_slice), &mut damage);
-    let tail = kept(header(TAIL_HEADER).map(Tail::decode), &mut damage);
+        value_or_damage(record.value.as_deref().map(serde_json::from_slice), &mut damage);
+    let tail = value_or_damage(header(TAIL_HEADER).map(Tail::decode), &mut damage);
     let stored = StoredOffset {
         offset: offset.filter(|offset| !offset.0.is_empty()),
         mark: header(GENERATION_HEADER).and_then(GenerationMark::decode),
@@ -146,11 +146,14 @@ pub(crate) fn apply(entries: &mut Entries, record: &ReadRecord) {
         last_change,
         partition,
     };
-    entries.insert(place, stored);
+    entries.insert(entry_key, stored);
 }
 
 /// Returns the parsed value. Stores a parse error in `damage`.
-fn kept<T, E: ToString>(read: Option<Result<T, E>>, damage: &mut Option<String>) -> Option<T> {
+fn value_or_damage<T, E: ToString>(
+    read: Option<Result<T, E>>,
+    damage: &mut Option<String>,
+) -> Option<T> {
     read?.map_err(|error| *damage = Some(error.to_string())).ok()
 }
 

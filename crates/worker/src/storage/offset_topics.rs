@@ -44,7 +44,7 @@ impl OffsetTopics {
 
     /// Returns the topic to which a connector's offsets are written. `named` is its separate topic,
     /// if any.
-    pub(crate) fn written<'a>(&'a self, named: Option<&'a str>) -> &'a str {
+    pub(crate) fn write_topic<'a>(&'a self, named: Option<&'a str>) -> &'a str {
         named.unwrap_or_else(|| self.own.topic())
     }
 
@@ -53,13 +53,13 @@ impl OffsetTopics {
     /// A reset is written to both the connector's separate offsets topic and the worker's offsets
     /// topic. Otherwise the old offset in the worker's topic would reappear once compaction removes
     /// the tombstone from the separate topic.
-    pub(crate) fn edited<'a>(
+    pub(crate) fn topics_to_edit<'a>(
         &'a self,
         named: Option<&'a str>,
         offset: Option<&SourceOffset>,
     ) -> Vec<&'a str> {
-        let mut topics = vec![self.written(named)];
-        if offset.is_none() && self.written(named) != self.own.topic() {
+        let mut topics = vec![self.write_topic(named)];
+        if offset.is_none() && self.write_topic(named) != self.own.topic() {
             topics.push(self.own.topic());
         }
         topics
@@ -73,7 +73,7 @@ impl OffsetTopics {
         connector: &str,
         partition: &SourcePartition,
     ) -> Result<Option<StoredOffset>, KafkaError> {
-        if let Some(named) = self.other(named).await?
+        if let Some(named) = self.open_separate(named).await?
             && let Some(found) = named.find(connector, partition).await?
         {
             return Ok(Some(found));
@@ -88,7 +88,7 @@ impl OffsetTopics {
         named: Option<&str>,
         connector: &str,
     ) -> Result<Vec<StoredOffset>, KafkaError> {
-        let mut found = match self.other(named).await? {
+        let mut found = match self.open_separate(named).await? {
             Some(named) => named.all(connector).await?,
             None => Vec::new(),
         };
@@ -101,7 +101,10 @@ impl OffsetTopics {
 
     /// Opens a separate offsets topic, creating it if needed. Returns `None` for the worker's own
     /// topic.
-    async fn other(&self, named: Option<&str>) -> Result<Option<Arc<OffsetStore>>, KafkaError> {
+    async fn open_separate(
+        &self,
+        named: Option<&str>,
+    ) -> Result<Option<Arc<OffsetStore>>, KafkaError> {
         let Some(name) = named.filter(|name| *name != self.own.topic()) else { return Ok(None) };
         let mut open = self.named.lock().await;
         if let Some(offsets) = open.get(name) {

@@ -2,7 +2,7 @@
 //! the keys.
 //!
 //! A report is written when it changes, and counts only while its server's heartbeats arrive. The
-//! reader's own clock decides that, so a heartbeat that it finds at its start proves nothing.
+//! reader times them with its own clock, so heartbeats that were written before its start do not count.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use crate::status::{ConnectorReport, PartReport, ServerReport, StoredStatus, Whe
 const PREFIX: &str = "highwater-report-";
 
 /// The time without a heartbeat after which a server's state is unknown.
-const SILENCE: Duration = Duration::from_secs(15);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The key of a record. It follows the prefix as JSON.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ pub(crate) struct PeerState {
 impl PeerState {
     fn is_reporting(&self, now: Instant) -> bool {
         let received = self.heartbeat.as_ref().and_then(|heartbeat| heartbeat.received);
-        received.is_some_and(|at| now.saturating_duration_since(at) < SILENCE)
+        received.is_some_and(|at| now.saturating_duration_since(at) < HEARTBEAT_TIMEOUT)
     }
 
     /// Returns the report of a connector instance or task, unless `stored` has outdated it.
@@ -207,7 +207,7 @@ mod tests {
         let count = |received, member, at| reports(received).live(&group(member), at).count();
 
         assert_eq!(count(Some(now), "b:1", now), 1);
-        assert_eq!(count(Some(now), "b:1", now + SILENCE), 0);
+        assert_eq!(count(Some(now), "b:1", now + HEARTBEAT_TIMEOUT), 0);
         assert_eq!(count(Some(now), "a:1", now), 0);
         assert_eq!(count(None, "b:1", now), 0);
     }

@@ -15,10 +15,10 @@ const FETCH_BYTES: u32 = 1 << 20;
 
 /// Maximum time to wait for another producer's open transaction. Transactions are normally brief,
 /// but stay open until their timeout after a crash.
-const HELD_TIMEOUT: Duration = Duration::from_secs(10);
+const OPEN_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delay between fetches while an open transaction blocks reading.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An incremental reader of a topic, with the next offset of each partition.
 #[derive(Debug)]
@@ -46,12 +46,12 @@ impl Replay {
     }
 
     /// Subscribes to new records in any partition.
-    pub(crate) async fn news(&self) -> Result<WatermarkWatch, KafkaError> {
-        let mut edges = Vec::with_capacity(self.next.len());
+    pub(crate) async fn watch_watermarks(&self) -> Result<WatermarkWatch, KafkaError> {
+        let mut watches = Vec::with_capacity(self.next.len());
         for (partition, _) in (0..).zip(&self.next) {
-            edges.push(self.reader.watch(&self.topic, partition).await?);
+            watches.push(self.reader.watch(&self.topic, partition).await?);
         }
-        Ok(WatermarkWatch(edges))
+        Ok(WatermarkWatch(watches))
     }
 
     /// Calls `each` for every record since the last call, in order within each partition.
@@ -88,8 +88,8 @@ pub(crate) struct WatermarkWatch(Vec<watch::Receiver<Watermarks>>);
 impl WatermarkWatch {
     /// Waits until a watermark changes. Returns false if the topic no longer exists.
     pub(crate) async fn wait(&mut self) -> bool {
-        let each = self.0.iter_mut().map(|edges| Box::pin(edges.changed()));
-        select_all(each).await.0.is_ok()
+        let changes = self.0.iter_mut().map(|watch| Box::pin(watch.changed()));
+        select_all(changes).await.0.is_ok()
     }
 }
 
@@ -104,26 +104,26 @@ async fn follow(
 ) -> Result<i64, KafkaError> {
     let mut next = from;
     let mut goal = None;
-    let deadline = Instant::now() + HELD_TIMEOUT;
+    let deadline = Instant::now() + OPEN_TRANSACTION_TIMEOUT;
     loop {
         let fetched = reader.fetch(topic, partition, next, FETCH_BYTES).await?;
         let goal = *goal.get_or_insert(fetched.watermarks.high_watermark);
-        let moved = fetched.next_offset > next;
+        let has_advanced = fetched.next_offset > next;
         next = next.max(fetched.next_offset);
         fetched.records.into_iter().for_each(&mut *each);
         if next >= goal {
             return Ok(next);
         }
-        if !moved {
+        if !has_advanced {
             if Instant::now() >= deadline {
-                return Err(held_back(topic, partition, next));
+                return Err(open_transaction_error(topic, partition, next));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn held_back(topic: &str, partition: i32, offset: i64) -> KafkaError {
+fn open_transaction_error(topic: &str, partition: i32, offset: i64) -> KafkaError {
     let code = ErrorCode::OFFSET_NOT_AVAILABLE;
     KafkaError::Refused {
         what: format!("read {topic}-{partition} beyond offset {offset}"),
@@ -132,7 +132,7 @@ fn held_back(topic: &str, partition: i32, offset: i64) -> KafkaError {
         detail: format!(
             ": an open transaction has blocked reading for {} s; the transaction ends when its producer \
              restarts or when it times out",
-            HELD_TIMEOUT.as_secs()
+            OPEN_TRANSACTION_TIMEOUT.as_secs()
         ),
     }
 }

@@ -76,7 +76,7 @@ impl OffsetTopics {
         let key = offset_store::key(&owner(group), &SourcePartition::of(DELETED, topic));
         let mut value = SourceOffset::default();
         value.set("offset", offset);
-        offset_store::edited_record(self.written(None), &key, Some(&value), "")
+        offset_store::edited_record(self.write_topic(None), &key, Some(&value), "")
     }
 
     /// Returns the start of a sink's consumer group in a trail. It does not wait for open
@@ -105,7 +105,7 @@ impl OffsetTopics {
     ) -> OutgoingRecord {
         let key = offset_store::key(&owner(group), &SourcePartition::of("topic", topic));
         let value = start.map(SinkStart::write);
-        offset_store::edited_record(self.written(None), &key, value.as_ref(), "")
+        offset_store::edited_record(self.write_topic(None), &key, value.as_ref(), "")
     }
 }
 

@@ -45,14 +45,14 @@ impl Work {
         &self,
         topic: &str,
         status: &Status,
-        speaker: StatusAuthor<'_>,
+        author: StatusAuthor<'_>,
         version: Option<&str>,
     ) -> OutgoingRecord {
         let value = json!({
             "state": status.state.name(),
             "trace": status.trace(),
-            "worker_id": speaker.worker_id,
-            "generation": speaker.generation,
+            "worker_id": author.worker_id,
+            "generation": author.generation,
             "version": version,
         });
         record(topic, &self.status_key(), Some(&value))
@@ -65,17 +65,17 @@ impl Work {
 }
 
 /// Applies one record of the status topic. Unreadable records are ignored.
-pub(crate) fn apply(book: &mut StoredStatuses, key: Option<&[u8]>, value: Option<&[u8]>) {
+pub(crate) fn apply(statuses: &mut StoredStatuses, key: Option<&[u8]>, value: Option<&[u8]>) {
     let key = key.and_then(|key| std::str::from_utf8(key).ok());
-    let Some(part) = key.and_then(Work::of_status_key) else { return };
-    match value.map(stored) {
-        None => drop(book.remove(&part)),
-        Some(Some(status)) => drop(book.insert(part, status)),
+    let Some(work) = key.and_then(Work::of_status_key) else { return };
+    match value.map(parse_status) {
+        None => drop(statuses.remove(&work)),
+        Some(Some(status)) => drop(statuses.insert(work, status)),
         Some(None) => tracing::warn!(key, "a record of the status topic cannot be read"),
     }
 }
 
-fn stored(value: &[u8]) -> Option<StoredStatus> {
+fn parse_status(value: &[u8]) -> Option<StoredStatus> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let text = |key| value.get(key).and_then(Value::as_str).map(str::to_owned);
     Some(StoredStatus {
@@ -89,12 +89,12 @@ fn stored(value: &[u8]) -> Option<StoredStatus> {
 
 /// Returns the stored statuses of a connector's tasks, by task ID.
 pub(crate) fn of_connector<'a>(
-    book: &'a StoredStatuses,
+    statuses: &'a StoredStatuses,
     name: &str,
 ) -> impl Iterator<Item = (u32, &'a StoredStatus)> {
     let first = Work::Task(name.to_owned(), 0);
     let last = Work::Task(name.to_owned(), u32::MAX);
-    book.range(first..=last).filter_map(|(part, status)| match part {
+    statuses.range(first..=last).filter_map(|(work, status)| match work {
         Work::Task(_, id) => Some((*id, status)),
         Work::Connector(_) => None,
     })

@@ -62,7 +62,7 @@ impl TaskConfigs {
     }
 
     /// Returns the IDs of all tasks that have a record.
-    pub(crate) fn known(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn task_ids(&self) -> impl Iterator<Item = u32> {
         let ids: std::collections::BTreeSet<_> =
             self.committed.keys().chain(self.deferred.keys()).copied().collect();
         ids.into_iter()
@@ -122,7 +122,7 @@ mod tests {
         }
         tasks.commit(Some(2));
         assert_eq!(files(&tasks), Some(vec!["a", "b"]));
-        assert_eq!(tasks.known().collect::<Vec<_>>(), [0, 1, 2]);
+        assert_eq!(tasks.task_ids().collect::<Vec<_>>(), [0, 1, 2]);
     }
 
     #[test]

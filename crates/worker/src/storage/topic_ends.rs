@@ -69,7 +69,8 @@ impl OffsetTopics {
         self.health_record(sink, &SourcePartition::of(TOPIC, topic), Some(&value))
     }
 
-    /// Returns the records after which a sink's next start is "now" again for the chosen topics.
+    /// Returns the tombstones for the ends of the chosen topics. `begin=now` then applies anew at the
+    /// sink's next start.
     pub(crate) async fn topic_ends_removals(
         &self,
         sink: &str,

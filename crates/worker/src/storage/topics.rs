@@ -20,13 +20,13 @@ const OWNER: &str = "highwater.owner";
 
 /// Configuration of state topics. They are read in full at startup, and small segments let
 /// compaction keep them small.
-const STATE: [(&str, &str); 3] =
+const STATE_TOPIC_CONFIG: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.bytes", "16777216"), ("segment.ms", "86400000")];
 
 /// Creates a compacted, single-partition state topic unless it exists. Returns true if it was
 /// created.
 pub(crate) async fn ensure_internal(admin: &Admin, name: &str) -> Result<bool, KafkaError> {
-    create(admin, name, &STATE).await
+    create(admin, name, &STATE_TOPIC_CONFIG).await
 }
 
 /// Creates a source's change topic, schema topic and auxiliary topics. Validates the settings of
@@ -45,7 +45,7 @@ pub(crate) async fn ensure_connector(
         if create_trail(admin, trail, pipeline).await? {
             created.note(connector, trail).await;
         }
-        check(admin, trail, Use::Trail).await?;
+        check(admin, trail, TopicPurpose::Trail).await?;
     }
 
     let schema = pipeline.topics.schema.clone().map(|name| SideTopic {
@@ -54,13 +54,13 @@ pub(crate) async fn ensure_connector(
         writers: Writers::Connector,
     });
     for side in schema.iter().chain(&pipeline.topics.side) {
-        ensure_beside(admin, side, connector, created).await?;
+        ensure_side_topic(admin, side, connector, created).await?;
     }
     Ok(())
 }
 
 /// Creates a source's schema topic or auxiliary topic, or validates the topic if it exists.
-async fn ensure_beside(
+async fn ensure_side_topic(
     admin: &Admin,
     side: &SideTopic,
     connector: &str,
@@ -73,7 +73,7 @@ async fn ensure_beside(
         Retention::For(time) => Some(time.as_millis().to_string()),
     };
     let policy: &[_] = match &retention {
-        None => &STATE,
+        None => &STATE_TOPIC_CONFIG,
         Some(retention) => &[("cleanup.policy", "delete"), ("retention.ms", retention)],
     };
     let configs = [policy, owner.map(|owner| (OWNER, owner)).as_slice()].concat();
@@ -82,9 +82,9 @@ async fn ensure_beside(
     }
 
     let purpose = match (retention, owner) {
-        (None, _) => Use::State,
-        (_, None) => Use::Inbox,
-        _ => Use::Table,
+        (None, _) => TopicPurpose::State,
+        (_, None) => TopicPurpose::Inbox,
+        _ => TopicPurpose::Table,
     };
     check(admin, name, purpose).await
 }
@@ -122,14 +122,14 @@ pub(crate) async fn ensure_table(
     settings: Option<&TopicSettings>,
 ) -> Result<bool, ConnectorError> {
     let is_created = match settings {
-        Some(settings) => make(admin, topic, settings).await?,
-        None => exists(admin, topic).await.map(|()| false)?,
+        Some(settings) => create_table_topic(admin, topic, settings).await?,
+        None => require_existing(admin, topic).await.map(|()| false)?,
     };
-    check(admin, topic, Use::Table).await?;
+    check(admin, topic, TopicPurpose::Table).await?;
     Ok(is_created)
 }
 
-async fn make(
+async fn create_table_topic(
     admin: &Admin,
     topic: &str,
     settings: &TopicSettings,
@@ -140,7 +140,7 @@ async fn make(
         replication: settings.replication,
         configs: settings.configs.clone(),
     };
-    make_as_said(admin, &new, &settings.replication_key).await
+    create_configured(admin, &new, &settings.replication_key).await
 }
 
 /// Creates a topic unless it exists. `key` is the connector key that set its replication factor,
@@ -148,13 +148,13 @@ async fn make(
 ///
 /// # Errors
 /// The log's error.
-pub(crate) async fn make_as_said(
+pub(crate) async fn create_configured(
     admin: &Admin,
     topic: &NewTopic,
     key: &str,
 ) -> Result<bool, ConnectorError> {
-    let made = admin.create_durable_topic(topic).await;
-    made.map_err(|error| not_made(&error, topic.replication, key))
+    let created = admin.create_durable_topic(topic).await;
+    created.map_err(|error| creation_error(&error, topic.replication, key))
 }
 
 /// Converts a failed topic creation to a connector error.
@@ -162,7 +162,7 @@ pub(crate) async fn make_as_said(
 /// A configured replication factor above the number of brokers stops the task, as in Kafka Connect.
 /// With the cluster's default factor the error is retriable, because more brokers may still come
 /// up.
-fn not_made(error: &KafkaError, replication: i16, key: &str) -> ConnectorError {
+fn creation_error(error: &KafkaError, replication: i16, key: &str) -> ConnectorError {
     if replication < 0 || !error.is(ErrorCode::INVALID_REPLICATION_FACTOR) {
         return log_error(error);
     }
@@ -172,7 +172,7 @@ fn not_made(error: &KafkaError, replication: i16, key: &str) -> ConnectorError {
     ConnectorError::stop("LOG_REFUSED", ErrorKind::Log, error.to_string(), remedy)
 }
 
-async fn exists(admin: &Admin, topic: &str) -> Result<(), ConnectorError> {
+async fn require_existing(admin: &Admin, topic: &str) -> Result<(), ConnectorError> {
     let described = admin.describe_topic(topic).await.map_err(|error| log_error(&error))?;
     described.map(drop).ok_or_else(|| {
         ConnectorError::stop(
@@ -186,7 +186,7 @@ async fn exists(admin: &Admin, topic: &str) -> Result<(), ConnectorError> {
 
 /// Returns the error for a connector that tries to write to the worker's configuration, offsets or
 /// status topic. The worker would misread such a record as its own state.
-pub(crate) fn own(topic: &str) -> ConnectorError {
+pub(crate) fn internal_topic_error(topic: &str) -> ConnectorError {
     ConnectorError::stop(
         "TOPIC_UNFIT",
         ErrorKind::Log,
@@ -208,7 +208,7 @@ async fn create(admin: &Admin, name: &str, configs: &[(&str, &str)]) -> Result<b
 
 /// The purpose of a topic, which determines the settings that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Use {
+enum TopicPurpose {
     Trail,
     Table,
     State,
@@ -216,11 +216,11 @@ enum Use {
     Inbox,
 }
 
-async fn check(admin: &Admin, name: &str, purpose: Use) -> Result<(), ConnectorError> {
+async fn check(admin: &Admin, name: &str, purpose: TopicPurpose) -> Result<(), ConnectorError> {
     let described = admin.describe_topic(name).await.map_err(|error| log_error(&error))?;
     let config = admin.topic_config(name).await.map_err(|error| log_error(&error))?;
     let partitions = described.map_or(0, |topic| topic.partitions);
-    match unfit(purpose, partitions, &config) {
+    match find_unsuitable_setting(purpose, partitions, &config) {
         None => Ok(()),
         Some((what, remedy)) => Err(ConnectorError::stop(
             "TOPIC_UNFIT",
@@ -232,8 +232,8 @@ async fn check(admin: &Admin, name: &str, purpose: Use) -> Result<(), ConnectorE
 }
 
 /// Returns the reason why a topic's settings are unsuitable, and the remedy.
-fn unfit(
-    purpose: Use,
+fn find_unsuitable_setting(
+    purpose: TopicPurpose,
     partitions: i32,
     config: &BTreeMap<String, String>,
 ) -> Option<(String, &'static str)> {
@@ -244,25 +244,25 @@ fn unfit(
         return Some((what, "set highwater.flush=durable on the topic, or use another topic"));
     }
 
-    if purpose == Use::Trail && partitions != 1 {
+    if purpose == TopicPurpose::Trail && partitions != 1 {
         let what = format!(
             "has {partitions} partitions; a trail must have one partition to preserve order"
         );
         return Some((what, "use a topic that does not exist yet; it is created automatically"));
     }
 
-    if purpose == Use::Inbox && partitions != 1 {
+    if purpose == TopicPurpose::Inbox && partitions != 1 {
         let what = format!("has {partitions} partitions, of which only the first would be read");
         return Some((what, "use a topic that does not exist yet; it is created automatically"));
     }
 
     let policy = value("cleanup.policy").unwrap_or_default();
-    if purpose == Use::Trail && policy.contains("compact") {
+    if purpose == TopicPurpose::Trail && policy.contains("compact") {
         let what = format!("has cleanup.policy={policy}; compaction would leave gaps in a trail");
         return Some((what, "set cleanup.policy=delete on the topic, or use another topic"));
     }
 
-    if purpose == Use::State && policy != "compact" {
+    if purpose == TopicPurpose::State && policy != "compact" {
         let what = format!(
             "has cleanup.policy={policy}; retention would delete records that are still needed"
         );
@@ -286,53 +286,88 @@ mod tests {
             name: "INVALID_REPLICATION_FACTOR",
             detail: String::new(),
         };
-        let said = not_made(&error, 3, "the.key");
+        let said = creation_error(&error, 3, "the.key");
         assert_eq!((said.code, said.retry), ("LOG_REFUSED", Retry::Never));
         assert!(said.remedy.contains("set the.key, which is 3,"), "{said}");
-        assert_eq!(not_made(&error, -1, "the.key").retry, Retry::Backoff, "the cluster's own");
+        assert_eq!(
+            creation_error(&error, -1, "the.key").retry,
+            Retry::Backoff,
+            "the cluster's own"
+        );
     }
 
     #[test]
     fn inbox_topic_must_have_one_partition() {
-        assert_eq!(unfit(Use::Inbox, 1, &properties(&[])), None);
-        assert!(unfit(Use::Inbox, 3, &properties(&[])).is_some());
+        assert_eq!(find_unsuitable_setting(TopicPurpose::Inbox, 1, &properties(&[])), None);
+        assert!(find_unsuitable_setting(TopicPurpose::Inbox, 3, &properties(&[])).is_some());
     }
 
     #[test]
     fn topics_with_highwaters_settings_are_accepted() {
         let trail = properties(&[(FLUSH, DURABLE), ("cleanup.policy", "delete")]);
-        assert_eq!(unfit(Use::Trail, 1, &trail), None);
+        assert_eq!(find_unsuitable_setting(TopicPurpose::Trail, 1, &trail), None);
         let schema = properties(&[(FLUSH, DURABLE), ("cleanup.policy", "compact")]);
-        assert_eq!(unfit(Use::State, 1, &schema), None);
+        assert_eq!(find_unsuitable_setting(TopicPurpose::State, 1, &schema), None);
     }
 
     #[test]
     fn apache_kafka_topic_without_the_flush_setting_is_accepted() {
-        assert_eq!(unfit(Use::Trail, 1, &properties(&[("cleanup.policy", "delete")])), None);
+        assert_eq!(
+            find_unsuitable_setting(
+                TopicPurpose::Trail,
+                1,
+                &properties(&[("cleanup.policy", "delete")])
+            ),
+            None
+        );
     }
 
     #[test]
     fn non_durable_topic_is_rejected() {
-        for (purpose, policy) in
-            [(Use::Trail, "delete"), (Use::Table, "compact"), (Use::State, "compact")]
-        {
+        for (purpose, policy) in [
+            (TopicPurpose::Trail, "delete"),
+            (TopicPurpose::Table, "compact"),
+            (TopicPurpose::State, "compact"),
+        ] {
             let config = properties(&[(FLUSH, "interval"), ("cleanup.policy", policy)]);
-            assert!(unfit(purpose, 1, &config).unwrap().0.contains("highwater.flush=interval"));
+            assert!(
+                find_unsuitable_setting(purpose, 1, &config)
+                    .unwrap()
+                    .0
+                    .contains("highwater.flush=interval")
+            );
         }
     }
 
     #[test]
     fn table_topic_may_be_partitioned_and_compacted() {
         for policy in ["delete", "compact", "compact,delete"] {
-            assert_eq!(unfit(Use::Table, 7, &properties(&[("cleanup.policy", policy)])), None);
+            assert_eq!(
+                find_unsuitable_setting(
+                    TopicPurpose::Table,
+                    7,
+                    &properties(&[("cleanup.policy", policy)])
+                ),
+                None
+            );
         }
     }
 
     #[test]
     fn a_trail_is_one_partition_and_never_compacted() {
         let fit = properties(&[("cleanup.policy", "delete")]);
-        assert!(unfit(Use::Trail, 2, &fit).unwrap().0.contains("2 partitions"));
+        assert!(
+            find_unsuitable_setting(TopicPurpose::Trail, 2, &fit)
+                .unwrap()
+                .0
+                .contains("2 partitions")
+        );
         let compacted = properties(&[("cleanup.policy", "delete,compact")]);
-        assert!(unfit(Use::Trail, 1, &compacted).unwrap().0.contains("compact"));
+        assert!(
+            find_unsuitable_setting(TopicPurpose::Trail, 1, &compacted)
+                .unwrap()
+                .0
+                .contains("compact")
+        );
     }
 }

@@ -42,21 +42,21 @@ impl Selection {
     pub(crate) fn of<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut selection = Self::default();
         for (key, value) in settings.into_iter().filter(|(_, value)| !value.trim().is_empty()) {
-            let starts = |prefixes: &[&str]| prefixes.iter().any(|it| key.starts_with(it));
+            let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|it| key.starts_with(it));
             let is_list =
-                |ends: [&str; 3]| starts(&LISTS) && ends.iter().any(|it| key.ends_with(it));
+                |ends: [&str; 3]| has_prefix(&LISTS) && ends.iter().any(|it| key.ends_with(it));
             let entries =
                 || patterns(value).into_iter().map(|pattern| digest(key, &as_required(&pattern)));
             if is_list([".include.list", ".include", ".whitelist"]) || key == "cdc.database.pdbs" {
                 selection.including.insert(key.to_owned(), entries().collect());
             } else if is_list([".exclude.list", ".exclude", ".blacklist"])
-                || starts(&["column.mask.", "column.truncate.", "snow.omitted."])
+                || has_prefix(&["column.mask.", "column.truncate.", "snow.omitted."])
                 || (key, value) == ("snow.journal.tables", "captured")
             {
                 selection.hiding.extend(entries());
             } else if key == "snow.requested.fields" {
                 selection.requested.extend(entries());
-            } else if starts(&["transforms", "predicates", "publication.name"]) {
+            } else if has_prefix(&["transforms", "predicates", "publication.name"]) {
                 selection.hiding.insert(digest(key, value));
             } else if key == "cdc.lob.unchanged.mode" {
                 selection.omits_unchanged = value == "omit";
@@ -70,6 +70,7 @@ impl Selection {
     /// Patterns are compared as text, so a rewritten one counts. That costs one baseline, whereas a
     /// missed one would leak.
     pub(crate) fn narrows(&self, earlier: &Self) -> bool {
+        // An include list hides more if it is new, or if it has lost an entry.
         let has_lost_entry = |(key, entries): (&String, &BTreeSet<u32>)| {
             earlier.including.get(key).is_none_or(|before| !before.is_subset(entries))
         };
@@ -125,7 +126,7 @@ impl OffsetTopics {
         let mut value = SourceOffset::default();
         value.set(FIELD, serde_json::to_string(selection).unwrap_or_default());
         let key = offset_store::key(&owner(trail), &SourcePartition::of("topic", trail));
-        offset_store::edited_record(self.written(None), &key, Some(&value), "")
+        offset_store::edited_record(self.write_topic(None), &key, Some(&value), "")
     }
 }
 

@@ -22,7 +22,7 @@ use crate::storage::{Cluster, OffsetTopics, log_error, topics};
 pub(crate) const LETTER_HEADERS: usize = 64 << 10;
 
 /// The number of newest letters that a retry or a restart does not write again.
-const REMEMBERED: u16 = 10_000;
+const MAX_REMEMBERED_LETTERS: u16 = 10_000;
 
 /// The longest wait for the resolved letters. A source's open transaction in the offsets topic
 /// hides them, and must not keep a sink from starting.
@@ -46,7 +46,7 @@ pub(crate) struct DeadLetters {
     writer: Box<dyn Writer>,
     /// Unacknowledged letters in send order: the sequence number, and the original partition and
     /// offset.
-    under_way: VecDeque<(u64, TopicPartition, i64)>,
+    in_flight: VecDeque<(u64, TopicPartition, i64)>,
     /// The origins of the newest letters.
     written: HashSet<Origin>,
     /// The same origins, oldest first.
@@ -65,10 +65,10 @@ impl DeadLetters {
         let replication = settings.replication;
         let topic = NewTopic { replication, ..NewTopic::of_one(&settings.topic) };
         let is_topic_new =
-            topics::make_as_said(&cluster.admin, &topic, DEAD_LETTER_REPLICAS).await?;
+            topics::create_configured(&cluster.admin, &topic, DEAD_LETTER_REPLICAS).await?;
         let writer = cluster.writer(sending, None).map_err(|error| log_error(&error))?;
-        let (under_way, written, written_order) = Default::default();
-        Ok(Self { settings, is_topic_new, writer, under_way, written, written_order })
+        let (in_flight, written, written_order) = Default::default();
+        Ok(Self { settings, is_topic_new, writer, in_flight, written, written_order })
     }
 
     /// Reads the newest pending letters that earlier runs of a sink wrote.
@@ -88,7 +88,7 @@ impl DeadLetters {
                 );
                 return Ok(Vec::new());
             };
-            queue?.newest_origins(REMEMBERED).await
+            queue?.newest_origins(MAX_REMEMBERED_LETTERS).await
         };
         let origins = match read.await {
             // A user who may only write the topic can still run the sink.
@@ -110,7 +110,7 @@ impl DeadLetters {
     fn remember(&mut self, origin: Origin) {
         self.written.insert(origin.clone());
         self.written_order.push_back(origin);
-        if self.written_order.len() > REMEMBERED.into()
+        if self.written_order.len() > MAX_REMEMBERED_LETTERS.into()
             && let Some(oldest) = self.written_order.pop_front()
         {
             self.written.remove(&oldest);
@@ -125,7 +125,7 @@ impl DeadLetters {
     ) -> Result<(), ConnectorError> {
         let letter = letter(&self.settings, record, cause);
         let sequence = self.writer.send(letter).await.map_err(|error| log_error(&error))?;
-        self.under_way.push_back((sequence, record.from.clone(), record.offset));
+        self.in_flight.push_back((sequence, record.from.clone(), record.offset));
         self.remember(Origin::of(record));
         Ok(())
     }
@@ -138,7 +138,9 @@ impl DeadLetters {
         cause: &Cause<'_>,
     ) -> OutgoingRecord {
         if self.settings.headers {
-            record.headers.extend(context(vec![("topic", record.topic.to_string())], cause));
+            record
+                .headers
+                .extend(context_headers(vec![("topic", record.topic.to_string())], cause));
         }
         OutgoingRecord { topic: self.settings.topic.as_str().into(), partition: None, ..record }
     }
@@ -155,8 +157,12 @@ impl DeadLetters {
         let Some(last) = acknowledged.last().map(|last| last.sequence) else {
             return Ok(Vec::new());
         };
-        let safe = self.under_way.iter().take_while(|(sequence, ..)| *sequence <= last).count();
-        Ok(self.under_way.drain(..safe).map(|(_, partition, offset)| (partition, offset)).collect())
+        let count = self.in_flight.iter().take_while(|(sequence, ..)| *sequence <= last).count();
+        Ok(self
+            .in_flight
+            .drain(..count)
+            .map(|(_, partition, offset)| (partition, offset))
+            .collect())
     }
 
     /// Waits until all letters are acknowledged, and returns their original partitions and offsets.
@@ -175,7 +181,7 @@ fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) 
             ("partition", record.from.partition.to_string()),
             ("offset", record.offset.to_string()),
         ];
-        headers.extend(context(origin, cause));
+        headers.extend(context_headers(origin, cause));
     }
 
     let what = show_row_data(&cause.error.what);
@@ -192,7 +198,7 @@ fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) 
 
 /// Returns the `__connect.errors.*` headers that describe why a record failed. All values are text,
 /// including numbers.
-fn context(
+fn context_headers(
     origin: Vec<(&'static str, String)>,
     cause: &Cause<'_>,
 ) -> impl Iterator<Item = (Cow<'static, str>, Bytes)> {

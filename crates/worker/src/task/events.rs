@@ -52,12 +52,12 @@ impl EventLogs {
             return;
         };
 
-        // The author's server is ahead of the records that it reads back.
-        let known = self.log(connector, author);
+        // Ignore an older version: the author's server is ahead of the records that it reads back.
+        let current = self.log(connector, author);
         if let Ok(stored) = serde_json::from_slice::<AuthorLog>(value)
-            && stored.version >= known.version
+            && stored.version >= current.version
         {
-            *known = stored;
+            *current = stored;
         }
     }
 
@@ -160,14 +160,15 @@ impl EventStore {
     }
 
     fn write_after(self: &Arc<Self>, pause: Duration) {
-        let Ok(turn) = Arc::clone(&self.next_writer).try_lock_owned() else { return };
+        // If a writer is already waiting, it will also write the newest events.
+        let Ok(writer_slot) = Arc::clone(&self.next_writer).try_lock_owned() else { return };
         let store = Arc::downgrade(self);
 
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             let Some(store) = store.upgrade() else { return };
             let mut outbox = store.outbox.lock().await;
-            drop(turn);
+            drop(writer_slot);
 
             outbox.extend(store.logs.lock().take_unwritten());
             let records: Vec<_> =

@@ -21,7 +21,7 @@ use crate::storage::{ConfigState, log_error, put_fencing};
 /// Maximum time that a task waits for the connector's worker to fence the previous tasks.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Turn = tokio::sync::Mutex<()>;
+type FenceLock = tokio::sync::Mutex<()>;
 
 /// Fences the producers of a connector's previous tasks, on the worker that owns the connector
 /// instance.
@@ -34,7 +34,7 @@ pub(crate) struct Fences {
     configs: watch::Receiver<ConfigState>,
     assignment: watch::Receiver<LocalAssignment>,
     /// One lock per connector, which exists while it is held or awaited.
-    turns: Mutex<BTreeMap<String, Weak<Turn>>>,
+    locks: Mutex<BTreeMap<String, Weak<FenceLock>>>,
 }
 
 impl Fences {
@@ -46,7 +46,7 @@ impl Fences {
     ) -> Self {
         let topic = topic.to_owned();
         let group = group.to_owned();
-        Self { topic, group, configs, assignment, turns: Mutex::default() }
+        Self { topic, group, configs, assignment, locks: Mutex::default() }
     }
 
     /// Waits until the connector's previous tasks are fenced, and fences them if this worker owns
@@ -60,7 +60,7 @@ impl Fences {
         admin: &Admin,
         journal: &Journal,
     ) -> Result<(), ConnectorError> {
-        let turn = self.turn(connector).lock_owned().await;
+        let guard = self.lock_of(connector).lock_owned().await;
         if !self.configs.borrow().is_fence_due(connector) {
             return Ok(());
         }
@@ -68,15 +68,15 @@ impl Fences {
         let own = Work::Connector(connector.to_owned());
         // Hold the lock until the fencing record is read back. Otherwise the next caller would
         // fence again, and cut off tasks that other workers have already started.
-        let _turn = if self.assignment.borrow().has(&own) {
-            self.fence_and_say(connector, admin, journal)
+        let _guard = if self.assignment.borrow().has(&own) {
+            self.fence_and_record(connector, admin, journal)
                 .await
                 .map_err(|error| log_error(&error))?;
-            Some(turn)
+            Some(guard)
         } else {
             // Release the lock: the other worker's fencing may depend on a lock that waits for this
             // one.
-            drop(turn);
+            drop(guard);
             None
         };
         let mut configs = self.configs.clone();
@@ -87,18 +87,18 @@ impl Fences {
         }
     }
 
-    fn turn(&self, connector: &str) -> Arc<Turn> {
-        let mut turns = self.turns.lock();
-        if let Some(turn) = turns.get(connector).and_then(Weak::upgrade) {
-            return turn;
+    fn lock_of(&self, connector: &str) -> Arc<FenceLock> {
+        let mut locks = self.locks.lock();
+        if let Some(lock) = locks.get(connector).and_then(Weak::upgrade) {
+            return lock;
         }
-        turns.retain(|_, turn| turn.strong_count() > 0);
-        let turn = Arc::new(Turn::default());
-        turns.insert(connector.to_owned(), Arc::downgrade(&turn));
-        turn
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = Arc::new(FenceLock::default());
+        locks.insert(connector.to_owned(), Arc::downgrade(&lock));
+        lock
     }
 
-    async fn fence_and_say(
+    async fn fence_and_record(
         &self,
         connector: &str,
         admin: &Admin,
@@ -142,14 +142,14 @@ mod tests {
         let configs = watch::Sender::default();
         let assignment = watch::Sender::default();
         let fences = Fences::new("c", "g", configs.subscribe(), assignment.subscribe());
-        let turn = |connector: &str| fences.turn(connector).try_lock_owned();
+        let turn = |connector: &str| fences.lock_of(connector).try_lock_owned();
         let first = turn("a").unwrap();
         assert!(turn("a").is_err());
         let second = turn("b").unwrap();
         drop((first, second));
         let _third = turn("c").unwrap();
         assert_eq!(
-            fences.turns.lock().keys().collect::<Vec<_>>(),
+            fences.locks.lock().keys().collect::<Vec<_>>(),
             ["c"],
             "who is done is forgotten"
         );

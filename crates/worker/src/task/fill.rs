@@ -22,6 +22,7 @@ pub(crate) type SharedFill = Arc<Mutex<Fill>>;
 /// state can outlive a restart of the task.
 #[derive(Debug)]
 pub(crate) struct Fill {
+    /// The offset at which the copy began.
     origin: i64,
     /// The tables that were captured at the start. Their changes are hidden before their snapshots.
     listed: BTreeSet<String>,
@@ -31,6 +32,7 @@ pub(crate) struct Fill {
     begun: BTreeMap<String, i64>,
     /// Unlike the trail's own index, this one keeps the marks that retention has deleted.
     index: SnapshotIndex,
+    /// The offset at which the copy is complete, or [`UNFINISHED`].
     until: i64,
 }
 

@@ -1,6 +1,6 @@
 //! Finds the part of a trail that may hold values which its source hides today (rule R12).
 //!
-//! A source stores its selection before it writes under it. Every server can therefore tell which
+//! A source stores its selection before it writes under it. Every server can therefore determine which
 //! records a new consumer must not get, without reading the trail.
 
 use highwater_cdc::columns::ColumnRules;
@@ -99,8 +99,8 @@ pub(crate) async fn of(
 /// Stores the selection of a source whose previous task has ended, before its first record.
 pub(super) async fn store(shared: &Shared, source: &SourcePipeline) -> Result<(), ConnectorError> {
     let Some(topic) = selected_trail(source) else { return Ok(()) };
-    let logged = |error: KafkaError| log_error(&error);
-    let Some(trail) = Trail::read(shared, topic).await.map_err(logged)? else { return Ok(()) };
+    let to_error = |error: KafkaError| log_error(&error);
+    let Some(trail) = Trail::read(shared, topic).await.map_err(to_error)? else { return Ok(()) };
     let hidden_before = match trail.is_narrowed_by(source).await? {
         true => trail.end,
         false => trail.hidden_before().min(trail.end),
@@ -111,8 +111,8 @@ pub(super) async fn store(shared: &Shared, source: &SourcePipeline) -> Result<()
         return Ok(());
     }
     let record = shared.offsets.trail_selection_record(topic, &new);
-    shared.journal.write(vec![record]).await.map_err(logged)?;
-    shared.offsets.await_trail_selection(topic).await.map_err(logged)
+    shared.journal.write(vec![record]).await.map_err(to_error)?;
+    shared.offsets.await_trail_selection(topic).await.map_err(to_error)
 }
 
 /// Returns the trail of a source that can select its tables and columns.
@@ -139,22 +139,23 @@ fn hides_described(config: &Config, described: &[TableDescription]) -> bool {
     described.iter().any(|table| {
         let parents = table.identity.parents.iter().map(|parent| &parent.table);
         let names: Vec<String> =
-            [&table.table].into_iter().chain(parents).map(|it| plain(it)).collect();
+            [&table.table].into_iter().chain(parents).map(|it| rule_name(it)).collect();
         let is_hidden_today = |column: &Column| {
             let mut schema = ColumnSchema::new(&column.name, LogicalType::Text, true);
             rules.apply_any(&names, &[], &mut schema, None);
-            let then = table.identity.hidden.iter().find(|it| it.name == column.name);
+            let earlier = table.identity.hidden.iter().find(|it| it.name == column.name);
             // A key column that an include list omits stays in the key.
             let is_excluded = schema.is_excluded && !column.key;
-            is_excluded && then.is_none_or(|it| !it.is_excluded)
-                || schema.mask.is_some() && then.is_none()
+            // The column is newly excluded, or it is masked now and was not hidden at all before.
+            is_excluded && earlier.is_none_or(|it| !it.is_excluded)
+                || schema.mask.is_some() && earlier.is_none()
         };
         table.columns.iter().any(is_hidden_today)
     })
 }
 
 /// Returns a table's name as rules match it: without quotes, and without a database before its schema.
-fn plain(table: &str) -> String {
+fn rule_name(table: &str) -> String {
     let parts = name_parts(table);
     parts[parts.len().saturating_sub(2)..].join(".")
 }

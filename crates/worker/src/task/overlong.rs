@@ -17,7 +17,7 @@ impl Overlong {
     ///
     /// With `transaction.boundary=connector`, a second Kafka transaction timeout at the same offset
     /// is permanent. The source transaction is then too long to finish within the timeout.
-    pub(crate) fn judged(
+    pub(crate) fn classify(
         &mut self,
         error: ConnectorError,
         position: Option<&SourceOffset>,
@@ -77,7 +77,7 @@ mod tests {
     fn second_timeout_at_the_same_position_stops_the_task() {
         let mut overlong = Overlong::default();
         let by_source = delivery(Boundary::Connector);
-        let mut judged = |error, lsn| overlong.judged(error, Some(&at(lsn)), &by_source);
+        let mut judged = |error, lsn| overlong.classify(error, Some(&at(lsn)), &by_source);
         assert_eq!(judged(late(), 1).retry, Retry::Backoff);
         assert_eq!(judged(late(), 2).retry, Retry::Backoff, "it has moved");
         let other = ConnectorError::again("LOG_UNREACHABLE", ErrorKind::Log, "it is away");
@@ -91,7 +91,7 @@ mod tests {
     fn timeouts_with_poll_boundary_are_always_retried() {
         let mut overlong = Overlong::default();
         for _ in 0..3 {
-            let judged = overlong.judged(late(), None, &delivery(Boundary::Poll));
+            let judged = overlong.classify(late(), None, &delivery(Boundary::Poll));
             assert_eq!(judged.retry, Retry::Backoff);
         }
     }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::config::WorkerConfig;
 use crate::plan::SourcePipeline;
-use crate::plugins::silent;
+use crate::plugins::no_response_error;
 use crate::status::{Held, Status};
 
 /// A periodic query of how much data, such as WAL, a source system retains for a connector.
@@ -24,26 +24,29 @@ impl RetentionProbe {
 
     /// Queries the source immediately and then periodically, and stores each result in `status`.
     /// Runs until dropped. Without a pipeline, does nothing.
-    pub(crate) async fn on(
+    pub(crate) async fn run(
         self,
         pipeline: Option<Arc<SourcePipeline>>,
         status: watch::Sender<Status>,
     ) -> std::convert::Infallible {
         let Some(pipeline) = pipeline else { return std::future::pending().await };
         loop {
-            let hold = self.ask(&pipeline).await.map_err(|error| error.what);
+            let hold = self.query_source(&pipeline).await.map_err(|error| error.what);
             status.send_modify(|status| status.held = Some(Held::now(hold)));
             tokio::time::sleep(self.worker.hold_interval).await;
         }
     }
 
-    async fn ask(&self, pipeline: &Arc<SourcePipeline>) -> Result<Option<Hold>, ConnectorError> {
+    async fn query_source(
+        &self,
+        pipeline: &Arc<SourcePipeline>,
+    ) -> Result<Option<Hold>, ConnectorError> {
         let limit = self.worker.source_timeout;
         let pipeline = pipeline.fresh(&self.worker).await?;
-        let asked = pipeline.redacted(pipeline.connector.hold(&pipeline.config));
-        match timeout(limit, asked).await {
+        let query = pipeline.redacted(pipeline.connector.hold(&pipeline.config));
+        match timeout(limit, query).await {
             Ok(hold) => Ok(hold?.map(|hold| hold.of(&pipeline.name))),
-            Err(_) => Err(silent("a retention check", limit)),
+            Err(_) => Err(no_response_error("a retention check", limit)),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::secrets::Redactor;
 
 /// The endings of the keys that name a TLS file. Other paths, such as a sink's output, change by
 /// themselves.
-const TLS_FILES: [&str; 10] = [
+const TLS_KEY_SUFFIXES: [&str; 10] = [
     ".sslrootcert",
     ".sslcert",
     ".sslkey",
@@ -39,7 +39,7 @@ impl Credentials {
         };
         let paths: Vec<String> = config
             .keys()
-            .filter(|key| TLS_FILES.iter().any(|ending| key.ends_with(ending)))
+            .filter(|key| TLS_KEY_SUFFIXES.iter().any(|ending| key.ends_with(ending)))
             .filter_map(|key| config.given(key).map(str::to_owned))
             .collect();
         let mut files = Vec::new();
@@ -65,7 +65,7 @@ impl UsedSecrets {
         *self.0.lock() = used;
     }
 
-    /// Returns true if a secret or a TLS file has changed since. The same secrets are never
+    /// Returns true if a secret or a TLS file has changed since the last run. The same secrets are never
     /// tried twice, which could lock an account (rule R8).
     pub(super) async fn are_replaced(&self, plan: &TaskPlan, worker: &WorkerConfig) -> bool {
         let Ok(fresh) = Box::pin(plan.fresh(worker)).await else { return false };
@@ -80,7 +80,7 @@ impl UsedSecrets {
     }
 
     /// Waits until [`Self::are_replaced`].
-    pub(super) async fn replaced(&self, plan: &TaskPlan, worker: &WorkerConfig) {
+    pub(super) async fn wait_for_replacement(&self, plan: &TaskPlan, worker: &WorkerConfig) {
         loop {
             tokio::time::sleep(worker.hold_interval).await;
             if self.are_replaced(plan, worker).await {

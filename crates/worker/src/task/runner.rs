@@ -46,7 +46,7 @@ pub(crate) enum TaskCommand {
 
 /// Extra time that a stopping task gets after its drain timeout has expired. The task is then
 /// aborted.
-const CUT_TIMEOUT: Duration = Duration::from_secs(5);
+const ABORT_GRACE: Duration = Duration::from_secs(5);
 
 /// Minimum time that a restarted source task must run before a repeat of the same error counts as a
 /// new failure.
@@ -64,19 +64,19 @@ const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
 /// A handle for controlling a task's runner and reading its status. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct TaskHandle {
-    wish: watch::Sender<TaskCommand>,
+    command: watch::Sender<TaskCommand>,
     status: watch::Receiver<Status>,
 }
 
 impl TaskHandle {
     /// Sets the task's desired state.
-    pub(crate) fn send(&self, wish: TaskCommand) {
-        self.wish.send_replace(wish);
+    pub(crate) fn send(&self, command: TaskCommand) {
+        self.command.send_replace(command);
     }
 
     /// Resends the current desired state, which restarts the task.
     pub(crate) fn repeat(&self) {
-        self.wish.send_modify(|_| {});
+        self.command.send_modify(|_| {});
     }
 
     /// Returns the task's current status.
@@ -89,52 +89,52 @@ impl TaskHandle {
 pub(crate) fn spawn(
     name: &str,
     task: u32,
-    wish: TaskCommand,
+    command: TaskCommand,
     shared: &Arc<Shared>,
 ) -> (TaskHandle, JoinHandle<()>) {
-    let (wish, wishes) = watch::channel(wish);
-    let (status, seen) = watch::channel(Status::unassigned());
+    let (command, commands) = watch::channel(command);
+    let (status, status_receiver) = watch::channel(Status::unassigned());
     let runner = Runner {
         name: name.to_owned(),
         task,
         version: None,
-        wishes,
+        commands,
         status,
         shared: Arc::clone(shared),
-        trouble: None,
+        streak: None,
         overlong: Overlong::default(),
         meter: shared.meters.begin(name, task),
         paused: false,
         secrets: UsedSecrets::default(),
     };
-    tokio::spawn(probe_lag(runner.wishes.clone(), Arc::clone(shared), Arc::clone(&runner.meter)));
+    tokio::spawn(probe_lag(runner.commands.clone(), Arc::clone(shared), Arc::clone(&runner.meter)));
     // Use the error level, so that every log line has the connector's name at any log level.
     let span = tracing::error_span!(parent: None, "connector", connector = name, task);
-    let ended = tokio::spawn(runner.run().instrument(span));
-    (TaskHandle { wish, status: seen }, ended)
+    let join_handle = tokio::spawn(runner.run().instrument(span));
+    (TaskHandle { command, status: status_receiver }, join_handle)
 }
 
 /// Periodically measures a sink's lag whenever the sink's poll loop is not measuring it, for
 /// example during a restart. Returns when the task's runner exits.
 async fn probe_lag(
-    mut wishes: watch::Receiver<TaskCommand>,
+    mut commands: watch::Receiver<TaskCommand>,
     shared: Arc<Shared>,
     meter: Arc<TaskMetrics>,
 ) {
     let mut probe = LagProbe::default();
     let mut pause = lag_probe::INTERVAL;
     loop {
-        let wish = wishes.borrow_and_update().clone();
+        let command = commands.borrow_and_update().clone();
         let probing = async {
             let (TaskCommand::Run(TaskPlan::Sink(pipeline))
-            | TaskCommand::Pause(TaskPlan::Sink(pipeline))) = &wish
+            | TaskCommand::Pause(TaskPlan::Sink(pipeline))) = &command
             else {
                 return std::future::pending().await;
             };
             tokio::time::sleep(pause).await;
             let began = Instant::now();
             Box::pin(probe.update(pipeline, &shared, &meter)).await;
-            if matches!(wish, TaskCommand::Pause(_)) {
+            if matches!(command, TaskCommand::Pause(_)) {
                 meter.target_wait.end();
             }
             // A sink with many partitions is probed less often.
@@ -142,8 +142,8 @@ async fn probe_lag(
         };
         tokio::select! {
             () = probing => {}
-            changed = wishes.changed() => {
-                if changed.is_err() || matches!(*wishes.borrow(), TaskCommand::Leave) {
+            changed = commands.changed() => {
+                if changed.is_err() || matches!(*commands.borrow(), TaskCommand::Leave) {
                     return;
                 }
             }
@@ -155,10 +155,10 @@ struct Runner {
     name: String,
     task: u32,
     version: Option<&'static str>,
-    wishes: watch::Receiver<TaskCommand>,
+    commands: watch::Receiver<TaskCommand>,
     status: watch::Sender<Status>,
     shared: Arc<Shared>,
-    trouble: Option<FailureStreak>,
+    streak: Option<FailureStreak>,
     overlong: Overlong,
     meter: Arc<TaskMetrics>,
     /// Whether the last desired state was `Pause`.
@@ -177,9 +177,9 @@ struct FailureStreak {
 impl Runner {
     async fn run(mut self) {
         loop {
-            let wish = self.wishes.borrow_and_update().clone();
-            self.paused = matches!(wish, TaskCommand::Pause(_));
-            match wish {
+            let command = self.commands.borrow_and_update().clone();
+            self.paused = matches!(command, TaskCommand::Pause(_));
+            match command {
                 TaskCommand::Run(plan) => self.run_once(&plan).await,
                 TaskCommand::Pause(TaskPlan::Source(pipeline)) => {
                     let activity = "Paused by an operator; the source is not read";
@@ -199,17 +199,18 @@ impl Runner {
 
     /// Waits until the desired state changes. A dropped sender counts as `Leave`.
     async fn changed(&mut self) {
-        if self.wishes.changed().await.is_err() {
-            let (sender, wishes) = watch::channel(TaskCommand::Leave);
+        if self.commands.changed().await.is_err() {
+            let (sender, commands) = watch::channel(TaskCommand::Leave);
             drop(sender);
-            self.wishes = wishes;
+            self.commands = commands;
         }
     }
 
     /// Waits until the task's desired state changes. Meanwhile, periodically measures how much data
     /// the source system retains for the task.
     async fn idle(&mut self, pipeline: Option<Arc<SourcePipeline>>) {
-        let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
+        let retention_probe =
+            self.shared.retention_probe.clone().run(pipeline, self.status.clone());
         tokio::select! {
             () = self.changed() => {}
             never = retention_probe => match never {},
@@ -222,21 +223,23 @@ impl Runner {
         self.version = Some(plan.version());
         self.meter.is_sink.store(plan.source().is_none(), Ordering::Relaxed);
         self.enter_opening(plan).await;
-        let before = self.reached(plan);
+        let before = self.progress_marker(plan);
         let began = Instant::now();
-        let ended = self.until_ended(plan).await;
+        let result = self.run_until_ended(plan).await;
         self.meter.run_ended();
-        let codes = self.trouble.as_ref().zip(ended.as_ref().err());
-        let is_lasting = plan.source().is_some()
+
+        // Progress ends a failure streak, unless a source has quickly failed again with the same code.
+        let codes = self.streak.as_ref().zip(result.as_ref().err());
+        let is_recurring = plan.source().is_some()
             && began.elapsed() < RECOVERY_TIME
-            && codes.is_some_and(|(trouble, error)| trouble.code == error.code);
-        if self.reached(plan) != before && !is_lasting {
-            self.trouble = None;
+            && codes.is_some_and(|(streak, error)| streak.code == error.code);
+        if self.progress_marker(plan) != before && !is_recurring {
+            self.streak = None;
         }
 
-        match ended {
-            Ok(()) => self.trouble = None,
-            Err(error) => self.after_failure(plan, error.of(&self.name)).await,
+        match result {
+            Ok(()) => self.streak = None,
+            Err(error) => self.handle_failure(plan, error.of(&self.name)).await,
         }
     }
 
@@ -245,7 +248,7 @@ impl Runner {
     ///
     /// The stored offset is used for an exactly-once task with one source partition, because
     /// acknowledged records can still be aborted.
-    fn reached(&self, plan: &TaskPlan) -> (Option<Timestamp>, Option<SourceOffset>) {
+    fn progress_marker(&self, plan: &TaskPlan) -> (Option<Timestamp>, Option<SourceOffset>) {
         let status = self.status.borrow();
         let has_position = plan.partitions().len() == 1;
         match plan.settings().delivery {
@@ -257,14 +260,14 @@ impl Runner {
     /// Sets the state of a starting task to RESTARTING after a failure, and to UNASSIGNED
     /// otherwise. The state becomes RUNNING only once the task has opened.
     async fn enter_opening(&self, plan: &TaskPlan) {
-        let error = self.status.borrow().error.clone().filter(|_| self.trouble.is_some());
+        let error = self.status.borrow().error.clone().filter(|_| self.streak.is_some());
         let state = if error.is_some() { State::Restarting } else { State::Unassigned };
         let activity = match plan {
             TaskPlan::Source(_) => "Opening the source",
             TaskPlan::Sink(_) => "Opening the sink",
         };
-        let restarts = self.trouble.as_ref().zip(error.clone());
-        let restarts = restarts.map(|(trouble, error)| Restarts { count: trouble.attempts, error });
+        let restarts = self.streak.as_ref().zip(error.clone());
+        let restarts = restarts.map(|(streak, error)| Restarts { count: streak.attempts, error });
         let enter = |status: &mut Status| {
             status.enter(state, error, activity);
             status.restarts = restarts;
@@ -284,23 +287,24 @@ impl Runner {
     }
 
     /// Runs the task until it exits, fails, or is stopped for a new desired state.
-    async fn until_ended(&mut self, plan: &TaskPlan) -> Result<(), ConnectorError> {
+    async fn run_until_ended(&mut self, plan: &TaskPlan) -> Result<(), ConnectorError> {
         let (stop, stopped) = watch::channel(None);
         let (pause, is_paused) = watch::channel(self.paused);
         let (opened, mut is_open) = oneshot::channel();
         let drain = plan.settings().drain_timeout;
         let shown = (self.status.clone(), Arc::clone(&self.meter));
         let signals = Signals { opened, stopped, is_paused, shown };
-        let life = live(plan.clone(), Arc::clone(&self.shared), signals, self.secrets.clone());
-        let mut task = tokio::spawn(life.in_current_span());
+        let running =
+            resolve_and_run(plan.clone(), Arc::clone(&self.shared), signals, self.secrets.clone());
+        let mut task = tokio::spawn(running.in_current_span());
         let recovered = Instant::now() + RECOVERY_TIME;
         loop {
             let is_recovering = is_open.is_terminated() && self.status.borrow().restarts.is_some();
             tokio::select! {
-                ended = &mut task => return joined(ended),
+                ended = &mut task => return task_result(ended),
                 () = tokio::time::sleep_until(recovered), if is_recovering => self.end_restarts(),
                 () = self.changed() => {
-                    let Some(paused) = self.is_steered(plan) else { break };
+                    let Some(paused) = self.pause_change(plan) else { break };
                     self.paused = paused;
                     pause.send_replace(paused);
                     if is_open.is_terminated() {
@@ -314,8 +318,8 @@ impl Runner {
         }
 
         stop.send_replace(Some(Instant::now() + drain));
-        match tokio::time::timeout(drain + CUT_TIMEOUT, &mut task).await {
-            Ok(ended) => self.note_end(joined(ended)),
+        match tokio::time::timeout(drain + ABORT_GRACE, &mut task).await {
+            Ok(ended) => self.log_stop_error(task_result(ended)),
             Err(_) => {
                 task.abort();
                 drop(task.await);
@@ -327,14 +331,14 @@ impl Runner {
 
     /// Returns `Some(true)` if the new desired state only pauses a sink task, and `Some(false)` if
     /// it only resumes one. Returns `None` if the task must be stopped.
-    fn is_steered(&self, plan: &TaskPlan) -> Option<bool> {
+    fn pause_change(&self, plan: &TaskPlan) -> Option<bool> {
         if plan.source().is_some() {
             return None;
         }
-        if self.is_just_paused(plan) {
+        if self.is_only_pause(plan) {
             return Some(true);
         }
-        match &*self.wishes.borrow() {
+        match &*self.commands.borrow() {
             TaskCommand::Run(wanted) if wanted.is(plan) && self.paused => Some(false),
             _ => None,
         }
@@ -342,9 +346,9 @@ impl Runner {
 
     /// Returns true if the new desired state only pauses the task. A pause of an already paused
     /// task requests a restart instead.
-    fn is_just_paused(&self, plan: &TaskPlan) -> bool {
-        let wish = self.wishes.borrow();
-        !self.paused && matches!(&*wish, TaskCommand::Pause(wanted) if wanted.is(plan))
+    fn is_only_pause(&self, plan: &TaskPlan) -> bool {
+        let command = self.commands.borrow();
+        !self.paused && matches!(&*command, TaskCommand::Pause(wanted) if wanted.is(plan))
     }
 
     async fn enter_running(&self, opened: Option<Opened>) {
@@ -366,16 +370,16 @@ impl Runner {
 
     /// Logs an error that occurred while the task was stopping. The error does not mark the task as
     /// failed.
-    fn note_end(&self, ended: Result<(), ConnectorError>) {
+    fn log_stop_error(&self, ended: Result<(), ConnectorError>) {
         if let Err(error) = ended {
             tracing::warn!(%error, "the task failed while stopping");
         }
     }
 
-    async fn after_failure(&mut self, plan: &TaskPlan, error: ConnectorError) {
+    async fn handle_failure(&mut self, plan: &TaskPlan, error: ConnectorError) {
         self.meter.failures.one();
         let position = self.status.borrow().position.clone();
-        let error = self.overlong.judged(error, position.as_ref(), &plan.settings().delivery);
+        let error = self.overlong.classify(error, position.as_ref(), &plan.settings().delivery);
         let may_be_login = !matches!(error.kind, ErrorKind::Position | ErrorKind::Data);
         match self.delay(plan, &error) {
             Some(delay) => self.wait(delay, error).await,
@@ -389,14 +393,14 @@ impl Runner {
                 let activity = failed(&error);
                 self.enter(State::Failed, Some(error), activity).await;
                 self.stay_failed(plan, may_be_login).await;
-                (self.trouble, self.overlong) = (None, Overlong::default());
+                (self.streak, self.overlong) = (None, Overlong::default());
             }
         }
     }
 
     /// Keeps a failed task in the state FAILED until it must run again. As in Kafka Connect,
-    /// pausing the task does not change that state or hide the error. New secrets end it, if the
-    /// failure `may_be_login`.
+    /// pausing the task does not change that state or hide the error. If the failure may be a rejected
+    /// login (`may_be_login`), replaced secrets also end the wait.
     async fn stay_failed(&mut self, plan: &TaskPlan, may_be_login: bool) {
         let secrets = self.secrets.clone();
         let shared = Arc::clone(&self.shared);
@@ -404,40 +408,40 @@ impl Runner {
             let awaits_secrets = may_be_login && !self.paused;
             tokio::select! {
                 () = self.idle(plan.source().cloned()) => {}
-                () = secrets.replaced(plan, &shared.worker), if awaits_secrets => return,
+                () = secrets.wait_for_replacement(plan, &shared.worker), if awaits_secrets => return,
             }
-            if !self.is_just_paused(plan) {
+            if !self.is_only_pause(plan) {
                 return;
             }
             self.paused = true;
         }
     }
 
+    /// Counts a failure, and returns the delay before the retry. `None` means that the task fails.
     fn delay(&mut self, plan: &TaskPlan, error: &ConnectorError) -> Option<Duration> {
         let now = Instant::now();
-        let trouble =
-            self.trouble.get_or_insert(FailureStreak { since: now, attempts: 0, code: "" });
-        trouble.code = error.code;
-        trouble.attempts = trouble.attempts.saturating_add(1);
+        let streak = self.streak.get_or_insert(FailureStreak { since: now, attempts: 0, code: "" });
+        streak.code = error.code;
+        streak.attempts = streak.attempts.saturating_add(1);
         match error.retry {
             Retry::Never => None,
             Retry::Backoff => plan.settings().tolerance.retry.delay(
-                trouble.attempts,
-                now.duration_since(trouble.since),
+                streak.attempts,
+                now.duration_since(streak.since),
                 rand::random(),
             ),
         }
     }
 
     async fn wait(&mut self, delay: Duration, error: ConnectorError) {
-        let attempt = self.trouble.as_ref().map_or(1, |trouble| trouble.attempts) + 1;
+        let attempt = self.streak.as_ref().map_or(1, |streak| streak.attempts) + 1;
         let wait = format!("{:.1} s", delay.as_secs_f64());
         tracing::warn!(%error, wait, attempt, "the task is started again");
         let activity = format!("Waiting {wait} before attempt {attempt}: {}", error.what);
         self.enter(State::Restarting, Some(error), activity).await;
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
-            () = self.changed() => self.trouble = None,
+            () = self.changed() => self.streak = None,
         }
     }
 
@@ -456,7 +460,7 @@ impl Runner {
         self.status.send_modify(enter);
         let status = self.status.borrow().clone();
         let part = Work::Task(self.name.clone(), self.task);
-        self.shared.say(part, &status, self.version).await;
+        self.shared.publish_status(part, &status, self.version).await;
     }
 }
 
@@ -469,11 +473,12 @@ struct Signals {
     opened: oneshot::Sender<Opened>,
     stopped: StopSignal,
     is_paused: watch::Receiver<bool>,
+    /// The status and metrics that the task updates.
     shown: (watch::Sender<Status>, Arc<TaskMetrics>),
 }
 
 /// Resolves the task's secrets and runs it, catching panics and redacting its error.
-async fn live(
+async fn resolve_and_run(
     plan: TaskPlan,
     shared: Arc<Shared>,
     signals: Signals,
@@ -504,10 +509,12 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             if let Delivery::ExactlyOnce(_) = pipeline.settings.delivery {
                 shared.pass_fence(&pipeline.name).await?;
             }
-            if !pipeline.several.is_empty() {
+            if !pipeline.partition_readers.is_empty() {
                 let readers = Readers::open(&pipeline, &shared, &shown.1).await?;
-                let _ = opened
-                    .send((format!("Reading {} partitions", pipeline.several.len()), Vec::new()));
+                let _ = opened.send((
+                    format!("Reading {} partitions", pipeline.partition_readers.len()),
+                    Vec::new(),
+                ));
                 return readers.run(stopped, &shown.0).await;
             }
             let used = active_topics.of_task(&pipeline.name, pipeline.task);
@@ -524,7 +531,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
                 sink_opening::open(&pipeline, cluster, Some(&used), stopped, is_paused, shown)
                     .await?;
             task.generations = generations;
-            let fixing = task.fix_now(&shared, &pipeline.sink.consumer.subscription);
+            let fixing = task.resolve_begin_now(&shared, &pipeline.sink.consumer.subscription);
             Box::pin(fixing).await.map_err(|error| log_error(&error))?;
             if let Some(herder) = shared.baselines.get() {
                 task.context.herder.get_or_init(|| herder.clone());
@@ -533,7 +540,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             task.context.planned.get_or_init(|| (Arc::clone(&pipeline), shared.worker.clone()));
             Box::pin(task.context.recall_dead_letters(offsets)).await?;
             let _ = opened.send((task.activity(), Vec::new()));
-            task.telling(used).within(Arc::clone(&shared)).run().await
+            task.with_used_topics(used).with_shared(Arc::clone(&shared)).run().await
         }
     }
 }
@@ -544,7 +551,7 @@ pub(crate) fn failed(error: &ConnectorError) -> String {
 }
 
 /// Returns a task's result. An aborted task counts as a clean exit.
-fn joined(
+fn task_result(
     ended: Result<Result<(), ConnectorError>, tokio::task::JoinError>,
 ) -> Result<(), ConnectorError> {
     ended.unwrap_or(Ok(()))

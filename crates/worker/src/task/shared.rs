@@ -211,17 +211,17 @@ impl Shared {
 
     /// Writes the status of a connector or task to the status topic. UNASSIGNED is not written if
     /// another worker has reported a status in a later group generation.
-    pub(crate) async fn say(&self, part: Work, status: &Status, version: Option<&str>) {
+    pub(crate) async fn publish_status(&self, work: Work, status: &Status, version: Option<&str>) {
         let WorkerConfig { worker_id, status_topic, .. } = &self.worker;
         let generation = self.assignment.borrow().generation();
-        let is_others = self.statuses.borrow().get(&part).is_some_and(|said| {
-            said.worker_id != *worker_id && said.generation > i64::from(generation)
+        let has_newer_owner = self.statuses.borrow().get(&work).is_some_and(|stored| {
+            stored.worker_id != *worker_id && stored.generation > i64::from(generation)
         });
-        if status.state == State::Unassigned && is_others {
+        if status.state == State::Unassigned && has_newer_owner {
             return;
         }
-        let speaker = StatusAuthor { worker_id, generation };
-        let record = part.status_record(status_topic, status, speaker, version);
+        let author = StatusAuthor { worker_id, generation };
+        let record = work.status_record(status_topic, status, author, version);
         self.write_statuses(vec![record]).await;
     }
 

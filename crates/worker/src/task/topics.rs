@@ -20,9 +20,11 @@ pub(crate) struct TopicFacts {
 
 /// Prepares a task's topics for writing, and caches their settings.
 pub(crate) struct TaskTopics {
-    known: HashMap<Arc<str>, TopicFacts>,
     /// The settings of the topics that have already been created or validated, by topic name.
+    known: HashMap<Arc<str>, TopicFacts>,
+    /// The known topics that have also been reported as active since the last reset.
     prepared: HashMap<Arc<str>, TopicFacts>,
+    /// The most recently used entry of `prepared`, which saves a lookup.
     last: Option<(Arc<str>, TopicFacts)>,
     /// The tracker to which written topics are reported.
     used: Option<UsedTopics>,
@@ -53,7 +55,7 @@ impl TaskTopics {
     }
 
     /// Sets the tracker to which each written topic is reported.
-    pub(crate) fn telling(mut self, used: UsedTopics) -> Self {
+    pub(crate) fn with_used_topics(mut self, used: UsedTopics) -> Self {
         self.used = Some(used);
         self
     }
@@ -81,6 +83,7 @@ impl TaskTopics {
         if let Some(used) = &mut self.used
             && used.note(topic).await
         {
+            // The active topics were reset, so every topic must be reported again.
             (self.prepared, self.last) = Default::default();
         }
         let facts = self.ensure(topic).await?;
@@ -94,7 +97,7 @@ impl TaskTopics {
         }
         let Some((admin, creation)) = &self.tables else { return Ok(TopicFacts::default()) };
         if ownership::is_internal(topic) || self.forbidden.iter().any(|own| **own == **topic) {
-            return Err(topics::own(topic));
+            return Err(topics::internal_topic_error(topic));
         }
         let is_created = topics::ensure_table(admin, topic, creation.of(topic)).await?;
         if is_created && let Some(used) = &self.used {

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use highwater_connector::Attempt;
 use highwater_connector::internal::AttemptedRow;
 
-const KEPT: usize = 25;
-const RESPONSE_BYTES: usize = 512;
-const KEY_BYTES: usize = 200;
+const MAX_ATTEMPTS_KEPT: usize = 25;
+const MAX_RESPONSE_BYTES: usize = 512;
+const MAX_KEY_BYTES: usize = 200;
 
 /// Keeps failures apart from successes, so that a busy task does not displace them.
 #[derive(Debug, Default)]
@@ -19,14 +19,14 @@ pub(crate) struct Attempts {
 impl Attempts {
     pub(crate) fn add(&mut self, attempt: Attempt, mut rows: Vec<AttemptedRow>) {
         for key in rows.iter_mut().filter_map(|row| row.key.as_mut()) {
-            if key.len() > KEY_BYTES {
-                *key = format!("{}…", &key[..key.floor_char_boundary(KEY_BYTES)]);
+            if key.len() > MAX_KEY_BYTES {
+                *key = format!("{}…", &key[..key.floor_char_boundary(MAX_KEY_BYTES)]);
             }
         }
 
-        let kept = if attempt.error.is_some() { &mut self.failed } else { &mut self.succeeded };
-        kept.truncate(KEPT - 1);
-        kept.push_front((shortened(attempt), rows));
+        let history = if attempt.error.is_some() { &mut self.failed } else { &mut self.succeeded };
+        history.truncate(MAX_ATTEMPTS_KEPT - 1);
+        history.push_front((shortened(attempt), rows));
     }
 
     pub(crate) fn newest_first(&self) -> Vec<(Attempt, Vec<AttemptedRow>)> {
@@ -38,6 +38,6 @@ impl Attempts {
 
 /// Truncates the response. Redact it first, because a part of a secret is not recognised.
 pub(crate) fn shortened(mut attempt: Attempt) -> Attempt {
-    attempt.response.truncate(attempt.response.floor_char_boundary(RESPONSE_BYTES));
+    attempt.response.truncate(attempt.response.floor_char_boundary(MAX_RESPONSE_BYTES));
     attempt
 }

@@ -37,15 +37,15 @@ impl MeterRegistry {
     /// them.
     pub(crate) fn end(&self, connector: &str, task: u32, meter: &Arc<TaskMetrics>) {
         let name = (connector.to_owned(), task);
-        let mut kept = self.0.lock();
-        if kept.get(&name).is_some_and(|kept| Arc::ptr_eq(kept, meter)) {
-            kept.remove(&name);
+        let mut registered = self.0.lock();
+        if registered.get(&name).is_some_and(|registered| Arc::ptr_eq(registered, meter)) {
+            registered.remove(&name);
         }
     }
 
     /// Returns all series in Prometheus' text format.
     pub(crate) fn text(&self) -> String {
-        let kept: Vec<_> = self
+        let registered: Vec<_> = self
             .0
             .lock()
             .iter()
@@ -53,7 +53,7 @@ impl MeterRegistry {
             .collect();
         let mut text = String::new();
         for family in &FAMILIES {
-            family.write(&kept, &mut text);
+            family.write(&registered, &mut text);
         }
         text
     }
@@ -70,7 +70,7 @@ fn labels(connector: &str, task: u32) -> String {
 }
 
 /// The type of a metric, with the function that reads its value.
-enum Shows {
+enum MetricReader {
     Counter(fn(&TaskMetrics) -> u64),
     /// A counter that only source tasks export.
     SourceCounter(fn(&TaskMetrics) -> u64),
@@ -82,7 +82,7 @@ enum Shows {
     Commits,
 }
 
-impl Shows {
+impl MetricReader {
     const fn kind(&self) -> &'static str {
         match self {
             Self::Counter(_) | Self::SourceCounter(_) | Self::SinkCounter(_) => "counter",
@@ -113,27 +113,27 @@ impl Shows {
 }
 
 fn write_commits(name: &str, labels: &str, meter: &TaskMetrics, text: &mut String) {
-    let up_to_each = meter.commits.up_to_each();
+    let counts = meter.commits.cumulative_counts();
     let bounds = COMMIT_BOUNDS.iter().map(|bound| format!("{}", *bound as f64 / 1e3));
-    for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(up_to_each) {
+    for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(counts) {
         let _ = writeln!(text, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}");
     }
     let _ = writeln!(text, "{name}_sum{{{labels}}} {}", meter.commits.seconds());
-    let _ = writeln!(text, "{name}_count{{{labels}}} {}", up_to_each[COMMIT_BOUNDS.len()]);
+    let _ = writeln!(text, "{name}_count{{{labels}}} {}", counts[COMMIT_BOUNDS.len()]);
 }
 
 /// A metric's name, value and help text.
-struct Family(&'static str, Shows, &'static str);
+struct Family(&'static str, MetricReader, &'static str);
 
 impl Family {
-    fn write(&self, kept: &[(String, Arc<TaskMetrics>)], text: &mut String) {
-        let Self(name, shows, meaning) = self;
+    fn write(&self, registered: &[(String, Arc<TaskMetrics>)], text: &mut String) {
+        let Self(name, reader, meaning) = self;
         let mut series = String::new();
-        for (labels, meter) in kept {
-            shows.write(name, labels, meter, &mut series);
+        for (labels, meter) in registered {
+            reader.write(name, labels, meter, &mut series);
         }
         if !series.is_empty() {
-            let kind = shows.kind();
+            let kind = reader.kind();
             let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}\n{series}");
         }
     }
@@ -143,7 +143,7 @@ fn seconds(millis: Option<i64>) -> Option<f64> {
     millis.map(|millis| millis as f64 / 1e3)
 }
 
-use Shows::{Commits, Counter, Gauge, SinkCounter, SourceCounter};
+use MetricReader::{Commits, Counter, Gauge, SinkCounter, SourceCounter};
 
 const FAMILIES: [Family; 22] = [
     Family(
@@ -213,7 +213,7 @@ const FAMILIES: [Family; 22] = [
     ),
     Family(
         "highwater_task_turn_time_seconds",
-        Gauge(|meter| seconds(meter.turned.get())),
+        Gauge(|meter| seconds(meter.last_iteration.get())),
         "Unix time of a running task's last loop iteration, by connector and task; the loop runs several \
          times a second, with or without records",
     ),
@@ -272,8 +272,8 @@ const FAMILIES: [Family; 22] = [
 
 /// Registers the descriptions of the task metrics with the recorder.
 pub(crate) fn describe() {
-    for Family(name, shows, meaning) in &FAMILIES {
-        match shows {
+    for Family(name, reader, meaning) in &FAMILIES {
+        match reader {
             Counter(_) | SourceCounter(_) | SinkCounter(_) => describe_counter!(*name, *meaning),
             Gauge(_) => describe_gauge!(*name, *meaning),
             Commits => describe_histogram!(*name, *meaning),
@@ -293,7 +293,7 @@ mod tests {
         assert_eq!(meters.text(), "");
         let one = meters.begin("a", 0);
         let other = meters.begin("a", 1);
-        one.moved_on(3);
+        one.note_delivered(3);
         other.is_sink.store(true, Ordering::Relaxed);
         other.lag_records.set(Some(7));
         let text = meters.text();

@@ -92,13 +92,13 @@ pub(crate) struct Commits {
 impl Commits {
     pub(crate) fn took(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let within = COMMIT_BOUNDS.iter().position(|bound| micros <= bound * 1_000);
-        self.buckets[within.unwrap_or(COMMIT_BOUNDS.len())].one();
+        let bucket = COMMIT_BOUNDS.iter().position(|bound| micros <= bound * 1_000);
+        self.buckets[bucket.unwrap_or(COMMIT_BOUNDS.len())].one();
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
     /// Returns the cumulative count for each bound, followed by the total count.
-    pub(crate) fn up_to_each(&self) -> [u64; COMMIT_BOUNDS.len() + 1] {
+    pub(crate) fn cumulative_counts(&self) -> [u64; COMMIT_BOUNDS.len() + 1] {
         let mut sum = 0;
         self.buckets.each_ref().map(|bucket| {
             sum += bucket.get();
@@ -217,7 +217,7 @@ pub(crate) struct TaskMetrics {
     /// The last offset reset of each partition.
     pub(crate) moved: Mutex<BTreeMap<TopicPartition, Move>>,
     /// The time of the task loop's last iteration, in milliseconds since the Unix epoch.
-    pub(crate) turned: Level,
+    pub(crate) last_iteration: Level,
     /// The number of loop iterations.
     #[cfg(test)]
     pub(crate) rounds: Count,
@@ -227,7 +227,7 @@ pub(crate) struct TaskMetrics {
 impl TaskMetrics {
     /// Counts records that were just acknowledged or confirmed, and updates the time of the last
     /// record.
-    pub(crate) fn moved_on(&self, records: usize) {
+    pub(crate) fn note_delivered(&self, records: usize) {
         if records > 0 {
             self.records.add(records);
             self.last_record.set(Some(Timestamp::now().as_millisecond()));
@@ -241,8 +241,8 @@ impl TaskMetrics {
     }
 
     /// Records an iteration of the task's loop.
-    pub(crate) fn turns(&self) {
-        self.turned.set(Some(Timestamp::now().as_millisecond()));
+    pub(crate) fn note_iteration(&self) {
+        self.last_iteration.set(Some(Timestamp::now().as_millisecond()));
         #[cfg(test)]
         self.rounds.one();
     }
@@ -261,7 +261,7 @@ impl TaskMetrics {
         if !self.is_sink.load(Ordering::Relaxed) {
             self.lag.set(None);
         }
-        self.turned.set(None);
+        self.last_iteration.set(None);
         self.target_wait.stuck_since.set(None);
         self.target_wait.is_failing.store(false, Ordering::Relaxed);
     }
@@ -277,7 +277,7 @@ mod tests {
         for millis in [0, 1, 2, 600, 40_000] {
             commits.took(Duration::from_millis(millis));
         }
-        assert_eq!(commits.up_to_each(), [2, 3, 3, 3, 3, 4, 4, 4, 5]);
+        assert_eq!(commits.cumulative_counts(), [2, 3, 3, 3, 3, 4, 4, 4, 5]);
         assert!((commits.seconds() - 40.603).abs() < 1e-9);
     }
 
@@ -286,9 +286,9 @@ mod tests {
         let meter = TaskMetrics::default();
         assert_eq!((meter.lag.get(), meter.last_record.get()), (None, None));
         meter.lag.set(Some(0));
-        meter.moved_on(0);
+        meter.note_delivered(0);
         assert_eq!((meter.lag.get(), meter.last_record.get()), (Some(0), None));
-        meter.moved_on(2);
+        meter.note_delivered(2);
         meter.run_ended();
         assert_eq!((meter.lag.get(), meter.records.get()), (None, 2));
         assert!(meter.last_record.get().is_some(), "that stays true");
@@ -299,6 +299,6 @@ mod tests {
         let meter = TaskMetrics::default();
         meter.committed::<(), ()>(Duration::from_secs(9), &Err(()));
         meter.committed::<(), ()>(Duration::ZERO, &Ok(()));
-        assert_eq!((meter.commit_failures.get(), meter.commits.up_to_each()[8]), (1, 1));
+        assert_eq!((meter.commit_failures.get(), meter.commits.cumulative_counts()[8]), (1, 1));
     }
 }

@@ -23,6 +23,7 @@ const CONCURRENCY: usize = 8;
 /// The offsets that each partition holds.
 pub(super) type Bounds = BTreeMap<TopicPartition, Range<i64>>;
 
+/// The topics that one source writes.
 pub(super) struct Feed<'a> {
     pub(super) routing: &'a Routing,
     /// The topics that the source has used. A transform can give them any name.
@@ -53,6 +54,7 @@ impl Feed<'_> {
         is_configured || self.active.contains(topic)
     }
 
+    /// Returns true if the sink reads one of these topics.
     pub(super) fn reaches(&self, sink: &SinkPipeline) -> bool {
         if let Subscription::Topics(topics) = &sink.sink.consumer.subscription {
             return topics.iter().any(|topic| self.has(topic));
@@ -84,7 +86,7 @@ impl Feed<'_> {
                 }
             }
             for chunk in partitions.chunks(CONCURRENCY) {
-                let found = try_join_all(chunk.iter().map(|at| written(cluster, at))).await?;
+                let found = try_join_all(chunk.iter().map(|at| written_range(cluster, at))).await?;
                 bounds.extend(chunk.iter().cloned().zip(found));
             }
         }
@@ -103,7 +105,7 @@ async fn offset(
 
 /// Returns a partition's offsets up to its high watermark. The last stable offset would be too
 /// early, because Apache Kafka makes a transaction visible only some time after its commit.
-async fn written(cluster: &Cluster, at: &TopicPartition) -> Result<Range<i64>, KafkaError> {
+async fn written_range(cluster: &Cluster, at: &TopicPartition) -> Result<Range<i64>, KafkaError> {
     let stable = offset(cluster, at, OffsetSpec::Latest).await?;
     let fetched = cluster.reader.fetch(&at.topic, at.partition, stable, FETCH_BYTES).await?;
     Ok(fetched.watermarks.log_start..fetched.watermarks.high_watermark)
@@ -116,7 +118,7 @@ pub(super) async fn first_expiry(
     confirmed: &PartitionOffsets,
 ) -> Result<Option<Timestamp>, KafkaError> {
     let mut waiting = Vec::from_iter(confirmed.clone());
-    waiting.retain(|(at, offset)| bounds.get(at).is_some_and(|held| held.contains(offset)));
+    waiting.retain(|(at, offset)| bounds.get(at).is_some_and(|range| range.contains(offset)));
     let mut times = Vec::new();
     for chunk in waiting.chunks(CONCURRENCY) {
         times
@@ -137,6 +139,6 @@ async fn expiry(
         return Ok(None);
     };
     let fetched = cluster.reader.fetch(&at.topic, at.partition, offset, FETCH_BYTES).await?;
-    let written = fetched.records.first().map(|record| record.timestamp);
-    Ok(written.and_then(|at| Timestamp::from_millisecond(at.saturating_add(retention)).ok()))
+    let written_at = fetched.records.first().map(|record| record.timestamp);
+    Ok(written_at.and_then(|at| Timestamp::from_millisecond(at.saturating_add(retention)).ok()))
 }

@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The shortest time that a source gets to answer a barrier before it counts as silent.
-const ANSWER_TIME: SignedDuration = SignedDuration::from_secs(30);
+const MIN_ANSWER_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// The time between two measurements of per-table topics, unless a barrier passes. Each of their
 /// partitions costs requests.
@@ -39,16 +39,17 @@ const TABLES_PAUSE: Duration = Duration::from_secs(15);
 const STORED_INTERVALS: i32 = 10;
 
 /// The upper limit of that error, which must stay well below the threshold of an alert.
-const STORED_ERROR: SignedDuration = SignedDuration::from_mins(5);
+const MAX_STORED_ERROR: SignedDuration = SignedDuration::from_mins(5);
 
 /// The state that is kept for one source.
-struct Watched {
+struct WatchedSource {
+    /// The time at which this server began to watch the source.
     since: Timestamp,
     /// The time at which the last barrier that passed began.
     read_until: Option<Timestamp>,
     /// The same for the last barrier after which the log lacked no change.
     delivered_until: Option<Timestamp>,
-    /// The time from which the staleness counts until then.
+    /// The time from which the staleness counts while `delivered_until` is unknown.
     unproven_since: Timestamp,
     measured_at: Option<Instant>,
     /// The last reported time for which the database keeps its log.
@@ -86,7 +87,7 @@ pub(crate) async fn follow(herder: Weak<Herder>) {
     }
 }
 
-async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> FreshnessBook {
+async fn measure(herder: &Herder, sources: &mut BTreeMap<String, WatchedSource>) -> FreshnessBook {
     let mut book = FreshnessBook::new();
     let mut earlier = std::mem::take(sources);
     let sinks = sinks(herder);
@@ -104,26 +105,28 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
         }
 
         let task = tasks.remove(&0);
-        let mut own = retained(task.iter().chain([&connector]));
-        let usual =
+        let mut source_freshness = retained(task.iter().chain([&connector]));
+        let default_interval =
             source.connector.url_form().and_then(|it| it.kind().freshness_interval(&source.config));
         let has_barriers = plan.readers().len() == 1;
         let feed = feed(herder, &source);
-        if let Some((trail, usual)) = feed.name().zip(usual).filter(|_| has_barriers) {
+        if let Some((trail, default_interval)) =
+            feed.name().zip(default_interval).filter(|_| has_barriers)
+        {
             let mut watched = match earlier.remove(&name) {
                 Some(watched) => watched,
                 None => {
                     let stored = Box::pin(herder.shared.offsets.reached(&name, trail));
                     let Ok(Ok(stored)) = timeout(TIMEOUT, stored).await else {
-                        book.insert(name, own);
+                        book.insert(name, source_freshness);
                         continue;
                     };
-                    Watched::new(stored)
+                    WatchedSource::new(stored)
                 }
             };
-            let interval = interval(&source, usual);
+            let interval = interval(&source, default_interval);
             if let Some((task, interval)) = task.as_ref().zip(interval) {
-                own.silent_since = watched.probe(task, interval);
+                source_freshness.silent_since = watched.probe(task, interval);
             }
 
             let readers: Vec<_> = sinks.iter().filter(|sink| feed.reaches(sink)).collect();
@@ -137,9 +140,9 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
                 Box::pin(watched.store(herder, &name, trail, interval)).await;
             }
 
-            own.purged_at = watched.purged_at().filter(|_| interval.is_some());
-            own.delivered_until = watched.delivered_until;
-            own.source_stale_since = interval.map(|_| watched.stale_since());
+            source_freshness.purged_at = watched.purged_at().filter(|_| interval.is_some());
+            source_freshness.delivered_until = watched.delivered_until;
+            source_freshness.source_stale_since = interval.map(|_| watched.stale_since());
             for (sink, WatchedSink { since, freshness, .. }) in &watched.sinks {
                 let stale_since = interval.map(|_| *since);
                 let freshness = Freshness { stale_since, ..freshness.clone() };
@@ -148,7 +151,7 @@ async fn measure(herder: &Herder, sources: &mut BTreeMap<String, Watched>) -> Fr
             }
             sources.insert(name.clone(), watched);
         }
-        book.insert(name, own);
+        book.insert(name, source_freshness);
     }
 
     // A sink may also read a source that runs on another server, or that has no barriers.
@@ -169,18 +172,18 @@ fn feed<'a>(herder: &Herder, source: &'a SourcePipeline) -> Feed<'a> {
 }
 
 /// Returns the time between a source's barriers, or `None` if the operator has turned them off.
-fn interval(source: &SourcePipeline, usual: Duration) -> Option<SignedDuration> {
-    let interval = source.settings.freshness_interval.unwrap_or(usual);
+fn interval(source: &SourcePipeline, default_interval: Duration) -> Option<SignedDuration> {
+    let interval = source.settings.freshness_interval.unwrap_or(default_interval);
     SignedDuration::try_from(interval).ok().filter(|interval| !interval.is_zero())
 }
 
 /// Returns true if the database is a standby that has stopped replaying, or withholds its changes.
 /// A barrier can pass on such a server without proving anything about the primary.
 fn is_stalled(task: &Status) -> bool {
-    has(task, "source_stalled")
+    has_fact(task, "source_stalled")
 }
 
-fn has(task: &Status, fact: &str) -> bool {
+fn has_fact(task: &Status, fact: &str) -> bool {
     task.facts.iter().any(|(name, _)| *name == fact)
 }
 
@@ -189,11 +192,11 @@ fn is_outdated(stored: Option<Reached>, current: Reached, interval: SignedDurati
     stored.is_none_or(|stored| {
         stored.log_retention_seconds != current.log_retention_seconds
             || current.time.duration_since(stored.time).abs()
-                >= interval.saturating_mul(STORED_INTERVALS).min(STORED_ERROR)
+                >= interval.saturating_mul(STORED_INTERVALS).min(MAX_STORED_ERROR)
     })
 }
 
-fn number(facts: &[Fact], name: &str) -> Option<u64> {
+fn numeric_fact(facts: &[Fact], name: &str) -> Option<u64> {
     facts.iter().find(|(own, _)| *own == name)?.1.parse().ok()
 }
 
@@ -201,8 +204,8 @@ fn number(facts: &[Fact], name: &str) -> Option<u64> {
 fn retained<'a>(mut parts: impl Iterator<Item = &'a Status>) -> Freshness {
     let hold = parts.find_map(|part| part.held.as_ref()?.hold.as_ref().ok()?.as_ref());
     Freshness {
-        retained_bytes: hold.and_then(|hold| number(&hold.facts, "held_bytes")),
-        retained_limit_bytes: hold.and_then(|hold| number(&hold.facts, "held_limit_bytes")),
+        retained_bytes: hold.and_then(|hold| numeric_fact(&hold.facts, "held_bytes")),
+        retained_limit_bytes: hold.and_then(|hold| numeric_fact(&hold.facts, "held_limit_bytes")),
         ..Freshness::default()
     }
 }
@@ -211,7 +214,7 @@ fn retained<'a>(mut parts: impl Iterator<Item = &'a Status>) -> Freshness {
 ///
 /// A running sink commits a moment after it has delivered, so one measurement proves neither a loss
 /// nor its absence. An offset counts only if it has not moved since the `earlier` one.
-fn deleted(
+fn count_deleted(
     bounds: &Bounds,
     confirmed: &PartitionOffsets,
     earlier: Option<&PartitionOffsets>,
@@ -223,7 +226,7 @@ fn deleted(
     Some(counts.fold(0, i64::saturating_add)).filter(|count| *count == 0 || earlier.is_some())
 }
 
-impl Watched {
+impl WatchedSource {
     fn new(stored: Option<Reached>) -> Self {
         let log_retention = stored.and_then(|stored| stored.log_retention_seconds);
         Self {
@@ -246,17 +249,18 @@ impl Watched {
             return None;
         }
         let now = Timestamp::now();
-        let asked = task.barriers.waiting_since();
+        let requested_at = task.barriers.waiting_since();
         let last = task.barriers.last_answer().map_or(task.since, |answer| answer.ended);
-        if asked.is_none() && now.duration_since(last) >= interval {
+        if requested_at.is_none() && now.duration_since(last) >= interval {
             task.barriers.request(None);
         }
         self.stalled_since = is_stalled(task).then(|| self.stalled_since.unwrap_or(now));
         // A barrier waits for every snapshot, so a paused one explains why it has no answer.
-        let asked = asked.filter(|_| !has(task, "snapshot_paused"));
-        let doubted = asked.into_iter().chain(self.stalled_since).min()?;
-        let since = doubted.max(task.since).max(task.last_record.unwrap_or(doubted));
-        (now.duration_since(since) >= interval.max(ANSWER_TIME)).then_some(since)
+        let requested_at = requested_at.filter(|_| !has_fact(task, "snapshot_paused"));
+        let suspect_since = requested_at.into_iter().chain(self.stalled_since).min()?;
+        // The silence begins no earlier than the task's start or its last record.
+        let since = suspect_since.max(task.since).max(task.last_record.unwrap_or(suspect_since));
+        (now.duration_since(since) >= interval.max(MIN_ANSWER_TIMEOUT)).then_some(since)
     }
 
     fn stale_since(&self) -> Timestamp {
@@ -274,16 +278,18 @@ impl Watched {
         }
 
         let log_retention_seconds = self.log_retention.map(|retention| retention.as_secs());
-        let own = Reached { time: self.read_until.unwrap_or(self.since), log_retention_seconds };
-        let is_late =
-            Timestamp::now().duration_since(own.time) >= interval.saturating_add(STORED_ERROR);
+        let source_time =
+            Reached { time: self.read_until.unwrap_or(self.since), log_retention_seconds };
+        let is_late = Timestamp::now().duration_since(source_time.time)
+            >= interval.saturating_add(MAX_STORED_ERROR);
+        // The source's own time is first stored only if it is late, or if a purge can be predicted.
         let is_needed = is_late || log_retention_seconds.is_some() || self.stored.is_some();
         let sinks = self.sinks.iter_mut().map(|(name, sink)| {
             let current = Reached { time: sink.since, log_retention_seconds: None };
             (name.as_str(), &mut sink.stored, current)
         });
         let mut due: Vec<_> = sinks.collect();
-        due.extend(is_needed.then_some((name, &mut self.stored, own)));
+        due.extend(is_needed.then_some((name, &mut self.stored, source_time)));
         due.retain(|(_, stored, current)| is_outdated(**stored, *current, interval));
         let shared = &herder.shared;
         let records: Vec<_> = due
@@ -305,7 +311,7 @@ impl Watched {
         sinks: &[&Arc<SinkPipeline>],
     ) -> Result<(), KafkaError> {
         if let Some(task) = task.filter(|task| task.state == State::Running) {
-            let seconds = number(&task.facts, "log_retention_seconds");
+            let seconds = numeric_fact(&task.facts, "log_retention_seconds");
             self.log_retention =
                 seconds.and_then(|it| it.try_into().ok()).map(SignedDuration::from_secs);
         }
@@ -328,7 +334,7 @@ impl Watched {
             // A stale table has changes that the log lacks.
             if stale_tables.is_empty() && !task.is_some_and(is_stalled) {
                 let written = feed.trail().and(trail_end).unwrap_or(0);
-                let ends = bounds.iter().map(|(at, held)| (at.clone(), held.end.max(written)));
+                let ends = bounds.iter().map(|(at, range)| (at.clone(), range.end.max(written)));
                 self.timeline.add(answer.began, ends.collect());
                 self.delivered_until = Some(answer.began);
             }
@@ -360,26 +366,28 @@ impl Watched {
             read.map(|at| (at.clone(), confirmed.get(at).copied().unwrap_or(0))).collect();
         // The sink's other sources count the losses of their own topics.
         confirmed.retain(|at, _| feed.has(&at.topic) && reads(sink, &at.topic));
-        let least = confirmed.values().copied().min();
-        let passed = least.and(self.timeline.complete_until(&offsets));
+        let lowest_offset = confirmed.values().copied().min();
+        // A sink without any committed offset has passed no mark.
+        let passed = lowest_offset.and(self.timeline.complete_until(&offsets));
         let mut shortfall = shared.offsets.shortfall(&sink.name, None).await?;
-        let is_whole = shortfall.is_empty()
+        let is_complete = shortfall.is_empty()
             && passed.is_some()
-            && !lacks_rows(herder, name, sink, least).await?;
-        let delivered_until = passed.filter(|_| is_whole);
+            && !lacks_rows(herder, name, sink, lowest_offset).await?;
+        let delivered_until = passed.filter(|_| is_complete);
         let expires_at = first_expiry(&shared.cluster, bounds, &confirmed).await?;
         // A sink that has moved past a loss confirms later offsets, but still lacks it.
         shortfall.lost.retain(|topic, _| feed.has(topic));
         let skipped = shortfall.lost.into_values().reduce(i64::saturating_add);
         let lost_records =
-            deleted(bounds, &confirmed, earlier.map(|it| &it.confirmed)).max(skipped);
+            count_deleted(bounds, &confirmed, earlier.map(|it| &it.confirmed)).max(skipped);
         let stored = match earlier {
             Some(earlier) => earlier.stored,
             None => shared.offsets.reached(&sink.name, name).await?,
         };
-        let known = earlier.map(|earlier| earlier.since).or(stored.map(|stored| stored.time));
+        let earlier_since =
+            earlier.map(|earlier| earlier.since).or(stored.map(|stored| stored.time));
         Ok(WatchedSink {
-            since: delivered_until.or(known).unwrap_or_else(Timestamp::now),
+            since: delivered_until.or(earlier_since).unwrap_or_else(Timestamp::now),
             stored,
             confirmed,
             passed,
@@ -395,7 +403,7 @@ impl Watched {
     }
 }
 
-/// Returns true if a sink's offset says nothing about the completeness of its target.
+/// Returns true if a sink's target may lack rows, whatever offset the sink has confirmed.
 async fn lacks_rows(
     herder: &Herder,
     trail: &str,
@@ -407,7 +415,7 @@ async fn lacks_rows(
         return Ok(true);
     }
     let (_, tasks) = herder.runners.statuses(&sink.name).0.unzip();
-    if tasks.is_some_and(|tasks| tasks.values().any(|task| has(task, "history_incomplete"))) {
+    if tasks.is_some_and(|tasks| tasks.values().any(|task| has_fact(task, "history_incomplete"))) {
         return Ok(true);
     }
     let start = herder.shared.offsets.sink_start(&sink.sink.consumer.group, trail).await?;
@@ -435,7 +443,7 @@ mod tests {
 
     #[test]
     fn the_time_of_a_purge_outlives_a_restart() {
-        let watched = Watched::new(Some(reached(100, Some(50))));
+        let watched = WatchedSource::new(Some(reached(100, Some(50))));
         assert_eq!(watched.purged_at(), Some(reached(150, None).time));
     }
 }

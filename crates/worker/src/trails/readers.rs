@@ -43,7 +43,7 @@ impl Worker {
 #[async_trait]
 impl ReaderFacts for Herder {
     async fn readers_apply_defaults(&self, topic: &str) -> bool {
-        timeout(CHECK_TIMEOUT, apply_defaults(self, topic)).await.unwrap_or(false)
+        timeout(CHECK_TIMEOUT, all_readers_apply_defaults(self, topic)).await.unwrap_or(false)
     }
 
     async fn replace_default(&self, sink: &str, topic: &str, offset: i64, table: &str) {
@@ -70,7 +70,7 @@ fn applies_defaults(sink: &SinkPipeline) -> bool {
 }
 
 /// Returns true if the trail's only known readers are sinks that apply defaults.
-async fn apply_defaults(herder: &Herder, trail: &str) -> bool {
+async fn all_readers_apply_defaults(herder: &Herder, trail: &str) -> bool {
     let mut own_groups = BTreeSet::new();
     for name in herder.names() {
         let Ok(plan) = herder.plan(&name) else {
@@ -130,9 +130,9 @@ fn positions(herder: &Herder, trail: &str) -> BTreeMap<String, i64> {
             continue;
         }
         for meter in (0..).map_while(|task| herder.shared.meters.of(&sink.name, task)) {
-            let is_held = meter.is_starting.load(Ordering::Acquire)
+            let is_blocked = meter.is_starting.load(Ordering::Acquire)
                 || meter.target_wait.is_failing.load(Ordering::Relaxed);
-            let position = meter.accepted.lock().get(&partition).copied().filter(|_| !is_held);
+            let position = meter.accepted.lock().get(&partition).copied().filter(|_| !is_blocked);
             positions.extend(position.map(|position| (sink.name.clone(), position)));
         }
     }

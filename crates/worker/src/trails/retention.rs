@@ -53,6 +53,7 @@ impl Worker {
         let sinks = sinks(herder);
         for trail in &mut trails {
             let is_unknown = invalid.iter().any(|sink| may_read(sink, &trail.topic));
+            // Each entry is an offset that a sink may still need. 0 keeps the whole trail.
             let mut needed = Vec::from_iter(is_unknown.then_some(0));
             for sink in sinks.iter().filter(|sink| reads(sink, &trail.topic)) {
                 let group = &sink.sink.consumer.group;
@@ -82,7 +83,7 @@ impl Worker {
     /// Runs `work` while no connector is created or changed, and no offset is moved. Returns `None`
     /// if this worker is not the leader.
     pub async fn while_unchanged<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let _turn = self.herder.turn().await.ok()?;
+        let _guard = self.herder.lock_changes().await.ok()?;
         Some(work.await)
     }
 

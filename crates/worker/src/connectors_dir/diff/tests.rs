@@ -120,7 +120,7 @@ fn connector_created_elsewhere_is_updated_but_not_deleted() {
     let file = ("x", wants("x", 1));
     follow(&mut state, &[look(&[("a", wants("a", 7)), file.clone()])]);
     assert_eq!(versions(&state), [("a", "7"), ("x", "1")]);
-    assert!(!state.mark("a").unwrap().made);
+    assert!(!state.mark("a").unwrap().is_created_from_file);
     let gone = look(&[file]);
     follow(&mut state, &[gone.clone(), gone]);
     assert_eq!(versions(&state), [("a", "7"), ("x", "1")]);
@@ -147,14 +147,17 @@ fn renamed_file_keeps_its_connector() {
     let renamed = look(&[("new", wants("a", 1))]);
     follow(&mut state, &[renamed.clone(), renamed]);
     assert_eq!(versions(&state), [("a", "1")]);
-    assert_eq!(*state.mark("a").unwrap(), Mark { file: "new".to_owned(), made: true });
+    assert_eq!(
+        *state.mark("a").unwrap(),
+        FileMark { file: "new".to_owned(), is_created_from_file: true }
+    );
 }
 
 #[test]
 fn mark_without_a_connector_is_recovered_after_a_crash() {
     // The mark was written, but the connector was not.
     let mut state = ConfigState::default();
-    let mark = Mark { file: "a".to_owned(), made: true };
+    let mark = FileMark { file: "a".to_owned(), is_created_from_file: true };
     state.apply_written(&[config_records::put_mark("c", "a", Some(&mark))]);
     follow(&mut state.clone(), &[look(&[("a", wants("a", 1))])]);
     let other = look(&[("b", wants("b", 1))]);

@@ -58,8 +58,8 @@ fn non_file_entries_are_errors_that_do_not_affect_other_files() {
     let look = look(&dir);
     let wanted = look.wanted();
     assert!(wanted.connectors.contains_key("shop"));
-    let wrong: Vec<_> = wanted.wrong.keys().copied().collect();
-    assert_eq!(wrong, ["dangling.json", "folder.json", "loop.json", "z\u{fffd}.json"]);
+    let errors: Vec<_> = wanted.errors.keys().copied().collect();
+    assert_eq!(errors, ["dangling.json", "folder.json", "loop.json", "z\u{fffd}.json"]);
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn invalid_file_does_not_affect_other_files() {
     age(&dir.path().join("d.json"), 60);
     put(&dir, "large.json", &" ".repeat(usize::try_from(MAX_FILE).unwrap() + 1));
     let look = look(&dir);
-    let Wanted { connectors: wanted, wrong } = look.wanted();
+    let Wanted { connectors: wanted, errors } = look.wanted();
     assert_eq!(wanted.keys().copied().collect::<Vec<_>>(), ["shop"]);
-    let files: Vec<_> = wrong.keys().copied().collect();
+    let files: Vec<_> = errors.keys().copied().collect();
     assert_eq!(files, ["b.json", "c.properties", "d.json", "large.json"]);
 }
 
@@ -104,8 +104,8 @@ fn invalid_file_does_not_affect_other_files() {
 fn two_files_defining_one_connector_are_both_errors() {
     let dir = folder(&[("a.json", FULL), ("b.json", FULL), ("c.json", FULL)]);
     let look = look(&dir);
-    let Wanted { connectors: wanted, wrong } = look.wanted();
+    let Wanted { connectors: wanted, errors } = look.wanted();
     assert!(wanted.is_empty());
-    assert_eq!(wrong.len(), 3);
-    assert_eq!(wrong["b.json"], "connector shop is also defined in a.json");
+    assert_eq!(errors.len(), 3);
+    assert_eq!(errors["b.json"], "connector shop is also defined in a.json");
 }

@@ -27,12 +27,12 @@ fn failure(refusal: Refusal) -> ConnectorError {
     }
 }
 
-struct Report {
+struct SnapshotReport {
     source: SourceTables,
     replaces_rows: bool,
 }
 
-impl Report {
+impl SnapshotReport {
     fn tables_in(&self, wanted: ReadState) -> impl Iterator<Item = &String> {
         let tables = self.source.tables.iter().flatten();
         tables.filter(move |(_, state)| **state == wanted).map(|(table, _)| table)
@@ -55,27 +55,28 @@ impl Herder {
     }
 
     /// Returns `None` for a source that has no snapshots.
-    async fn snapshots_of(&self, name: &str) -> Result<Option<Report>, ConnectorError> {
+    async fn snapshots_of(&self, name: &str) -> Result<Option<SnapshotReport>, ConnectorError> {
         let (pipeline, json) = match Box::pin(self.unredacted_report(name, baseline::REPORT)).await
         {
             Err(Refusal::Unknown(ResourceKind::Order, _)) => return Ok(None),
             answer => answer.map_err(failure)?,
         };
         let skipped = pipeline.given.get("skipped.operations");
-        let keeps_rows = skipped.is_some_and(|list| list.split(',').any(|it| it.trim() == "d"));
-        Ok(serde_json::from_value::<SourceTables>(json).ok().map(|source| Report {
-            replaces_rows: source.reads_data && source.takes_requests && !keeps_rows,
+        // `d` is Debezium's code for deletes.
+        let skips_deletes = skipped.is_some_and(|list| list.split(',').any(|it| it.trim() == "d"));
+        Ok(serde_json::from_value::<SourceTables>(json).ok().map(|source| SnapshotReport {
+            replaces_rows: source.reads_data && source.takes_requests && !skips_deletes,
             source,
         }))
     }
 
     /// Returns the trail's end at a new barrier, or `None` if the source has no barriers.
     async fn barrier_end(&self, source: &str, sink: &str) -> Result<Option<i64>, Refusal> {
-        let mut earlier = None;
+        let mut pending_ticket = None;
         while !self.runs_elsewhere(source) {
-            match Box::pin(self.barrier(source, earlier)).await? {
+            match Box::pin(self.barrier(source, pending_ticket)).await? {
                 BarrierState::Reached { trail, .. } => return Ok(trail.map(|end| end.offset)),
-                BarrierState::Waiting { ticket, .. } => earlier = ticket,
+                BarrierState::Waiting { ticket, .. } => pending_ticket = ticket,
             }
         }
         Ok(Box::pin(self.remote_barrier(source, sink)).await?.trail_end)
@@ -94,6 +95,7 @@ impl SourceRequests for Herder {
             Err(error) if error.code == UNSUPPORTED => None,
             end => end?,
         };
+        // Without a barrier, wait until the source reports no snapshot.
         let report = loop {
             let Some(report) = self.snapshots_of(&source.name).await? else { return Ok(None) };
             if end.is_some() || report.tables_in(ReadState::Snapshot).next().is_none() {

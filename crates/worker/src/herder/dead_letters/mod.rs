@@ -128,7 +128,7 @@ impl Herder {
     ) -> Result<Outcomes, Refusal> {
         let mut reads = self.dead_letters.resolving.lock().await;
         let mut queue = self.dead_letter_queue(name).await?;
-        let letters = selected(&queue, ids).await?;
+        let letters = read_selected(&queue, ids).await?;
         let outcomes = match resolution {
             Resolution::Dismiss => {
                 letters.iter().map(|letter| (letter.id, LetterOutcome::Dismissed)).collect()
@@ -137,6 +137,7 @@ impl Herder {
                 Box::pin(self.replay_letters(name, &letters, &mut queue, &mut reads)).await?
             }
         };
+        // Failed letters, and those that wait for a read, stay pending.
         for letter in &letters {
             if !matches!(
                 outcomes.get(&letter.id),
@@ -186,7 +187,10 @@ impl Herder {
 }
 
 /// Reads the letters with these ids, or the first of them if they are large.
-async fn selected(queue: &Queue<'_>, ids: &BTreeSet<LetterId>) -> Result<Vec<Letter>, Refusal> {
+async fn read_selected(
+    queue: &Queue<'_>,
+    ids: &BTreeSet<LetterId>,
+) -> Result<Vec<Letter>, Refusal> {
     let mut letters = Vec::new();
     let mut bytes = 0;
     let mut take = |mut letter: Letter| {
@@ -201,6 +205,7 @@ async fn selected(queue: &Queue<'_>, ids: &BTreeSet<LetterId>) -> Result<Vec<Let
             }
             letters.push(letter);
         }
+        // Continue until the size limit or the last wanted id.
         bytes < MAX_BYTES && Some(&id) < ids.last()
     };
     queue

@@ -35,7 +35,7 @@ pub(super) struct Scope {
 /// The `span_start` of each letter.
 pub(super) type Spans = BTreeMap<LetterId, i64>;
 
-struct Read {
+struct ReplayRead {
     scope: Scope,
     letters: Spans,
     /// The source's answer to the request, once it is sent.
@@ -45,7 +45,7 @@ struct Read {
 
 /// The unfinished reads, oldest first.
 #[derive(Default)]
-pub(super) struct Reads(Vec<Read>);
+pub(super) struct Reads(Vec<ReplayRead>);
 
 pub(super) async fn keep_following(herder: Weak<Herder>) {
     while let Some(herder) = herder.upgrade() {
@@ -63,20 +63,20 @@ impl Reads {
         scope: Scope,
         letters: Spans,
     ) -> Result<(), Refusal> {
-        let is_same = |read: &&mut Read| read.accepted.is_none() && read.scope == scope;
+        let is_same = |read: &&mut ReplayRead| read.accepted.is_none() && read.scope == scope;
         if let Some(queued) = self.0.iter_mut().find(is_same) {
             queued.letters.extend(letters);
             return Ok(());
         }
-        let mut read = Read { scope, letters, accepted: None, last_reported: Instant::now() };
-        if !self.has_table_of(&read.scope) {
+        let mut read = ReplayRead { scope, letters, accepted: None, last_reported: Instant::now() };
+        if !self.has_read_of_table(&read.scope) {
             read.request(herder).await?;
         }
         self.0.push(read);
         Ok(())
     }
 
-    fn has_table_of(&self, Scope { source, table, .. }: &Scope) -> bool {
+    fn has_read_of_table(&self, Scope { source, table, .. }: &Scope) -> bool {
         self.0.iter().any(|read| read.scope.source == *source && read.scope.table == *table)
     }
 
@@ -90,7 +90,8 @@ impl Reads {
 
         for mut read in std::mem::take(&mut self.0) {
             let report = &reports[&read.scope.source];
-            let is_open = match self.has_table_of(&read.scope) {
+            // The list is being refilled, so it holds only earlier reads. A read waits for them.
+            let is_open = match self.has_read_of_table(&read.scope) {
                 true => Ok(true),
                 false => read.advance(herder, report).await,
             };
@@ -108,7 +109,7 @@ impl Reads {
     }
 }
 
-impl Read {
+impl ReplayRead {
     async fn request(&mut self, herder: &Herder) -> Result<(), Refusal> {
         let arguments = json!(build!(SnapshotRequest {
             tables: vec![self.scope.table.clone()],

@@ -18,6 +18,8 @@ use crate::plan::SourcePipeline;
 /// The rows that replace each letter of one table.
 type TableLetters = BTreeMap<LetterId, Rows>;
 
+/// Requests the snapshots that replace `letters`, grouped by topic and table. `removes_rows` is true if
+/// a whole snapshot removes the rows that the source no longer has.
 pub(super) async fn all(
     herder: &Herder,
     letters: &[Letter],
@@ -53,6 +55,7 @@ pub(super) async fn all(
         };
 
         let described = herder.described_tables(&source).await?;
+        // `d` is Debezium's code for deletes.
         let removes_rows = removes_rows && !source.config.list("skipped.operations").contains(&"d");
         let dialect = if has_source_keys { dialect(&source) } else { None };
         let mut tables = BTreeMap::<String, TableLetters>::new();
@@ -74,9 +77,10 @@ pub(super) async fn all(
                     table: table.clone(),
                     condition,
                 };
-                let own = letters.iter().filter_map(|id| Some((*id, *spans.get(id)?))).collect();
+                let group_spans =
+                    letters.iter().filter_map(|id| Some((*id, *spans.get(id)?))).collect();
                 let detail = describe(&scope);
-                let outcome = match Box::pin(reads.add(herder, scope, own)).await {
+                let outcome = match Box::pin(reads.add(herder, scope, group_spans)).await {
                     Ok(()) => LetterOutcome::Requested(detail),
                     Err(refusal) => LetterOutcome::Failed(refusal.message()),
                 };

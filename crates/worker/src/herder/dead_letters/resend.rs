@@ -28,7 +28,7 @@ pub(super) async fn all(
         let outcome = match letter.original() {
             None => LetterOutcome::Failed(NO_ORIGIN.to_owned()),
             Some(record) => {
-                match timeout(TIMEOUT, one(sink, cluster, &mut *resender, record)).await {
+                match timeout(TIMEOUT, resend_record(sink, cluster, &mut *resender, record)).await {
                     Ok(Ok(true)) => LetterOutcome::Delivered,
                     Ok(Ok(false)) => LetterOutcome::Excluded,
                     Ok(Err(error)) => LetterOutcome::Failed(sink.redactor.text(&error.what)),
@@ -46,7 +46,8 @@ pub(super) async fn all(
     outcomes
 }
 
-async fn one(
+/// Sends one record again. Returns false if a transform or the sink's settings drop it.
+async fn resend_record(
     SinkPipeline { conversion, .. }: &SinkPipeline,
     cluster: &Cluster,
     resender: &mut dyn Resender,

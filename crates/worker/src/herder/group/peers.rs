@@ -11,8 +11,8 @@ use crate::herder::Herder;
 use crate::status::{RemoteStatus, State, StoredStatus};
 use crate::storage::PeerState;
 
-/// The facts that hold for a sink only as far as each of its sources proves them.
-const PROOFS: [&str; 2] = ["complete_until", "delivered_until"];
+/// The times that hold for a sink only if each of its sources reports one. The earliest counts.
+const GUARANTEED_TIMES: [&str; 2] = ["complete_until", "delivered_until"];
 
 impl Herder {
     /// Returns one value for each other server that is alive and has one.
@@ -41,14 +41,14 @@ impl Herder {
     ) -> RemoteStatus {
         let report = self.of_peers_in(group, |peer| peer.part(work, stored)).pop().map(Box::new);
 
-        let mut said = stored.clone();
+        let mut current = stored.clone();
         if let Some(report) = &report {
-            said.state =
+            current.state =
                 State::from_name(report.status.state.as_str()).unwrap_or(State::Unassigned);
-            said.worker_id.clone_from(&report.status.worker_id);
-            said.trace.clone_from(&report.status.trace);
+            current.worker_id.clone_from(&report.status.worker_id);
+            current.trace.clone_from(&report.status.trace);
         }
-        RemoteStatus { worker: group.whereabouts(&said.worker_id), said, report }
+        RemoteStatus { worker: group.whereabouts(&current.worker_id), stored: current, report }
     }
 
     /// Returns the facts about a connector's freshness, if this server measures it.
@@ -65,18 +65,20 @@ impl Herder {
             return;
         }
 
-        let Some(own) = status.highwater.as_object_mut() else { return };
-        let Value::Object(facts) = own.entry("facts").or_insert_with(|| Map::new().into()) else {
+        let Some(highwater_fields) = status.highwater.as_object_mut() else { return };
+        let Value::Object(facts) =
+            highwater_fields.entry("facts").or_insert_with(|| Map::new().into())
+        else {
             return;
         };
         facts
             .extend(measured.iter().flatten().map(|(name, it)| (name.clone(), it.as_str().into())));
 
-        for proof in PROOFS {
+        for time_fact in GUARANTEED_TIMES {
             // The times have one format, and `None` is the least value.
-            match measured.iter().map(|facts| facts.get(proof)).min().flatten() {
-                Some(earliest) => facts.insert(proof.to_owned(), earliest.as_str().into()),
-                None => facts.remove(proof),
+            match measured.iter().map(|facts| facts.get(time_fact)).min().flatten() {
+                Some(earliest) => facts.insert(time_fact.to_owned(), earliest.as_str().into()),
+                None => facts.remove(time_fact),
             };
         }
     }

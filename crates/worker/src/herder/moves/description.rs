@@ -89,14 +89,14 @@ impl Describer {
 
     /// Returns the start of a sentence, such as "Move back from 7 to 3".
     pub(super) fn headline(&self, changes: &[PartitionMove], direction: Direction) -> String {
-        let way = match direction {
+        let direction_word = match direction {
             Direction::Back => " back",
             Direction::Forward => " forward",
             _ => "",
         };
         let [PartitionMove { before, after, .. }] = changes else {
             let verb = if direction == Direction::Reset { "Reset" } else { "Move" };
-            return format!("{verb} {} offsets{way}", changes.len());
+            return format!("{verb} {} offsets{direction_word}", changes.len());
         };
 
         let from = self.place(before.as_ref());
@@ -105,7 +105,7 @@ impl Describer {
             Direction::Reset if before.is_none() => "Start over".to_owned(),
             Direction::Reset => format!("Start over instead of resuming from {from}"),
             Direction::Same => format!("Stay at {to}"),
-            _ => format!("Move{way} from {from} to {to}"),
+            _ => format!("Move{direction_word} from {from} to {to}"),
         }
     }
 
@@ -149,9 +149,9 @@ impl Describer {
         let more = changes.len().saturating_sub(MAX_DESCRIBED);
         words.extend((more > 0).then(|| format!("{more} more partitions are not described.")));
         let stored = changes.iter().filter(|it| side(it).is_some());
-        let places: Map<_, _> =
+        let positions: Map<_, _> =
             stored.map(|it| (label(&it.partition), self.place(side(it)).into())).collect();
-        build!(MovePosition { words, offset: (!places.is_empty()).then_some(places) })
+        build!(MovePosition { words, offset: (!positions.is_empty()).then_some(positions) })
     }
 }
 

@@ -110,8 +110,8 @@ impl<'a> LogScan<'a> {
                 };
                 let headers = &record.headers[..];
                 let value = record.value.as_deref();
-                let fate = filter(DeliveredRecord { hw: &hw, headers, value });
-                window.push((hw, fate, record.timestamp));
+                let redelivery = filter(DeliveredRecord { hw: &hw, headers, value });
+                window.push((hw, redelivery, record.timestamp));
             };
             if !self.read(at, from..end, &mut take).await? {
                 return Ok(out_of_time(tally.again));
@@ -131,18 +131,19 @@ impl<'a> LogScan<'a> {
     }
 }
 
-type Identity = (String, u64, u32);
+/// A record's position, index and part.
+type RecordIdentity = (String, u64, u32);
 
 /// A range of consecutive records from one ordered stream of a source. The fields are the records'
 /// generation id, the first record's identity and the last record's identity.
-type Run = (Generation, Identity, Identity);
+type RecordRun = (Generation, RecordIdentity, RecordIdentity);
 
 /// The number of records that a log scan has found for one source transaction.
 ///
 /// After an offset move into the middle of a transaction, the source delivers only the later
 /// changes again, and numbers them from 0. Record numbers therefore differ between generations, so
 /// the scan compares record counts instead.
-struct Transaction {
+struct TransactionCount {
     counted: u32,
     /// The generation that is being scanned, and the number of this transaction's records found in
     /// that generation so far.
@@ -159,9 +160,9 @@ pub(super) struct Tally {
     /// The time of the oldest offset rewind from which the connector has not yet caught up, in Unix
     /// milliseconds. Records that still await redelivery were written before this time.
     rewound_at_ms: Option<i64>,
-    runs: BTreeMap<Option<String>, Vec<Run>>,
+    runs: BTreeMap<Option<String>, Vec<RecordRun>>,
     /// The record counts of each source transaction, by the hash of its position.
-    transactions: HashMap<u64, Transaction>,
+    transactions: HashMap<u64, TransactionCount>,
     /// Whether the count may be inexact, because the scan reached [`MAX_TRANSACTIONS`] and could
     /// not check a possible duplicate.
     is_uncertain: bool,
@@ -184,17 +185,18 @@ impl Tally {
     /// batch are in log order. Returns the final count once older records cannot change it.
     fn add_window(&mut self, window: Vec<(Hw, Redelivery, i64)>) -> Option<RecordCount> {
         let counted = self.again;
-        for (hw, fate, written_ms) in window.into_iter().rev() {
+        for (hw, redelivery, written_ms) in window.into_iter().rev() {
             if self.boundary.is_some_and(|generation| generation != hw.generation) {
                 return Some(self.result());
             }
 
-            match fate {
+            match redelivery {
+                // A record before the target marks the boundary, unless it was written after a rewind.
                 Redelivery::Before if self.rewound_at_ms.is_none_or(|at| written_ms < at) => {
                     self.boundary = Some(hw.generation);
                 }
                 Redelivery::Again | Redelivery::Truncated => {
-                    let is_added = self.add(hw, fate);
+                    let is_added = self.add(hw, redelivery);
                     if !is_added {
                         let why = format!("Counting stopped after {MAX_RUNS} restarts.");
                         return Some(RecordCount::AtLeast(self.again, why));
@@ -231,29 +233,32 @@ impl Tally {
 
     /// Counts a record unless it duplicates one that was already counted. Returns false once more
     /// than `MAX_RUNS` ranges are tracked.
-    fn add(&mut self, hw: Hw, fate: Redelivery) -> bool {
+    fn add(&mut self, hw: Hw, redelivery: Redelivery) -> bool {
         let generation = hw.generation;
         let key = self.transactions.hasher().hash_one(&hw.position);
         let runs = self.runs.entry(hw.lane).or_default();
         let id = (hw.position, hw.index, hw.part);
         let covering = || runs.iter().filter(|(_, low, high)| *low <= id && id <= *high);
         let is_seen = covering().next().is_some();
-        let is_own = covering().any(|it| it.0 == generation);
+        let is_seen_in_generation = covering().any(|it| it.0 == generation);
         match runs.last_mut() {
+            // The scan runs backwards, so a range grows at its low end.
             Some((own, low, _)) if *own == generation && id < *low => *low = id,
             _ => runs.push((generation, id.clone(), id)),
         }
 
         let has_room = runs.len() <= MAX_RUNS;
-        if fate == Redelivery::Truncated {
+        if redelivery == Redelivery::Truncated {
             self.truncated += u64::from(!is_seen);
-        } else if !is_own {
+        } else if !is_seen_in_generation {
             let is_new = self.exceeds_later_generations(key, generation, is_seen);
             self.again += u64::from(is_new);
         }
         has_room
     }
 
+    /// Counts a record of the transaction `key`. Returns true if it is new: no range covers it, or its
+    /// generation has more records of this transaction than have been counted.
     fn exceeds_later_generations(
         &mut self,
         key: u64,
@@ -264,8 +269,8 @@ impl Tally {
             self.is_uncertain |= is_seen;
             return !is_seen;
         }
-        let new = Transaction { counted: 0, current: (generation, 0) };
-        let Transaction { counted, current } = self.transactions.entry(key).or_insert(new);
+        let new = TransactionCount { counted: 0, current: (generation, 0) };
+        let TransactionCount { counted, current } = self.transactions.entry(key).or_insert(new);
         *current =
             (generation, if current.0 == generation { current.1.saturating_add(1) } else { 1 });
         let is_new = !is_seen || current.1 > *counted;
@@ -289,8 +294,9 @@ mod tests {
                 let header = format!(
                     r#"{{"v":1,"g":"{generation}","lane":"a","pos":"{position:04}","i":0}}"#
                 );
-                let fate = if position < first { Redelivery::Before } else { Redelivery::Again };
-                (Hw::decode(header.as_bytes()).unwrap(), fate, time)
+                let redelivery =
+                    if position < first { Redelivery::Before } else { Redelivery::Again };
+                (Hw::decode(header.as_bytes()).unwrap(), redelivery, time)
             })
         });
         let mut tally = Tally::new(rewound_at_ms);

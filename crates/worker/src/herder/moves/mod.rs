@@ -83,14 +83,14 @@ impl Herder {
             return Err(Refusal::BadRequest(text));
         }
 
-        let _alone = self.shared.offsets.moving.lock().await;
-        approve(name, &self.propose(name, request).await?, approval)?;
-        let earlier = self.configs().target(name);
+        let _move_guard = self.shared.offsets.moving.lock().await;
+        check_approval(name, &self.propose(name, request).await?, approval)?;
+        let previous_target = self.configs().target(name);
         self.set_target(name, TargetState::Stopped).await?;
         let written = self.write_move(name, request, approval).await;
         // After a failed write the offset is unknown, so the connector stays stopped.
         if written.as_ref().is_err_and(|it| !matches!(it, Refusal::Log(_))) {
-            self.set_target(name, earlier).await?;
+            self.set_target(name, previous_target).await?;
         }
 
         let proposal = written?;
@@ -137,7 +137,7 @@ impl Herder {
     }
 
     /// Returns the record that adds an offset move to the connector's history, or no record if
-    /// `changes` is empty. The caller must hold the `turn` lock.
+    /// `changes` is empty. The caller must hold the lock that serializes changes.
     pub(super) async fn history_record(
         &self,
         name: &str,
@@ -184,14 +184,14 @@ impl Herder {
             (None, _) => describer.direction(&consequences.changes),
         };
         if target == Target::Previous && direction == Direction::Forward {
-            consequences.effects.push(RETURNS.to_owned());
+            consequences.effects.push(RETURN_NOTICE.to_owned());
         }
 
         let is_running = self.configs().target(name) == TargetState::Started;
         if consequences.refused.is_some() {
             consequences.effects.clear();
         } else if is_running && direction != Direction::Reset {
-            consequences.effects.push(STILL_RUNNING.to_owned());
+            consequences.effects.push(STILL_RUNNING_NOTICE.to_owned());
         }
 
         // A digest of secret values could be used to test guesses of them.
@@ -207,14 +207,14 @@ impl Herder {
         request: &MoveRequest,
         approval: &Approval,
     ) -> Result<Proposal, Refusal> {
-        let _turn = self.turn().await?;
+        let _turn = self.lock_changes().await?;
         let plan = self.stopped(name)?;
         if plan.sink().is_none() {
             self.fence(&plan).await?;
         }
 
         let proposal = self.propose(name, request).await?;
-        approve(name, &proposal, approval)?;
+        check_approval(name, &proposal, approval)?;
         let terms =
             OffsetChangeOptions { summary: Some(proposal.summary()), ..approval.terms.clone() };
         let changes = proposal.consequences.changes.clone();
@@ -229,13 +229,14 @@ impl Herder {
     }
 }
 
-const RETURNS: &str = "The connector was at this position before the last move, so the skipped records \
+const RETURN_NOTICE: &str = "The connector was at this position before the last move, so the skipped records \
     had been delivered or skipped by then.";
 
-const STILL_RUNNING: &str = "The move stops the connector. If it delivers records before then, the \
+const STILL_RUNNING_NOTICE: &str = "The move stops the connector. If it delivers records before then, the \
     counts change and the plan becomes stale, so stop a busy connector before planning.";
 
-fn approve(name: &str, proposal: &Proposal, approval: &Approval) -> Result<(), Refusal> {
+/// Checks that the approval is for this proposal, and confirms any skip.
+fn check_approval(name: &str, proposal: &Proposal, approval: &Approval) -> Result<(), Refusal> {
     let stale =
         |why: &str| Refusal::StalePlan(format!("The plan for connector {name} is stale: {why}"));
     if proposal.has_other_basis(&approval.hash) {

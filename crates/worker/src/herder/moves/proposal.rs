@@ -15,7 +15,7 @@ use crate::storage::PartitionMove;
 
 /// The number of hexadecimal digits in each of the two digests that form the hash of an offset
 /// move's preview.
-const HALF: usize = 8;
+const DIGEST_DIGITS: usize = 8;
 
 /// Maximum number of partitions whose explanations are shown for one count of repeated or skipped
 /// records.
@@ -142,7 +142,7 @@ impl Proposal {
         )
     }
 
-    fn places(&self) -> Vec<String> {
+    fn target_positions(&self) -> Vec<String> {
         let changes = self.consequences.changes.iter();
         changes.map(|it| self.describer.place(it.after.as_ref())).collect()
     }
@@ -157,12 +157,13 @@ impl Proposal {
         if refused.is_some() {
             return None;
         }
-        match (exact(skipped), &self.places()[..]) {
+        match (exact(skipped), &self.target_positions()[..]) {
             (Some(0), _) => None,
             (Some(records), _) => Some(records.to_string()),
             (None, _) if self.consequences.has_snapshot => None,
             (None, _) if self.direction == Direction::Reset => Some("unknown".to_owned()),
-            (None, [place]) if !place.contains(['=', '{']) => Some(place.clone()),
+            // Only a single readable position can be typed as the confirmation, and no list of fields.
+            (None, [position]) if !position.contains(['=', '{']) => Some(position.clone()),
             (None, _) => Some("unknown".to_owned()),
         }
     }
@@ -175,14 +176,16 @@ impl Proposal {
     pub(super) fn hash(&self) -> Option<String> {
         let Consequences { changes, again, skipped, refused, .. } = &self.consequences;
         let partitions: Vec<_> = changes.iter().map(|it| json!(it.partition).to_string()).collect();
-        let outcome = (partitions, self.places(), self.direction, exact(again), exact(skipped));
+        let outcome =
+            (partitions, self.target_positions(), self.direction, exact(again), exact(skipped));
         refused.is_none().then(|| format!("{}{}", self.basis, digest(outcome)))
     }
 
     /// Returns true if `hash` comes from a preview that was created before the connector's latest
     /// offset move or configuration change.
     pub(super) fn has_other_basis(&self, hash: &str) -> bool {
-        let is_hash = hash.len() == 2 * HALF && hash.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_hash =
+            hash.len() == 2 * DIGEST_DIGITS && hash.bytes().all(|it| it.is_ascii_hexdigit());
         is_hash && !hash.starts_with(&self.basis)
     }
 

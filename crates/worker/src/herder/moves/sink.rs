@@ -9,7 +9,7 @@ use highwater_kafka::{OffsetReset, OffsetSpec, Subscription};
 use super::log_scan::LogScan;
 use super::proposal::Consequences;
 use super::target::{MoveRequest, Target};
-use crate::herder::sink_offsets::{OFFSET, stored, wish};
+use crate::herder::sink_offsets::{OFFSET, parse_entry, stored};
 use crate::herder::{Herder, Refusal, Wanted};
 use crate::plan::SinkPipeline;
 use crate::storage::{Move, PartitionMove};
@@ -32,46 +32,54 @@ impl Herder {
             }
         });
         topics.sort_by(|left, right| left.name.cmp(&right.name));
-        let places = topics.iter().flat_map(|topic| {
+        let topic_partitions = topics.iter().flat_map(|topic| {
             (0..topic.partitions).map(|index| TopicPartition::new(topic.name.as_str(), index))
         });
-        let places: Vec<_> = places.collect();
-        let partitions: Vec<_> = places.iter().map(|at| stored(at, 0).partition).collect();
+        let topic_partitions: Vec<_> = topic_partitions.collect();
+        let partitions: Vec<_> =
+            topic_partitions.iter().map(|at| stored(at, 0).partition).collect();
         super::check_selection(&pipeline.name, &partitions, request, target)?;
         let scan = LogScan::new(&cluster.reader);
-        let mut all = Consequences::new();
-        for (at, partition) in places.iter().zip(partitions).filter(|it| request.selects(&it.1)) {
+        let mut consequences = Consequences::new();
+        for (at, partition) in
+            topic_partitions.iter().zip(partitions).filter(|it| request.selects(&it.1))
+        {
             let own = committed.iter().find(|it| it.partition == partition);
             let before = own.and_then(|it| it.offset.clone());
-            let since = (history.first(), false);
-            let Some(target) = target.of(&partition, before.as_ref(), since) else { continue };
+            // `false`: a sink's offset does not show whether a task has run since the last move.
+            let last_move = (history.first(), false);
+            let Some(target) = target.of(&partition, before.as_ref(), last_move) else { continue };
             let extent = scan.extent(at).await.map_err(Refusal::Unread)?;
-            let offset = resolved(&scan, at, target, extent.end).await?;
-            let kept = extent.start..=extent.end;
-            if let Some(offset) = offset.filter(|it| !kept.contains(it)) {
-                all.refused = Some(out_of_range(at, offset, &extent));
+            let offset = resolve_offset(&scan, at, target, extent.end).await?;
+            let retained = extent.start..=extent.end;
+            if let Some(offset) = offset.filter(|it| !retained.contains(it)) {
+                consequences.refused = Some(out_of_range(at, offset, &extent));
             } else {
                 // A missing or deleted offset is replaced as `auto.offset.reset` says.
                 let reset =
                     if consumer.reset == OffsetReset::Latest { extent.end } else { extent.start };
                 let from = before.as_ref().and_then(|it| it.number(OFFSET));
                 let [from, to] =
-                    [from.filter(|it| kept.contains(it)), offset].map(|it| it.unwrap_or(reset));
+                    [from.filter(|it| retained.contains(it)), offset].map(|it| it.unwrap_or(reset));
                 let count = async |range| scan.records(at, range).await.map_err(Refusal::Unread);
+                // One of the two ranges is empty, depending on the direction of the move.
                 let again =
                     if before.is_some() { count(to..from).await? } else { RecordCount::Exact(0) };
-                all.again.push(again);
-                all.skipped.push(count(from..to).await?);
+                consequences.again.push(again);
+                consequences.skipped.push(count(from..to).await?);
             }
             let after = offset.and_then(|offset| stored(at, offset).offset);
-            all.changes.push(PartitionMove { partition, before, after });
+            consequences.changes.push(PartitionMove { partition, before, after });
         }
-        "until retention deletes the records at the previous offsets".clone_into(&mut all.undo);
-        Ok(all)
+        "until retention deletes the records at the previous offsets"
+            .clone_into(&mut consequences.undo);
+        Ok(consequences)
     }
 }
 
-async fn resolved(
+/// Returns the offset that a target means in one partition, or `None` for a reset. A time after the
+/// last record means `end`.
+async fn resolve_offset(
     scan: &LogScan<'_>,
     at: &TopicPartition,
     target: MoveTarget,
@@ -89,7 +97,7 @@ async fn resolved(
             Refusal::Connector(error.keeping(super::UNCHANGED))
         })?),
         MoveTarget::Offset(offset) | MoveTarget::Previous { offset, .. } => {
-            wish(&Wanted { partition: stored(at, 0).partition, offset: Some(offset) })?.1
+            parse_entry(&Wanted { partition: stored(at, 0).partition, offset: Some(offset) })?.1
         }
     })
 }

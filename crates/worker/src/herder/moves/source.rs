@@ -15,12 +15,12 @@ use super::proposal::Consequences;
 use super::target::{MoveRequest, Target};
 use crate::herder::{Herder, Refusal};
 use crate::plan::{Plan, SourcePipeline};
-use crate::plugins::silent;
+use crate::plugins::no_response_error;
 use crate::storage::{Move, PartitionMove};
 
 /// Facts about a source's earlier output that limit how much of the log must be read to count the
 /// records that a move repeats.
-struct Written {
+struct EarlierOutput {
     /// The time of the oldest backward offset move from which the connector is still catching up.
     /// See [`unfinished_rewind`].
     rewound_at_ms: Option<i64>,
@@ -41,63 +41,69 @@ impl Herder {
         super::check_selection(&plan.name, &partitions, request, target)?;
         readers.retain(|it| request.selects(&it.partition));
         let stored = self.offsets(&plan.name).await?;
-        let mut all = Consequences::new();
+        let mut consequences = Consequences::new();
         for reader in readers {
             let partition = reader.partition.clone();
             let own = stored.iter().find(|it| it.partition == partition);
             let before = own.and_then(|it| it.offset.clone());
-            let since = (history.first(), own.is_some_and(|it| it.mark.is_some()));
-            let Some(target) = target.of(&partition, before.as_ref(), since) else { continue };
+            // Only a task stores the generation mark, so the mark shows that one has run since the last move.
+            let last_move = (history.first(), own.is_some_and(|it| it.mark.is_some()));
+            let Some(target) = target.of(&partition, before.as_ref(), last_move) else { continue };
             let mut change = PartitionMove { partition, before, after: None };
-            let written = Written {
+            let written = EarlierOutput {
                 rewound_at_ms: unfinished_rewind(&Describer::of(Some(plan)), history, &change),
                 tail: own.map(|it| it.tail.clone()).unwrap_or_default(),
             };
-            if all.refused.is_none() {
-                self.plan_reader(reader, (&target, written), &mut change, &mut all).await?;
+            if consequences.refused.is_none() {
+                self.plan_reader(reader, (&target, written), &mut change, &mut consequences)
+                    .await?;
             }
-            all.changes.push(change);
+            consequences.changes.push(change);
         }
 
-        if all.refused.is_none() {
-            all.effects.push(NEW_GENERATION.to_owned());
+        if consequences.refused.is_none() {
+            consequences.effects.push(NEW_GENERATION.to_owned());
         }
-        Ok(all)
+        Ok(consequences)
     }
 
     async fn plan_reader(
         &self,
         planned: &Arc<SourcePipeline>,
-        (target, mut written): (&MoveTarget, Written),
+        (target, mut written): (&MoveTarget, EarlierOutput),
         change: &mut PartitionMove,
-        all: &mut Consequences,
+        consequences: &mut Consequences,
     ) -> Result<(), Refusal> {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
         let limit = self.config.source_timeout;
         let current = change.before.as_ref();
         let asked = pipeline.connector.plan_move(&pipeline.config, current, target);
         let answer = tokio::time::timeout(limit, pipeline.redacted(asked)).await;
-        let answer = answer.unwrap_or_else(|_| Err(silent("a request to plan a move", limit)));
+        let answer =
+            answer.unwrap_or_else(|_| Err(no_response_error("a request to plan a move", limit)));
         let plan = match answer.map_err(|it| it.of(&pipeline.name).keeping(super::UNCHANGED)) {
             Ok(plan) => plan,
             Err(error) if error.retry == Retry::Backoff => return Err(Refusal::Source(error)),
             Err(error) if error.code == "REQUEST_INVALID" => return Err(Refusal::Connector(error)),
             Err(error) => {
-                all.refused = Some(error);
+                consequences.refused = Some(error);
                 return Ok(());
             }
         };
-        all.effects.extend(plan.effects.iter().map(|it| pipeline.redactor.text(it).to_string()));
+        consequences
+            .effects
+            .extend(plan.effects.iter().map(|it| pipeline.redactor.text(it).to_string()));
         match plan.again {
-            RedeliveryCount::Counted(count) => all.again.push(count),
+            RedeliveryCount::Counted(count) => consequences.again.push(count),
             RedeliveryCount::InLog(filter) => {
                 let offsets = plan.offset.as_ref().zip(current);
                 let order =
                     offsets.and_then(|(to, from)| pipeline.connector.compare_offsets(to, from));
+                // Records up to the tail can repeat only after a backward move. If there may be one, scan them too.
                 if order.is_none_or(Ordering::is_lt) || written.rewound_at_ms.is_some() {
                     written.tail = Tail::default();
                 }
-                let counted = self.count_repeats(&pipeline, &filter, &written, all).await;
+                let counted = self.count_repeats(&pipeline, &filter, &written, consequences).await;
                 counted.map_err(Refusal::Unread)?;
             }
         }
@@ -107,13 +113,13 @@ impl Herder {
             current.is_some_and(|it| pipeline.connector.compare_offsets(it, it).is_some());
         let is_restored =
             matches!(target, MoveTarget::Previous { is_intact: true, .. }) && !has_position;
-        all.skipped.push(if is_restored && plan.offset.is_some() {
+        consequences.skipped.push(if is_restored && plan.offset.is_some() {
             RecordCount::Exact(0)
         } else {
             plan.skipped
         });
-        all.has_snapshot = plan.has_snapshot;
-        (change.after, all.undo) = (plan.offset, plan.undo);
+        consequences.has_snapshot = plan.has_snapshot;
+        (change.after, consequences.undo) = (plan.offset, plan.undo);
         Ok(())
     }
 
@@ -121,8 +127,8 @@ impl Herder {
         &self,
         pipeline: &SourcePipeline,
         filter: &RedeliveryFilter,
-        written: &Written,
-        all: &mut Consequences,
+        written: &EarlierOutput,
+        consequences: &mut Consequences,
     ) -> Result<(), KafkaError> {
         let cluster = &self.shared.cluster;
         let used = self.shared.active_topics.of(&pipeline.name);
@@ -143,18 +149,21 @@ impl Herder {
                     .iter()
                     .find(|it| it.topic == topic.name && it.partition == partition);
                 let floor = last.map_or(0, |it| it.offset.saturating_add(1));
-                all.again.push(match scan.repeats((&at, floor), filter, &mut tally).await? {
-                    RecordCount::Exact(records) if is_compacted && records > 0 => {
-                        let why = format!("Compaction may have removed records of {}.", topic.name);
-                        RecordCount::AtLeast(records, why)
-                    }
-                    count => count,
-                });
+                consequences.again.push(
+                    match scan.repeats((&at, floor), filter, &mut tally).await? {
+                        RecordCount::Exact(records) if is_compacted && records > 0 => {
+                            let why =
+                                format!("Compaction may have removed records of {}.", topic.name);
+                            RecordCount::AtLeast(records, why)
+                        }
+                        count => count,
+                    },
+                );
                 truncated += tally.truncated;
             }
         }
 
-        all.effects.extend((truncated > 0).then(|| {
+        consequences.effects.extend((truncated > 0).then(|| {
             format!(
                 "Transactions that were open at the new position are repeated without their earlier \
                  changes ({truncated} records)."

@@ -79,7 +79,7 @@ impl Target {
     ) -> Option<MoveTarget> {
         Some(match self {
             Self::Other(target) => target.clone(),
-            Self::Fields(fields) => MoveTarget::Offset(edited(current, fields)),
+            Self::Fields(fields) => MoveTarget::Offset(edit_fields(current, fields)),
             Self::Previous => {
                 let change = last?.changes.iter().find(|it| it.partition == *partition)?;
                 let is_intact = !is_started && change.after.as_ref() == current;
@@ -108,7 +108,7 @@ fn fields(text: &str) -> Result<Vec<(String, String)>, Refusal> {
 
 /// Returns the `current` offset with the given fields set. The value `null` removes a field. A
 /// field that is stored as a string remains a string.
-fn edited(current: Option<&SourceOffset>, fields: &[(String, String)]) -> SourceOffset {
+fn edit_fields(current: Option<&SourceOffset>, fields: &[(String, String)]) -> SourceOffset {
     let mut offset = current.cloned().unwrap_or_default();
     for (name, value) in fields {
         match serde_json::from_str(value) {

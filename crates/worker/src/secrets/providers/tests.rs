@@ -80,7 +80,7 @@ fn forbidden_or_missing_secret_is_rejected_without_leaking() {
     symlink(outside.path(), at("folder")).unwrap();
     let _listener = std::os::unix::net::UnixListener::bind(at("pipe")).unwrap();
     fs::write(at("no-text"), [0xff, 0xfd]).unwrap();
-    fs::write(at("large"), vec![b'a'; usize::try_from(MAX_FILE).unwrap() + 1]).unwrap();
+    fs::write(at("large"), vec![b'a'; usize::try_from(MAX_FILE_BYTES).unwrap() + 1]).unwrap();
     fs::write(at("odd"), format!("a=1\nb={SECRET}\\uzz\n")).unwrap();
     fs::write(at("db.properties"), format!("password={SECRET}\n")).unwrap();
     let dir = dir.path().display();
@@ -124,7 +124,7 @@ fn all_unresolvable_references_are_reported_together() {
 #[test]
 fn keys_that_define_names_cannot_be_references() {
     let (_dir, providers) = providers();
-    for key in NAMES {
+    for key in LITERAL_KEYS {
         let given = Properties::from([(key.to_owned(), "a,${env:PGPASSWORD}".to_owned())]);
         let problems = providers.resolve(&given).err().unwrap();
         assert_eq!((problems.len(), problems[0].key.as_str()), (1, key));

@@ -14,7 +14,7 @@ pub(crate) struct SinkBatch {
     /// Unconverted records, which follow `records`.
     raw: VecDeque<LogRecord>,
     /// The time of the first failed attempt since the last progress, and the number of attempts.
-    refused: Option<(Instant, u32)>,
+    failures: Option<(Instant, u32)>,
     not_before: Option<Instant>,
 }
 
@@ -43,13 +43,13 @@ impl SinkBatch {
     }
 
     /// Appends a converted record.
-    pub(crate) fn ready(&mut self, record: SinkRecord) {
+    pub(crate) fn push_converted(&mut self, record: SinkRecord) {
         self.records.push(record);
     }
 
     /// Resets the retry state after progress.
-    pub(crate) const fn goes_on(&mut self) {
-        self.refused = None;
+    pub(crate) const fn reset_failures(&mut self) {
+        self.failures = None;
     }
 
     pub(crate) fn records(&self) -> &[SinkRecord] {
@@ -70,14 +70,14 @@ impl SinkBatch {
     pub(crate) fn accepted(&mut self, count: usize) {
         if count > 0 {
             self.records.drain(..count.min(self.records.len()));
-            self.refused = None;
+            self.failures = None;
         }
         self.not_before = None;
     }
 
     /// Counts a failed attempt. Returns its number and the time since the first.
-    pub(crate) fn refused(&mut self) -> (u32, Duration) {
-        let (since, attempts) = self.refused.get_or_insert((Instant::now(), 0));
+    pub(crate) fn count_failure(&mut self) -> (u32, Duration) {
+        let (since, attempts) = self.failures.get_or_insert((Instant::now(), 0));
         *attempts = attempts.saturating_add(1);
         (*attempts, since.elapsed())
     }

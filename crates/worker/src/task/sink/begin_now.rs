@@ -1,4 +1,4 @@
-//! Fixes the meaning of `begin=now` at a sink's first start. It uses offsets, because producers
+//! Resolves `begin=now` to fixed offsets at a sink's first start. Times would not do, because producers
 //! choose the timestamps of their records.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::task::shared::Shared;
 
 impl RunningSink {
     /// Loads the ends of the topics that the sink begins "now", and stores those that are new.
-    pub(crate) async fn fix_now(
+    pub(crate) async fn resolve_begin_now(
         &mut self,
         shared: &Shared,
         subscription: &Subscription,
@@ -21,8 +21,8 @@ impl RunningSink {
         let Subscription::Topics(topics) = subscription else { return Ok(()) };
         let mut present = BTreeMap::new();
         for topic in topics {
-            let own = || self.task.begin(&TopicPartition::new(topic.as_str(), 0));
-            if self.starts.configured.unwrap_or_else(own) == Begin::Now {
+            let sink_default = || self.task.begin(&TopicPartition::new(topic.as_str(), 0));
+            if self.starts.configured.unwrap_or_else(sink_default) == Begin::Now {
                 present.insert(topic.clone(), TopicEnds::default());
             }
         }

@@ -113,12 +113,12 @@ impl WorkerSinkContext {
         let task = self.task;
         let cause = Cause { connector, task, stage, class, error };
         let sent = dead_letters.send(record, &cause).await;
-        self.letter(&sent);
+        self.count_dead_letter(&sent);
         sent
     }
 
     /// Returns the herder. While the server is stopping it never returns, because the caller would
-    /// take a default for an answer.
+    /// mistake a default value for a real answer.
     async fn running_herder(&self) -> Arc<dyn SinkBaselines> {
         match self.herder.get().and_then(Weak::upgrade) {
             Some(herder) => herder,
@@ -126,7 +126,7 @@ impl WorkerSinkContext {
         }
     }
 
-    fn letter(&self, sent: &Result<(), ConnectorError>) {
+    fn count_dead_letter(&self, sent: &Result<(), ConnectorError>) {
         match sent {
             Ok(()) => self.meter.dead_letters.one(),
             Err(_) => self.meter.dead_letter_failures.one(),

@@ -69,12 +69,12 @@ impl RunningSink {
 
     pub(crate) async fn note_topics(&mut self) {
         let Some(used) = &mut self.used else { return };
-        let mut before: Option<&Arc<str>> = None;
+        let mut previous_topic: Option<&Arc<str>> = None;
         for record in self.batch.raw() {
-            if before != Some(&record.from.topic) {
+            if previous_topic != Some(&record.from.topic) {
                 used.note(&record.from.topic).await;
             }
-            before = Some(&record.from.topic);
+            previous_topic = Some(&record.from.topic);
         }
     }
 
@@ -116,15 +116,15 @@ impl RunningSink {
         while let Some(record) = self.batch.raw().front() {
             if !self.conversion.has_transforms() && self.task.reads_raw(record) {
                 if let Some(original) = self.batch.take() {
-                    self.batch.ready(SinkRecord::raw(original));
+                    self.batch.push_converted(SinkRecord::raw(original));
                 }
                 continue;
             }
-            let goes_on = match self.conversion.read(record).await {
+            let can_continue = match self.conversion.read(record).await {
                 Ok(read) => self.transform(read).await?,
-                Err(failure) => self.unread(failure).await?,
+                Err(failure) => self.handle_read_failure(failure).await?,
             };
-            if !goes_on {
+            if !can_continue {
                 return Ok(());
             }
         }
@@ -141,31 +141,31 @@ impl RunningSink {
     async fn transform(&mut self, read: Record) -> Result<bool, ConnectorError> {
         match self.conversion.transform(read) {
             Ok(transformed) => {
-                self.batch.goes_on();
+                self.batch.reset_failures();
                 let original = self.batch.take();
                 if let (Some(original), Some(mut record)) = (original, transformed) {
                     // A tombstone must not name a table that the transformed rows do not name.
                     if original.value.is_none() && !self.conversion.chain.keeps_envelopes() {
                         record.headers.retain(|header| &*header.name != SOURCE_HEADER);
                     }
-                    self.batch.ready(sink_record(original, record));
+                    self.batch.push_converted(sink_record(original, record));
                 }
                 Ok(true)
             }
-            Err(failure) => self.unread(failure).await,
+            Err(failure) => self.handle_read_failure(failure).await,
         }
     }
 
     /// Handles a conversion or transform failure of the first raw record. Returns true if the
     /// record was skipped and the batch can continue.
-    async fn unread(&mut self, failure: Box<Failure>) -> Result<bool, ConnectorError> {
+    async fn handle_read_failure(&mut self, failure: Box<Failure>) -> Result<bool, ConnectorError> {
         // Deliver the earlier records first, and then retry this one.
         let is_first = self.batch.records().is_empty();
         if failure.error.retry == Retry::Backoff && !is_first {
             return Ok(false);
         }
 
-        let (attempt, failing_for) = self.batch.refused();
+        let (attempt, failing_for) = self.batch.count_failure();
         let Failure { stage, class, error } = *failure;
         match self.context.tolerance.judge(stage, &error, attempt, failing_for, rand::random()) {
             // Deliver the earlier records first, so that the committed offset points at the failing
@@ -184,7 +184,7 @@ impl RunningSink {
                     self.task.skipped(record);
                 }
                 self.batch.take();
-                self.batch.goes_on();
+                self.batch.reset_failures();
                 Ok(true)
             }
             ToleranceDecision::Stop => {
@@ -201,14 +201,14 @@ impl RunningSink {
             Ok(count) => {
                 self.accept(count.min(waiting));
                 if !self.batch.records().is_empty() {
-                    self.full(count);
+                    self.back_off(count);
                     return Ok(());
                 }
                 self.trouble = None;
                 self.pass();
                 Ok(())
             }
-            Err(error) => self.refused(error),
+            Err(error) => self.handle_put_error(error),
         }
     }
 
@@ -223,6 +223,7 @@ impl RunningSink {
             let LogRecord { from, offset, timestamp, .. } = &record.original;
             tracker.accept(from, *offset);
             let bytes = size_of(&record.original);
+            // The whole call counts as one batch, which is attributed to its last record.
             let batches = usize::from(number == count);
             let span = Span {
                 last_offset: *offset,
@@ -235,24 +236,24 @@ impl RunningSink {
     }
 
     /// Backs off after the sink accepted only `count` of the offered records.
-    fn full(&mut self, count: usize) {
-        let attempt = if count == 0 { self.batch.refused().0 } else { 1 };
+    fn back_off(&mut self, count: usize) {
+        let attempt = if count == 0 { self.batch.count_failure().0 } else { 1 };
         self.batch.wait(FULL_BACKOFF.delay_at(attempt));
         self.trouble = (count == 0).then(|| match self.task.trouble() {
-            Some(SinkFailure::Stalled(cause)) => takes_nothing(&cause.what),
-            _ => takes_nothing("the sink is full"),
+            Some(SinkFailure::Stalled(cause)) => not_accepting_message(&cause.what),
+            _ => not_accepting_message("the sink is full"),
         });
     }
 
-    fn refused(&mut self, error: ConnectorError) -> Result<(), ConnectorError> {
-        let (attempt, failing_for) = self.batch.refused();
+    fn handle_put_error(&mut self, error: ConnectorError) -> Result<(), ConnectorError> {
+        let (attempt, failing_for) = self.batch.count_failure();
         let tolerance = &self.context.tolerance;
         match tolerance.judge(Stage::TaskPut, &error, attempt, failing_for, rand::random()) {
             ToleranceDecision::Again(pause) => {
                 self.context.meter.retries.one();
                 tracing::warn!(%error, attempt, "retrying the same records with the sink");
                 self.batch.wait(pause);
-                self.trouble = Some(takes_nothing(&error.what));
+                self.trouble = Some(not_accepting_message(&error.what));
                 Ok(())
             }
             ToleranceDecision::Skip | ToleranceDecision::Stop => {
@@ -269,7 +270,7 @@ fn size_of(record: &LogRecord) -> usize {
     bytes(&record.key) + bytes(&record.value) + headers.sum::<usize>()
 }
 
-fn takes_nothing(why: &str) -> String {
+fn not_accepting_message(why: &str) -> String {
     format!("The sink is not accepting records; retrying: {why}")
 }
 

@@ -49,8 +49,8 @@ pub(crate) struct RunningSink {
     /// The converters and transforms between the log and the sink.
     pub(crate) conversion: Arc<ConversionChain>,
     pub(crate) group: String,
-    /// Whether the sink keeps the current rows. Another one may have inherited the name of a sink
-    /// that was repaired, and would record that repair as changes.
+    /// Whether the sink keeps the current rows, and so receives repairs. Any other sink could have
+    /// inherited the name of a repaired one, and would record the repair as changes.
     pub(super) takes_repairs: bool,
     pub(crate) flush_interval: Duration,
     /// Timeout for the sink to report its durable offsets.
@@ -85,7 +85,7 @@ pub(crate) struct RunningSink {
 
 impl RunningSink {
     /// Sets the tracker to which the task reports the topics that it reads.
-    pub(crate) fn telling(mut self, used: UsedTopics) -> Self {
+    pub(crate) fn with_used_topics(mut self, used: UsedTopics) -> Self {
         self.used = Some(used);
         self
     }
@@ -106,10 +106,10 @@ impl RunningSink {
             (Some(trouble), _) => trouble.clone(),
             (None, None) => self.task.activity(),
             (None, Some(awaited)) if self.context.tracker().is_empty() => {
-                format!("Waiting for {}", waits_for(awaited))
+                format!("Waiting for {}", describe_awaited(awaited))
             }
             (None, Some(awaited)) => {
-                format!("{}; waiting for {}", self.task.activity(), waits_for(awaited))
+                format!("{}; waiting for {}", self.task.activity(), describe_awaited(awaited))
             }
         }
     }
@@ -122,7 +122,7 @@ impl RunningSink {
         let ended = match self.until_stopped().await {
             Ok(()) => self.finish().await,
             Err(error) => {
-                self.keep_what_is_durable(&error).await;
+                self.commit_after_failure(&error).await;
                 self.copy_offsets().await;
                 Err(error)
             }
@@ -139,10 +139,11 @@ impl RunningSink {
         self.task.start(context).await?;
         let mut secrets_checked = Instant::now();
         while self.stop.borrow().is_none() {
-            self.context.meter.turns();
-            self.turn().await?;
+            self.context.meter.note_iteration();
+            self.poll_once().await?;
             let mut failure = self.failure();
-            // A sink retries with the secrets of its start, such as a certificate that has expired.
+            // A stalled sink keeps retrying with the secrets that it started with, such as an expired
+            // certificate. If they have been replaced, end this run, so that the next uses the new ones.
             if self
                 .stalled_since
                 .is_some_and(|it| it.max(secrets_checked).elapsed() >= SECRETS_PAUSE)
@@ -174,6 +175,7 @@ impl RunningSink {
             SinkFailure::Stalled(error) => error,
         };
         let stalled_for = self.stalled_since.insert(since.unwrap_or_else(Instant::now)).elapsed();
+        // Only the retry timeout matters here, so the attempt number and the jitter are fixed.
         if let ToleranceDecision::Again(_) =
             self.context.tolerance.judge(Stage::TaskPut, &error, 1, stalled_for, 0.0)
         {
@@ -185,7 +187,7 @@ impl RunningSink {
         Some(ConnectorError { retry: Retry::Never, remedy, ..error })
     }
 
-    async fn turn(&mut self) -> Result<(), ConnectorError> {
+    async fn poll_once(&mut self) -> Result<(), ConnectorError> {
         self.rewind();
         self.take_starts(POLL).await?;
         self.context.collect().await?;
@@ -208,16 +210,16 @@ impl RunningSink {
 
         // A paused batch is not due until the task resumes.
         let due = self.batch.due().filter(|_| !paused);
-        let left = due.map_or(POLL, |due| due.saturating_duration_since(Instant::now()));
+        let time_left = due.map_or(POLL, |due| due.saturating_duration_since(Instant::now()));
         let polled = tokio::select! {
             biased;
-            polled = self.consumer.poll(POLL.min(left)).boxed() => polled,
+            polled = self.consumer.poll(POLL.min(time_left)).boxed() => polled,
             () = self.context.wake.notified() => Ok(Polled::Records(Vec::new())),
         };
         let polled = polled.map_err(|error| group_error(&error))?;
-        self.take(polled).boxed().await?;
-        let is_asked = !self.starts.is_waiting() && self.context.take_commit();
-        if is_asked || self.flushed.elapsed() >= self.flush_interval {
+        self.handle_polled(polled).boxed().await?;
+        let is_commit_requested = !self.starts.is_waiting() && self.context.take_commit();
+        if is_commit_requested || self.flushed.elapsed() >= self.flush_interval {
             self.flush().await?;
         }
         if self.uncopied.is_due() {
@@ -227,7 +229,7 @@ impl RunningSink {
         self.report().boxed().await
     }
 
-    async fn take(&mut self, polled: Polled) -> Result<(), ConnectorError> {
+    async fn handle_polled(&mut self, polled: Polled) -> Result<(), ConnectorError> {
         match polled {
             Polled::Records(records) => {
                 self.receive(records);
@@ -240,6 +242,7 @@ impl RunningSink {
                 let rewinds = self.context.rewinds.lock().clone();
                 for (partition, offset) in &offsets {
                     if !rewinds.contains_key(partition) {
+                        // The offset is the group's, and not a rewind by the sink.
                         self.search_start(partition, *offset, false);
                     }
                 }
@@ -256,12 +259,12 @@ impl RunningSink {
                     );
                 }
                 self.flush().await?;
-                self.let_go(partitions).await;
+                self.release_partitions(partitions).await;
             }
             Polled::Lost(partitions, reason) => {
                 tracing::warn!(group = self.group, reason, "assigned partitions were lost");
                 self.batch.clear();
-                self.let_go(partitions).await;
+                self.release_partitions(partitions).await;
             }
             Polled::Moved { partition, from, to } => {
                 self.task.moved(&partition, from, to)?;
@@ -274,7 +277,7 @@ impl RunningSink {
         Ok(())
     }
 
-    async fn let_go(&mut self, partitions: Vec<TopicPartition>) {
+    async fn release_partitions(&mut self, partitions: Vec<TopicPartition>) {
         self.confirm();
         self.copy_offsets().await;
         self.starts.close(&partitions);
@@ -337,8 +340,8 @@ impl RunningSink {
 
     async fn settle_and_commit(&mut self) -> Result<(), ConnectorError> {
         let accepted = self.context.tracker().accepted();
-        let asked = timeout(self.flush_timeout, self.task.pre_commit(&accepted)).await;
-        match asked.unwrap_or_else(|_| Err(slow(self.flush_timeout))) {
+        let reported = timeout(self.flush_timeout, self.task.pre_commit(&accepted)).await;
+        match reported.unwrap_or_else(|_| Err(flush_timeout_error(self.flush_timeout))) {
             Ok(durable) => {
                 let refused = self.context.tracker().settle(durable);
                 for (partition, offset) in refused {
@@ -374,13 +377,13 @@ impl RunningSink {
         self.task.drain(&open).await;
         self.context.settle().await?;
         self.flush().await?;
-        self.let_go(open).await;
+        self.release_partitions(open).await;
         Ok(())
     }
 
     /// After the sink has failed, commits the offsets that it had already reported as durable. Does
     /// not ask the failed sink for newer offsets.
-    async fn keep_what_is_durable(&mut self, error: &ConnectorError) {
+    async fn commit_after_failure(&mut self, error: &ConnectorError) {
         if !matches!(timeout(LAST_STORE_TIMEOUT, self.commit()).await, Ok(Ok(()))) {
             tracing::warn!(code = error.code, "a failed task could not store its last offsets");
         }
@@ -409,7 +412,7 @@ impl RunningSink {
 }
 
 /// Consumer group errors that persist until an operator acts.
-const LASTING: [ErrorCode; 6] = [
+const PERMANENT_GROUP_ERRORS: [ErrorCode; 6] = [
     ErrorCode::GROUP_AUTHORIZATION_FAILED,
     ErrorCode::INVALID_GROUP_ID,
     ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
@@ -432,7 +435,7 @@ fn group_error(error: &KafkaError) -> ConnectorError {
              group.min.session.timeout.ms (6000) and group.max.session.timeout.ms (1800000), then {RESTART_CONNECTOR}"
         );
         ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)
-    } else if LASTING.into_iter().any(|lasting| error.is(lasting)) {
+    } else if PERMANENT_GROUP_ERRORS.into_iter().any(|permanent| error.is(permanent)) {
         let remedy = format!(
             "change the group or the connector's consumer.override settings, then {RESTART_CONNECTOR}"
         );
@@ -446,7 +449,7 @@ fn group_error(error: &KafkaError) -> ConnectorError {
 /// Error code for a sink that did not report its durable offsets in time.
 const SLOW: &str = "SINK_SLOW";
 
-fn slow(limit: Duration) -> ConnectorError {
+fn flush_timeout_error(limit: Duration) -> ConnectorError {
     let limit = limit.as_millis();
     let what = format!("the sink did not report its durable offsets within {limit} ms");
     ConnectorError::again(SLOW, ErrorKind::Sink, what)
@@ -454,14 +457,14 @@ fn slow(limit: Duration) -> ConnectorError {
 }
 
 /// Maximum number of missing topics listed in a status.
-const NAMED: usize = 3;
+const MAX_LISTED_TOPICS: usize = 3;
 
-fn waits_for(awaited: &Awaited) -> String {
+fn describe_awaited(awaited: &Awaited) -> String {
     let topics = match awaited {
         Awaited::Match => return "a topic that matches topics.regex; none exists".to_owned(),
         Awaited::Topics(topics) => topics,
     };
-    let named: Vec<_> = topics.iter().take(NAMED).map(String::as_str).collect();
+    let named: Vec<_> = topics.iter().take(MAX_LISTED_TOPICS).map(String::as_str).collect();
     let more = topics.len() - named.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     match (topics.len(), named.join(", ")) {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::poll_loop::RunningSink;
 
-/// Counters for telling whether a sink really wrote records to its target. The sink's confirmations
+/// Counters that show whether a sink really wrote records to its target. The sink's confirmations
 /// alone do not show this, because they include skipped records.
 #[derive(Debug)]
 pub(super) struct SkipCount {
@@ -60,7 +60,7 @@ impl RunningSink {
         let now = Timestamp::now();
         let amount = self.unconfirmed.confirm(&progress, now.as_millisecond());
         let meter = &self.context.meter;
-        meter.moved_on(amount.records);
+        meter.note_delivered(amount.records);
         meter.bytes.add(amount.bytes);
         meter.batches.add(amount.batches);
         let is_all_confirmed = self.unconfirmed.len() == 0;
@@ -73,6 +73,7 @@ impl RunningSink {
         }
 
         if amount.records > 0 {
+            // Returning false updates the status without waking its watchers.
             self.status.send_if_modified(|status| {
                 status.last_record = Some(now);
                 false

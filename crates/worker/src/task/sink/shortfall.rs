@@ -7,6 +7,7 @@ use super::poll_loop::RunningSink;
 use crate::status::add_warning;
 use crate::storage::{Shortfall, log_error};
 
+/// A task's shortfall, and whether it has changed since it was last stored.
 #[derive(Default)]
 pub(super) struct KeptShortfall {
     current: Shortfall,
@@ -15,7 +16,8 @@ pub(super) struct KeptShortfall {
 
 impl KeptShortfall {
     fn new(stored: Shortfall, is_earliest: bool) -> Self {
-        // This is the remedy of SINK_HISTORY_INCOMPLETE. It does not cover later losses.
+        // Changing to `begin=earliest` accepts the shortfall so far, as the remedy of
+        // SINK_HISTORY_INCOMPLETE advises. It does not cover later losses.
         let is_accepted = is_earliest && !stored.was_earliest && !stored.is_empty();
         let kept = if is_accepted { Shortfall::default() } else { stored };
         let is_unstored = is_accepted || !kept.is_empty() && kept.was_earliest != is_earliest;

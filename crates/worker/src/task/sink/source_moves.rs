@@ -1,4 +1,5 @@
-//! Notices that the source of a webhook with a mode was moved, also while the webhook did not run.
+//! Detects that the source of a webhook with `http.mode` was moved to another position, even while the
+//! webhook was not running. A move shows as a new generation in the records.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -32,7 +33,7 @@ impl WebhookMode {
 /// The generation of each partition's latest record.
 pub(crate) type Generations = BTreeMap<TopicPartition, Generation>;
 
-/// The offsets before a start that are searched for a record. Transaction markers have offsets too.
+/// The number of offsets before a start that are searched for a record. Transaction markers have offsets too.
 const LOOK_BACK: i64 = 4;
 
 /// The cut-overs in a pipeline's record.

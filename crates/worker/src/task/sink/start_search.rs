@@ -70,7 +70,7 @@ pub(super) struct RunningFill {
 }
 
 /// The end of a trail and its tables, before a sink has requested its baselines.
-struct Origin {
+struct FillOrigin {
     offset: i64,
     tables: BTreeSet<String>,
 }
@@ -116,18 +116,20 @@ impl StartSearch {
                 let offset = Some(self.end_at_first_start(committed).await?);
                 return Ok(PartitionStart { offset, ..PartitionStart::default() });
             }
-            Some(Begin::Snapshot) => self.snapshots(&mut origin).await?,
+            Some(Begin::Snapshot) => self.wait_for_snapshots(&mut origin).await?,
             Some(Begin::Earliest) if !self.resets_to_earliest => {
                 return Ok(PartitionStart::default());
             }
-            Some(Begin::Earliest) if self.asks_for_history => return self.history().await,
-            Some(own @ (Begin::Earliest | Begin::Complete)) => {
+            Some(Begin::Earliest) if self.asks_for_history => return self.read_history().await,
+            Some(requested @ (Begin::Earliest | Begin::Complete)) => {
                 let hidden_before = self.hidden_before().await?;
                 let earliest = self.offset(OffsetSpec::Earliest).await?;
                 let has_hidden = earliest < hidden_before;
                 // The history of a trail that frees records can be of any length.
                 let takes_history =
-                    own == Begin::Earliest && !self.baselines()?.follows_readers(topic);
+                    requested == Begin::Earliest && !self.baselines()?.follows_readers(topic);
+                // Read from the oldest record if that delivers no hidden value and misses no row that
+                // the sink needs.
                 if !has_hidden
                     && (takes_history || earliest == 0 && !self.needs_snapshots)
                     && !self.misses_direct_copy(committed).await?
@@ -137,9 +139,9 @@ impl StartSearch {
 
                 if !self.baselines()?.offers_rows(topic).await? {
                     let offset = has_hidden.then_some(hidden_before);
-                    return self.incomplete(trail_id.unwrap_or_default(), offset).await;
+                    return self.start_incomplete(trail_id.unwrap_or_default(), offset).await;
                 }
-                self.snapshots(&mut origin).await?
+                self.wait_for_snapshots(&mut origin).await?
             }
         };
         // A new source may have created its schema topic during the wait.
@@ -173,8 +175,8 @@ impl StartSearch {
     /// The sink of the same name may have another target, so it counts as new.
     async fn succeeds_deleted_sink(&self) -> Result<bool, ConnectorError> {
         let topic = &*self.partition.topic;
-        let left = self.shared.offsets.deleted_sink_offset(&self.group, topic).await;
-        Ok(left.map_err(|error| log_error(&error))? == Some(self.position)
+        let deleted_offset = self.shared.offsets.deleted_sink_offset(&self.group, topic).await;
+        Ok(deleted_offset.map_err(|error| log_error(&error))? == Some(self.position)
             && self.position < self.baselines()?.hidden_history(topic).await?.end())
     }
 
@@ -193,7 +195,7 @@ impl StartSearch {
     }
 
     /// Starts with the retained history, whatever it holds.
-    async fn history(&self) -> Result<PartitionStart, ConnectorError> {
+    async fn read_history(&self) -> Result<PartitionStart, ConnectorError> {
         let topic = &*self.partition.topic;
         let hidden = self.baselines()?.hidden_history(topic).await?;
         let reads_hidden = self.offset(OffsetSpec::Earliest).await? < hidden.end();
@@ -204,7 +206,7 @@ impl StartSearch {
     }
 
     /// Starts without the existing rows, at `offset` or the oldest record.
-    async fn incomplete(
+    async fn start_incomplete(
         &self,
         topic_id: String,
         offset: Option<i64>,
@@ -287,7 +289,7 @@ impl StartSearch {
         self,
         topic_id: String,
         is_incomplete: bool,
-        origin: Option<Origin>,
+        origin: Option<FillOrigin>,
     ) -> Result<PartitionStart, ConnectorError> {
         let first = self.hidden_before().await?.max(self.offset(OffsetSpec::Earliest).await?);
         let tables = self.captured_tables().await?;
@@ -310,8 +312,8 @@ impl StartSearch {
     /// table is read again.
     async fn resume_fill(self, start: SinkStart) -> Result<PartitionStart, ConnectorError> {
         self.meter.is_filling.store(true, Ordering::Release);
-        let kept = self.shared.fills.lock().get(&self.fill_key()).cloned();
-        if let Some(state) = kept.filter(|state| state.lock().covers(self.position)) {
+        let in_memory = self.shared.fills.lock().get(&self.fill_key()).cloned();
+        if let Some(state) = in_memory.filter(|state| state.lock().covers(self.position)) {
             return Ok(self.run_fill(start, state));
         }
         let start = SinkStart { until: UNFINISHED, ..start };
@@ -351,15 +353,15 @@ impl StartSearch {
 
     /// Waits until the trail holds a snapshot of every table. Returns `None` if the log may be too
     /// small for that. Sets `origin` before it requests any.
-    async fn snapshots(
+    async fn wait_for_snapshots(
         &self,
-        origin: &mut Option<Origin>,
+        origin: &mut Option<FillOrigin>,
     ) -> Result<Option<Start>, ConnectorError> {
         let topic = &*self.partition.topic;
         if self.baselines()?.follows_readers(topic)
             && let Some(tables) = self.baselines()?.captured_tables(topic).await?
         {
-            *origin = Some(Origin { offset: self.offset(OffsetSpec::Latest).await?, tables });
+            *origin = Some(FillOrigin { offset: self.offset(OffsetSpec::Latest).await?, tables });
         }
 
         loop {

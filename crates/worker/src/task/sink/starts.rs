@@ -26,7 +26,7 @@ use crate::task::shared::Shared;
 use crate::telemetry::TaskMetrics;
 
 /// A running [`StartSearch`], which ends when it is dropped.
-struct Pending {
+struct PendingSearch {
     search: JoinSet<Result<PartitionStart, ConnectorError>>,
     activity: watch::Receiver<String>,
 }
@@ -42,7 +42,7 @@ pub(super) struct Starts {
     pub(super) configured: Option<Begin>,
     /// The ends that `begin=now` stands for, by topic.
     pub(super) first_ends: BTreeMap<String, TopicEnds>,
-    pending: BTreeMap<TopicPartition, Pending>,
+    pending: BTreeMap<TopicPartition, PendingSearch>,
     known: BTreeMap<TopicPartition, PartitionStart>,
     /// The newest hidden record of the current batch that ends a transaction.
     hidden_ends: BTreeMap<TopicPartition, Hw>,
@@ -101,10 +101,10 @@ impl Starts {
         }
     }
 
-    /// Lists the topics with such a start, if there are any.
-    fn topics(&self, is_meant: impl Fn(&PartitionStart) -> bool) -> Option<String> {
-        let meant = self.known.iter().filter(|(_, start)| is_meant(start));
-        let topics: Vec<&str> = meant.map(|(partition, _)| &*partition.topic).collect();
+    /// Lists the topics whose start matches the predicate, if there are any.
+    fn topics(&self, is_selected: impl Fn(&PartitionStart) -> bool) -> Option<String> {
+        let selected = self.known.iter().filter(|(_, start)| is_selected(start));
+        let topics: Vec<&str> = selected.map(|(partition, _)| &*partition.topic).collect();
         (!topics.is_empty()).then(|| topics.join(", "))
     }
 
@@ -134,7 +134,7 @@ fn search_ended() -> ConnectorError {
 
 impl RunningSink {
     /// Lets the task start from snapshots, through the worker's state.
-    pub(crate) fn within(mut self, shared: Arc<Shared>) -> Self {
+    pub(crate) fn with_shared(mut self, shared: Arc<Shared>) -> Self {
         self.starts.shared = Some(shared);
         self
     }
@@ -155,6 +155,8 @@ impl RunningSink {
         is_rewound: bool,
     ) {
         let Some(shared) = self.starts.shared.clone() else { return };
+        // The setting `begin` overrides the sink's own choice, unless a sink that reads the history has
+        // rewound to an offset of its own.
         let begin = match (self.task.begin(partition), self.starts.configured) {
             (Begin::Earliest, _) if is_rewound => None,
             (_, Some(configured)) => Some(configured),
@@ -184,7 +186,7 @@ impl RunningSink {
             activity: sender,
         };
         search.spawn(work.run().in_current_span());
-        self.starts.pending.insert(partition.clone(), Pending { search, activity });
+        self.starts.pending.insert(partition.clone(), PendingSearch { search, activity });
     }
 
     /// Opens the partitions whose searches end within `wait`.
@@ -318,6 +320,7 @@ impl RunningSink {
             Some(fill) => fill.admits(record, event.as_ref()),
             None => start.filter.admits(*offset, table, is_baseline),
         };
+        // The record ends a transaction if its index is the last of the transaction's count.
         let last = event.map(|event| event.hw).filter(|hw| hw.count == hw.index.checked_add(1));
         if let Some(last) = last.filter(|_| !is_admitted) {
             self.starts.hidden_ends.insert(from.clone(), last);

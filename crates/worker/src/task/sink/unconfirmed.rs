@@ -39,7 +39,7 @@ pub(super) struct Span {
 }
 
 #[derive(Debug, Default)]
-struct Partition {
+struct PartitionSpans {
     spans: VecDeque<Span>,
     /// The first offset that is not confirmed.
     confirmed: i64,
@@ -52,7 +52,7 @@ struct Partition {
 /// written. Times are Unix milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
-    partitions: BTreeMap<TopicPartition, Partition>,
+    partitions: BTreeMap<TopicPartition, PartitionSpans>,
     /// The total number of records in the spans of all partitions.
     spanned: usize,
     /// The number of records that the target has confirmed ahead of an older, unconfirmed record.

@@ -36,6 +36,8 @@ impl RunningSource {
 
         if self.barrier == BarrierPhase::None {
             let barriers = self.status.borrow().barriers.clone();
+            // Record the start time before the source gets the request, because the barrier covers only
+            // the changes that were committed before that time.
             match barriers.unanswered().inspect(|_| barriers.begin()) {
                 Some(request) if self.task.request_barrier() => {
                     self.barrier = BarrierPhase::Reading { request };
@@ -52,6 +54,7 @@ impl RunningSource {
         // A log transaction must not be cut short inside a source transaction. Its own end commits
         // the barrier's records.
         let position = match self.in_transaction && writer.has_open_transaction() {
+            // No commit has happened since the barrier's records were sent, so keep waiting.
             true if writer.stores == stores => return Ok(()),
             true => None,
             false => {

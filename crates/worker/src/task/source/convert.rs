@@ -55,11 +55,11 @@ impl SourceConverter {
         match self.conversion.transform(record) {
             Ok(transformed) => Ok(transformed),
             Err(failure) => {
-                let again = failure.error.clone();
-                match self.judge(failure, &topic, &mut Attempts::default())? {
+                let error = failure.error.clone();
+                match self.apply_tolerance(failure, &topic, &mut Attempts::default())? {
                     Outcome::LeaveOut => Ok(None),
                     // Transforms are deterministic, so a retry would fail too.
-                    Outcome::Send(_) | Outcome::Again(..) => Err(again),
+                    Outcome::Send(_) | Outcome::Again(..) => Err(error),
                 }
             }
         }
@@ -76,11 +76,11 @@ impl SourceConverter {
     ) -> Result<Outcome, ConnectorError> {
         match self.conversion.write(record).await {
             Ok(outgoing) => Ok(Outcome::Send(outgoing)),
-            Err(failure) => self.judge(failure, &record.topic, attempts),
+            Err(failure) => self.apply_tolerance(failure, &record.topic, attempts),
         }
     }
 
-    fn judge(
+    fn apply_tolerance(
         &self,
         failure: Box<Failure>,
         topic: &str,
@@ -89,8 +89,8 @@ impl SourceConverter {
         let since = *attempts.since.get_or_insert_with(Instant::now);
         attempts.count = attempts.count.saturating_add(1);
         let Failure { stage, error, .. } = failure.as_ref();
-        let chance = rand::random();
-        match self.tolerance.judge(*stage, error, attempts.count, since.elapsed(), chance) {
+        let jitter = rand::random();
+        match self.tolerance.judge(*stage, error, attempts.count, since.elapsed(), jitter) {
             ToleranceDecision::Again(pause) => {
                 self.meter.retries.one();
                 Ok(Outcome::Again(pause, failure.error.what))

@@ -51,7 +51,7 @@ struct Origins(BTreeMap<Arc<str>, BTreeSet<Arc<str>>>);
 
 impl Origins {
     fn note(&mut self, before: Route, after: Route) {
-        // An added field, such as that of ByLogicalTableRouter, tells the tables apart.
+        // An added field, such as that of ByLogicalTableRouter, keeps the tables' keys distinct.
         if after.key_fields <= before.key_fields {
             self.0.entry(after.topic).or_default().insert(before.topic);
         }
@@ -130,6 +130,7 @@ impl MergedTopics {
             None => topic.to_string(),
         });
         let mut seen = BTreeSet::new();
+        // Keep the topics that occur more than once.
         routed.filter(|topic| !seen.insert(topic.clone())).collect()
     }
 

@@ -1,5 +1,5 @@
 //! Tracks sent and acknowledged records, and decides which offset may be stored and which position
-//! the source may be told.
+//! may be confirmed to the source.
 //!
 //! This is a state machine that performs no I/O. For any order of inputs, it guarantees:
 //! - An offset to store is never beyond the acknowledged prefix of the sent records.
@@ -22,7 +22,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum size in bytes of the `hw.tail` header, which lists the last record written to each
 /// partition. The limit keeps an offset record under 4 kB.
-const TAIL_BYTES: usize = 3_000;
+const MAX_TAIL_BYTES: usize = 3_000;
 
 /// A record that was sent and is not acknowledged yet.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ struct InFlight {
 
 /// The last record written to a partition since the previous offset record.
 #[derive(Debug)]
-struct Touched {
+struct LastWritten {
     sequence: u64,
     topic: Arc<str>,
     partition: i32,
@@ -99,10 +99,10 @@ pub(crate) struct OffsetTracker {
     idle: Option<Arc<dyn Position>>,
     /// The topic partition of the newest acknowledged record. It is cached to avoid a map lookup,
     /// because consecutive records usually share a partition.
-    newest: Option<Touched>,
+    newest: Option<LastWritten>,
     /// The last record of each partition written since the previous offset record, by topic and
     /// partition. The most recently written partition is kept in `newest`.
-    touched: HashMap<(Arc<str>, i32), Touched>,
+    touched: HashMap<(Arc<str>, i32), LastWritten>,
     /// The topic whose entry is always kept when the `hw.tail` header (the last record of each
     /// partition) is truncated to its size limit.
     pinned: Option<String>,
@@ -170,7 +170,7 @@ impl OffsetTracker {
 
     /// Records that the source record at `position` was skipped. The position can be stored once
     /// all earlier records are acknowledged.
-    pub(crate) fn left_out(&mut self, position: Arc<dyn Position>) {
+    pub(crate) fn note_skipped(&mut self, position: Arc<dyn Position>) {
         self.idle = None;
         match self.in_flight.back_mut() {
             Some(last) => last.position = position,
@@ -205,7 +205,9 @@ impl OffsetTracker {
                 (newest.sequence, newest.offset, newest.id) = (sequence, offset, id);
             }
             newest => {
-                let touched = Touched { sequence, topic: Arc::clone(topic), partition, offset, id };
+                let touched =
+                    LastWritten { sequence, topic: Arc::clone(topic), partition, offset, id };
+                // Cache this partition, and move the previously cached one to the map.
                 self.touched.extend(newest.replace(touched).map(|before| (before.key(), before)));
             }
         }
@@ -230,10 +232,10 @@ impl OffsetTracker {
     pub(crate) fn is_due(&self, now: Instant, interval: Duration) -> bool {
         let waited = now.saturating_duration_since(self.stored_at);
         (self.safe.is_some() && waited >= interval)
-            || (self.idle_ready() && waited >= interval.max(IDLE_INTERVAL))
+            || (self.is_idle_ready() && waited >= interval.max(IDLE_INTERVAL))
     }
 
-    fn idle_ready(&self) -> bool {
+    fn is_idle_ready(&self) -> bool {
         self.idle.is_some() && self.in_flight.is_empty()
     }
 
@@ -248,11 +250,11 @@ impl OffsetTracker {
     ///
     /// The caller must write the offset, then call [`Self::stored`] or [`Self::failed`].
     pub(crate) fn store(&mut self) -> Option<Pending> {
-        let covers = self.cover == Cover::Acknowledged || self.in_flight.is_empty();
-        if !matches!(self.phase, Phase::Open) || !covers {
+        let is_covered = self.cover == Cover::Acknowledged || self.in_flight.is_empty();
+        if !matches!(self.phase, Phase::Open) || !is_covered {
             return None;
         }
-        let idle = if self.idle_ready() { self.idle.take() } else { None };
+        let idle = if self.is_idle_ready() { self.idle.take() } else { None };
         let position = idle.or_else(|| self.safe.take())?;
         self.safe = None;
         let offset = position.offset();
@@ -280,15 +282,15 @@ impl OffsetTracker {
             touched.sort_unstable_by_key(|touched| touched.sequence);
 
             // The pinned topic keeps its entry while only other topics are written. Without that
-            // entry, the next start cannot tell whether the trail ends at this offset.
+            // entry, the next start cannot check whether the trail ends at this offset.
             self.tail.0.retain(|entry| {
                 Some(&entry.topic) == self.pinned.as_ref()
                     && touched.iter().all(|touched| *touched.topic != *entry.topic)
             });
-            self.tail.0.extend(touched.into_iter().map(Touched::entry));
+            self.tail.0.extend(touched.into_iter().map(LastWritten::entry));
         }
         // A tail that an earlier release stored may be too long as well.
-        shorten(&mut self.tail, self.pinned.as_deref());
+        truncate_tail(&mut self.tail, self.pinned.as_deref());
         let Tail(entries) = &self.tail;
         let pinned = entries.iter().find(|entry| Some(&entry.topic) == self.pinned.as_ref());
         self.pinned_end = pinned.map(|entry| entry.offset + 1).or(self.pinned_end);
@@ -317,23 +319,24 @@ impl OffsetTracker {
     }
 }
 
-/// Drops the oldest entries of `tail` to fit it into [`TAIL_BYTES`]. Entries of the topic `pinned`
+/// Drops the oldest entries of `tail` to fit it into [`MAX_TAIL_BYTES`]. Entries of the topic `pinned`
 /// are always kept.
-fn shorten(tail: &mut Tail, pinned: Option<&str>) {
+fn truncate_tail(tail: &mut Tail, pinned: Option<&str>) {
     let is_pinned = |entry: &TailEntry| Some(entry.topic.as_str()) == pinned;
     let size = |entry: &TailEntry| serde_json::to_vec(entry).map_or(0, |json| json.len() + 1);
     let mut bytes: usize = tail.0.iter().filter(|entry| is_pinned(entry)).map(size).sum();
+    // Count from the newest entry, so that the oldest ones exceed the limit.
     tail.0.reverse();
     tail.0.retain(|entry| {
-        if !is_pinned(entry) && bytes < TAIL_BYTES {
+        if !is_pinned(entry) && bytes < MAX_TAIL_BYTES {
             bytes += size(entry);
         }
-        is_pinned(entry) || bytes < TAIL_BYTES
+        is_pinned(entry) || bytes < MAX_TAIL_BYTES
     });
     tail.0.reverse();
 }
 
-impl Touched {
+impl LastWritten {
     fn key(&self) -> (Arc<str>, i32) {
         (Arc::clone(&self.topic), self.partition)
     }

@@ -101,13 +101,13 @@ pub(crate) fn too_large(
     position: &dyn Position,
 ) -> ConnectorError {
     let topic_limit = limit.topic.map_or_else(|| "unknown".to_owned(), |topic| topic.to_string());
-    let shown = |key: &[u8]| row_data(format_args!("{:.200}", String::from_utf8_lossy(key)));
-    let key = record.key.as_deref().map_or("none".into(), shown);
+    let show_key = |key: &[u8]| row_data(format_args!("{:.200}", String::from_utf8_lossy(key)));
+    let key = record.key.as_deref().map_or("none".into(), show_key);
     let topic = &record.topic;
     let setting = keys::MAX_RECORD;
     // The record's positions and times can have more digits at the next attempt.
     let wanted = size + 1_024;
-    let then = match limit.connector < wanted {
+    let next_step = match limit.connector < wanted {
         true => Action::set(setting, wanted),
         false => Action::Restart,
     };
@@ -122,7 +122,7 @@ pub(crate) fn too_large(
             subject(record, position),
             limit.connector
         ),
-        format!("to deliver the row: {raise}; {then}"),
+        format!("to deliver the row: {raise}; {next_step}"),
     )
 }
 

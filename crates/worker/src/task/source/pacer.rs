@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The number of records that a sink may have left to read when a chunk starts. It keeps the sink busy.
-const SLACK: i64 = 10_000;
+const MAX_BACKLOG: i64 = 10_000;
 
 /// The time after which a chunk no longer waits for a sink.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-struct Wait {
+struct ChunkWait {
     since: Instant,
     checked: Instant,
     /// The trail's end when the wait began. Later changes do not extend the wait.
@@ -25,7 +25,7 @@ struct Wait {
 
 #[derive(Default)]
 pub(crate) struct Pacer {
-    wait: Option<Wait>,
+    wait: Option<ChunkWait>,
     /// The sinks that have exceeded [`MAX_WAIT`], and have not caught up since. A stalled or very slow
     /// sink must not keep the snapshot from the others.
     ignored: BTreeSet<String>,
@@ -44,16 +44,16 @@ impl Pacer {
         end: i64,
         positions: &BTreeMap<String, i64>,
     ) -> bool {
-        self.ignored.retain(|sink| positions.get(sink).is_none_or(|next| end - next > SLACK));
-        let wait = self.wait.take().unwrap_or(Wait { since: now, checked: now, end });
+        self.ignored.retain(|sink| positions.get(sink).is_none_or(|next| end - next > MAX_BACKLOG));
+        let wait = self.wait.take().unwrap_or(ChunkWait { since: now, checked: now, end });
         let is_behind = |(sink, next): &(&String, &i64)| {
-            wait.end - **next > SLACK && !self.ignored.contains(*sink)
+            wait.end - **next > MAX_BACKLOG && !self.ignored.contains(*sink)
         };
         let behind: Vec<_> = positions.iter().filter(is_behind).map(|it| it.0.clone()).collect();
         if now - wait.since >= MAX_WAIT {
             self.ignored.extend(behind);
         } else if !behind.is_empty() {
-            self.wait = Some(Wait { checked: now, ..wait });
+            self.wait = Some(ChunkWait { checked: now, ..wait });
         }
         self.wait.is_some()
     }

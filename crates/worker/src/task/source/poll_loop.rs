@@ -117,7 +117,7 @@ impl RunningSource {
         let ended = match self.until_stopped().await {
             Ok(()) => self.finish().await,
             Err(error) => {
-                self.keep_what_is_safe(&error).await;
+                self.close_after_failure(&error).await;
                 Err(error)
             }
         };
@@ -125,24 +125,24 @@ impl RunningSource {
         ended
     }
 
-    async fn keep_what_is_safe(&mut self, error: &ConnectorError) {
-        let keep = async {
-            let kept = self.writer.lock().await.keep_what_is_safe().await;
+    async fn close_after_failure(&mut self, error: &ConnectorError) {
+        let store = async {
+            let result = self.writer.lock().await.close_after_failure().await;
             // The runner reads the status to see whether this run made progress.
             self.report().await;
-            kept
+            result
         };
-        if !matches!(tokio::time::timeout(LAST_STORE_TIMEOUT, keep).await, Ok(Ok(()))) {
+        if !matches!(tokio::time::timeout(LAST_STORE_TIMEOUT, store).await, Ok(Ok(()))) {
             tracing::warn!(code = error.code, "a failed task could not store its last offset");
         }
     }
 
     async fn until_stopped(&mut self) -> Result<(), ConnectorError> {
         while !self.must_stop() {
-            self.meter.turns();
+            self.meter.note_iteration();
             let items = self.task.poll().await?;
             self.send(items).await?;
-            self.turn().await?;
+            self.checkpoint().await?;
             // A stopping task may have discarded items that a barrier covers.
             if self.stop.borrow().is_none() {
                 self.advance_barrier().await?;
@@ -179,7 +179,7 @@ impl RunningSource {
                 }
                 SourceItem::Record(record) if record.values.is_some() => {
                     match self.send_change(record, writer).await? {
-                        Some(held) => writer = held,
+                        Some(guard) => writer = guard,
                         None => return Ok(()),
                     }
                 }
@@ -195,7 +195,7 @@ impl RunningSource {
                     writer.accept(record).await?;
                 }
                 SourceItem::Values(record) => match self.send_values(record, writer).await? {
-                    Some(held) => writer = held,
+                    Some(guard) => writer = guard,
                     None => return Ok(()),
                 },
             }
@@ -219,7 +219,7 @@ impl RunningSource {
     ) -> Result<Option<LockedWriter>, ConnectorError> {
         let (record, hw, position, boundary) = into_parts(record);
         let Some((outgoing, mut writer)) =
-            self.converted_row(record, hw.as_ref(), &position, writer).await?
+            self.convert_row(record, hw.as_ref(), &position, writer).await?
         else {
             return Ok(None);
         };
@@ -256,13 +256,13 @@ impl RunningSource {
             record.headers.retain(|(name, _)| *name != SOURCE_HEADER);
         }
 
-        let (own, hw, position) = writer.headers.prepare(record);
+        let (prepared, hw, position) = writer.headers.prepare(record);
         let timestamp = hw.as_ref().and_then(|hw| hw.commit_time_us).map(|it| it.div_euclid(1_000));
-        let topic = own.topic;
-        let partition = own.partition;
+        let topic = prepared.topic;
+        let partition = prepared.partition;
         let record = Record { topic, partition, key, value, timestamp, headers, offset: None };
 
-        let converted = self.converted_row(record, hw.as_ref(), &position, writer).await?;
+        let converted = self.convert_row(record, hw.as_ref(), &position, writer).await?;
         let Some((outgoing, mut writer)) = converted else { return Ok(None) };
         match outgoing {
             Some(mut outgoing) => {
@@ -270,7 +270,7 @@ impl RunningSource {
                 if outgoing.partition.is_none() && outgoing.key.is_none() {
                     outgoing.partition = Some(0);
                 }
-                outgoing.headers.splice(..0, own.headers);
+                outgoing.headers.splice(..0, prepared.headers);
                 writer.send_row(outgoing, hw, position).await?;
             }
             None => writer.leave_out(position),
@@ -279,9 +279,9 @@ impl RunningSource {
         Ok(Some(writer))
     }
 
-    /// Transforms and serializes a database row with [`Self::converted`]. A row that fails with a
+    /// Transforms and serializes a database row with [`Self::convert_with_retries`]. A row that fails with a
     /// permanent data error is skipped if the error tolerance or the operator allows it.
-    async fn converted_row(
+    async fn convert_row(
         &mut self,
         record: Record,
         hw: Option<&Hw>,
@@ -290,11 +290,11 @@ impl RunningSource {
     ) -> Result<Option<(Option<OutgoingRecord>, LockedWriter)>, ConnectorError> {
         let Some(hw) = hw else {
             let advised = |error| if is_skippable(&error) { or_tolerated(error) } else { error };
-            return self.converted(record, writer).await.map_err(advised);
+            return self.convert_with_retries(record, writer).await.map_err(advised);
         };
 
         let original = (Arc::clone(&record.topic), [record.key.clone(), record.value.clone()]);
-        match self.converted(record, writer).await {
+        match self.convert_with_retries(record, writer).await {
             Err(error) if is_skippable(&error) => {
                 let mut writer = Arc::clone(&self.writer).lock_owned().await;
                 let row = unconverted(original, Some(hw.clone()), error);
@@ -314,7 +314,7 @@ impl RunningSource {
     ///
     /// Returns `None` if the task must stop. Otherwise returns the serialized record, unless it was
     /// skipped, and the lock on the writer.
-    async fn converted(
+    async fn convert_with_retries(
         &mut self,
         record: Record,
         mut writer: LockedWriter,
@@ -357,7 +357,7 @@ impl RunningSource {
 
             // Release the writer, so that the offsets of earlier records are stored during the pause.
             drop(writer);
-            self.turn().await?;
+            self.checkpoint().await?;
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = wait_for_stop(self.stop.clone(), self.in_transaction) => return Ok(None),
@@ -381,7 +381,7 @@ impl RunningSource {
     }
 
     /// Collects acknowledgements, stores the offset if it is due, and updates the status.
-    async fn turn(&mut self) -> Result<(), ConnectorError> {
+    async fn checkpoint(&mut self) -> Result<(), ConnectorError> {
         let is_awaited = self.task.awaits_commit() && !self.in_transaction;
         let (acknowledged, position) = {
             let mut writer = self.writer.lock().await;
@@ -446,8 +446,9 @@ impl RunningSource {
                 status.last_record = Some(jiff::Timestamp::now());
             }
 
-            let known = status.held.as_ref().and_then(|held| held.hold.as_ref().ok()?.as_ref());
-            let is_new_hold = hold.is_some() && known != hold.as_ref();
+            let reported_hold =
+                status.held.as_ref().and_then(|held| held.hold.as_ref().ok()?.as_ref());
+            let is_new_hold = hold.is_some() && reported_hold != hold.as_ref();
             if is_new_hold {
                 status.held = Some(Held::now(Ok(hold)));
             }

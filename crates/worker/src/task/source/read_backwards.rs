@@ -16,7 +16,7 @@ const FIRST_WINDOW: i64 = 16;
 const FETCH_BYTES: u32 = 1 << 20;
 
 /// Maximum number of fetches held in memory at once.
-const HELD_FETCHES: usize = 8;
+const MAX_HELD_FETCHES: usize = 8;
 
 /// Passes a partition's committed records to `take`, newest first, until `take` returns
 /// `ControlFlow::Break`.
@@ -29,19 +29,19 @@ pub(crate) async fn read_backwards(
     partition: i32,
     take: &mut (dyn FnMut(ReadRecord) -> ControlFlow<()> + Send),
 ) -> Result<(), ConnectorError> {
-    let partition = Partition { reader, topic, partition };
-    let start = partition.edge(OffsetSpec::Earliest).await?;
-    let mut end = partition.edge(OffsetSpec::Latest).await?;
+    let partition = PartitionReader { reader, topic, partition };
+    let start = partition.list_offset(OffsetSpec::Earliest).await?;
+    let mut end = partition.list_offset(OffsetSpec::Latest).await?;
     let mut width = FIRST_WINDOW;
     while start < end {
         let from = start.max(end.saturating_sub(width));
         let fetches = partition.window(from..end).await?;
         // A full window may have dropped its oldest fetches. The next window covers them.
         let covered = match fetches.front().and_then(|fetch| fetch.first()) {
-            Some(oldest) if fetches.len() == HELD_FETCHES => oldest.offset,
+            Some(oldest) if fetches.len() == MAX_HELD_FETCHES => oldest.offset,
             _ => from,
         };
-        let has_room = fetches.len() <= HELD_FETCHES / 2;
+        let has_room = fetches.len() <= MAX_HELD_FETCHES / 2;
         width = (end - covered).saturating_mul(if has_room { 2 } else { 1 });
         if fetches.into_iter().flatten().rev().try_for_each(&mut *take).is_break() {
             break;
@@ -51,21 +51,21 @@ pub(crate) async fn read_backwards(
     Ok(())
 }
 
-struct Partition<'a> {
+struct PartitionReader<'a> {
     reader: &'a Reader,
     topic: &'a str,
     partition: i32,
 }
 
-impl Partition<'_> {
-    async fn edge(&self, spec: OffsetSpec) -> Result<i64, ConnectorError> {
+impl PartitionReader<'_> {
+    async fn list_offset(&self, spec: OffsetSpec) -> Result<i64, ConnectorError> {
         let listed = self.reader.list_offset(self.topic, self.partition, spec).await;
         let listed = listed.map_err(|error| log_error(&error))?;
         listed.map(|listed| listed.offset).ok_or_else(|| self.unavailable())
     }
 
     /// Fetches the records in `range`, and returns one list for each non-empty fetch, oldest first.
-    /// Keeps only the newest [`HELD_FETCHES`] lists.
+    /// Keeps only the newest [`MAX_HELD_FETCHES`] lists.
     async fn window(&self, range: Range<i64>) -> Result<VecDeque<Vec<ReadRecord>>, ConnectorError> {
         let mut fetches = VecDeque::new();
         let mut offset = range.start;
@@ -74,7 +74,7 @@ impl Partition<'_> {
             let mut fetched = match fetched {
                 Ok(fetched) => fetched,
                 // Retention may have deleted the records in the meantime.
-                Err(error) => match self.edge(OffsetSpec::Earliest).await {
+                Err(error) => match self.list_offset(OffsetSpec::Earliest).await {
                     Ok(start) if start > offset => {
                         offset = start;
                         continue;
@@ -93,7 +93,7 @@ impl Partition<'_> {
             offset = fetched.next_offset;
             fetched.records.retain(|record| range.contains(&record.offset));
             if !fetched.records.is_empty() {
-                if fetches.len() == HELD_FETCHES {
+                if fetches.len() == MAX_HELD_FETCHES {
                     fetches.pop_front();
                 }
                 fetches.push_back(fetched.records);

@@ -37,7 +37,7 @@ impl Readers {
     ) -> Result<Self, ConnectorError> {
         let stop = watch::Sender::new(None);
         let mut openings = Vec::new();
-        for reader in &task.several {
+        for reader in &task.partition_readers {
             let used = shared.active_topics.of_task(&task.name, task.task);
             let shown = (watch::Sender::new(Status::unassigned()), Arc::clone(meter));
             openings.push(startup::open(reader, shared, used, stop.subscribe(), shown));
@@ -70,12 +70,13 @@ impl Readers {
         let Self { running, stop, meter } = self;
         let statuses: Vec<_> = running.iter().map(|reader| reader.status.subscribe()).collect();
         let report = || {
-            status.send_modify(|status| gather(&statuses, status));
+            status.send_modify(|status| merge_statuses(&statuses, status));
             meter.stale_tables.set(status.borrow().stale_tables.len().try_into().ok());
         };
         let stop = &stop;
         let run = |reader: RunningSource| async move {
             let ended = reader.run().await;
+            // The end of one reader stops the others.
             stop.send_modify(|deadline| *deadline = deadline.or(Some(Instant::now())));
             ended.err()
         };
@@ -89,14 +90,14 @@ impl Readers {
         };
         report();
         let errors: Vec<_> = errors.into_iter().flatten().collect();
-        let lasting = errors.iter().find(|error| error.retry == Retry::Never);
-        lasting.or(errors.first()).cloned().map_or(Ok(()), Err)
+        let permanent = errors.iter().find(|error| error.retry == Retry::Never);
+        permanent.or(errors.first()).cloned().map_or(Ok(()), Err)
     }
 }
 
 /// Merges the statuses of a task's readers into the task's status. Joins their activity sentences,
 /// and the values of facts with the same name. The merged status has no source position.
-fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
+fn merge_statuses(readers: &[watch::Receiver<Status>], task: &mut Status) {
     let mut sentences = Vec::new();
     let mut facts = Vec::<Fact>::new();
     task.stale_tables.clear();
@@ -115,7 +116,7 @@ fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
 
         task.stale_tables.extend_from_slice(&reader.stale_tables);
         task.last_record = task.last_record.max(reader.last_record);
-        if reader.stall.silence(Timestamp::now()).is_some() {
+        if reader.stall.describe_stall(Timestamp::now()).is_some() {
             task.stall = reader.stall.clone();
         }
     }

@@ -172,7 +172,7 @@ impl RecordWriter {
             self.stall.sent();
         }
         if let Contract::ExactlyOnce(boundaries) = &mut self.contract {
-            boundaries.sends(Instant::now().into_std());
+            boundaries.note_send(Instant::now().into_std());
         }
     }
 
@@ -189,11 +189,11 @@ impl RecordWriter {
         let (limit, rejection) = self.check(&outgoing, position.as_ref()).await?;
         let Some(error) = rejection else { return self.enqueue(outgoing, hw, position).await };
 
-        let Some((skipper, place)) = self.skipper.as_ref().zip(hw.as_ref()) else {
+        let Some((skipper, header)) = self.skipper.as_ref().zip(hw.as_ref()) else {
             return Err(error);
         };
         // Boxed, so that the rare path does not enlarge the future of every record.
-        match Box::pin(skipper.rejected(outgoing, place, error, limit)).await? {
+        match Box::pin(skipper.rejected(outgoing, header, error, limit)).await? {
             Some(gap) => self.enqueue(gap, hw, position).await,
             None => {
                 self.leave_out(position);
@@ -289,7 +289,7 @@ impl RecordWriter {
 
     /// Skips a record. Its `position` can be stored once all earlier records are acknowledged.
     pub(crate) fn leave_out(&mut self, position: Arc<dyn Position>) {
-        self.tracker.left_out(position);
+        self.tracker.note_skipped(position);
     }
 
     /// Notes that the source advanced without a record.
@@ -308,10 +308,10 @@ impl RecordWriter {
         }
 
         if !acks.is_empty() {
-            self.stall.taken(self.tracker.in_flight() > 0);
-            self.meter.moved_on(acks.len());
-            let behind = self.tracker.commit_time_us().map(millis_since);
-            self.meter.lag.set(behind);
+            self.stall.acknowledged(self.tracker.in_flight() > 0);
+            self.meter.note_delivered(acks.len());
+            let lag_ms = self.tracker.commit_time_us().map(millis_since);
+            self.meter.lag.set(lag_ms);
         }
         Ok(())
     }
@@ -384,7 +384,7 @@ impl RecordWriter {
         if let Contract::ExactlyOnce(boundaries) = &self.contract
             && !boundaries.ends_at_stop(in_transaction)
         {
-            self.give_up().await?;
+            self.abort_transaction().await?;
             return Ok(None);
         }
 
@@ -398,17 +398,17 @@ impl RecordWriter {
     /// records are delivered again. An exactly-once task aborts its transaction, so that consumers
     /// need not wait. After a log error nothing is done, because the outcome of the last write is
     /// unknown.
-    pub(crate) async fn keep_what_is_safe(&mut self) -> Result<(), ConnectorError> {
+    pub(crate) async fn close_after_failure(&mut self) -> Result<(), ConnectorError> {
         match self.contract {
             _ if self.tracker.has_failed() => Ok(()),
-            Contract::ExactlyOnce(_) => self.give_up().await,
+            Contract::ExactlyOnce(_) => self.abort_transaction().await,
             Contract::AtLeastOnce => self.close(false).await.map(drop),
         }
     }
 
     /// Aborts the transaction. The tracker's state is then invalid, so the writer cannot be used
     /// again.
-    async fn give_up(&mut self) -> Result<(), ConnectorError> {
+    async fn abort_transaction(&mut self) -> Result<(), ConnectorError> {
         self.tracker.failed();
         self.writer.abort().await.map_err(|error| log_error(&error))
     }
@@ -462,21 +462,21 @@ impl RecordWriter {
 
         self.stall.sent();
         let begun = Instant::now();
-        let finished = self.finish(record).await;
+        let finished = self.write_and_commit(record).await;
         self.meter.committed(begun.elapsed(), &finished);
         if let Err(error) = finished {
             return Err(self.fail(&error));
         }
 
         // Only now is the offset durable, so only now may the source confirm its position.
-        self.stall.taken(self.tracker.in_flight() > 0);
+        self.stall.acknowledged(self.tracker.in_flight() > 0);
         self.stored = Some(pending.offset);
         self.stores += 1;
         Ok(self.tracker.stored(Instant::now().into_std()))
     }
 
     /// Writes an offset record, and commits the transaction if there is one.
-    async fn finish(&mut self, record: OutgoingRecord) -> Result<(), KafkaError> {
+    async fn write_and_commit(&mut self, record: OutgoingRecord) -> Result<(), KafkaError> {
         self.writer.offsets(vec![record]).await?;
         if let Contract::ExactlyOnce(boundaries) = &mut self.contract {
             self.writer.commit().await?;

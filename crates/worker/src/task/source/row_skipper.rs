@@ -40,10 +40,14 @@ pub(crate) struct RowSkipper {
     task: u32,
     class: &'static str,
     topics: Topics,
+    /// Whether the connector supports skipping rows.
     can_skip: bool,
+    /// Whether the connector supports skipping rows, and `errors.tolerance=all` is set.
     is_tolerant: bool,
+    /// Whether `errors.tolerance=all` is set.
     skips_unconverted: bool,
     skips: SkipList,
+    /// Whether the connector has the setting `skipped.operations`.
     has_skipped_operations: bool,
     /// Whether the source's rows pass through converters, and so may have a format other than the
     /// JSON envelope.
@@ -140,7 +144,8 @@ impl RowSkipper {
             let Some(id) = id_of(&row).filter(|_| has_gap || !is_trail) else {
                 return Err(or_tolerated(row.error));
             };
-            let note = self.permission(&id, &row.error).map_err(|it| self.advise_tolerance(it))?;
+            let note =
+                self.check_skip_list(&id, &row.error).map_err(|it| self.advise_tolerance(it))?;
             row.error.what += &note;
         }
         self.report_row(row, Stage::Transformation).await
@@ -151,7 +156,11 @@ impl RowSkipper {
     ///
     /// If the row is not listed, returns `error` extended with the command that adds the row to the
     /// list.
-    fn permission(&self, id: &RowId, error: &ConnectorError) -> Result<String, ConnectorError> {
+    fn check_skip_list(
+        &self,
+        id: &RowId,
+        error: &ConnectorError,
+    ) -> Result<String, ConnectorError> {
         self.skips.note(id).ok_or_else(|| {
             let remedy = format!("{}; or, {}", error.remedy, id.remedy(error.code));
             ConnectorError { remedy, ..error.clone() }
@@ -214,13 +223,13 @@ impl RowSkipper {
         if !self.is_tolerant {
             let id =
                 RowId::of_record(hw, &record.topic, record.key.as_deref(), record.value.as_deref());
-            let advised = |stop| if self.can_skip { self.advise_tolerance(stop) } else { stop };
+            let with_advice = |stop| if self.can_skip { self.advise_tolerance(stop) } else { stop };
             // A trail must show every skipped row, and only an envelope can become a gap record.
             let lacks_gap = change.is_none() && matches!(self.topics.routing, Routing::Trail(_));
             let permission = if lacks_gap {
                 Err(error.clone())
             } else {
-                self.permission(&id, &error).map_err(advised)
+                self.check_skip_list(&id, &error).map_err(with_advice)
             };
             note = permission.inspect_err(|_| self.meter.record_failures.one())?;
             error.what += &note;
@@ -250,7 +259,7 @@ impl RowSkipper {
             let Self { connector, task, class, .. } = self;
             let cause = Cause { connector, task: *task, stage, class, error: &error };
             let mut dead_letters = dead_letters.lock().await;
-            let letter = fitted(dead_letters.letter_of(record, &cause), *limit);
+            let letter = shrink_to_fit(dead_letters.letter_of(record, &cause), *limit);
             dead_letters.write(letter).await?;
         }
 
@@ -328,7 +337,7 @@ fn gap(
 
 /// Shrinks a dead letter to fit `limit`. Removes the value first, and also the key if the record is
 /// still too large.
-fn fitted(mut letter: OutgoingRecord, limit: RecordLimit) -> OutgoingRecord {
+fn shrink_to_fit(mut letter: OutgoingRecord, limit: RecordLimit) -> OutgoingRecord {
     if !limit.admits(size_of(&letter)) {
         letter.value = None;
         letter.headers.push((OMITTED_HEADER.into(), "value".into()));

@@ -5,7 +5,7 @@ use highwater_connector::{Generation, GenerationMark, SourceOffset};
 
 /// The stored state from which a task's start position is decided.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct StoredStart {
     /// The stored offset; `None` before the first start and after a reset.
     pub(crate) offset: Option<SourceOffset>,
     /// The `hw.generation` header of the newest offset record.
@@ -40,8 +40,8 @@ pub(crate) struct StartPosition {
 /// After such a change, a partly delivered transaction is delivered again in full under a new
 /// generation. The generation is kept only if the log provably has no records after the stored
 /// offset, because those could belong to a partly delivered transaction.
-pub(crate) fn decide(known: Known, fingerprint: &str, minted: Generation) -> StartPosition {
-    let Known { offset, mark, before_open_transaction, may_hold_more } = known;
+pub(crate) fn decide(known: StoredStart, fingerprint: &str, minted: Generation) -> StartPosition {
+    let StoredStart { offset, mark, before_open_transaction, may_hold_more } = known;
     let mark_of = |generation| GenerationMark { generation, fingerprint: fingerprint.to_owned() };
     match mark {
         Some(mark) if mark.fingerprint == fingerprint => {
@@ -73,8 +73,8 @@ mod tests {
         offset
     }
 
-    fn known(fingerprint: &str) -> Known {
-        Known {
+    fn known(fingerprint: &str) -> StoredStart {
+        StoredStart {
             offset: Some(offset(9, 0)),
             mark: Some(GenerationMark { generation: OLD, fingerprint: fingerprint.to_owned() }),
             before_open_transaction: None,
@@ -84,8 +84,12 @@ mod tests {
 
     #[test]
     fn first_start_creates_and_stores_a_generation() {
-        let known =
-            Known { offset: None, mark: None, before_open_transaction: None, may_hold_more: true };
+        let known = StoredStart {
+            offset: None,
+            mark: None,
+            before_open_transaction: None,
+            may_hold_more: true,
+        };
         let start_at = decide(known, "f", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (None, NEW));
         assert!(start_at.must_store);
@@ -93,14 +97,14 @@ mod tests {
 
     #[test]
     fn restart_keeps_its_generation() {
-        let start_at = decide(Known { may_hold_more: true, ..known("f") }, "f", NEW);
+        let start_at = decide(StoredStart { may_hold_more: true, ..known("f") }, "f", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), OLD));
         assert!(!start_at.must_store);
     }
 
     #[test]
     fn offset_without_a_generation_starts_a_new_one() {
-        let start_at = decide(Known { mark: None, ..known("f") }, "f", NEW);
+        let start_at = decide(StoredStart { mark: None, ..known("f") }, "f", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), NEW));
         assert!(start_at.must_store);
     }
@@ -114,7 +118,7 @@ mod tests {
 
     #[test]
     fn new_fingerprint_redelivers_a_partial_transaction_in_full() {
-        let known = Known {
+        let known = StoredStart {
             offset: Some(offset(9, 3)),
             before_open_transaction: Some(offset(8, 0)),
             ..known("old")
@@ -126,13 +130,13 @@ mod tests {
 
     #[test]
     fn new_fingerprint_starts_a_generation_if_the_log_may_hold_more() {
-        let start_at = decide(Known { may_hold_more: true, ..known("old") }, "new", NEW);
+        let start_at = decide(StoredStart { may_hold_more: true, ..known("old") }, "new", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), NEW));
     }
 
     #[test]
     fn same_fingerprint_resumes_inside_a_transaction() {
-        let known = Known {
+        let known = StoredStart {
             offset: Some(offset(9, 3)),
             before_open_transaction: Some(offset(8, 0)),
             ..known("f")

@@ -16,7 +16,7 @@ use super::merged_topics::MergedTopics;
 use super::poll_loop::{RunningSource, Unreported};
 use super::record_writer::{Contract, OffsetSlot, RecordWriter};
 use super::row_skipper::RowSkipper;
-use super::start_position::{self, Known, StartPosition};
+use super::start_position::{self, StartPosition, StoredStart};
 use super::tail_check;
 use super::task_store::WriterStore;
 use super::transaction_boundary::Boundaries;
@@ -56,7 +56,7 @@ pub(crate) async fn open(
         .await
         .map_err(|error| log_error(&error))?
         .unwrap_or_else(|| nothing_stored(pipeline));
-    let stored = undamaged(pipeline, stored)?;
+    let stored = check_undamaged(pipeline, stored)?;
     let routing = &pipeline.topics.routing;
     let may_hold_more =
         tail_check::check(&cluster.reader, &pipeline.name, routing, &stored.tail).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn open(
         status.position.clone_from(&start_at.offset);
     });
     let slot = OffsetSlot {
-        topic: offsets.written(named).to_owned(),
+        topic: offsets.write_topic(named).to_owned(),
         key: offset_store::key(&pipeline.name, &pipeline.partition),
         mark: start_at.mark.clone(),
     };
@@ -95,7 +95,7 @@ fn nothing_stored(pipeline: &SourcePipeline) -> StoredOffset {
 
 /// Returns an error if the stored offset record is unreadable. Treating the record as absent would
 /// make the source start from the beginning.
-fn undamaged(
+fn check_undamaged(
     pipeline: &SourcePipeline,
     stored: StoredOffset,
 ) -> Result<StoredOffset, ConnectorError> {
@@ -116,8 +116,12 @@ fn decide(pipeline: &SourcePipeline, stored: StoredOffset, may_hold_more: bool) 
         .offset
         .as_ref()
         .and_then(|offset| pipeline.connector.before_open_transaction(offset));
-    let known =
-        Known { offset: stored.offset, mark: stored.mark, before_open_transaction, may_hold_more };
+    let known = StoredStart {
+        offset: stored.offset,
+        mark: stored.mark,
+        before_open_transaction,
+        may_hold_more,
+    };
     let minted = Generation::mint();
     let start_at = start_position::decide(known, &pipeline.fingerprint, minted);
     let GenerationMark { generation, .. } = start_at.mark;
@@ -137,8 +141,8 @@ async fn writer(
 ) -> Result<Box<dyn Writer>, ConnectorError> {
     let transactions = match &pipeline.settings.delivery {
         Delivery::AtLeastOnce => None,
-        Delivery::ExactlyOnce(own) => {
-            Some(own.of_task(&cluster.group_id, &pipeline.name, pipeline.task))
+        Delivery::ExactlyOnce(settings) => {
+            Some(settings.of_task(&cluster.group_id, &pipeline.name, pipeline.task))
         }
     };
     let writer = cluster.writer(pipeline.settings.sending, transactions);
@@ -155,11 +159,11 @@ async fn record_writer(
     slot: OffsetSlot,
     used: UsedTopics,
 ) -> Result<RecordWriter, ConnectorError> {
-    let topics = task_topics(pipeline, cluster).await?.telling(used);
+    let topics = task_topics(pipeline, cluster).await?.with_used_topics(used);
     let contract = match &pipeline.settings.delivery {
         Delivery::AtLeastOnce => Contract::AtLeastOnce,
-        Delivery::ExactlyOnce(own) => {
-            Contract::ExactlyOnce(Boundaries::new(own.boundary, own.timeout))
+        Delivery::ExactlyOnce(settings) => {
+            Contract::ExactlyOnce(Boundaries::new(settings.boundary, settings.timeout))
         }
     };
     let writer = RecordWriter::new(writer, contract, tail, slot, pipeline.settings.sending, topics);

@@ -83,7 +83,7 @@ pub(crate) async fn check(
 ) -> Result<bool, ConnectorError> {
     let mut may_hold_more = true;
     for entry in &tail.0 {
-        let found = look(reader, entry)
+        let found = look_up(reader, entry)
             .await
             .map_err(|error| crate::storage::clients::log_error(&error))?;
         match judge(entry, &found) {
@@ -91,13 +91,13 @@ pub(crate) async fn check(
                 may_hold_more &= !matches!(routing, Routing::Trail(trail) if *trail == entry.topic);
             }
             TailCheck::Passes => {}
-            TailCheck::Behind(what) => return Err(behind(connector, what)),
+            TailCheck::Behind(what) => return Err(log_behind_error(connector, what)),
         }
     }
     Ok(may_hold_more)
 }
 
-fn behind(connector: &str, what: String) -> ConnectorError {
+fn log_behind_error(connector: &str, what: String) -> ConnectorError {
     ConnectorError::stop(
         "LOG_BEHIND_OFFSETS",
         ErrorKind::Position,
@@ -108,8 +108,8 @@ fn behind(connector: &str, what: String) -> ConnectorError {
     .keeping("the stored offset; nothing was read from the source")
 }
 
-async fn look(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaError> {
-    match look_at(reader, entry).await {
+async fn look_up(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaError> {
+    match fetch_entry(reader, entry).await {
         Err(KafkaError::UnknownPartition { .. }) => Ok(TailLookup::NoPartition),
         Err(error) if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
             Ok(TailLookup::NoPartition)
@@ -118,7 +118,7 @@ async fn look(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaErr
     }
 }
 
-async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaError> {
+async fn fetch_entry(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaError> {
     let TailEntry { topic, partition, offset, .. } = entry;
     let start = reader.list_offset(topic, *partition, OffsetSpec::Earliest).await?;
     let start = start.map_or(0, |listed| listed.offset);

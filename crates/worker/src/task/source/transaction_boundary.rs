@@ -22,7 +22,7 @@ impl Boundaries {
     }
 
     /// Notes that a record is about to be sent, which begins a transaction if none is open.
-    pub(crate) fn sends(&mut self, now: Instant) {
+    pub(crate) fn note_send(&mut self, now: Instant) {
         self.began.get_or_insert(now);
     }
 
@@ -44,14 +44,14 @@ impl Boundaries {
     /// Returns true if the Kafka transaction must be committed after the current poll.
     pub(crate) fn ends_at_poll(&self, now: Instant, in_transaction: bool) -> bool {
         let Some(began) = self.began else { return false };
-        let open = now.saturating_duration_since(began);
+        let open_for = now.saturating_duration_since(began);
         let due = match self.boundary {
             Boundary::Poll => true,
-            Boundary::Interval(interval) => open >= interval,
+            Boundary::Interval(interval) => open_for >= interval,
             Boundary::Connector => return false,
         };
         // Leave half of the timeout for the commit itself.
-        open >= self.timeout / 2 || (due && !in_transaction)
+        open_for >= self.timeout / 2 || (due && !in_transaction)
     }
 
     /// Returns true if a stopping task should commit its open Kafka transaction. With
@@ -71,7 +71,7 @@ mod tests {
     fn open(boundary: Boundary) -> (Boundaries, Instant) {
         let mut boundaries = Boundaries::new(boundary, TIMEOUT);
         let now = Instant::now();
-        boundaries.sends(now);
+        boundaries.note_send(now);
         (boundaries, now)
     }
 
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn interval_boundary_commits_at_the_first_poll_after_it() {
         let (mut interval, now) = open(Boundary::Interval(10 * SECOND));
-        interval.sends(now + 9 * SECOND);
+        interval.note_send(now + 9 * SECOND);
         assert!(!interval.ends_at_poll(now + 9 * SECOND, false));
         assert!(interval.ends_at_poll(now + 10 * SECOND, false));
         assert!(!interval.ends_at_poll(now + 10 * SECOND, true));

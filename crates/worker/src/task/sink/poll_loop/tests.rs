@@ -293,7 +293,9 @@ async fn sink_metrics_count_records_retries_skips_and_lag() {
     assert_eq!(meter.bytes.get(), (1 + 4) * 2 + (BAD.len() as u64 + 4));
     assert_eq!((meter.dead_letters.get(), meter.record_failures.get()), (1, 1));
     assert_eq!(meter.lag_records.get(), Some(0));
-    assert!(meter.commits.up_to_each().last() > Some(&0) && meter.commit_failures.get() == 0);
+    assert!(
+        meter.commits.cumulative_counts().last() > Some(&0) && meter.commit_failures.get() == 0
+    );
     running.paused.send_replace(true);
     let says = |status: &Status| status.activity.starts_with("Paused");
     let mut status = running.status.clone();

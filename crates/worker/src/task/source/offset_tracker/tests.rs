@@ -146,7 +146,7 @@ fn apply(model: &mut Model, tracker: &mut OffsetTracker, step: &Step) -> Result<
             if model.in_flight.is_empty() {
                 model.covered = at;
             }
-            tracker.left_out(position(at));
+            tracker.note_skipped(position(at));
         }
         Step::Idle => {
             let at = model.next();
@@ -296,11 +296,11 @@ fn an_idle_position_is_due_at_most_once_a_second_and_never_over_records_in_fligh
 #[test]
 fn skipped_record_waits_for_earlier_records() {
     let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
-    tracker.left_out(position(1));
+    tracker.note_skipped(position(1));
     assert_eq!(ordinal(&tracker.store().unwrap().offset), 1, "nothing is before it");
     tracker.stored(Instant::now());
     tracker.sent(1, None, position(2));
-    tracker.left_out(position(3));
+    tracker.note_skipped(position(3));
     assert!(tracker.store().is_none(), "record 2 is in flight");
     tracker.acknowledged(&ack(1, 0, 0)).unwrap();
     assert_eq!(ordinal(&tracker.store().unwrap().offset), 3);
@@ -340,7 +340,7 @@ fn the_tail_keeps_the_trail_and_the_newest_topics_within_its_limit() {
         tracker.acknowledged(&ack).unwrap();
     }
     let tail = tracker.store().unwrap().tail;
-    assert!((2_500..=TAIL_BYTES).contains(&tail.encode().len()), "{}", tail.encode().len());
+    assert!((2_500..=MAX_TAIL_BYTES).contains(&tail.encode().len()), "{}", tail.encode().len());
     let topics: Vec<_> = tail.0.iter().map(|entry| entry.topic.as_str()).collect();
     assert_eq!(topics[0], "shop");
     assert!(topics.ends_with(&["shop.public.t9999", "shop.public.t0"]), "{topics:?}");
@@ -353,7 +353,7 @@ fn a_long_tail_of_an_earlier_release_is_not_repeated_whole() {
     let long = Tail((0..1_000).map(entry).collect());
     let mut tracker = OffsetTracker::new(Cover::Acknowledged, long, Instant::now());
     let tail = tracker.store_explicit(SourceOffset::default()).unwrap().tail;
-    assert!(!tail.0.is_empty() && tail.encode().len() <= TAIL_BYTES);
+    assert!(!tail.0.is_empty() && tail.encode().len() <= MAX_TAIL_BYTES);
 }
 
 #[test]

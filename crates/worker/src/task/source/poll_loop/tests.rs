@@ -372,7 +372,7 @@ async fn source_metrics_count_records_batches_and_commits() {
     assert_eq!((meter.records.get(), meter.batches.get()), (3, 2));
     assert!(meter.bytes.get() > 0 && meter.last_record.get().is_some());
     assert_eq!(meter.lag.get(), None, "these records do not say when they were committed");
-    assert!(meter.commits.up_to_each().last() > Some(&0));
+    assert!(meter.commits.cumulative_counts().last() > Some(&0));
     stop.send_replace(Some(Instant::now()));
     running.await.unwrap().unwrap();
 }
