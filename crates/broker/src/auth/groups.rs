@@ -58,7 +58,6 @@ impl AccessFilter for FindCoordinatorRequest {
         };
         if self.coordinator_keys.is_empty() {
             // Versions before 4 have a single key instead of the list.
-            // Versions before 4 have a single key instead of the list.
             let allowed = may(&self.key);
             return Authorization::all_or_nothing(self, allowed, |_| FindCoordinatorResponse {
                 error_code,

@@ -21,7 +21,7 @@ impl MemoryPool {
         Self(Arc::new(Semaphore::new((bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS))))
     }
 
-    /// Increases the reservation `reservation` to a total of `bytes`, waiting until the pool has enough
+    /// Increases `reservation` to a total of `bytes`, waiting until the pool has enough
     /// free memory.
     pub(crate) async fn grow_reservation(&self, reservation: &mut MemoryReservation, bytes: usize) {
         let missing = (bytes / UNIT).saturating_sub(reservation.units());

@@ -149,7 +149,7 @@ impl Space {
         let mut fullness = self.fullness.lock();
 
         // The log stays full until the last rejected append would fit. For an old rejection,
-        // `ENOUGH_ROOM` suffices. Without a rejection, one byte does.
+        // `ENOUGH_ROOM` suffices. Without a rejection, one byte does. The volume always needs `STEP`.
         let recent = fullness.rejection.filter(|it| now_ms.saturating_sub(it.at_ms) < RECENT_MS);
         let earlier = fullness.rejection.map_or(1, |it| it.bytes.min(ENOUGH_ROOM));
         let needed = recent.map_or(earlier, |it| it.bytes);

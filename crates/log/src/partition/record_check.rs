@@ -64,7 +64,7 @@ impl RecordRules {
 
     /// Builds the error for a batch with invalid records. As in Kafka, the first invalid record
     /// determines the error type.
-    fn to_error(&self, first: RecordViolation, records: Vec<i32>) -> LogError {
+    fn build_error(&self, first: RecordViolation, records: Vec<i32>) -> LogError {
         match first {
             RecordViolation::Keyless => {
                 let reason = "a compacted topic requires a key on every record".to_owned();
@@ -109,5 +109,5 @@ pub(super) fn check_records(
         index += 1;
     });
     walked.map_err(to_log_error)?;
-    first.map_or(Ok(()), |first| Err(rules.to_error(first, invalid_indexes)))
+    first.map_or(Ok(()), |first| Err(rules.build_error(first, invalid_indexes)))
 }

@@ -47,7 +47,7 @@ impl UnstableTransactions {
         }
     }
 
-    /// Stops tracking the oldest transactions whose end marker is below the high watermark `high_watermark`.
+    /// Stops tracking the oldest transactions whose end marker is below `high_watermark`.
     /// Returns the start position of the oldest transaction that remains.
     pub(crate) fn release_visible(&mut self, high_watermark: i64) -> Option<LogPosition> {
         while let Some(first) = self.0.first_entry() {

@@ -14,8 +14,8 @@ const WAIT: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Default)]
 /// A cached query result that is refreshed in the background.
+#[derive(Clone, Default)]
 pub(crate) struct Refreshed<T> {
     /// The earliest time of the next query. It is locked during a query.
     due: Arc<Mutex<Option<Instant>>>,

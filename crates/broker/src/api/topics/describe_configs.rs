@@ -101,7 +101,7 @@ fn describe_topic_setting(entry: ConfigEntry) -> DescribeConfigsResourceResult {
     let default = entry.default.map(|value| synonym(value, config_source::DEFAULT));
     DescribeConfigsResourceResult {
         read_only: false,
-        config_source: config_source::describe_topic_setting(&entry),
+        config_source: config_source::of_topic(&entry),
         is_sensitive: false,
         synonyms: topic_override.into_iter().chain(default).collect(),
         config_type: type_of(entry.kind),
