@@ -108,7 +108,7 @@ impl ReceiverHealth {
             request.since = Some(now);
             request.own_status = status.filter(|status| may_concern_record(*status));
         }
-        // If other records have begun to fail since the last success, the receiver may be at fault.
+        // If any request has begun to fail since the last accepted one was sent, the receiver may be at fault.
         let may_be_outage = self.new_failure > self.accepted;
         let is_repeat = status.is_some() && request.own_status == status && !may_be_outage;
         // Neither a tolerated 404 nor a 429 (too many requests) is the record's fault.

@@ -144,7 +144,7 @@ pub(crate) enum Body {
     Batch,
 }
 
-/// The value of `http.mode`. Without one, the topic's records are sent as they are.
+/// The value of `http.mode`: the purpose of a webhook that does more than forward records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mode {
     /// Only the application's changes are sent, and no snapshot rows.

@@ -135,9 +135,7 @@ impl<T: AsRef<str>> Images<'_, T> {
         let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
         let is_placeholder =
             |cell: &Cell<T>| cell.text().is_some_and(|text| text == placeholder || text == hex);
-        let count = |names: &[String], name| {
-            names.iter().filter(|times_listed| *times_listed == name).count()
-        };
+        let count = |names: &[String], name| names.iter().filter(|listed| *listed == name).count();
 
         for (at, name) in names.iter().enumerate() {
             let unavailable = count(&states.unavailable, name);

@@ -50,7 +50,7 @@ pub struct Signal {
 /// wrong rows.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-struct SignalData {
+struct Data {
     data_collections: Vec<String>,
     #[serde(rename = "type")]
     kind: String,
@@ -104,7 +104,7 @@ fn parse_json(bytes: &[u8]) -> Result<Value, String> {
 
 fn parse_action(kind: &str, data: Value) -> Result<Action, String> {
     let parse = |data: Value| {
-        let data = Option::<SignalData>::deserialize(data)
+        let data = Option::<Data>::deserialize(data)
             .map_err(|error| format!("its data is invalid: {error}"));
         data.map(Option::unwrap_or_default)
     };
@@ -125,7 +125,7 @@ fn tables(names: &[String]) -> Result<Patterns, String> {
     Patterns::new(&names, false).map_err(|error| format!("a data collection is invalid: {error}"))
 }
 
-fn snapshot(data: SignalData) -> Result<Action, String> {
+fn snapshot(data: Data) -> Result<Action, String> {
     if data.data_collections.is_empty() {
         return Err("data-collections is empty".to_owned());
     }

@@ -183,9 +183,7 @@ impl Rules {
     ) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for DescribedTable { description, aliases } in newest(tables) {
-            let found = without_old_rows
-                .iter()
-                .find(|without_old_rows| without_old_rows.table == description.table);
+            let found = without_old_rows.iter().find(|partial| partial.table == description.table);
             let Some(OldValues { table, sql }) = found else { continue };
             let remedy = match sql {
                 Some(sql) => format!("run in the source database: {sql}"),

@@ -58,19 +58,19 @@ pub struct Signal {
 
 /// A signal as it is written in the record's JSON.
 #[derive(Deserialize)]
-struct RawSignal {
+struct Written {
     #[serde(default)]
     id: serde_json::Value,
     #[serde(rename = "type")]
     kind: String,
-    data: Option<SignalData>,
+    data: Option<Data>,
 }
 
 /// The `data` of a signal. Unknown members are rejected, because a misspelled one would change what
 /// is read.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
-struct SignalData {
+struct Data {
     tables: Vec<String>,
     predicate: Option<String>,
     /// A free-text note for readers of the topic. The source ignores it.
@@ -92,7 +92,7 @@ impl Signal {
             _ => Err(format!("the record is longer than {MAX_SIGNAL_BYTES} bytes")),
         };
         match written {
-            Ok(RawSignal { id, kind, data }) => Self {
+            Ok(Written { id, kind, data }) => Self {
                 id: id.as_str().map_or_else(|| id.to_string(), str::to_owned),
                 request: request(&kind, data.unwrap_or_default(), check),
                 kind,
@@ -105,7 +105,7 @@ impl Signal {
     }
 }
 
-fn request(kind: &str, data: SignalData, check: CheckCondition) -> Result<Request, Refusal> {
+fn request(kind: &str, data: Data, check: CheckCondition) -> Result<Request, Refusal> {
     match kind {
         "snapshot" => snapshot(data, check),
         "baseline" if data.predicate.is_none() => Ok(Request::Baseline { tables: data.tables }),
@@ -123,7 +123,7 @@ fn request(kind: &str, data: SignalData, check: CheckCondition) -> Result<Reques
 }
 
 fn snapshot(
-    SignalData { tables, predicate, .. }: SignalData,
+    Data { tables, predicate, .. }: Data,
     check: CheckCondition,
 ) -> Result<Request, Refusal> {
     if tables.is_empty() {

@@ -36,7 +36,7 @@ pub(super) struct RestSettings {
     pub(super) prefix: String,
     /// The folder of new namespaces, if the operator has chosen one.
     pub(super) location: Option<String>,
-    /// Whether the catalog is asked for (vends) each table's temporary S3 credentials.
+    /// Whether the catalog is asked to issue (vend) temporary S3 credentials for each table.
     pub(super) uses_vended: bool,
 }
 
@@ -241,8 +241,8 @@ impl Catalog for RestCatalog {
             Update::AddSnapshot(snapshot) => Some(snapshot.snapshot_id),
             _ => None,
         });
-        // No requirement can protect a snapshot that was tagged after `base` was loaded.
 
+        // No requirement can protect a snapshot that was tagged after `base` was loaded.
         if updates
             .iter()
             .any(|update| matches!(update, Update::RemoveSnapshots(_) | Update::RemoveRef(..)))

@@ -99,8 +99,7 @@ impl TableSettings<'_> {
         let key = table_key(table, setting);
         let refused = |problem: String, remedy: String| {
             let what = safe(format!("{key} {problem}"));
-            let error =
-                CommandError::requirements_of_version(Exit::Refused, "CONFIG_INVALID", what);
+            let error = CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
             Err(error.about_keys([key.as_str()]).remedy(safe(remedy)))
         };
 

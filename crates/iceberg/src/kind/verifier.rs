@@ -82,7 +82,7 @@ impl Verifier for LakeVerifier {
             return Ok(true);
         };
         let what = format!("the target folder {} does not exist", safe(folder.display()));
-        Err(CommandError::requirements_of_version(Exit::NotFound, INCOMPLETE, what).remedy(
+        Err(CommandError::unchanged(Exit::NotFound, INCOMPLETE, what).remedy(
             "correct the target URL, and run this command on the machine that has the folder",
         ))
     }
