@@ -120,7 +120,8 @@ impl TrailRetention {
         }
     }
 
-    /// Protects each trail's unconfirmed records from expiry, and lifts that protection from all other topics.
+    /// Lets each trail's unconfirmed records outlive the retention time, and ends that for all other topics. The
+    /// retention size still applies, and so does the time while the log is nearly full.
     fn protect_unconfirmed(&self, trails: &[TrailReaders]) {
         for topic in self.log.topics() {
             let trail = trails.iter().find(|trail| trail.topic == topic.name);

@@ -76,7 +76,7 @@ impl SchemaJob<'_> {
 
         loop {
             let sink_start = self.wait_for_tasks().await;
-            // Also true for the first attempt. Rejected objects are retried only after a restart of the sink.
+            // Also true for the first attempt. A restart retries rejected objects, even if nothing has changed.
             let is_restarted = last_start.replace(sink_start.clone()).as_ref() != Some(&sink_start);
 
             match Box::pin(self.attempt(is_restarted, &mut watched)).await {

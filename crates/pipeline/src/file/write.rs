@@ -55,7 +55,7 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
     all.into_iter().flatten().chain(of_kind).collect()
 }
 
-/// Returns the lines of a source or a destination, with its `extra_members` members after its login.
+/// Returns the lines of a source or a destination, with its `extra_members` after its login.
 fn part(part: &PartSpec, extra_members: Vec<String>) -> Vec<String> {
     let mut lines = Vec::from_iter(member("url", &part.url));
     lines.extend(member("password", &part.password));

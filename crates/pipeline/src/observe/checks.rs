@@ -226,7 +226,7 @@ impl Checks<'_> {
         let Some(spelling) = &self.wanted.spelling else { return Ok(()) };
         let spec = self.wanted.spec;
         let operator = self.context.api.operator();
-        // The source's names are confirmed among all tables, and the destinations' among the captured ones.
+        // The source's exclusions are confirmed before they apply, and the destinations' names afterwards.
         let mut unexcluded = changes.source.after.clone();
         unexcluded.remove(spelling.form.key(EXCLUDED_TABLES));
         for (names, config, is_of_source) in [

@@ -42,7 +42,7 @@ pub(crate) async fn judge(
     // Consent covers only the stored topics. Release 0.4.0 chose them by name and stored no ids, so
     // its list needs the same proof as a new one.
     if let Some(removal) = &pipeline.record.removal {
-        // With stored ids, only those ids prove ownership.
+        // With stored ids, neither a topic's name nor the source's records in it prove ownership.
         claims.has_run &= removal.topic_ids.is_empty();
         for (topic, id) in &removal.topic_ids {
             claims.add(topic, TopicRole::Routed, false);

@@ -221,7 +221,7 @@ impl ListEntry<'_> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use highwater_connector::definitions::ListEntry as TableName;
+    use highwater_connector::definitions::Name as TableName;
     use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
 
     use super::*;

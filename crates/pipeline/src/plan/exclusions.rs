@@ -355,12 +355,12 @@ pub(crate) fn without(exclusions: &[Exclusion], others: &[Exclusion]) -> Vec<Exc
 /// Widens a part's new exclusions to every schema, because the URL that names the default one
 /// cannot be read.
 fn in_any_schema(part: &PartSpec, stored: &StoredConnector) -> Selection {
-    let stored_columns = names_of(&Lists::of(&stored.config, None).columns);
+    let stored_exclusions = names_of(&Lists::of(&stored.config, None).columns);
     let mut selection = Selection::default();
 
     for entry in &part.selection.exclude_columns {
         let ending = format!(".{}", entry.value.trim_end_matches('?')).to_lowercase();
-        if stored_columns
+        if stored_exclusions
             .iter()
             .any(|it| it.trim_end_matches('?').to_lowercase().ends_with(&ending))
         {

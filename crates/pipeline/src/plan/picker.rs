@@ -136,9 +136,7 @@ impl Picker<'_> {
                 // Without a table, the entry applies to all of them.
                 let entry = name.trim_start_matches('.');
                 let pattern = self.spelling.column(entry);
-                kept.retain(|matcher_of_entry| {
-                    self.spelling.column(&matcher_of_entry.value) != pattern
-                });
+                kept.retain(|other| self.spelling.column(&other.value) != pattern);
                 kept.push(entry.into());
                 continue;
             }
