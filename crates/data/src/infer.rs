@@ -257,13 +257,13 @@ impl<'a> Parser<'a> {
             // The colons of a time split it into five tokens.
             let token_end = self.at;
             if let Some(rest) = self.take(4)
-                && let Some(parse_time) = parse_time(&format!("{token}{rest}"))
+                && let Some(time) = parse_time(&format!("{token}{rest}"))
             {
-                return Ok(parse_time);
+                return Ok(time);
             }
             self.at = token_end;
-            if let Some(parse_time) = parse_time(token) {
-                return Ok(parse_time);
+            if let Some(time) = parse_time(token) {
+                return Ok(time);
             }
         }
 

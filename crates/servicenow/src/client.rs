@@ -168,7 +168,7 @@ impl Client {
             let refusal = match self.exchange(head, call.body.clone(), &credential).await {
                 Err(Fault::Refused(refusal)) if refusal.status == 401 => refusal,
                 outcome => {
-                    // Any answer other than a 401, even a rejection, shows that the credentials are valid.
+                    // A success, or a refusal other than a 401, shows that the credentials are valid.
                     if trial.is_some() && matches!(outcome, Ok(_) | Err(Fault::Refused(_))) {
                         self.account.accept();
                     }

@@ -60,7 +60,7 @@ impl Changes {
                 let known = rows.keys.entry(key).or_insert(effect);
                 *known = effect.max(*known);
             }
-            // The key is empty or has other columns than earlier ones, or there are too many keys.
+            // The table is already added whole, the key is empty or has other columns, or there are too many keys.
             _ => self.add_table(table),
         }
     }

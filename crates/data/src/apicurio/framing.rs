@@ -60,18 +60,18 @@ impl Framing {
         headers: Option<&mut Vec<(Cow<'static, str>, Bytes)>>,
         data: &mut Vec<u8>,
     ) -> Result<(), DataError> {
-        let id_bytes = id.number.to_be_bytes();
+        let encoded_id = id.number.to_be_bytes();
         if let Some(headers) = headers.filter(|_| self.uses_headers) {
-            headers.push((self.id_header(id.kind).into(), Bytes::copy_from_slice(&id_bytes)));
+            headers.push((self.id_header(id.kind).into(), Bytes::copy_from_slice(&encoded_id)));
             headers.push((self.encoding_header().into(), BINARY.into()));
             return Ok(());
         }
-        if self.id_bytes < id_bytes.len() && i32::try_from(id.number).is_err() {
+        if self.id_bytes < encoded_id.len() && i32::try_from(id.number).is_err() {
             let what = format!("the schema registry's id {} does not fit in 4 bytes", id.number);
             return Err(DataError::RegistryRefused(what));
         }
         data.push(MAGIC);
-        data.extend(id_bytes.iter().skip(id_bytes.len() - self.id_bytes));
+        data.extend(encoded_id.iter().skip(encoded_id.len() - self.id_bytes));
         Ok(())
     }
 
@@ -94,21 +94,21 @@ impl Framing {
         for kind in [IdKind::Content, IdKind::Global] {
             let name = self.id_header(kind);
             let Some(value) = last_header(name) else { continue };
-            let id_bytes = <[u8; 8]>::try_from(value)
+            let encoded_id = <[u8; 8]>::try_from(value)
                 .map_err(|_| DataError::unfit(format!("header {name} does not have 8 bytes")))?;
-            return Ok((SchemaId { kind, number: u64::from_be_bytes(id_bytes) }, data));
+            return Ok((SchemaId { kind, number: u64::from_be_bytes(encoded_id) }, data));
         }
 
         let parts =
             data.strip_prefix(&[MAGIC]).and_then(|rest| rest.split_at_checked(self.id_bytes));
-        let (id_bytes, rest) = parts.ok_or_else(|| {
+        let (encoded_id, rest) = parts.ok_or_else(|| {
             DataError::unfit(format!(
                 "the record has no header {}, and its data does not start with magic byte 0 and a \
                  schema id",
                 self.id_header(self.kind)
             ))
         })?;
-        let number = id_bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+        let number = encoded_id.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
         Ok((SchemaId { kind: self.kind, number }, rest))
     }
 }

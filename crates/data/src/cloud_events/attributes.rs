@@ -98,7 +98,7 @@ pub(super) fn adjust_name(name: &str, mode: &str) -> String {
             let _ = write!(out, "_u{}{unit:x}", if unit < 0x100 { "00" } else { "" });
         } else {
             out.push('_');
-            // Only a leading digit gets here. It is kept after the underscore.
+            // A digit is invalid only at the start, where it is kept after the underscore.
             out.extend(letter.is_ascii_digit().then_some(letter));
         }
     }

@@ -108,7 +108,7 @@ impl<'a> Attempts<'a> {
         sleep(pause).await;
     }
 
-    /// Waits until a request with an unknown outcome can no longer be running on the instance.
+    /// Waits at least `snow.sink.create.settle.ms`, so that a request with an unknown outcome can end on the instance.
     pub(super) async fn settle(&mut self, fault: &Fault) {
         let time = self.backoff.after(fault).max(self.engine.settings.settle);
         self.engine.client.counters.add(counters::SETTLES, 1);

@@ -202,7 +202,7 @@ impl Lanes {
         durable
     }
 
-    /// Marks the selected partitions as draining. See `Partition::is_draining`.
+    /// Marks the selected partitions as draining. See `PartitionQueue::is_draining`.
     pub(super) fn drain(&mut self, is_selected: impl Fn(&TopicPartition) -> bool) {
         self.partitions
             .iter_mut()

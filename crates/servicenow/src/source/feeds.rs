@@ -36,8 +36,8 @@ pub(super) enum Event {
     SnapshotEnded(Option<Error>),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
 /// The state of one reader. A sweep is one poll of the table, and a reader rests between sweeps.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Unopened,
     Sweeping,

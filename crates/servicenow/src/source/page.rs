@@ -153,7 +153,7 @@ async fn build_page(
         tokio::task::coop::consume_budget().await;
         let row = Row::parse(json.get().as_bytes());
         let cursor = match cursor(&row, table) {
-            // A page of only bad rows would give no position to continue from, so its last row is not skipped.
+            // A full page of only bad rows gives no position to continue from, so it fails unless its limit is 1.
             Err(error) if table.skips_bad_rows && skipped + 1 < page.evidence.limit.max(2) => {
                 page.skipped.get_or_insert(error);
                 page.skipped_versions.push(dedup::version(&row, table));

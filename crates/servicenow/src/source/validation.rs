@@ -83,9 +83,9 @@ impl TableValidator<'_> {
     /// Tests the time zone and the query terms against the known row `witness`. Returns false if
     /// that row changed meanwhile, which makes the test inconclusive.
     pub(super) async fn check_witness(self, witness: &Cursor) -> Result<bool, Error> {
-        let find_query_problem = self.find_query_problem(witness).await?;
+        let problem = self.find_query_problem(witness).await?;
         let is_unchanged = self.finds_witness(witness, "").await?;
-        find_query_problem.filter(|_| is_unchanged).map_or(Ok(is_unchanged), Err)
+        problem.filter(|_| is_unchanged).map_or(Ok(is_unchanged), Err)
     }
 
     /// Returns the error for the first test that fails with `witness`, if any.

@@ -137,8 +137,8 @@ impl Counter {
     /// Returns the SQL statement that makes `next` the counter's next value.
     fn setting(&self, engine: Engine, next: i128) -> String {
         let name = self.name.quoted(engine);
-        // Only PostgreSQL sequences have bounds. `setval` takes the last used value, unless its third
-        // argument is false.
+        // `bounds` is set only for PostgreSQL sequences. `setval` takes the last used value, unless its
+        // third argument is false.
         let last = next - self.increment;
         match self.bounds {
             Some([low, high]) if (low..=high).contains(&last) => {

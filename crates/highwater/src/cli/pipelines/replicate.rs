@@ -42,7 +42,7 @@ pub(crate) async fn run(
     // The first attempt uses the replication built above, unless it is a takeover. Other attempts build a new one.
     let mut prepared = Some(replication);
     let mut attempt = async |api: &Api, is_foreground| -> Result<(), CommandError> {
-        // A takeover sets up a pipeline again that the server has lost, together with its data folder.
+        // A takeover recreates a pipeline that the server does not have, as after the loss of its data folder.
         let takes_over = arguments.recover && !recover::exists(api, &name).await?;
         let mut source = source(arguments)?;
         let mut options = options(arguments)?;

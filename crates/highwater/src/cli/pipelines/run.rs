@@ -1,6 +1,7 @@
 //! `highwater run`: a server in the foreground that runs one pipeline file.
 //!
-//! A pipeline's "needs" are the variables, paths and URLs that its file refers to. The server may use only those.
+//! A pipeline's "needs" are the variables, paths and URLs that its file refers to. The server is allowed to
+//! use them, in addition to those that its settings allow.
 //! A "way back" is the reverse pipeline of a cut-over, which has no file.
 
 use std::collections::BTreeMap;
@@ -296,7 +297,7 @@ fn load_needs(file: &Path) -> Option<References> {
 
 /// Stores what the pipeline file with this `text` needs.
 fn store_needs(file: &Path, mut needs: References, text: &str) {
-    // A URL that is not literally in the file came from a secret, and its path can be a token.
+    // A URL that is not literally in the file can come from a reference, and its path can be a token.
     // Only its origin is stored.
     let storable = |url: String| if text.contains(&url) { Some(url) } else { origin(&url) };
     needs.urls = needs.urls.into_iter().filter_map(storable).collect();

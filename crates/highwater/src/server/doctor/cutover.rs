@@ -1,4 +1,4 @@
-//! Corrects the doctor's advice to resume a sink that a cut-over has stopped on purpose.
+//! Corrects the doctor's advice to resume a sink that a cut-over has stopped. Only the sink's target records that.
 
 use std::time::Duration;
 

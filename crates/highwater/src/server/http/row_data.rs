@@ -56,7 +56,7 @@ fn filter(document: &mut Value, is_shown: bool) {
     }
 }
 
-/// Masks the row data quoted in a JSON response, unless the user of the session `session` may see it.
+/// Masks the row data quoted in a JSON response, unless the user of `session` may see it.
 /// Responses that are not JSON are returned unchanged.
 pub(crate) async fn filter_response(response: Response, session: Option<&Session>) -> Response {
     let content_type = response.headers().get(header::CONTENT_TYPE);

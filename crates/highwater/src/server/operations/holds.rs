@@ -74,9 +74,9 @@ impl<'a> ExclusionGuard<'a> {
         guard.read_files();
 
         // `run` may ask for consent next, and the stored pipeline must run meanwhile.
-        let run_file =
+        let pending =
             run_file.and_then(|run_file| guard.files.get(&run_file.path)?.pending.as_ref());
-        if let Some(spec) = run_file
+        if let Some(spec) = pending
             && worker.leads()
         {
             hide(caller, spec).await;

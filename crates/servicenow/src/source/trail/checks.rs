@@ -242,7 +242,7 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
     let results = join_all(names.iter().map(|name| check(&client, settings, name))).await;
     let mut findings = Vec::new();
     let mut fields = Vec::new();
-    let mut tables_without_finding = Vec::new();
+    let mut tables_with_deletes = Vec::new();
     let mut tables = Vec::new();
     for (name, result) in names.iter().zip(results) {
         match result {
@@ -258,7 +258,7 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
                 tables.push(checked.observed);
                 match checked.missed_deletes {
                     Some(finding) => findings.push(finding),
-                    None => tables_without_finding.push(&**name),
+                    None => tables_with_deletes.push(&**name),
                 }
             }
         }
@@ -266,14 +266,14 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
 
     let note =
         |what, reason, remedy| Finding::new(Severity::Note, "SOURCE_DELETES", what, reason, remedy);
-    findings.extend((!tables_without_finding.is_empty()).then(|| match settings.shared.skipped.delete {
+    findings.extend((!tables_with_deletes.is_empty()).then(|| match settings.shared.skipped.delete {
         true => note(
             "deletes are not captured, because of skipped.operations".to_owned(),
             "deleted rows remain in copies",
             "to capture them, remove d from skipped.operations",
         ),
         false => note(
-            format!("deletes are captured from sys_audit_delete for {}", tables_without_finding.join(", ")),
+            format!("deletes are captured from sys_audit_delete for {}", tables_with_deletes.join(", ")),
             "the instance records none for the table cleaner, or for scripts that turn off the workflow",
             "highwater verify finds rows that were deleted without a record",
         ),
