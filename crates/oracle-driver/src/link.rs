@@ -45,7 +45,7 @@ pub(crate) struct Link {
     pub(crate) release: usize,
     /// The default statement timeout.
     timeout: Duration,
-    /// The deadline for all statements, if [`Self::end_by`] has set one.
+    /// The deadline for all statements, if [`Self::set_deadline`] has set one.
     end: Option<Instant>,
     /// The view of the last query that failed, until a caller takes it.
     pub(crate) failed_view: Option<String>,

@@ -101,8 +101,8 @@ impl RowImage<'_> {
         cell.map_err(|misfit| error::misfit(self.shape, index, &misfit))
     }
 
-    #[inline(never)]
     /// Returns a masked column's cell. `hash` is `None` for a constant mask.
+    #[inline(never)]
     fn masked<'s>(&self, index: usize, hash: Option<&Hash>, scratch: &'s mut Scratch) -> Cell<'s> {
         // The value was withheld, and a constant mask also replaces NULL.
         let Some(hash) = hash else { return Cell::Null };

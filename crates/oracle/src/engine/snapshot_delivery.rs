@@ -70,7 +70,7 @@ impl<O: RecordOutput> Engine<O> {
         let is_baseline = self.snapshots.progress.is_baseline();
         let repair = repair::running(&self.snapshots.progress);
         // A repair with a condition gets no begin and end marks, because they would make the sink
-        // remove the rows that this read omits.
+        // remove the rows that only the sink has.
         let has_marks = repair.as_ref().is_none_or(|repair| repair.condition.is_none());
         if !is_baseline {
             self.clear_stale_if_reread(&chunk);

@@ -179,7 +179,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(chunk)
     }
 
-    /// Returns true if the settings give a table's first snapshot a row condition.
+    /// Returns true if the settings have a snapshot row condition for a table.
     pub(super) fn has_override(&self, table: &TableName) -> bool {
         let mut own = self.settings.snapshot.conditions.keys();
         own.any(|name| name.eq_ignore_ascii_case(&table.to_string()))

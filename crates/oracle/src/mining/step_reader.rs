@@ -148,7 +148,8 @@ impl<'a> StepReader<'a> {
             self.beyond.insert(row.object);
         }
 
-        // A new row is accepted at once, unless it or an earlier row awaits more pieces of its SQL.
+        // Past the end, only the pieces of an unfinished statement are taken. `join.pass` holds a
+        // row back if it or an earlier row awaits more pieces of its SQL.
         let is_taken = !self.is_past_end || self.join.awaits(&row);
         if is_taken
             && (self.begun.contains(&row.at.thread) || !self.before.is_applied(&row.at))

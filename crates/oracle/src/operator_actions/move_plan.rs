@@ -83,7 +83,7 @@ pub(crate) fn plan(
             check(current, order.change(&stored)?.wanted)?
         }
         (MoveTarget::Offset(offset), _) => check(current, Some(offset.clone()))?,
-        // A check without a current offset only validates the offset against the available redo.
+        // With `None`, the check does not compare the wanted offset with the stored one.
         (MoveTarget::Previous { offset, is_intact: true }, _) => check(None, Some(offset.clone()))?,
         (MoveTarget::Previous { offset, .. }, _) => {
             let (before, wanted) = restored(&stored()?, Position::read(offset)?)?;

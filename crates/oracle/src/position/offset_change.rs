@@ -331,6 +331,7 @@ fn resume_of(position: &Position, thread: RedoThread) -> ResumePoint {
     position.lanes.get(thread).map_or_else(|| position.lanes.unlisted(), |lane| lane.resume)
 }
 
+/// Returns true if `wanted` is after `from`.
 fn is_later(from: ResumePoint, wanted: ResumePoint) -> bool {
     match (from.address, wanted.address) {
         (Some(from), Some(wanted)) => wanted > from,

@@ -72,7 +72,7 @@ impl Progress {
         }
 
         let floor = self.position.floor().map(|floor| floor.scn);
-        // Only with several threads can a new commit lie before its thread's resume point.
+        // A commit is compared with its thread's resume point only if there are several threads.
         let is_checked = self.position.lanes.are_several();
         let resumed = self.acknowledged.get(commit.at.thread).filter(|_| is_checked);
         skip::rule(commit, size, lane, floor, resumed.map(|lane| lane.resume))

@@ -378,8 +378,8 @@ impl LayoutVersion {
     }
 
     /// Stops hiding, on mere suspicion, the key columns that have kept their names and positions,
-    /// because no row could be delivered without them. Call this only if all statements since
-    /// `before` were mined.
+    /// because no row could be delivered without them. Call this only if mined statements account
+    /// for every hidden column of `before`.
     pub(super) fn trust_key(&mut self, before: &Self, hides: &IsExcluded) {
         // The statement that renamed a missing column may never be mined.
         let is_hidden = |name: &str| !before.hidden_names(name, hides).is_empty();

@@ -177,8 +177,8 @@ impl Layouts {
             names.push(to.clone());
         }
 
-        // Only an include list hides the empty name. If it hides all columns too, it does not mention
-        // this table, and says nothing about its columns.
+        // A rule that hides the empty name is taken for an include list. If it hides all columns too,
+        // it omits this table, and says nothing about its columns.
         let is_omitted = hides("") && names.iter().all(|name| hides(name));
         let renamed = self.objects.renamed.entry(key.clone()).or_default();
         // A column that no version has may have been created under another name of its table.

@@ -306,7 +306,7 @@ impl SqlServer {
         let mut next = self.context.offset.clone();
         (next.lsn, next.change, next.anchor) = (key.lsn, open.change, open.anchor);
         next.partial = (!event.is_last).then_some(Partial::After(key, open.events));
-        // Skip the events that Debezium delivered. The last of them replaces its offset with ours.
+        // Skip the events that Debezium delivered. At the last one, switch to Highwater's offset.
         if is_taken_over && Some(change) <= self.context.offset.change {
             if Some(change) == self.context.offset.change {
                 self.context.offset = next;

@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(integer("150E-1").as_deref(), Some("15"));
     }
 
-    fn parts(text: &str) -> Option<String> {
+    fn written(text: &str) -> Option<String> {
         let mut json = highwater_connector::Json::default();
         json.number(float(text, &mut String::new())?);
         Some(json.into_text())
@@ -222,10 +222,10 @@ mod tests {
             ("-INF", "\"-Infinity\""),
             ("Nan", "\"NaN\""),
         ] {
-            assert_eq!(parts(text).as_deref(), Some(json), "{text}");
+            assert_eq!(written(text).as_deref(), Some(json), "{text}");
         }
-        assert_eq!(parts("Info"), None);
-        assert_eq!(parts("1e"), None);
+        assert_eq!(written("Info"), None);
+        assert_eq!(written("1e"), None);
     }
 
     /// Returns the value of a number's text as sign, significant digits and scale.
@@ -267,7 +267,7 @@ mod tests {
         #[test]
         fn arbitrary_text_never_panics(text in ".{0,12}") {
             let _ = decimal(&text);
-            if let Some(json) = parts(&text) {
+            if let Some(json) = written(&text) {
                 prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{}", json);
             }
         }

@@ -74,8 +74,8 @@ impl<O: RecordOutput> Engine<O> {
         let mut names = self.layouts.known_columns(table);
         names.extend(layout.into_iter().flat_map(|it| it.columns).map(|column| column.name));
         let hides = |table, column: &str| self.layouts.is_excluded(table, column);
-        // Only an include list hides the empty name. It would hide every word of the statement, so the
-        // words are not candidates. If it hides all columns, it does not mention this table.
+        // A rule that hides the empty name is taken for an include list. It would hide every word of
+        // the statement, so the words are not candidates. If it hides all columns, it omits this table.
         if !hides(table, "") {
             names.extend(words(sql).filter_map(Word::into_name).flatten());
         } else if names.iter().all(|name| hides(table, name)) {

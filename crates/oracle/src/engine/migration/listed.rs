@@ -36,7 +36,7 @@ impl Following {
         let mut following = Self::default();
         *following.objects.lock() = stored_objects(filter, stored);
 
-        // `names` maps each name in the include list to the name that its table has now.
+        // `names` maps the listed name of each renamed table to the name that the table has now.
         let mut names = filter.followed();
         if !following.objects.lock().is_empty() {
             let objects = session.table_objects()?;
