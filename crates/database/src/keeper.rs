@@ -40,7 +40,8 @@ const POSTGRES_ROOM: &str = "
       AND (datconnlimit < 0 OR of_database + 4 <= datconnlimit)
       AND EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'application_name' AND source = 'client')";
 
-/// Returns a row if a fifth of the server's connections are free, and four of the user's.
+/// Returns a row if a fifth of the server's connections are free, and four of the user's. Every
+/// connection of the server is counted against the user's limit.
 const MYSQL_ROOM: &str = "SHOW GLOBAL STATUS WHERE Variable_name = 'Threads_connected'
     AND Value * 5 <= @@max_connections * 4
     AND (@@max_user_connections = 0 OR Value + 4 <= @@max_user_connections)";

@@ -268,7 +268,7 @@ fn streaming_message(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeErro
     }
 }
 
-/// Decodes the messages of two-phase commit, which share one layout.
+/// Decodes the messages of two-phase commit.
 fn two_phase_message(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
     if !matches!(tag, b'b' | b'P' | b'K' | b'r' | b'p') {
         return Err(DecodeError::Unknown(char::from(tag)));

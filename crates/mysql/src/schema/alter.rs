@@ -365,9 +365,8 @@ impl Definition {
                     Some(input) == column.id.as_ref() || is_same_name(input, &column.name)
                 })
             };
-            let link_inputs = self.visible().take_while(|_| !inputs.is_empty()).filter(is_input);
-            self.columns[index].inputs =
-                link_inputs.filter_map(|column| column.id.clone()).collect();
+            let sources = self.visible().take_while(|_| !inputs.is_empty()).filter(is_input);
+            self.columns[index].inputs = sources.filter_map(|column| column.id.clone()).collect();
         }
         self
     }

@@ -13,7 +13,7 @@ use crate::source::Context;
 
 /// Returns the id and name of each column in `names`. Returns an empty list if any of them is
 /// excluded, masked or unknown.
-fn visible_columns(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
+fn delivered_columns(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
     let column = |name: &String| {
         let column = table.visible().find(|own| own.name.to_lowercase() == name.to_lowercase())?;
         let id = column.id.clone().filter(|id| !table.restricted.contains(id))?;
@@ -105,8 +105,8 @@ impl Tracker {
             for child_name in &self.cascading {
                 let Some(child) = stored_definition(cx, child_name) else { continue };
                 for key in child.foreign_keys.iter().filter(|key| key.parent == *parent_name) {
-                    let parent_columns = visible_columns(parent, &key.parent_columns);
-                    let mut columns = visible_columns(child, &key.columns);
+                    let parent_columns = delivered_columns(parent, &key.parent_columns);
+                    let mut columns = delivered_columns(child, &key.columns);
                     if columns.len() != parent_columns.len() {
                         columns.clear();
                     }

@@ -53,7 +53,8 @@ impl Catalog {
             .filter
             .note_extension_tables(extension_tables.map(|(table, _)| table.name.clone()));
 
-        // Columns and keys are read only for the tables that are published or related to a captured one.
+        // Unless all are needed, columns and keys are read only for the tables that are captured, published,
+        // partitioned, below a captured table or inherited from.
         let mut inventory = Inventory::new(tables, publication, &settings.filter);
         let parents = inventory.tables.values().flat_map(|it| it.inherits.iter().copied());
         let related: HashSet<u32> =

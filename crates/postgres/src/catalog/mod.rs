@@ -190,12 +190,12 @@ impl Catalog {
         doing: &str,
         asked: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, ConnectorError> {
-        let await_response = timeout(self.login.answer_timeout, asked).await;
-        let is_locked_out = matches!(&await_response, Ok(Err(error))
+        let answer = timeout(self.login.answer_timeout, asked).await;
+        let is_locked_out = matches!(&answer, Ok(Err(error))
             if error.code().is_some_and(|it| it.code() == sqlstate::LOCK_NOT_AVAILABLE));
         self.was_locked_out.store(is_locked_out, Ordering::Relaxed);
-        match await_response {
-            Ok(await_response) => await_response.map_err(|error| from_query(doing, &error)),
+        match answer {
+            Ok(answer) => answer.map_err(|error| from_query(doing, &error)),
             Err(_) => Err(silent(&self.login, self.login.answer_timeout)),
         }
     }

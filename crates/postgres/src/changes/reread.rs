@@ -1,5 +1,5 @@
-//! Reads the end of the delivered WAL again, and compares it with the offset's witness: the record of
-//! recent commits by which the server's history is recognized.
+//! Reads the end of the delivered WAL again, and compares it with the offset's witness: the last
+//! transaction with rows that the server had sent.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -86,7 +86,7 @@ impl EventBuilder {
         table.has_narrow_partition = known.has_narrow_partition;
         table.enums = table.enum_columns(relation, &facts.enums);
 
-        // A doubt is the reason that a column's identity is unproven. It triggers a survey of the catalog.
+        // A doubt is a reason for a new snapshot, such as a column whose identity is unproven.
         let doubt = doubt.or(unproven.map(|column| unproven_cause(&column)));
         // The columns of a dropped partition are only a guess. Consumers that store partitions together
         // would apply that guess to all of them.
