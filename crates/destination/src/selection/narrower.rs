@@ -272,7 +272,7 @@ impl Narrower {
         Some(narrowed)
     }
 
-    /// Stores the decision about a record, if [`Self::narrow_known`] can repeat it for similar ones.
+    /// Stores the decision about a record, if [`Self::narrow_from_cache`] can repeat it for similar ones.
     fn remember(
         &mut self,
         record: &SinkRecord,

@@ -138,8 +138,8 @@ impl EvolutionPlanner<'_> {
             let column = &mut mapping.columns[index];
             let mut source = self.source_column(at);
             match &column.holds {
-                // The source's new column is NULL in the existing rows, so a target column that already has
-                // its name must be checked for values.
+                // The source's new column is NULL in the existing rows, unless a snapshot follows. A target
+                // column that already has its name must therefore be checked for values.
                 None if !mapping.cleared.contains(&column.name) && !is_first_match && *is_trail => {
                     step.get_or_insert(EvolutionStep::Inspect {
                         name: column.name.clone(),
@@ -149,8 +149,8 @@ impl EvolutionPlanner<'_> {
                 }
                 // A detached partition gets its columns only now.
                 None => source.is_adopted = is_first_match && mapping.is_adopted,
-                // The column has a new id: the old one has vanished without a drop or an exclusion. The source
-                // could not prove that this is the same column, so it reads the table again.
+                // The column has a new id, or its former id again. The source could not prove that this is
+                // the same column, so it reads the table again.
                 Some(old)
                     if old.state == MappedColumnState::Delivered
                         && self.shape.column_by_id(&old.id).is_none()

@@ -316,9 +316,9 @@ async fn mysql_features(
 
         for sql in queries {
             for row in target.rows(&sql).await? {
-                // A foreign key counts if either of its two tables is written.
                 let Ok([kind, table, detail]) = <[String; 3]>::try_from(row) else { continue };
                 let is_written = |name: &str| written.contains(&folded(name));
+                // A foreign key counts if either of its two tables is written.
                 if !is_written(&table) && (kind != "link" || !is_written(&detail)) {
                     continue;
                 }

@@ -139,7 +139,7 @@ impl SqlTarget {
             defaults.push((schema::LEVEL, "tables"));
         }
 
-        // Keep the settings that the stored sink had, and that the file has removed.
+        // A default applies only to a setting that the stored sink had, and that the file has removed.
         defaults.retain(|(key, _)| kept[key].is_null() && !before[key].is_null());
         defaults.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
     }

@@ -541,7 +541,7 @@ impl SchemaCopySteps {
     }
 }
 
-/// Returns true if `config` has a value for a key with one of the prefixes `prefixes`.
+/// Returns true if `config` has a value for a key that starts with one of `prefixes`.
 fn has_any_setting(config: &Value, prefixes: &[&str]) -> bool {
     config.as_object().into_iter().flatten().any(|(key, value)| {
         prefixes.iter().any(|prefix| key.starts_with(prefix)) && !plain(value).trim().is_empty()

@@ -244,7 +244,7 @@ async fn compare_tables(
         sides.select(tables, &names, sink).await?;
         Box::pin(sides.report(&mut comparison)).await?;
 
-        // Differences in access are only remarks if the copy is partial, and so are those of publications.
+        // Differences in access are remarks if the copy is partial. Those of publications always are.
         if !is_whole {
             comparison
                 .remarks

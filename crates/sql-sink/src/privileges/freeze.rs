@@ -1,4 +1,4 @@
-//! Recognizes a freeze: a `REVOKE` whose only purpose is to stop the applications for a cut-over.
+//! Finds possible freezes. A freeze is a `REVOKE` that only stops the applications for a cut-over.
 //!
 //! No catalog shows the purpose of a revocation. Copying a freeze locks the application out of the
 //! target, and undoing any other revocation opens the target. So the operator decides.

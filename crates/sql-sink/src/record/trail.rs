@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 
 use super::action::remove_placeholders;
 use super::decoder::header;
-use super::inputs::ShapeInputs;
+use super::described::ShapeInputs;
 use super::naming::EnvelopeNames;
 use super::{Cell, DecodedEvent, Provenance, Row, Shape};
 use crate::error::{Result, code, stop, unreadable};

@@ -435,7 +435,7 @@ impl Copier {
         Ok([omissions, rejected_partitions, runner.rejected].concat())
     }
 
-    /// Adds the missing partitions to the partitioned tables that were created before the first record.
+    /// Adds the missing partitions to the partitioned tables that the operator has created.
     async fn extend_prepared(
         &self,
         runner: &mut DdlRunner<'_>,

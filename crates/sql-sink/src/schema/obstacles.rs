@@ -403,7 +403,7 @@ pub(super) async fn dependents(
     // `direct` has the direct dependents, and `views` follows views of views. Each row has the dump's key,
     // the ledger's id and the DROP statement, the outermost views first.
     let sql = format!(
-    "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
+        "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
         views(oid, depth) AS (
             SELECT ev_class, 1 FROM direct JOIN pg_rewrite r ON classid = r.tableoid AND objid = r.oid WHERE rulename = '_RETURN'
             UNION SELECT ev_class, depth + 1 FROM views JOIN pg_depend ON refobjid = views.oid

@@ -112,7 +112,7 @@ pub(crate) fn renaming_to_spare(roots: &BTreeSet<&TableName>, name: &TableName) 
     )
 }
 
-/// Returns the partitions of `partitions` that `other` lacks, with all that they contain.
+/// Returns those of `partitions` that `other` lacks, with all that they contain.
 fn unmatched<'a>(
     partitions: &'a [DefinedPartition],
     other: &[DefinedPartition],

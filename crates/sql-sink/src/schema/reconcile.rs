@@ -155,7 +155,7 @@ fn subjects<'a>(
             it.generated.is_empty() && managed.withheld.contains(&it.name)
         };
         for column in wanted.table.columns.iter_mut().filter(is_withheld) {
-            if actual.column(&column.name).is_some_and(|original| original.is_nullable) {
+            if actual.column(&column.name).is_some_and(|existing| existing.is_nullable) {
                 column.is_nullable = true;
                 column.identity.clear();
             }

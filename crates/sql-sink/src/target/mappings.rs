@@ -93,7 +93,7 @@ impl Target {
             rest = tail;
         }
 
-        // An earlier version may have left more parts, unless the mapping is known to have only one.
+        // The previous JSON may have had more parts, unless it is known to have had only one.
         if self.prefetched_mapping(&mapping.id).is_some() {
             return Ok(());
         }

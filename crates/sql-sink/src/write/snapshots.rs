@@ -183,11 +183,12 @@ impl SnapshotMark<'_> {
             && has_second_unique_index(binding);
 
         // An enforced foreign key may still need the rows that keep their keys.
-        let is_referenced = binding.table.is_linked && self.session.settings.checks_foreign_keys;
+        let may_be_referenced =
+            binding.table.is_linked && self.session.settings.checks_foreign_keys;
         let table = source_table(&binding.shape.copy_name().source.unwrap_or_default()).to_string();
 
         would_wait
-            && !is_referenced
+            && !may_be_referenced
             && self.session.rebuilds.begins_at(&table, self.entry.record.offset)
     }
 

@@ -93,7 +93,7 @@ impl<'a> KeyLinks<'a> {
         let is_key = |name: &&KeyedColumnName<'_>| {
             source
                 .table(name.table)
-                .is_some_and(|column_name| column_name.key.iter().any(|it| it == name.column))
+                .is_some_and(|defined| defined.key.iter().any(|it| it == name.column))
         };
 
         let mut columns = BTreeSet::new();
