@@ -330,11 +330,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = with_ann(&dir);
         let before = std::fs::read(file.path()).unwrap();
-        let io_error: Result<(), _> = file.change(|users| {
+        let failed: Result<(), _> = file.change(|users| {
             users.remove("ann");
             Err(AccessError::Unknown { name: "bob".to_owned() })
         });
-        assert!(io_error.is_err());
+        assert!(failed.is_err());
         assert_eq!(std::fs::read(file.path()).unwrap(), before);
     }
 

@@ -216,9 +216,8 @@ mod tests {
     fn places(count: i32) -> (FetchPositions, Vec<watch::Sender<Watermarks>>) {
         let mut places = FetchPositions::default();
         let senders = (0..count).map(|partition| {
-            let watermark_watch =
-                Watermarks { log_start: 0, high_watermark: 100, last_stable: 100 };
-            let (sender, receiver) = watch::channel(watermark_watch);
+            let watermarks = Watermarks { log_start: 0, high_watermark: 100, last_stable: 100 };
+            let (sender, receiver) = watch::channel(watermarks);
             places.insert(TopicPartition::new("t", partition), 0, receiver);
             sender
         });
@@ -284,7 +283,7 @@ mod tests {
         assert_eq!(places.to_fetch(1, 1), Some((partition.clone(), 500)));
         places.fetched(&partition, fetched(0..0, 500));
         assert_eq!(places.to_fetch(1, 1), None);
-        senders[0].send_modify(|watermark_watch| watermark_watch.last_stable = 90);
+        senders[0].send_modify(|watermarks| watermarks.last_stable = 90);
         places.changed().await;
         assert_eq!(places.to_fetch(1, 1), Some((partition, 500)));
     }

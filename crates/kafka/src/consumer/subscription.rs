@@ -229,8 +229,8 @@ mod tests {
 
         let topic = text("orders");
         let share = [&[0, 0, 0, 2], &[0, 0, 0, 0][..], &[0, 0, 0, 1]].concat();
-        let sent_topics = [&version[..], &[0, 0, 0, 1], &topic, &share, &none].concat();
-        let read = partitions(sent_topics.into()).unwrap();
+        let encoded = [&version[..], &[0, 0, 0, 1], &topic, &share, &none].concat();
+        let read = partitions(encoded.into()).unwrap();
         assert_eq!(read, [0, 1].map(|index| TopicPartition::new("orders", index)).into());
         assert!(partitions(Bytes::new()).unwrap().is_empty(), "nothing was assigned");
         assert!(partitions(Bytes::from_static(&[0, 3, 0x7f])).is_err());

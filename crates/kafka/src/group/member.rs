@@ -598,7 +598,7 @@ async fn heartbeat_until_event(
 ) -> GroupEvent {
     loop {
         sleep(settings.heartbeat_interval).await;
-        let sent_at = usage.lease_start(Instant::now(), lease_span(settings));
+        let lease_start = usage.lease_start(Instant::now(), lease_span(settings));
         // The outer result is the expiry of the lease, and the inner one is the heartbeat's.
         let failure = match timeout(lease.left(), send_heartbeat(coordinator, settings, identity))
             .await
@@ -607,7 +607,7 @@ async fn heartbeat_until_event(
                 lease.end();
                 return GroupEvent::Lost("the group no longer recognizes this member".to_owned());
             }
-            Ok(Ok(next)) if lease.renew(sent_at) => {
+            Ok(Ok(next)) if lease.renew(lease_start) => {
                 if next == Next::Rejoin && usage == AssignmentUse::On {
                     return GroupEvent::Revoking;
                 }

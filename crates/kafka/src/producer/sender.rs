@@ -504,9 +504,9 @@ impl Sender {
         }
 
         let mut state = self.shared.state();
-        let batches =
+        let queue_trouble =
             queue.and_then(|queue| state.queues.get_mut(queue)).map(|batches| &mut batches.trouble);
-        match batches {
+        match queue_trouble {
             Some(trouble) => *trouble = Some(error.to_string()),
             None => state.trouble = Some(error.to_string()),
         }

@@ -131,8 +131,8 @@ impl Herder {
         self.write(vec![record]).await.map_err(Refusal::Log)
     }
 
-    /// Stores a validated configuration. A new connector first loses the state that a deleted one of its
-    /// name has left.
+    /// Stores a validated configuration. For a new connector, first removes the audit, the removal evidence
+    /// and the events of a deleted one of its name. The offsets stay.
     async fn put(
         &self,
         name: &str,

@@ -88,7 +88,7 @@ pub(crate) async fn forwarded(
 /// Chooses the worker that must handle a request. A request for another worker's task goes through
 /// the leader.
 async fn forward_target(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
-    // Any worker can handle a read, except of delivery attempts, which only the task's worker has.
+    // Any worker can handle a read. The exception is delivery attempts, which only the task's worker has.
     let is_attempts =
         parts.uri.path().starts_with("/highwater/") && parts.uri.path().ends_with("/attempts");
     if parts.method.is_safe() && !is_attempts || parts.uri.path().ends_with("/topics/reset") {

@@ -417,7 +417,7 @@ impl Runner {
         }
     }
 
-    /// Counts a failure, and returns the delay before the retry. `None` means that the task fails.
+    /// Counts a failure, and returns the delay before the retry. `None` if the policy allows no retry.
     fn delay(&mut self, plan: &TaskPlan, error: &ConnectorError) -> Option<Duration> {
         let now = Instant::now();
         let streak = self.streak.get_or_insert(FailureStreak { since: now, attempts: 0, code: "" });

@@ -15,7 +15,7 @@ use crate::storage::PartitionMove;
 
 /// The number of hexadecimal digits in each of the two digests that form the hash of an offset
 /// move's preview.
-const DIGEST_DIGITS: usize = 8;
+const HALF: usize = 8;
 
 /// Maximum number of partitions whose explanations are shown for one count of repeated or skipped
 /// records.
@@ -184,8 +184,7 @@ impl Proposal {
     /// Returns true if `hash` comes from a preview that was created before the connector's latest
     /// offset move or configuration change.
     pub(super) fn has_other_basis(&self, hash: &str) -> bool {
-        let is_hash =
-            hash.len() == 2 * DIGEST_DIGITS && hash.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_hash = hash.len() == 2 * HALF && hash.bytes().all(|it| it.is_ascii_hexdigit());
         is_hash && !hash.starts_with(&self.basis)
     }
 

@@ -40,9 +40,7 @@ impl PartitionProgress {
     /// no delivery. It never passes a skipped record whose dead letter is still unacknowledged.
     fn safe(&self) -> i64 {
         let durable = if self.durable >= self.records_end { self.accepted } else { self.durable };
-        self.pending_letters
-            .first()
-            .map_or(durable, |pending_letters| durable.min(*pending_letters))
+        self.pending_letters.first().map_or(durable, |oldest| durable.min(*oldest))
     }
 }
 

@@ -128,8 +128,8 @@ impl StartSearch {
                 // The history of a trail that frees records can be of any length.
                 let takes_history =
                     requested == Begin::Earliest && !self.baselines()?.follows_readers(topic);
-                // Read from the oldest record if that delivers no hidden value and misses no row that
-                // the sink needs.
+                // Read from the oldest record if that delivers no hidden value, and either the sink takes
+                // whatever history is retained, or the history is complete and can replace snapshots.
                 if !has_hidden
                     && (takes_history || earliest == 0 && !self.needs_snapshots)
                     && !self.misses_direct_copy(committed).await?
