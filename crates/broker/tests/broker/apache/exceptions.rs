@@ -55,6 +55,10 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         why: "Kafka verifies that the transactional id belongs to the producer only for a transaction's first batch in a partition; Highwater verifies every batch",
     },
     Exception {
+        what: "First sequence number after a rejected batch",
+        why: "from Produce version 12, a producer's first transactional batch in a partition must have sequence number 0; after a rejected batch, Kafka applies the rule of that batch's version, and Highwater applies the rule of the current request",
+    },
+    Exception {
         what: "Produced batch marked LogAppendTime",
         why: "when a topic recompresses such a batch, Kafka gives all its records the batch's maximum timestamp; Highwater keeps each record's timestamp",
     },

@@ -1,7 +1,7 @@
 //! Steps of the random comparison test that send transaction requests, mixing versions 1 and 2 of
 //! the transaction protocol.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression};
@@ -21,9 +21,20 @@ use crate::apache::world::World;
 const IDS: [&str; 3] = ["d-txn-0", "d-txn-1", "d-txn-2"];
 pub(crate) const GROUP: &str = "d-txn-group";
 
-/// The transactional producers, by transactional id.
+/// What the test knows about the transactional producers.
 #[derive(Default)]
-pub(crate) struct Transactions(HashMap<&'static str, Transaction>);
+pub(crate) struct Transactions {
+    by_id: HashMap<&'static str, Transaction>,
+    rejected: HashSet<RejectedBatch>,
+}
+
+/// The producer, partition and transaction protocol of a batch that Apache Kafka rejected.
+#[derive(PartialEq, Eq, Hash)]
+struct RejectedBatch {
+    producer: Producer,
+    place: (String, i32),
+    is_protocol_2: bool,
+}
 
 #[derive(Clone, Debug)]
 struct Transaction {
@@ -45,7 +56,7 @@ struct Speaker {
 
 fn speaker(world: &mut World) -> Speaker {
     let id = world.random.one_of(&IDS);
-    let known = world.transactions.0.get(id);
+    let known = world.transactions.by_id.get(id);
     let (producer, epoch) =
         known.map_or((Producer::Invented(1 << 42), 0), |known| (known.producer, known.epoch));
     match world.random.below(24) {
@@ -62,8 +73,11 @@ fn speaker(world: &mut World) -> Speaker {
 /// id, because Apache Kafka verifies the id only for the first batch.
 fn writer(world: &mut World) -> Speaker {
     let Speaker { id, producer, epoch } = speaker(world);
-    let begun =
-        world.transactions.0.iter().find(|(_, known)| known.is_begun && known.producer == producer);
+    let begun = world
+        .transactions
+        .by_id
+        .iter()
+        .find(|(_, known)| known.is_begun && known.producer == producer);
     Speaker { id: begun.map_or(id, |(own, _)| own), producer, epoch }
 }
 
@@ -72,7 +86,7 @@ pub(crate) fn init_transactions(pair: &mut Pair, world: &mut World) {
     let id = world.random.one_of(&IDS);
     let transaction_timeout_ms =
         world.random.one_of(&[LONG_MS, LONG_MS, LONG_MS, LONG_MS, LONG_MS, 0, -5, i32::MAX]);
-    let known = world.transactions.0.get(id).map(|known| (known.producer, known.epoch));
+    let known = world.transactions.by_id.get(id).map(|known| (known.producer, known.epoch));
     let claimed = known.filter(|_| version >= 3 && world.random.percent(40));
     let claimed = claimed.map(|(producer, epoch)| match world.random.below(4) {
         0 => (producer, epoch - 1),
@@ -107,7 +121,7 @@ pub(crate) fn begin(
             next: HashMap::new(),
             is_begun: false,
         };
-        world.transactions.0.insert(id, transaction);
+        world.transactions.by_id.insert(id, transaction);
     }
     answer.error_code.is_ok()
 }
@@ -150,7 +164,7 @@ fn add(
     let results = answer.results_by_topic_v3_and_below.iter();
     let mut codes = results.flat_map(|topic| &topic.results_by_partition);
     if codes.all(|one| one.partition_error_code.is_ok())
-        && let Some(known) = world.transactions.0.get_mut(id)
+        && let Some(known) = world.transactions.by_id.get_mut(id)
     {
         known.added.extend(partitions);
     }
@@ -159,17 +173,23 @@ fn add(
 pub(crate) fn produce_in_txn(pair: &mut Pair, world: &mut World) {
     let version = if world.random.percent(40) { 12 } else { world.random.version(3..=11) };
     let Speaker { id, producer, epoch } = writer(world);
-    let added = world.transactions.0.get(id).map(|known| known.added.clone()).unwrap_or_default();
+    let added =
+        world.transactions.by_id.get(id).map(|known| known.added.clone()).unwrap_or_default();
     let (name, index) = match added.len() {
         0 => world.partition(),
         _ if world.random.percent(10) => world.partition(),
         count => added[world.random.below(count)].clone(),
     };
     let place = (name.clone(), index);
-    let known = world.transactions.0.get(id).and_then(|known| known.next.get(&place)).copied();
+    let known = world.transactions.by_id.get(id).and_then(|known| known.next.get(&place)).copied();
     let (next, before) = known.unwrap_or((0, 0));
+
+    // Apache Kafka checks a first sequence number by the protocol of an earlier rejected batch, so
+    // a first batch has no gap if the two protocols differ.
+    let other = RejectedBatch { producer, place: place.clone(), is_protocol_2: version < 12 };
+    let may_skip = known.is_some() || !world.transactions.rejected.contains(&other);
     let first = match world.random.below(12) {
-        0 => next + 3,
+        0 if may_skip => next + 3,
         1 => before,
         _ => next,
     };
@@ -210,6 +230,9 @@ fn write(
     let appended = &answer.responses[0].partition_responses[0];
     if appended.error_code.is_ok() {
         world.appended_in_txn(id, place, first, i32::try_from(count).unwrap());
+    } else {
+        let rejected = RejectedBatch { producer, place, is_protocol_2: version >= 12 };
+        world.transactions.rejected.insert(rejected);
     }
     pair.until_shown(&name, index);
 }
@@ -250,7 +273,7 @@ pub(crate) fn txn_offset_commit(pair: &mut Pair, world: &mut World) {
         ..Default::default()
     });
     if answer.topics[0].partitions[0].error_code.is_ok()
-        && let Some(known) = world.transactions.0.get_mut(id)
+        && let Some(known) = world.transactions.by_id.get_mut(id)
     {
         known.is_begun = true;
     }
@@ -274,7 +297,7 @@ fn end(pair: &mut Pair, world: &mut World, speaker: &Speaker, version: i16, comm
     if answer.error_code.is_ok() {
         pair.until_ended(id);
         ended(pair, world, id);
-        let known = world.transactions.0.get_mut(id);
+        let known = world.transactions.by_id.get_mut(id);
         if let Some(known) = known.filter(|known| answer.producer_epoch > known.epoch) {
             known.epoch = answer.producer_epoch;
             known.next.clear();
@@ -284,7 +307,7 @@ fn end(pair: &mut Pair, world: &mut World, speaker: &Speaker, version: i16, comm
 
 /// Resets the state of an ended transaction, and waits until its markers are visible.
 fn ended(pair: &mut Pair, world: &mut World, id: &str) {
-    if let Some(known) = world.transactions.0.get_mut(id) {
+    if let Some(known) = world.transactions.by_id.get_mut(id) {
         known.added.clear();
         known.is_begun = false;
     }
@@ -311,7 +334,7 @@ pub(crate) fn time_out(pair: &mut Pair, world: &mut World) {
     if !begin(pair, world, id, 3, SHORT_MS, None) {
         return;
     }
-    let known = &world.transactions.0[id];
+    let known = &world.transactions.by_id[id];
     let speaker = Speaker { id, producer: known.producer, epoch: known.epoch };
     add(pair, world, &speaker, 3, vec![place.clone()]);
     write(pair, world, &speaker, 9, place.clone(), 0);
@@ -335,7 +358,7 @@ pub(crate) fn time_out(pair: &mut Pair, world: &mut World) {
 /// Aborts all open transactions. Otherwise their markers could be written later into the next run's
 /// topics of the same name.
 pub(crate) fn abort_all(pair: &mut Pair, world: &mut World) {
-    for id in world.transactions.0.keys().copied().collect::<Vec<_>>() {
+    for id in world.transactions.by_id.keys().copied().collect::<Vec<_>>() {
         assert!(begin(pair, world, id, 3, LONG_MS, None));
     }
 }
@@ -357,7 +380,7 @@ pub(crate) fn list_transactions(pair: &mut Pair, world: &mut World) {
     let states: &[&str] =
         world.random.one_of(&[&[], &["Ongoing"], &["CompleteCommit", "Empty"], &["Asleep"]]);
     let with_producer = world.random.percent(20);
-    let producer = world.transactions.0.get(IDS[0]).map(|known| known.producer);
+    let producer = world.transactions.by_id.get(IDS[0]).map(|known| known.producer);
     pair.ask("ListTransactions", version, |names| ListTransactionsRequest {
         state_filters: states.iter().map(|state| (*state).to_owned()).collect(),
         producer_id_filters: match producer {
@@ -370,7 +393,7 @@ pub(crate) fn list_transactions(pair: &mut Pair, world: &mut World) {
 
 impl World {
     fn appended_in_txn(&mut self, id: &str, place: (String, i32), first: i32, count: i32) {
-        if let Some(known) = self.transactions.0.get_mut(id) {
+        if let Some(known) = self.transactions.by_id.get_mut(id) {
             known.next.insert(place, (first + count, first));
             known.is_begun = true;
         }
@@ -378,7 +401,7 @@ impl World {
 
     /// Forgets a deleted topic's partitions and sequences in all transactions.
     pub(crate) fn forget_in_txns(&mut self, topic: &str) {
-        for known in self.transactions.0.values_mut() {
+        for known in self.transactions.by_id.values_mut() {
             known.added.retain(|(name, _)| name != topic);
             known.next.retain(|(name, _), _| name != topic);
         }

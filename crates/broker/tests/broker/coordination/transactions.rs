@@ -503,3 +503,19 @@ async fn a_delayed_request_cannot_affect_the_next_transaction() {
     assert_eq!(producer.end_at(5, false).await, ErrorCode::NONE);
     assert_eq!(described(&server).await.producer_epoch, 2);
 }
+
+#[tokio::test]
+async fn first_sequence_must_be_zero_even_after_a_rejected_batch_of_an_older_version() {
+    let server = Server::start().await;
+    server.topic("t");
+    let mut producer = Producer::start(&server).await;
+
+    producer.sequence = 3;
+    let not_added = producer.send_at(9, "t", "not added").await;
+    assert_eq!(not_added.error_code, ErrorCode::INVALID_TXN_STATE);
+    let gap = producer.send_at(12, "t", "after a gap").await;
+    assert_eq!(gap.error_code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+
+    producer.sequence = 0;
+    assert_eq!(producer.send_at(12, "t", "first").await.base_offset, 0);
+}
