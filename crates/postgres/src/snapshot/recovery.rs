@@ -270,7 +270,7 @@ mod tests {
 
             let value = Some(value.to_string().into());
             let record = LoggedRecord { partition: 0, key: None, value, hw: Some(hw) };
-            if found.take(record, stored_index).is_break() {
+            if found.visit(record, stored_index).is_break() {
                 break;
             }
         }
