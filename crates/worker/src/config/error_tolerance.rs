@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, actions};
 use highwater_connector::{Config, ConnectorError, Retry};
 
 use super::keys;
@@ -113,16 +113,26 @@ impl ErrorTolerance {
 ///
 /// Call this only when the error stops the task, so that the advice never appears in a dead letter.
 pub(crate) fn or_tolerated(mut error: ConnectorError) -> ConnectorError {
-    if error.retry == Retry::Never {
-        let tolerate = Action::set("errors.tolerance", "all");
+    // A wrong registry URL or login affects every record, so the connector would skip them all.
+    let may_affect_all = error.code == "SCHEMA_REGISTRY_REFUSED";
+    // A sink's own advice can keep the records as dead letters, or say how to restore them.
+    let is_advised = actions(&error.remedy).any(|action| sets_tolerance(&action));
+
+    if error.retry == Retry::Never && !may_affect_all && !is_advised {
+        let tolerate = Action::set(keys::TOLERANCE, "all");
         error.remedy += &format!("; or, to skip such records, run {tolerate}");
     }
     error
 }
 
+fn sets_tolerance(action: &Action) -> bool {
+    matches!(action, Action::Patch(settings) if settings.iter().any(|it| it.key == keys::TOLERANCE))
+}
+
 #[cfg(test)]
 mod tests {
     use highwater_connector::ErrorKind;
+    use highwater_data::DataError;
 
     use super::*;
 
@@ -203,6 +213,27 @@ mod tests {
             (none.judge_report(), all.judge_report()),
             (ToleranceDecision::Stop, ToleranceDecision::Skip)
         );
+    }
+
+    #[test]
+    fn skipping_is_advised_for_a_bad_record() {
+        let advised = or_tolerated(lasting());
+        assert!(actions(&advised.remedy).eq([Action::set(keys::TOLERANCE, "all")]));
+    }
+
+    #[test]
+    fn skipping_is_not_advised_beside_a_dead_letter_topic() {
+        let settings = [(keys::TOLERANCE, "all"), ("errors.deadletterqueue.topic.name", "dead")];
+        let remedy = format!("keep such records: {}", Action::set_all(&settings));
+        let error = ConnectorError::stop("X", ErrorKind::Data, "it is odd", remedy.clone());
+        assert_eq!(or_tolerated(error).remedy, remedy);
+    }
+
+    #[test]
+    fn skipping_is_not_advised_if_the_registry_rejects_a_request() {
+        let code = DataError::RegistryRefused(String::new()).code();
+        let error = ConnectorError::stop(code, ErrorKind::Data, "HTTP 401", "correct the login");
+        assert_eq!(or_tolerated(error).remedy, "correct the login");
     }
 
     #[test]
