@@ -11,6 +11,7 @@ import urllib.error
 import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from testing.e2e.verify.audited import FAST_AUDIT, await_audit
 from testing.e2e.verify.engines import TIMEOUT, Schema, binary
 from testing.e2e.verify.replicate_test import ReplicateTest
 from testing.support.waiting import wait_until
@@ -113,15 +114,21 @@ class CaughtUp(ReplicateTest):
             self.paste("Verify", printed, "--recheck 0s")
             self.assertNotIn("TABLE_STALE", self.shell("highwater doctor || true"))
 
+    def miss_a_cascade(self, flags: str) -> tuple[Schema, Schema]:
+        """Starts a pipeline whose copy of `c` keeps a row that the source has deleted."""
+        source, target = Schema.create("mysql"), Schema.create("mysql")
+        source.run("""CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1), (2);
+            CREATE TABLE c (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
+            INSERT INTO c VALUES (1, 1), (2, 2)""")
+        # Without the column, the sink cannot repeat the foreign key's action.
+        self.start(source, target, f"--set column.exclude.list={source.name}.c.p {flags}")
+        source.run("DELETE FROM p WHERE id = 1")
+        return source, target
+
     def test_a_copy_that_lacks_changes_is_repaired_or_fails_the_command(self) -> None:
         for mode, exit_code in (("mirror", 0), ("history", 1)):
-            source, target = Schema.create("mysql"), Schema.create("mysql")
-            source.run("""CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1), (2);
-                CREATE TABLE c (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
-                INSERT INTO c VALUES (1, 1), (2, 2)""")
-            # Without the column, the sink cannot repeat the foreign key's action.
-            self.start(source, target, f"--set column.exclude.list={source.name}.c.p --sink-set write.mode={mode}")
-            source.run("DELETE FROM p WHERE id = 1")
+            # The command would keep the row if the audit found it first.
+            source, target = self.miss_a_cascade(f"--sink-set write.mode={mode} --sink-set audit.enabled=false")
             printed = self.replicate(source, target, exit_code=exit_code)
             self.assertIn(f"the copy of {source.table('c')} is stale", printed)
             if exit_code:
@@ -129,6 +136,19 @@ class CaughtUp(ReplicateTest):
             else:
                 self.assertEqual(target.run("SELECT id FROM c"), "2")
             self.assertNotIn("is stale", self.replicate(source, target))
+
+    def test_a_row_that_the_audit_has_found_stays_until_a_repair(self) -> None:
+        source, target = self.miss_a_cascade(" ".join(FAST_AUDIT))
+        await_audit(self.server, f"{source.name}-sink", different=1)
+
+        printed = self.replicate(source, target, exit_code=1)
+        self.assertIn(f"the copy of {source.table('c')} keeps rows", printed)
+        self.assertEqual(target.run("SELECT count(*) FROM c"), "2")
+
+        [repair] = re.findall(r"highwater pipeline repair \w+", printed.partition("SNAPSHOT_INCOMPLETE")[2])
+        self.shell(f"{repair} --recheck 0s --yes")
+        self.assertEqual(target.run("SELECT id FROM c"), "2")
+        self.assertNotIn("is stale", self.replicate(source, target))
 
     def test_a_busy_source_is_not_refused(self) -> None:
         source, target = self.pair("postgres", "postgres")
