@@ -64,6 +64,19 @@ class Maintenance(CatalogTest):
     def call(self, procedure, arguments="", table="items"):
         return spark().sql(f"CALL rest.system.{procedure}(table => '{self.name}.{table}'{arguments})")
 
+    def try_to_compact(self, table):
+        """Returns False if Spark gave up, as it must when the sink has changed the files that it rewrites."""
+        try:
+            self.call("rewrite_data_files", REWRITE_ALL, table)
+        except SparkError as error:
+            self.assertRegex(str(error), "ValidationException|CommitFailedException")
+            return False
+        return True
+
+    def compact_partitions(self, table):
+        # The sink merges small partitions some time after their last change, which can overtake Spark.
+        wait_until("Spark has compacted the table", lambda: self.try_to_compact(table))
+
     def assert_both_readers_agree(self):
         self.assert_mirrored()
         for table in ("items", "events"):
@@ -75,11 +88,7 @@ class Maintenance(CatalogTest):
 
         def compact():
             for table in ("items", "events") * 2:
-                try:
-                    self.call("rewrite_data_files", REWRITE_ALL, table)
-                except SparkError as error:
-                    # Spark must give up if the sink has deleted from the files that it rewrites.
-                    self.assertRegex(str(error), "ValidationException|CommitFailedException")
+                self.try_to_compact(table)
 
         with ThreadPoolExecutor() as pool:
             compaction = pool.submit(compact)
@@ -128,7 +137,7 @@ class Maintenance(CatalogTest):
         self.replicate(*partitioned.SETTINGS)
         self.sql(partitioned.CHANGES)
         check()
-        self.call("rewrite_data_files", REWRITE_ALL, "sales")
+        self.compact_partitions("sales")
         self.sql("DELETE FROM sales WHERE id % 7 = 0")
         check()
         self.assertEqual(self.fact("warnings"), "")
@@ -143,7 +152,7 @@ class Maintenance(CatalogTest):
             "--sink-set=iceberg.table.public.items.partition.by=bucket(2, id)",
             "--sink-set=iceberg.properties=write.metadata.metrics.default=none",
         )
-        self.call("rewrite_data_files", REWRITE_ALL)
+        self.compact_partitions("items")
         rows = spark().sql(f"SELECT file_path FROM rest.{self.name}.items.files")
         files = [Path(row["file_path"].removeprefix("file:")) for row in rows]
         self.assertEqual([file.exists() and not file.name.startswith("hw-") for file in files], [True, True])
