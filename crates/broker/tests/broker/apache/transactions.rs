@@ -21,7 +21,7 @@ use crate::apache::world::World;
 const IDS: [&str; 3] = ["d-txn-0", "d-txn-1", "d-txn-2"];
 pub(crate) const GROUP: &str = "d-txn-group";
 
-/// What the test knows about the transactional producers.
+/// The test's record of the transactional producers.
 #[derive(Default)]
 pub(crate) struct Transactions {
     by_id: HashMap<&'static str, Transaction>,
