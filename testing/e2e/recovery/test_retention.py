@@ -30,12 +30,15 @@ class RetentionTest(unittest.TestCase):
         self.write("CREATE TABLE a (id int PRIMARY KEY, body bytea); CREATE TABLE b (LIKE a INCLUDING ALL)")
         self.receiver = self.enterContext(Receiver())
         self.server = Server(build(), self.enterContext(tempfile.TemporaryDirectory()))
+        self.start_server(LOG_BYTES)
+        self.addCleanup(self.server.stop)
+
+    def start_server(self, log_bytes):
         self.server.configure(
-            f'log.total_max_bytes = "{LOG_BYTES}"\nlog.retention_interval_ms = 200\n'
+            f'log.total_max_bytes = "{log_bytes}"\nlog.retention_interval_ms = 200\n'
             f'worker.offset_flush_interval_ms = 100\nworker.allowed_urls = ["{self.receiver.origin}/hook"]'
         )
         self.server.start()
-        self.addCleanup(self.server.stop)
 
     def write(self, sql):
         return self.database.run(sql, "shop")
@@ -188,6 +191,17 @@ class FullLog(RetentionTest):
                 self.highwater(release)
                 self.wait("the copy is equal", self.is_equal)
                 self.replicate()
+
+    def test_a_resumed_sink_frees_a_log_that_is_over_its_limit(self):
+        self.replicate()
+        self.highwater("connector stop shop-sink")
+        self.insert("a", 1, 6000)
+        self.wait("the source is blocked", lambda: self.overview("shop")["state"] == "blocked")
+        # The lower limit leaves no room for even the smallest record, such as the group's membership.
+        self.server.stop()
+        self.start_server(LOG_BYTES * 3 // 4)
+        self.highwater("connector resume shop-sink")
+        self.wait("the copy is equal", self.is_equal)
 
     def test_another_group_keeps_the_records(self):
         self.replicate()

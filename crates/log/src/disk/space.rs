@@ -25,12 +25,42 @@ const ENOUGH_ROOM: u64 = 1 << 20;
 /// operator needs these topics to manage a full server.
 const CONTROL_HEADROOM: u64 = 16 << 20;
 
+/// Bytes by which stored offsets may exceed the log's size limit. Any client can commit offsets,
+/// so they must leave room for the control topics.
+const OFFSETS_HEADROOM: u64 = CONTROL_HEADROOM / 2;
+
 /// Limits each segment to 1/16 of the log's total size limit. Segments must be small because
 /// retention deletes only whole segments.
 const SEGMENT_DIVISOR: u64 = 16;
 
 /// The log's total size limit never forces segments to be smaller than this many bytes.
 const MIN_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// Decides which appends a full log still accepts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Priority {
+    /// Users' records.
+    Data,
+    /// Offsets and group membership. Retention that follows the readers frees nothing until a sink
+    /// has joined its group and committed.
+    Offsets,
+    /// The topics that an operator needs to pause, change and delete connectors and streams. They
+    /// are also needed to end open transactions, which block retention.
+    Control,
+}
+
+impl Priority {
+    pub(crate) fn of_topic(topic: &str) -> Self {
+        match topic {
+            "highwater.configs"
+            | "highwater.status"
+            | "highwater.streams"
+            | "__transaction_state" => Self::Control,
+            "__consumer_offsets" | "highwater.offsets" => Self::Offsets,
+            _ => Self::Data,
+        }
+    }
+}
 
 /// The log's disk usage: its size, its size limit and the free space of its volume.
 #[derive(Clone, Debug)]
@@ -191,11 +221,13 @@ impl PartitionUsage {
 
     /// Checks that the log has room for an append of `bytes`. Concurrent appends to different
     /// partitions can each pass the check and together exceed the size limit.
-    pub(crate) fn check(&self, bytes: u64, is_control: bool) -> Result<(), LogError> {
-        if is_control {
-            return self.space.check_limit(bytes, CONTROL_HEADROOM);
-        }
-        self.space.check_limit(bytes, 0)?;
+    pub(crate) fn check(&self, bytes: u64, priority: Priority) -> Result<(), LogError> {
+        let headroom = match priority {
+            Priority::Data => 0,
+            Priority::Offsets => OFFSETS_HEADROOM,
+            Priority::Control => return self.space.check_limit(bytes, CONTROL_HEADROOM),
+        };
+        self.space.check_limit(bytes, headroom)?;
         if self.space.reserve.is_short() { Err(self.space.no_space()) } else { Ok(()) }
     }
 
@@ -250,21 +282,39 @@ mod tests {
     }
 
     #[test]
+    fn a_full_log_accepts_offsets_but_keeps_room_for_control_topics() {
+        let usage = PartitionUsage::new(limited(100));
+        let accepted = || {
+            ["shop", "__consumer_offsets", "highwater.offsets", "highwater.configs"]
+                .map(|topic| usage.check(1, Priority::of_topic(topic)).is_ok())
+        };
+
+        usage.set(100);
+        assert_eq!(accepted(), [false, true, true, true]);
+        usage.set(100 + OFFSETS_HEADROOM);
+        assert_eq!(accepted(), [false, false, false, true]);
+        usage.set(100 + CONTROL_HEADROOM);
+        assert_eq!(accepted(), [false; 4]);
+    }
+
+    #[test]
     fn shares_add_up_and_are_released_on_drop() {
         let space = limited(100);
         let one = PartitionUsage::new(Arc::clone(&space));
         let other = PartitionUsage::new(Arc::clone(&space));
         one.grow(60);
         other.set(40);
-        assert!(one.check(0, false).is_ok());
-        assert!(matches!(one.check(1, false), Err(LogError::TotalLimit { held: 100, most: 100 })));
-        assert!(one.check(1, true).is_ok() && one.check(CONTROL_HEADROOM + 1, true).is_err());
+        assert!(one.check(0, Priority::Data).is_ok());
+        assert!(matches!(
+            one.check(1, Priority::Data),
+            Err(LogError::TotalLimit { held: 100, most: 100 })
+        ));
         one.set(10);
         assert_eq!(space.held(), 50);
         drop(other);
         assert_eq!(space.held(), 10);
-        assert!(one.check(91, false).is_err());
+        assert!(one.check(91, Priority::Data).is_err());
         space.set_limit(Some(200));
-        assert!(one.check(91, false).is_ok(), "the volume has grown");
+        assert!(one.check(91, Priority::Data).is_ok(), "the volume has grown");
     }
 }

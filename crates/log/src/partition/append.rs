@@ -10,7 +10,7 @@ use highwater_protocol::records::{
 
 use super::record_check::check_records;
 use crate::disk::reserve::Purpose;
-use crate::disk::space::Rejection;
+use crate::disk::space::{Priority, Rejection};
 use crate::partition::{Partition, Writer};
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::state::Origin;
@@ -20,13 +20,6 @@ use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Flush, StoredAs, TopicConfig};
 use crate::{LogError, OpenTransaction};
-
-/// Topics that still accept writes when the log is full.
-///
-/// An operator needs them to pause, change and delete connectors and streams. They are also needed
-/// to end open transactions, which block retention.
-const CONTROL_TOPICS: [&str; 4] =
-    ["highwater.configs", "highwater.status", "highwater.streams", "__transaction_state"];
 
 /// Options of an append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,7 +89,7 @@ impl Partition {
         built_by: BuiltBy,
     ) -> Result<Appended, LogError> {
         let bytes = batches.len() as u64;
-        let appended = if self.is_control() {
+        let appended = if self.priority() == Priority::Control {
             self.retry_with_reserve(Purpose::Control, || {
                 self.check_and_write(batches.clone(), options, built_by)
             })
@@ -107,8 +100,8 @@ impl Partition {
         appended
     }
 
-    fn is_control(&self) -> bool {
-        CONTROL_TOPICS.contains(&self.partition_dir.topic.as_str())
+    fn priority(&self) -> Priority {
+        Priority::of_topic(&self.partition_dir.topic)
     }
 
     /// Runs `operation`. If the disk is full, retries it with reserved disk space released.
@@ -138,7 +131,7 @@ impl Partition {
         }
 
         let bytes = checked.iter().map(|batch| batch.bytes.len() as u64).sum();
-        self.disk_usage.check(bytes, self.is_control())?;
+        self.disk_usage.check(bytes, self.priority())?;
         self.roll_if_due(&mut writer, bytes, &config, options.now_ms)?;
         let appended = self.write(&mut writer, checked, None, &config, options.now_ms)?;
         drop(writer);
