@@ -25,9 +25,13 @@ const ENOUGH_ROOM: u64 = 1 << 20;
 /// operator needs these topics to manage a full server.
 const CONTROL_HEADROOM: u64 = 16 << 20;
 
-/// Bytes by which stored offsets may exceed the log's size limit. Any client can commit offsets,
-/// so they must leave room for the control topics.
-const OFFSETS_HEADROOM: u64 = CONTROL_HEADROOM / 2;
+/// Bytes by which consumer groups may exceed the log's size limit. Any client can commit offsets,
+/// so the groups must leave room for the control topics.
+const GROUPS_HEADROOM: u64 = CONTROL_HEADROOM / 2;
+
+/// Bytes by which connectors' positions may exceed the log's size limit. An idle source keeps
+/// storing its position, which must leave room for the groups.
+const POSITIONS_HEADROOM: u64 = GROUPS_HEADROOM / 2;
 
 /// Limits each segment to 1/16 of the log's total size limit. Segments must be small because
 /// retention deletes only whole segments.
@@ -41,9 +45,11 @@ const MIN_SEGMENT_BYTES: u64 = 1 << 20;
 pub(crate) enum Priority {
     /// Users' records.
     Data,
-    /// Offsets and group membership. Retention that follows the readers frees nothing until a sink
-    /// has joined its group and committed.
-    Offsets,
+    /// The positions of sources, and the records that a sink writes when it starts.
+    Positions,
+    /// Consumer groups. Retention that follows the readers frees nothing until a sink has joined
+    /// its group and committed.
+    Groups,
     /// The topics that an operator needs to pause, change and delete connectors and streams. They
     /// are also needed to end open transactions, which block retention.
     Control,
@@ -56,7 +62,8 @@ impl Priority {
             | "highwater.status"
             | "highwater.streams"
             | "__transaction_state" => Self::Control,
-            "__consumer_offsets" | "highwater.offsets" => Self::Offsets,
+            "__consumer_offsets" => Self::Groups,
+            "highwater.offsets" => Self::Positions,
             _ => Self::Data,
         }
     }
@@ -224,7 +231,8 @@ impl PartitionUsage {
     pub(crate) fn check(&self, bytes: u64, priority: Priority) -> Result<(), LogError> {
         let headroom = match priority {
             Priority::Data => 0,
-            Priority::Offsets => OFFSETS_HEADROOM,
+            Priority::Positions => POSITIONS_HEADROOM,
+            Priority::Groups => GROUPS_HEADROOM,
             Priority::Control => return self.space.check_limit(bytes, CONTROL_HEADROOM),
         };
         self.space.check_limit(bytes, headroom)?;
@@ -285,13 +293,15 @@ mod tests {
     fn a_full_log_accepts_offsets_but_keeps_room_for_control_topics() {
         let usage = PartitionUsage::new(limited(100));
         let accepted = || {
-            ["shop", "__consumer_offsets", "highwater.offsets", "highwater.configs"]
+            ["shop", "highwater.offsets", "__consumer_offsets", "highwater.configs"]
                 .map(|topic| usage.check(1, Priority::of_topic(topic)).is_ok())
         };
 
         usage.set(100);
         assert_eq!(accepted(), [false, true, true, true]);
-        usage.set(100 + OFFSETS_HEADROOM);
+        usage.set(100 + POSITIONS_HEADROOM);
+        assert_eq!(accepted(), [false, false, true, true]);
+        usage.set(100 + GROUPS_HEADROOM);
         assert_eq!(accepted(), [false, false, false, true]);
         usage.set(100 + CONTROL_HEADROOM);
         assert_eq!(accepted(), [false; 4]);
