@@ -111,7 +111,7 @@ class Handler(BaseHTTPRequestHandler):
         by_id = re.fullmatch(r"/apis/registry/v./ids/(global|content)Ids/(\d+)/?(references)?", path)
         by_name = re.fullmatch(r"/apis/registry/v(.)/groups/([^/]+/artifacts/[^/]+)(?:/versions/([^/]+))?/?(\w*)", path)
         if confluent := re.fullmatch(r"/schemas/ids/(\d+)", path):
-            self.answer(200, {"schema": self.server.schemas[int(confluent[1]) - 1]})
+            self.send_schema(int(confluent[1]))
         elif by_id:
             self.send_part(int(by_id[2]) - (CONTENT_IDS if by_id[1] == "content" else 0), by_id[3] or "content")
         elif by_name and (versions := self.server.artifacts.get(by_name[2])):
@@ -119,6 +119,13 @@ class Handler(BaseHTTPRequestHandler):
             self.send_part(number, by_name[4] or ("content" if by_name[1] == "2" else "meta"))
         else:
             self.not_found()
+
+    def send_schema(self, number: int) -> None:
+        """Sends the schema with an id in Confluent's form."""
+        if 0 < number <= len(self.server.schemas):
+            self.answer(200, {"schema": self.server.schemas[number - 1]})
+        else:
+            self.answer(404, {"error_code": 40403, "message": f"the mock registry has no schema {number}"})
 
     def send_part(self, number: int, part: str) -> None:
         """Sends the content, the references or the metadata of the schema with a global id."""

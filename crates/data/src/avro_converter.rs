@@ -225,6 +225,10 @@ impl AvroConverter {
         })
     }
 
+    pub(crate) const fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
     /// Serializes a value. Returns `None` for null.
     ///
     /// # Errors

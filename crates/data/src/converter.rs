@@ -12,6 +12,7 @@ use crate::avro_converter::{self, AVRO_CONVERTER, AvroConverter};
 use crate::cloud_events::{self, CLOUD_EVENTS_CONVERTER, CloudEventsConverter};
 use crate::error::DataError;
 use crate::plain::{self, PLAIN_CONVERTERS, PlainConverter, SIMPLE_HEADER_CONVERTER};
+use crate::registry::Registry;
 use crate::role::Role;
 use crate::schema::Schema;
 use crate::value::{Header, SchemaAndValue, Value};
@@ -216,6 +217,18 @@ impl Converter {
     /// Returns true if the converter itself writes and reads the record header of this name.
     pub fn owns_header(&self, name: &str) -> bool {
         matches!(self, Self::Apicurio(converter) if converter.owns_header(name))
+    }
+
+    /// Returns true if the schema registry's last response showed that its URL or login is wrong.
+    /// A [`DataError::RegistryRefused`] is then no fault of the record, and the next one fails too.
+    pub fn has_misconfigured_registry(&self) -> bool {
+        let registry = match self {
+            Self::Plain(_) => None,
+            Self::Avro(converter) => Some(converter.registry()),
+            Self::CloudEvents(converter) => converter.registry(),
+            Self::Apicurio(converter) => Some(converter.registry()),
+        };
+        registry.is_some_and(Registry::is_misconfigured)
     }
 
     /// Returns the name of the option that holds the address of the converter's schema registry.

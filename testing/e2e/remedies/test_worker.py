@@ -9,12 +9,20 @@ from testing.simulators.registry import Registry
 from testing.support.pipeline_test import PipelineTest
 
 STRINGS = {"key.converter": "StringConverter", "value.converter": "StringConverter", "offset.flush.interval.ms": "100"}
+AVRO = {"value.converter": "io.confluent.connect.avro.AvroConverter"}
+REGISTRY_URL = "value.converter.schema.registry.url"
 
 
 class FileTest(PipelineTest):
     def setUp(self) -> None:
         super().setUp()
         self.file = self.folder / "files" / f"{self.name}.txt"
+
+    def start_registry(self) -> Registry:
+        registry = Registry()
+        registry.start()
+        self.addCleanup(registry.stop)
+        return registry
 
     def secret(self, value: str) -> str:
         """Writes a value to the test's properties file, and returns the reference to it."""
@@ -141,13 +149,17 @@ class Source(FileTest):
         self.recover("TRANSFORM_FAILED", "change transforms.cast", patch={"transforms.cast.spec": "string"})
 
     def test_registry_refused(self) -> None:
-        registry = Registry()
-        registry.start()
-        self.addCleanup(registry.stop)
+        registry = self.start_registry()
         self.insert("first")
-        url = "value.converter.schema.registry.url"
-        self.create({"value.converter": "io.confluent.connect.avro.AvroConverter", url: f"{registry.url}/wrong"})
-        self.recover("SCHEMA_REGISTRY_REFUSED", patch={url: registry.url})
+        self.create(AVRO | {REGISTRY_URL: f"{registry.url}/wrong"})
+        self.recover("SCHEMA_REGISTRY_REFUSED", patch={REGISTRY_URL: registry.url})
+
+    def test_a_wrong_registry_url_is_not_tolerated(self) -> None:
+        registry = self.start_registry()
+        self.insert("first")
+        self.create(AVRO | {REGISTRY_URL: f"{registry.url}/wrong", "errors.tolerance": "all"})
+        self.recover("SCHEMA_REGISTRY_REFUSED", patch={REGISTRY_URL: registry.url})
+        self.expect("first")
 
     def test_reference_moved(self) -> None:
         settings = {"topic": self.secret(self.name)}
@@ -193,6 +205,19 @@ class Sink(FileTest):
         self.create({"value.converter": "JsonConverter", "value.converter.schemas.enable": "true"})
         self.recover("RECORD_UNCONVERTIBLE", "value.converter", patch={"value.converter.schemas.enable": "false"})
         self.expect("first")
+
+    def test_an_unknown_schema_is_tolerated_but_a_wrong_registry_url_is_not(self) -> None:
+        registry = self.start_registry()
+        known = registry.register('"string"')
+        # Confluent's framing: a zero, the schema's id, and a string whose length is stored doubled.
+        for schema_id, text in ((known + 1, "poison"), (known, "readable")):
+            self.produce(self.name, f"\0\0\0\0{schema_id:c}{2 * len(text):c}{text}")
+
+        self.create(AVRO | {REGISTRY_URL: f"{registry.url}/wrong", "errors.tolerance": "all"})
+        self.follow("SCHEMA_REGISTRY_REFUSED", patch={REGISTRY_URL: registry.url})
+
+        self.expect("readable")
+        self.assertNotIn("poison", self.delivered())
 
     def test_not_a_line(self) -> None:
         self.insert("first")

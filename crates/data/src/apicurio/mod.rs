@@ -17,6 +17,7 @@ use crate::cache::Cache;
 use crate::error::DataError;
 use crate::json::JsonConverter;
 use crate::logical;
+use crate::registry::Registry;
 use crate::registry::apicurio::{Apicurio, Artifact, SchemaId};
 use crate::role::Role;
 use crate::schema::{Schema, Type};
@@ -122,6 +123,10 @@ impl ApicurioConverter {
             by_text: Mutex::new(Cache::new(CACHED_SCHEMAS)),
             by_id: Mutex::new(Cache::new(CACHED_SCHEMAS)),
         })
+    }
+
+    pub(crate) const fn registry(&self) -> &Registry {
+        &self.client.registry
     }
 
     /// Returns true if the converter itself writes and reads the record header of this name.

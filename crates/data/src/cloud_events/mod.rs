@@ -15,6 +15,7 @@ use crate::cache::Cache;
 use crate::error::DataError;
 use crate::json::JsonConverter;
 use crate::plain;
+use crate::registry::Registry;
 use crate::role::Role;
 use crate::schema::{Fields, Schema, Type};
 use crate::value::{Header, Struct, Value};
@@ -122,6 +123,14 @@ impl CloudEventsConverter {
             event_schemas: DerivedSchemas::new(),
             data_schemas: DerivedSchemas::new(),
         })
+    }
+
+    /// Returns the schema registry, if the data is written as Avro.
+    pub(crate) const fn registry(&self) -> Option<&Registry> {
+        match &self.data {
+            DataFormat::Json(_) => None,
+            DataFormat::Avro { converter, .. } => Some(converter.registry()),
+        }
     }
 
     /// Returns the event's bytes, or `None` for a record that is not a change event.

@@ -4,10 +4,12 @@
 //! The converters cache the results, so requests are rare and each can use a new connection. This
 //! module may depend only on `error`.
 
+mod access;
 pub(crate) mod apicurio;
 mod exchange;
 mod server;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -39,6 +41,7 @@ pub(crate) struct Registry {
     client: Client,
     retries: u32,
     backoff: Backoff,
+    is_misconfigured: AtomicBool,
 }
 
 impl Registry {
@@ -54,7 +57,12 @@ impl Registry {
         let tls = is_secure.then(|| exchange::tls_config(trust)).transpose()?;
         let max_response_bytes = MAX_RESPONSE_BYTES;
         let client = Client { tls, connect_timeout, response_timeout, max_response_bytes };
-        Ok(Self { servers, client, retries, backoff })
+        Ok(Self { servers, client, retries, backoff, is_misconfigured: AtomicBool::new(false) })
+    }
+
+    /// Returns true if the last response showed that the URL or the login is wrong.
+    pub(crate) fn is_misconfigured(&self) -> bool {
+        self.is_misconfigured.load(Ordering::Relaxed)
     }
 
     /// Returns the id of a schema under a subject. Registers the schema if `register` is true, and
@@ -137,7 +145,11 @@ impl Registry {
                             describe_response(status, &text)
                         )
                     }
-                    Ok(response) => return Ok(response),
+                    Ok((status, text)) => {
+                        let is_misconfigured = !access::is_about_schema(status, &text);
+                        self.is_misconfigured.store(is_misconfigured, Ordering::Relaxed);
+                        return Ok((status, text));
+                    }
                 };
             }
         }

@@ -179,6 +179,32 @@ async fn registry_rejection_is_reported_and_not_retried() {
 }
 
 #[tokio::test]
+async fn wrong_url_or_login_is_distinguished_from_a_rejected_schema() {
+    for (status, body, is_misconfigured) in [
+        (401, r#"{"error_code":401,"message":"Unauthorized"}"#, true),
+        (403, r#"{"error_code":40301,"message":"denied"}"#, true),
+        (404, r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#, true),
+        (404, r#"{"error_code":404,"name":"NotFoundException"}"#, true),
+        (404, "<h1>Not Found</h1>", true),
+        (400, "<h1>This port needs HTTPS</h1>", true),
+        (302, "", true),
+        (200, "<h1>Sign in</h1>", true),
+        (404, r#"{"error_code":40403,"message":"Schema not found"}"#, false),
+        (404, r#"{"status":404,"name":"ContentNotFoundException"}"#, false),
+        (409, r#"{"error_code":409,"message":"incompatible"}"#, false),
+        (422, r#"{"error_code":42201,"message":"Invalid schema"}"#, false),
+    ] {
+        let registry = MockRegistry::start(vec![Answer::Say(status, body)], None).await;
+        let converter = registry.converter(&[]);
+
+        let read = converter.read(Some(&Bytes::from_static(b"\0\0\0\x01\x02\x0e"))).await;
+
+        assert!(matches!(read, Err(DataError::RegistryRefused(_))), "{status} {body}: {read:?}");
+        assert_eq!(converter.has_misconfigured_registry(), is_misconfigured, "{status} {body}");
+    }
+}
+
+#[tokio::test]
 async fn unavailable_registry_is_retried() {
     let busy = Answer::Say(503, "busy");
     let registry = MockRegistry::start(

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use highwater_connector::remedy::{Action, actions};
-use highwater_connector::{Config, ConnectorError, Retry};
+use highwater_connector::{Config, ConnectorError, ErrorKind, Retry};
 
 use super::keys;
 use super::retry_policy::RetryPolicy;
@@ -96,7 +96,10 @@ impl ErrorTolerance {
         if is_retriable && let Some(delay) = self.retry.delay(attempt, failing_for, chance) {
             return ToleranceDecision::Again(delay);
         }
-        if self.skips && stage.affects_only_one_record() {
+
+        // A wrong setting, such as a registry's login, fails every record. Skipping would drop them all.
+        let is_misconfigured = error.kind == ErrorKind::Configuration;
+        if self.skips && stage.affects_only_one_record() && !is_misconfigured {
             ToleranceDecision::Skip
         } else {
             ToleranceDecision::Stop
@@ -113,7 +116,7 @@ impl ErrorTolerance {
 ///
 /// Call this only when the error stops the task, so that the advice never appears in a dead letter.
 pub(crate) fn or_tolerated(mut error: ConnectorError) -> ConnectorError {
-    // A wrong registry URL or login affects every record, so the connector would skip them all.
+    // A registry rejects a schema for every record that has it, so the connector would skip them all.
     let may_affect_all = error.code == "SCHEMA_REGISTRY_REFUSED";
     // A sink's own advice can keep the records as dead letters, or say how to restore them.
     let is_advised = actions(&error.remedy).any(|action| sets_tolerance(&action));
@@ -131,7 +134,6 @@ fn sets_tolerance(action: &Action) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use highwater_connector::ErrorKind;
     use highwater_data::DataError;
 
     use super::*;
@@ -213,6 +215,14 @@ mod tests {
             (none.judge_report(), all.judge_report()),
             (ToleranceDecision::Stop, ToleranceDecision::Skip)
         );
+    }
+
+    #[test]
+    fn a_wrong_setting_is_never_tolerated() {
+        let error = ConnectorError::stop("X", ErrorKind::Configuration, "HTTP 401", "log in");
+        let decision =
+            tolerance(true, None).judge(Stage::ValueConverter, &error, 1, Duration::ZERO, 0.5);
+        assert_eq!(decision, ToleranceDecision::Stop);
     }
 
     #[test]

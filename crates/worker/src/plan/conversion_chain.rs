@@ -228,19 +228,30 @@ impl RoleConverter {
             }
             DataError::Unfit(_) => format!("{what}: {}", row_data(error)),
         };
-        let error = if error.is_passing() {
-            ConnectorError::again(error.code(), ErrorKind::Data, what)
-        } else {
-            let remedy = if matches!(error, DataError::RegistryRefused(_)) {
-                format!(
-                    "fix the subject in the registry and {RESTART_CONNECTOR}, or correct \
-                     {key}.{} and the converter's credentials",
-                    self.converter.registry_option()
-                )
-            } else {
-                format!("set {key} and its options to match the data, then {RESTART_CONNECTOR}")
-            };
-            ConnectorError::stop(error.code(), ErrorKind::Data, what, remedy)
+
+        let code = error.code();
+        let url = self.converter.registry_option();
+        let error = match error {
+            DataError::RegistryUnreachable(_) => ConnectorError::again(code, ErrorKind::Data, what),
+            DataError::RegistryRefused(_) if self.converter.has_misconfigured_registry() => {
+                let remedy = format!(
+                    "correct {key}.{url} and the converter's credentials, or grant access in the \
+                     registry and {RESTART_CONNECTOR}"
+                );
+                ConnectorError::stop(code, ErrorKind::Configuration, what, remedy)
+            }
+            DataError::RegistryRefused(_) => {
+                let remedy = format!(
+                    "fix the subject in the registry and {RESTART_CONNECTOR}, or correct {key}.{url}"
+                );
+                ConnectorError::stop(code, ErrorKind::Data, what, remedy)
+            }
+            DataError::Unfit(_) => {
+                let remedy = format!(
+                    "set {key} and its options to match the data, then {RESTART_CONNECTOR}"
+                );
+                ConnectorError::stop(code, ErrorKind::Data, what, remedy)
+            }
         };
         Box::new(Failure { stage: self.stage(), class: self.class.clone(), error })
     }

@@ -69,7 +69,7 @@ impl OffsetTopics {
         self.health_record(sink, &SourcePartition::of(TOPIC, topic), Some(&value))
     }
 
-    /// Returns the tombstones for the ends of the chosen topics. `begin=now` then applies anew at the
+    /// Returns the tombstones for the ends of the chosen topics. `begin=now` then applies again at the
     /// sink's next start.
     pub(crate) async fn topic_ends_removals(
         &self,
