@@ -130,7 +130,7 @@ class Handler(BaseHTTPRequestHandler):
     def send_part(self, number: int, part: str) -> None:
         """Sends the content, the references or the metadata of the schema with a global id."""
         if not 0 < number <= len(self.server.schemas):
-            self.not_found()
+            self.answer(404, {"error_code": 404, "name": "ArtifactNotFoundException", "message": f"no id {number}"})
         elif part == "content":
             self.answer(200, json.loads(self.server.schemas[number - 1]))
         else:

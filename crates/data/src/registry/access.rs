@@ -2,20 +2,22 @@
 
 use highwater_net::http::StatusCode;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
-/// The fields of a 404 response that say what was not found.
-#[derive(Deserialize)]
-struct NotFound {
+/// The fields by which the registries identify an error.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ErrorBody {
     /// Confluent's code. It appends two digits to the status, as in 40403 for an unknown schema.
-    #[serde(default)]
     error_code: u64,
     /// Apicurio's exception, such as `ArtifactNotFoundException`.
-    #[serde(default)]
     name: String,
 }
 
-impl NotFound {
+impl ErrorBody {
+    const fn is_from_registry(&self) -> bool {
+        self.error_code != 0 || !self.name.is_empty()
+    }
+
     /// Returns false for an unknown route, which gets the plain status and the plain exception.
     fn is_missing_schema(&self) -> bool {
         let missing = self.name.strip_suffix("NotFoundException").unwrap_or_default();
@@ -23,11 +25,14 @@ impl NotFound {
     }
 }
 
-/// Returns true if a registry accepted the login and answered about the requested schema.
+/// Returns true if a registry accepted the login and answered about the requested schema. The
+/// caller checks the content of a successful response.
 pub(super) fn is_about_schema(status: StatusCode, body: &[u8]) -> bool {
+    let error = || serde_json::from_slice::<ErrorBody>(body).unwrap_or_default();
     match status.as_u16() {
-        200..=299 | 400 | 409 | 422 => serde_json::from_slice::<IgnoredAny>(body).is_ok(),
-        404 => serde_json::from_slice::<NotFound>(body).is_ok_and(|it| it.is_missing_schema()),
+        200..=299 => true,
+        400 | 409 | 422 => error().is_from_registry(),
+        404 => error().is_missing_schema(),
         _ => false,
     }
 }

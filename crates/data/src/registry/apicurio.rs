@@ -180,6 +180,9 @@ impl Apicurio {
     pub(crate) async fn schema_of(&self, id: SchemaId) -> Result<String, DataError> {
         let path = id.path();
         let text = self.registry.body(&get(path.clone())).await?;
+        if text.trim_ascii_start().starts_with(b"<") {
+            return Err(self.registry.not_a_registry(&path, "a web page"));
+        }
         String::from_utf8(text.into()).map_err(|_| bad_response(&path, "invalid UTF-8"))
     }
 
@@ -208,21 +211,26 @@ impl Apicurio {
     }
 
     async fn json<T: DeserializeOwned>(&self, call: &Call) -> Result<T, DataError> {
-        parse_response(call, &self.registry.body(call).await?)
+        self.parse_response(call, &self.registry.body(call).await?)
     }
 
     /// Sends a request to the registry and parses the JSON response. Returns `None` for status 404.
     async fn find<T: DeserializeOwned>(&self, call: &Call) -> Result<Option<T>, DataError> {
         match self.registry.respond(call).await? {
             (StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, text) if status.is_success() => parse_response(call, &text).map(Some),
+            (status, text) if status.is_success() => self.parse_response(call, &text).map(Some),
             (status, text) => Err(rejected(call, status, &text)),
         }
     }
-}
 
-fn parse_response<T: DeserializeOwned>(call: &Call, text: &[u8]) -> Result<T, DataError> {
-    serde_json::from_slice(text).map_err(|_| bad_response(&call.path, "unexpected content"))
+    fn parse_response<T: DeserializeOwned>(
+        &self,
+        call: &Call,
+        text: &[u8],
+    ) -> Result<T, DataError> {
+        serde_json::from_slice(text)
+            .map_err(|_| self.registry.not_a_registry(&call.path, "unexpected content"))
+    }
 }
 
 const fn get(path: String) -> Call {

@@ -78,7 +78,7 @@ impl Registry {
         let body = json!({ "schema": schema });
         let answer = self.call(Method::POST, &path, Some(&body)).await?;
         let id = answer.get("id").and_then(Json::as_u64).and_then(|id| u32::try_from(id).ok());
-        id.ok_or_else(|| bad_response(&path, "no id"))
+        id.ok_or_else(|| self.not_a_registry(&path, "no id"))
     }
 
     /// Returns the text of the schema with this id.
@@ -96,7 +96,7 @@ impl Registry {
             ));
         }
         let text = answer.get("schema").and_then(Json::as_str);
-        text.map(ToOwned::to_owned).ok_or_else(|| bad_response(&path, "no schema"))
+        text.map(ToOwned::to_owned).ok_or_else(|| self.not_a_registry(&path, "no schema"))
     }
 
     /// Sends a request of Confluent's API, and parses the response.
@@ -110,7 +110,13 @@ impl Registry {
         let body = body.map(Json::to_string);
         let call = Call { method, path: path.to_owned(), media_type: MEDIA_TYPE, headers, body };
         serde_json::from_slice(&self.body(&call).await?)
-            .map_err(|_| bad_response(path, "invalid JSON"))
+            .map_err(|_| self.not_a_registry(path, "invalid JSON"))
+    }
+
+    /// Returns the error for a successful response that no registry would send.
+    fn not_a_registry(&self, path: &str, what: &str) -> DataError {
+        self.is_misconfigured.store(true, Ordering::Relaxed);
+        bad_response(path, what)
     }
 
     /// Returns the body of a successful response.

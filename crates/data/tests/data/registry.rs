@@ -187,7 +187,9 @@ async fn wrong_url_or_login_is_distinguished_from_a_rejected_schema() {
         (404, r#"{"error_code":404,"name":"NotFoundException"}"#, true),
         (404, "<h1>Not Found</h1>", true),
         (400, "<h1>This port needs HTTPS</h1>", true),
+        (400, r#"{"message":"no such API"}"#, true),
         (302, "", true),
+        (200, r#"{"status":"ok"}"#, true),
         (200, "<h1>Sign in</h1>", true),
         (404, r#"{"error_code":40403,"message":"Schema not found"}"#, false),
         (404, r#"{"status":404,"name":"ContentNotFoundException"}"#, false),
@@ -202,6 +204,20 @@ async fn wrong_url_or_login_is_distinguished_from_a_rejected_schema() {
         assert!(matches!(read, Err(DataError::RegistryRefused(_))), "{status} {body}: {read:?}");
         assert_eq!(converter.has_misconfigured_registry(), is_misconfigured, "{status} {body}");
     }
+}
+
+#[tokio::test]
+async fn apicurio_does_not_take_a_sign_in_page_for_a_schema() {
+    let registry = MockRegistry::start(vec![Answer::Say(200, "\n<h1>Sign in</h1>")], None).await;
+    let url = format!("http://127.0.0.1:{}/apis/registry/v3", registry.port);
+    let options = BTreeMap::from([("apicurio.registry.url".to_owned(), url)]);
+    let class = "io.apicurio.registry.utils.converter.ExtJsonConverter";
+    let converter = Converter::new(class, &options, Role::Value).unwrap();
+
+    let read = converter.read(Some(&Bytes::from_static(br#"{"schemaId":1,"payload":7}"#))).await;
+
+    assert!(matches!(read, Err(DataError::RegistryRefused(_))), "{read:?}");
+    assert!(converter.has_misconfigured_registry());
 }
 
 #[tokio::test]
