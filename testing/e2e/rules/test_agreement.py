@@ -81,13 +81,14 @@ class Agreement:
 
     def test_a_rule_agrees_or_warns(self):
         required, differences = ANSWERED + self.answered, []
-        for case in [*required, *self.draw()]:
+        for number, case in enumerate([*required, *self.draw()]):
             kind, operator, operand = case
             column = self.columns[kind]
             test = {"operationTypes": ["INSERT"], "where": {column: {operator: operand}}}
             rows, warnings = self.preview(rules=[{"action": "include", "filter": test}])
             if warnings:
-                differences += [(case, warnings)] if case in required else []
+                # Compared by position, because a drawn operand of 1 equals a required True.
+                differences += [(case, warnings)] if number < len(required) else []
                 continue
             found = sorted(row["id"] for row in rows)
             try:
