@@ -13,8 +13,9 @@ use crate::crash::numbers::Numbers;
 use crate::crash::reading;
 use crate::crash::topics::{AGED, PLAIN, PartitionId};
 
-/// Number of records that each deletion leaves in the aged topic.
-const LEFT: i64 = 200;
+/// Number of records that each deletion leaves in the aged topic. Retention leaves more, so there
+/// is something to delete however slowly the producers write.
+const LEFT: i64 = 10;
 
 fn consumer(kafka: &str, group: &str) -> BaseConsumer {
     let mut config = client_config(kafka);

@@ -92,6 +92,7 @@ impl Run {
     /// Kills and restarts the server `kills` times, at random moments.
     pub fn live(&mut self, kills: u64) {
         self.wait("two transactions", |run| i64::from(run.ledger().ended(Outcome::Committed) < 2));
+        self.wait("a deletion", |run| i64::from(run.ledger().deleted.is_empty()));
         block_on(topics::make_internal_small(&self.home.kafka()));
         for _ in 0..kills {
             std::thread::sleep(Duration::from_millis(20 + self.numbers.below(900)));
