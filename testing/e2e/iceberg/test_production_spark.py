@@ -100,9 +100,10 @@ class Maintenance(CatalogTest):
         self.assert_both_readers_agree()
 
     def test_maintenance_that_overtakes_a_commit(self):
-        # The sink rewrites a small table at once, which would leave no delete files for Spark.
+        # The sink rewrites a small table at once, and an idle one that has 2 % of deleted rows. Either would leave
+        # no delete files for Spark, so add many rows that no change touches.
         self.sql("""INSERT INTO items SELECT n, 0, encode(sha512(n::text::bytea), 'hex')
-            FROM generate_series(10001, 30000) n""")
+            FROM generate_series(10001, 30000) n WHERE n % 100 > 10""")
         self.replicate("--sink-set=iceberg.request.timeout.ms=600000")
         self.change()
         self.assert_both_readers_agree()
