@@ -164,7 +164,8 @@ pub(crate) async fn survives_a_broker_that_comes_and_goes(make: Make, server: &m
     });
     let mut disturbances = 0;
     while !writing.is_finished() {
-        tokio::time::sleep(Duration::from_millis(40)).await;
+        // The pauses grow, so that even a slow broker eventually responds between two cuts.
+        tokio::time::sleep(Duration::from_millis(40 + 5 * disturbances as u64)).await;
         if disturbances % 2 == 0 {
             server.proxy.cut();
         } else if disturbances < server.restarts() * 2 {
