@@ -106,6 +106,9 @@ impl Run {
             }
             self.server = Some(self.home.start());
         }
+
+        let earlier = self.ledger().deleted.clone();
+        self.wait("a deletion after the kills", |run| i64::from(run.ledger().deleted == earlier));
     }
 
     fn kill(&mut self) {
