@@ -119,16 +119,19 @@ enum ExpectedOutcome {
     Any,
 }
 
-/// A transaction's commit SCN and id.
-type Name = (String, String);
+/// A transaction's pluggable database, commit SCN and id. Two pluggable databases can commit
+/// transactions with the same id at the same SCN.
+type Name = (Option<String>, String, String);
 
 fn name(transaction: &CommittedTransaction) -> Name {
-    (transaction.commit.scn.to_string(), transaction.key.xid.to_string())
+    let pdb = transaction.changes.first().and_then(|change| change.table.pdb.clone());
+    (pdb, transaction.commit.scn.to_string(), transaction.key.xid.to_string())
 }
 
 fn transaction_of(came: &Value) -> Name {
     let text = |field: &str| came["source"][field].as_str().unwrap().to_owned();
-    (text("commit_scn"), text("txId"))
+    let pdb = came["source"]["pdb"].as_str().map(str::to_owned);
+    (pdb, text("commit_scn"), text("txId"))
 }
 
 /// Returns the transactions whose last change is among these records.
