@@ -225,8 +225,10 @@ async fn client_that_reads_nothing_is_disconnected() {
     }
     let began = Instant::now();
     loop {
-        let answer = Client::connect(strict.local_addr()).await.fetch(11, &request).await;
-        if answer.records.unwrap().into_bytes().len() > 30_000_000 {
+        let mut reader = Client::connect(strict.local_addr()).await;
+        reader.send(11, &request).await;
+        // On a busy machine this client can stall too, and is then disconnected like the others.
+        if reader.frame().await.is_some_and(|response| response.len() > 30_000_000) {
             break;
         }
         assert!(began.elapsed() < SOON, "the memory did not come back");
