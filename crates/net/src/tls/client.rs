@@ -7,12 +7,18 @@ use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use tokio_rustls::rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    AlertDescription, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    AlertDescription, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, RootCertStore,
+    SignatureScheme,
 };
+
+use super::p521::P521;
+use super::public_key::public_key;
+use super::unverified::AnyCertificate;
 
 /// A client's certificate chain and its private key.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -20,7 +26,7 @@ pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 /// The level of verification of a server's certificate.
 #[derive(Debug)]
 pub enum Verification {
-    /// Any certificate is accepted.
+    /// Any certificate is accepted, if the server has its key.
     None,
     /// The certificate must be valid and chain to one of these authorities.
     Chain(RootCertStore),
@@ -37,22 +43,41 @@ pub fn client_config(
     verification: Verification,
     identity: Option<Identity>,
 ) -> Result<ClientConfig, Error> {
-    let provider = super::provider();
+    let mut provider = Arc::unwrap_or_clone(super::provider());
+    if matches!(verification, Verification::None) {
+        provider.kx_groups.push(&P521);
+    }
     let algorithms = provider.signature_verification_algorithms;
-    let any_host = |roots| Arc::new(AnyHost { roots, algorithms });
-    let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let key = identity.map(|identity| certified_key(identity, &provider)).transpose()?;
+
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()?;
     let builder = match verification {
         Verification::Full(roots) => builder.with_root_certificates(roots),
         Verification::Chain(roots) => {
-            builder.dangerous().with_custom_certificate_verifier(any_host(Some(roots)))
+            let verifier = Arc::new(AnyHost { roots, algorithms });
+            builder.dangerous().with_custom_certificate_verifier(verifier)
         }
-        Verification::None => builder.dangerous().with_custom_certificate_verifier(any_host(None)),
+        Verification::None => {
+            let verifier = Arc::new(AnyCertificate { algorithms });
+            builder.dangerous().with_custom_certificate_verifier(verifier)
+        }
     };
-    match identity {
-        Some((chain, key)) => builder.with_client_auth_cert(chain, key),
-        None => Ok(builder.with_no_client_auth()),
+    Ok(match key {
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+        None => builder.with_no_client_auth(),
+    })
+}
+
+/// Checks that the key belongs to the certificate. The same check in `rustls` rejects X.509
+/// version 1, but only the server has to judge a client's certificate.
+fn certified_key((chain, key): Identity, provider: &CryptoProvider) -> Result<CertifiedKey, Error> {
+    let key = provider.key_provider.load_private_key(key)?;
+    let certified = public_key(chain.first().ok_or(Error::NoCertificatesPresented)?)?;
+    if key.public_key().is_some_and(|own| own.as_ref() != certified.raw) {
+        return Err(InconsistentKeys::KeyMismatch.into());
     }
+    Ok(CertifiedKey::new(chain, key))
 }
 
 /// Loads the authorities that the operating system trusts. The result can be empty.
@@ -84,11 +109,10 @@ pub const fn rejects_client(alert: AlertDescription) -> bool {
     )
 }
 
-/// A server certificate verifier that does not check the host name. It always verifies the
-/// handshake signatures. It verifies the certificate chain only if `roots` is set.
+/// A verifier that checks the certificate chain and the handshake's signature, but not the host name.
 #[derive(Debug)]
 struct AnyHost {
-    roots: Option<RootCertStore>,
+    roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -101,11 +125,9 @@ impl ServerCertVerifier for AnyHost {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(roots) = &self.roots {
-            let leaf = ParsedCertificate::try_from(end_entity)?;
-            let all = self.algorithms.all;
-            verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, all)?;
-        }
+        let leaf = ParsedCertificate::try_from(end_entity)?;
+        let all = self.algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, all)?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -1,9 +1,15 @@
 //! TLS 1.2 and 1.3 for clients and listeners, on `rustls` with the `ring` provider.
 
 mod client;
+mod defect;
+mod p521;
 pub mod pem;
+mod public_key;
 mod server;
 mod settings;
+#[cfg(test)]
+mod tests;
+mod unverified;
 
 use std::sync::Arc;
 
@@ -13,6 +19,13 @@ pub use server::{ClientCertificates, ServerTls, TlsError, TlsFiles};
 pub use settings::{CONVERT_JAVA_STORE, ClientTls, Password, Pem, PemPlace};
 pub use tokio_rustls::rustls::{self, ClientConfig};
 pub use tokio_rustls::{TlsConnector, client::TlsStream};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::defect::certificate_defect;
+    pub use super::unverified::unverified_name;
+}
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyPair, date_time_ymd,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, SigningKey as _, date_time_ymd,
 };
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
@@ -57,7 +57,10 @@ impl Certificate {
 }
 
 /// A certificate authority.
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Authority {
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    name: String,
+}
 
 impl Authority {
     /// Creates an authority. Two authorities of one test need different names, or verifiers confuse them.
@@ -65,7 +68,8 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name = subject(&[(DnType::CommonName, name)]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, new_key()).expect("the authority can be signed"))
+        let issuer = CertifiedIssuer::self_signed(params, new_key());
+        Self { issuer: issuer.expect("the authority can be signed"), name: name.to_owned() }
     }
 
     /// Creates an authority that is named after `file`, and writes its certificate to that file.
@@ -77,12 +81,12 @@ impl Authority {
 
     /// Returns the authority's certificate as PEM.
     pub fn pem(&self) -> String {
-        self.0.pem()
+        self.issuer.pem()
     }
 
     /// Returns the authority's certificate as DER.
     pub fn der(&self) -> CertificateDer<'static> {
-        self.0.der().clone()
+        self.issuer.der().clone()
     }
 
     /// Issues a certificate for these host names or IP addresses, with the subject `CN=server`.
@@ -105,9 +109,18 @@ impl Authority {
         self.sign(&expired(client(name)))
     }
 
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Signs a message with ECDSA and SHA-256.
+    pub(crate) fn signature(&self, message: &[u8]) -> Vec<u8> {
+        self.issuer.key().sign(message).expect("the message can be signed")
+    }
+
     fn sign(&self, params: &CertificateParams) -> Certificate {
         let key = new_key();
-        let cert = params.signed_by(&key, &self.0).expect("the certificate can be signed");
+        let cert = params.signed_by(&key, &self.issuer).expect("the certificate can be signed");
         Certificate { cert: cert.pem(), key: key.serialize_pem() }
     }
 }

@@ -20,6 +20,7 @@ pub mod power_loss;
 mod random;
 mod skip;
 mod sqlserver;
+mod unusual_certificate;
 mod waiting;
 
 pub use certificate::{Authority, Certificate};
@@ -30,4 +31,5 @@ pub use postgres::PostgresServer;
 pub use random::{cases, config, number, rounds, seed};
 pub use skip::skip;
 pub use sqlserver::SqlServerDouble;
+pub use unusual_certificate::{KeyType, Oddity, PrivateKey};
 pub use waiting::{Deadline, WAIT_TIMEOUT, until, until_async};
