@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use highwater_connector::remedy::RESTART;
 use highwater_connector::{ConnectorError, ErrorKind, Retry};
+use highwater_net::tls::internal::{certificate_defect, unverified_name};
+use highwater_net::tls::rustls::Error as TlsError;
 use highwater_net::tls::rustls::pki_types::ServerName;
 use highwater_net::tls::{self, ClientTls, Password, Pem, PemPlace, TlsConnector};
 use mysql_common::auth::plugins::{ChallengeResponsePlugin as _, Context};
@@ -42,6 +44,9 @@ const UTF8MB4: u8 = 45;
 const SESSION: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', \
     sql_mode = 'ALLOW_INVALID_DATES', autocommit = 1, sql_big_selects = 1, lock_wait_timeout = 60, \
     sql_select_limit = 18446744073709551615, net_write_timeout = 86400, wait_timeout = 86400";
+
+const FILES_REMEDY: &str = "set database.ssl.truststore to a PEM file with the server's CA, and \
+    database.ssl.keystore to one with the client's certificate and key";
 
 /// The TLS mode of a MySQL connection, as set by `database.ssl.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -307,37 +312,52 @@ impl Login {
     }
 
     async fn encrypt(&self, opened: &mut Connection, capabilities: CapabilityFlags) -> Result<()> {
-        let files_remedy = "set database.ssl.truststore to a PEM file with the server's CA, and \
-                     database.ssl.keystore to one with the client's certificate and key";
         let config = match self.ssl_mode {
             SslMode::Verified => self.tls.config(),
             _ => self.tls.unverified_config(),
         };
         let connector =
-            TlsConnector::from(Arc::new(config.map_err(|what| tls_error(what, files_remedy))?));
-        let host = if self.is_socket() { "localhost" } else { &self.host };
-        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            tls_error(format!("{} is not a valid name for TLS", self.host), "fix database.hostname")
-        })?;
+            TlsConnector::from(Arc::new(config.map_err(|what| tls_error(what, FILES_REMEDY))?));
+        let name = self.server_name()?;
         opened
             .send(&serialized(&SslRequest::new(capabilities, MAX_ALLOWED_PACKET, UTF8MB4)))
             .await?;
         // Bytes that arrived before the handshake would be taken for encrypted ones.
         opened.buffer.clear();
         let plain = std::mem::replace(&mut opened.stream, Box::new(tokio::io::empty()));
-        let encrypted = connector.connect(name, plain).await.map_err(|error| {
-            let what = format!("the TLS handshake with {} failed: {error}", self.address());
-            let remedy = format!(
-                "{files_remedy}. The certificate that a server generates for itself names no host, so it \
-                 needs database.ssl.mode=verify_ca"
-            );
-            match tls::cause(&error) {
-                Some(_) => tls_error(what, &remedy),
-                None => connection(what),
-            }
-        })?;
-        opened.stream = Box::new(encrypted);
+        let encrypted = connector.connect(name, plain).await;
+        opened.stream = Box::new(encrypted.map_err(|error| self.handshake_error(&error))?);
         Ok(())
+    }
+
+    fn server_name(&self) -> Result<ServerName<'static>> {
+        let host = if self.is_socket() { "localhost" } else { &self.host };
+        if self.ssl_mode != SslMode::Verified {
+            return Ok(unverified_name(host));
+        }
+        ServerName::try_from(host.to_owned()).map_err(|_| {
+            tls_error(format!("{host} is not a valid name for TLS"), "fix database.hostname")
+        })
+    }
+
+    fn handshake_error(&self, error: &std::io::Error) -> ConnectorError {
+        let address = self.address();
+        let what = format!("the TLS handshake with {address} failed: {error}");
+        let Some(cause) = tls::cause(error) else { return connection(what) };
+
+        if let TlsError::InvalidCertificate(why) = cause
+            && let Some(defect) = certificate_defect(why)
+        {
+            let remedy = "give the server a new key and a CA-signed X.509 version 3 certificate that is \
+                not itself a CA certificate";
+            return tls_error(format!("the certificate of server {address} {defect}"), remedy);
+        }
+
+        let remedy = format!(
+            "{FILES_REMEDY}. The certificate that a server generates for itself names no host, so it \
+             needs database.ssl.mode=verify_ca"
+        );
+        tls_error(what, &remedy)
     }
 
     async fn authenticate(

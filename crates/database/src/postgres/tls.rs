@@ -8,12 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use highwater_net::tls::internal::{certificate_defect, unverified_name};
+use highwater_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use highwater_net::tls::rustls::{CertificateError, Error, RootCertStore};
 use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
 
-use super::code;
 use super::revocation::RevocationVerifier;
+use super::{code, connection};
 
 /// The value of `sslrootcert` that selects the operating system's root certificates.
 pub(super) const SYSTEM_ROOTS: &str = "system";
@@ -177,12 +178,28 @@ impl Tls {
         Ok(config)
     }
 
+    fn verifies_server(&self) -> bool {
+        match self.mode {
+            SslMode::Disable | SslMode::Prefer => false,
+            SslMode::Require => !self.root.is_empty(),
+            SslMode::VerifyCa | SslMode::VerifyFull => true,
+        }
+    }
+
+    /// Returns the name for a handshake with `host`.
+    pub(super) fn server_name(&self, host: &str) -> Result<ServerName<'static>, ConnectorError> {
+        if !self.verifies_server() {
+            return Ok(unverified_name(host));
+        }
+        ServerName::try_from(host.to_owned())
+            .map_err(|_| connection(format!("{host} is not a valid host name")))
+    }
+
     async fn verification(&self) -> Result<Verification, ConnectorError> {
         let verify = match self.mode {
+            _ if !self.verifies_server() => return Ok(Verification::None),
             SslMode::VerifyFull => Verification::Full,
-            SslMode::VerifyCa => Verification::Chain,
-            SslMode::Require if !self.root.is_empty() => Verification::Chain,
-            _ => return Ok(Verification::None),
+            _ => Verification::Chain,
         };
         if self.root.is_empty() || self.root == SYSTEM_ROOTS {
             let roots = tokio::task::spawn_blocking(tls::system_roots).await.ok();
@@ -304,9 +321,9 @@ fn certificate_error(host: &str, why: &CertificateError) -> ConnectorError {
             "put the current revocation list of each CA in the server's chain into the database.sslcrl file",
         ),
         other => (
-            format!("was rejected: {other}"),
-            "give the server a CA-signed X.509 version 3 certificate that has a subject alternative name and \
-             is not itself a CA certificate",
+            certificate_defect(other).map_or_else(|| format!("was rejected: {other}"), String::from),
+            "give the server a new key and a CA-signed X.509 version 3 certificate that has a subject \
+             alternative name and is not itself a CA certificate",
         ),
     };
     connection_error(

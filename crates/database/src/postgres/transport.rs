@@ -14,7 +14,6 @@ use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_net::tls::TlsConnector;
 pub use highwater_net::tls::cause as tls_cause;
-use highwater_net::tls::rustls::pki_types::ServerName;
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -131,8 +130,7 @@ impl Transport {
         }
 
         let config = login.tls.config().await?;
-        let name = ServerName::try_from(login.host.clone())
-            .map_err(|_| connection(format!("{} is not a valid host name", login.host)))?;
+        let name = login.tls.server_name(&login.host)?;
         let stream = TlsConnector::from(Arc::new(config))
             .connect(name, tcp)
             .await

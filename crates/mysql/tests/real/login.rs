@@ -2,8 +2,8 @@
 
 use highwater_connector::{Retry, Severity};
 use highwater_mysql::code;
-use highwater_testkit::Authority;
 use highwater_testkit::mysql::Server;
+use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PrivateKey};
 
 use crate::pipeline::Pipeline;
 
@@ -40,20 +40,71 @@ async fn the_preflight_names_everything_and_its_sql_is_enough() {
     assert_eq!(warnings, Vec::from_iter((!logs_cascades).then_some(true)));
 }
 
+/// A folder of certificates that the server's user can read.
+struct Files(tempfile::TempDir);
+
+impl Files {
+    fn new() -> Self {
+        let folder = tempfile::tempdir_in("/tmp").unwrap();
+        let readable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        std::fs::set_permissions(&folder, readable).unwrap();
+        Self(folder)
+    }
+
+    fn put(&self, name: &str, text: &str) -> String {
+        let path = self.0.path().join(name).display().to_string();
+        std::fs::write(&path, text).map(|()| path).unwrap()
+    }
+
+    /// Starts a server with this certificate, which trusts the clients of the CA file.
+    fn serve(&self, own: &Certificate, ca: &str) -> Server {
+        Server::start(&[
+            &format!("--ssl-ca={ca}"),
+            &format!("--ssl-cert={}", self.put("cert", &own.cert)),
+            &format!("--ssl-key={}", self.put("key", &own.key)),
+        ])
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_1_certificates_encrypt_but_cannot_be_verified() {
+    let files = Files::new();
+    let authority = Authority::new("test");
+    let ca = files.put("ca", &authority.pem());
+    let [own, client] = ["db", "client"].map(|name| {
+        authority.unusual(name, &PrivateKey::new(KeyType::Rsa(2048)), Oddity::Version1)
+    });
+    let server = files.serve(&own, &ca);
+
+    // The account accepts only encrypted connections with a client certificate.
+    let setup = format!("{TABLE}; {CREATE} REQUIRE X509; GRANT ALL ON *.* TO app@'127.0.0.1'");
+    let mut pipeline = Pipeline::new(&server, &setup, &USER);
+    pipeline.set("database.ssl.keystore", &files.put("client", &(client.cert + &client.key)));
+    // The system resolves 127.1, which is neither a DNS name nor a whole IP address.
+    for (mode, host) in [("preferred", "127.1"), ("required", "127.0.0.1")] {
+        pipeline.set("database.ssl.mode", mode);
+        pipeline.set("database.hostname", host);
+        pipeline.sync().await.unwrap();
+        pipeline.stop();
+    }
+    assert_eq!(pipeline.changes(), ["r t {id:1}"]);
+
+    pipeline.set("database.ssl.truststore", &ca);
+    for mode in ["verify_ca", "verify_identity"] {
+        pipeline.set("database.ssl.mode", mode);
+        let error = pipeline.failure().await;
+        assert!(error.code == code::TLS && error.what.contains("X.509 version 1"), "{error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_tls_mode_keeps_its_promise() {
-    let (folder, authority) = (tempfile::tempdir_in("/tmp").unwrap(), Authority::new("test"));
-    std::fs::set_permissions(&folder, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let file = |name: &str, text: &str| {
-        let path = folder.path().join(name).display().to_string();
-        std::fs::write(&path, text).map(|()| path).unwrap()
-    };
-    let (own, client) = (authority.server(&["localhost"]), authority.client("client"));
-    let (ca, other) = (file("ca", &authority.pem()), file("other", &Authority::new("other").pem()));
-    let options =
-        [("ca", ca.clone()), ("cert", file("cert", &own.cert)), ("key", file("key", &own.key))];
-    let options = options.map(|(name, path)| format!("--ssl-{name}={path}"));
-    let server = Server::start(&options.each_ref().map(String::as_str));
+    let files = Files::new();
+    let authority = Authority::new("test");
+    let client = authority.client("client");
+    let ca = files.put("ca", &authority.pem());
+    let other = files.put("other", &Authority::new("other").pem());
+    let server = files.serve(&authority.server(&["localhost"]), &ca);
     let mut pipeline = Pipeline::new(
         &server,
         &format!("{TABLE}; {CREATE}; GRANT ALL ON *.* TO app@'127.0.0.1'"),
@@ -77,7 +128,7 @@ async fn every_tls_mode_keeps_its_promise() {
     pipeline.stop();
     pipeline.db.run("ALTER USER app@'127.0.0.1' REQUIRE X509");
     assert_eq!(pipeline.failure().await.code, code::LOGIN);
-    pipeline.set("database.ssl.keystore", &file("client", &(client.cert + &client.key)));
+    pipeline.set("database.ssl.keystore", &files.put("client", &(client.cert + &client.key)));
     pipeline.sync().await.unwrap();
     pipeline.set("database.password", "wrong-secret");
     let error = pipeline.failure().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_connector::{ErrorKind, Retry};
 use highwater_postgres::code;
-use highwater_testkit::{Authority, Certificate, PostgresServer};
+use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PostgresServer, PrivateKey};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -125,6 +125,54 @@ async fn each_sslmode_enforces_its_checks() {
         assert_eq!(encrypted(&rig).await.as_deref(), Some(expected), "{mode}");
         rig.settle().await;
         stopped(&mut rig).await;
+    }
+}
+
+#[tokio::test]
+async fn old_certificates_encrypt_and_bind_the_channel_but_cannot_be_verified() {
+    let server = PostgresServer::start();
+    let files = Files::new();
+    let ours = Authority::new("ours");
+    let root = files.put("root.pem", ours.pem());
+    let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
+    rig.set("database.channel.binding", "require");
+
+    // The server demands a client certificate, which is of version 1 too.
+    let client = ours.unusual("postgres", &PrivateKey::new(KeyType::Ecdsa(256)), Oddity::Version1);
+    rig.set("database.sslcert", &files.put("client.pem", &client.cert));
+    rig.set("database.sslkey", &files.put("client.key", &client.key));
+    server.put("clients.pem", &ours.pem());
+    server.put(
+        "pg_hba.conf",
+        "hostssl all all all scram-sha-256 clientcert=verify-ca\nhost all all all trust\n",
+    );
+    rig.sql("alter system set ssl_ca_file = 'clients.pem'").await;
+
+    for (key_type, oddity, version, cause) in [
+        (KeyType::Rsa(2048), Oddity::Version1, "TLSv1.2", "X.509 version 1"),
+        (KeyType::Rsa(2048), Oddity::Version1, "TLSv1.3", "X.509 version 1"),
+        (KeyType::Ecdsa(256), Oddity::CriticalExtension, "TLSv1.2", "critical extension"),
+        (KeyType::Ecdsa(521), Oddity::Version1, "TLSv1.2", ""),
+        (KeyType::Ecdsa(521), Oddity::Version1, "TLSv1.3", ""),
+        (KeyType::RsaPss, Oddity::Version1, "TLSv1.3", ""),
+    ] {
+        rig.sql(&format!("alter system set ssl_max_protocol_version = '{version}'")).await;
+        serve(&server, &ours.unusual("db", &PrivateKey::new(key_type), oddity)).await;
+
+        // The system resolves 127.1, which is neither a DNS name nor a whole IP address.
+        for (mode, host) in [("prefer", "127.1"), ("require", "127.0.0.1")] {
+            ways(&mut rig, mode, "", host);
+            rig.started().await;
+            rig.settle().await;
+            assert_eq!(encrypted(&rig).await.as_deref(), Some("true"), "{key_type:?} {version}");
+            stopped(&mut rig).await;
+        }
+
+        for mode in ["require", "verify-ca", "verify-full"] {
+            ways(&mut rig, mode, &root, "127.0.0.1");
+            let error = rig.refused().await;
+            assert!(error.retry == Retry::Never && error.what.contains(cause), "{error}");
+        }
     }
 }
 
