@@ -2,6 +2,7 @@
 
 use highwater_connector::{Config, Problem};
 use highwater_database::conversion::Rules;
+use highwater_database::internal::share_tls_fallbacks;
 use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 use highwater_destination::selection::Selection;
@@ -334,10 +335,19 @@ impl Secrets {
     }
 }
 
+/// Returns the `current` address if there is one. Its connections share the TLS warning of `first`.
+fn renewed(first: &Address, current: Option<Address>) -> Address {
+    let mut address = current.unwrap_or_else(|| first.clone());
+    if let (Address::Postgres(first), Address::Postgres(login)) = (first, &mut address) {
+        share_tls_fallbacks(first, login);
+    }
+    address
+}
+
 impl Settings {
     /// Returns the target's address for an additional connection.
     pub(crate) async fn current_address(&self) -> Address {
-        self.secrets.current().await.map_or_else(|| self.address.clone(), |(_, address)| address)
+        renewed(&self.address, self.secrets.current().await.map(|(_, address)| address))
     }
 
     /// Returns the source's address for a new connection, if the sink reads its catalog itself.
@@ -345,7 +355,7 @@ impl Settings {
         let first = self.schema_copy.source.as_ref()?;
         let current = self.secrets.current().await;
         let source = current.and_then(|(config, _)| SchemaCopy::new(&config).ok()?.source);
-        Some(source.unwrap_or_else(|| first.clone()))
+        Some(renewed(first, source))
     }
 }
 

@@ -6,6 +6,7 @@ use highwater_connector::Retry;
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::error::SqlState;
 
+use super::fallback::SharedFallbacks;
 use super::{Login, LoginError, connection};
 use crate::url::{host_and_port, port_number};
 
@@ -51,6 +52,7 @@ pub struct HostList {
     preference: String,
     /// The server that [`Login::pin_host`] chose. Clones of the list share it.
     pinned: Arc<OnceLock<Host>>,
+    pub(super) fallbacks: SharedFallbacks,
 }
 
 impl HostList {
@@ -87,7 +89,13 @@ impl HostList {
         };
         let hosts = names.split(',').map(host).collect();
         let wanted = text("database.target.session.attrs");
-        Ok(Self { hosts, wanted, preference: String::new(), pinned: Arc::default() })
+        Ok(Self {
+            hosts,
+            wanted,
+            preference: String::new(),
+            pinned: Arc::default(),
+            fallbacks: Arc::default(),
+        })
     }
 
     /// Prefers the servers on which the SQL `condition` is true, unless `target_session_attrs` asks
@@ -148,7 +156,11 @@ pub(crate) fn name_and_port(entry: &str) -> (&str, Option<u16>) {
 }
 
 impl Login {
-    fn at(&self, host: &Host) -> Self {
+    pub(super) fn server(&self) -> Host {
+        Host { name: self.host.clone(), address: self.address.clone(), port: self.port }
+    }
+
+    pub(super) fn at(&self, host: &Host) -> Self {
         let Host { name, address, port } = host.clone();
         Self { host: name, address, port, ..self.clone() }
     }
@@ -181,8 +193,8 @@ impl Login {
     /// If no server is suitable, or one rejects the login.
     pub async fn pin_host(&self) -> Result<Self, LoginError> {
         if self.pinned_host().is_none() {
-            let Self { host, address, port, .. } = self.find_host().await?;
-            self.hosts.pinned.get_or_init(|| Host { name: host, address, port });
+            let found = self.find_host().await?;
+            self.hosts.pinned.get_or_init(|| found.server());
         }
         Ok(self.current())
     }

@@ -3,6 +3,7 @@
 mod channel_binding;
 mod environment;
 mod error;
+pub(crate) mod fallback;
 mod hosts;
 mod login;
 pub(crate) mod options;

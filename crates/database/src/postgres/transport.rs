@@ -8,12 +8,14 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_net::tls::TlsConnector;
 pub use highwater_net::tls::cause as tls_cause;
+use highwater_net::tls::internal::certificate_defect;
+use highwater_net::tls::rustls::Error as TlsError;
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -21,6 +23,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::channel_binding::server_end_point;
+use super::fallback::Fallback;
 use super::required_auth::AuthGuard;
 use super::tls::{ChannelBindingMode, SslMode, binding_unavailable, tls_error};
 use super::{Login, code, connection};
@@ -61,6 +64,17 @@ pub struct Transport {
     blocked_password_message: Option<BytesMut>,
     /// The check of the server's authentication method. It is removed after the login.
     guard: Option<AuthGuard>,
+    /// Keeps the warning about a failed handshake while this connection is open.
+    _fallback: Option<Arc<Fallback>>,
+}
+
+/// The reason that a connection could not be encrypted.
+enum EncryptionError {
+    /// The settings cannot be used with this server.
+    Settings(ConnectorError),
+    /// The server did not answer the request for TLS.
+    Request(io::Error),
+    Handshake(io::Error),
 }
 
 impl Transport {
@@ -92,20 +106,31 @@ impl Transport {
         }
 
         match Self::encrypt(login, tcp).await {
-            // As in libpq, `prefer` falls back to an unencrypted connection. An unusable configured
-            // file is still an error.
-            Err(error)
-                if login.tls.mode == SslMode::Prefer && error.kind != ErrorKind::Configuration =>
+            Ok(transport) => Ok(transport),
+            Err(EncryptionError::Settings(error)) => Err(error),
+            // As in libpq, `prefer` falls back to an unencrypted connection.
+            Err(EncryptionError::Request(cause) | EncryptionError::Handshake(cause))
+                if login.tls.mode == SslMode::Prefer =>
             {
-                // Only the code is logged: the error's text names the host and user, which may come
-                // from secret references in the configuration.
-                tracing::warn!(code = error.code, "TLS failed; connecting without TLS");
-                let mut message = BytesMut::new();
-                let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
-                let plain = Self::plain(self::tcp(login).await.map_err(unreachable)?);
-                Ok(Self { blocked_password_message: encoded.ok().map(|()| message), ..plain })
+                Ok(Self::fall_back(login, self::tcp(login).await.map_err(unreachable)?, &cause))
             }
-            other => other,
+            Err(EncryptionError::Request(error)) => {
+                Err(connection(format!("{login:?}: requesting TLS: {error}")))
+            }
+            Err(EncryptionError::Handshake(error)) => Err(handshake_error(login, &error)),
+        }
+    }
+
+    fn fall_back(login: &Login, tcp: TcpStream, cause: &io::Error) -> Self {
+        let cause = handshake_cause(cause);
+        let fallback = login.fallbacks().note_failure(login.server(), cause, Instant::now());
+
+        let mut message = BytesMut::new();
+        let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
+        Self {
+            blocked_password_message: encoded.ok().map(|()| message),
+            _fallback: Some(fallback),
+            ..Self::plain(tcp)
         }
     }
 
@@ -116,34 +141,30 @@ impl Transport {
             binding: None,
             blocked_password_message: None,
             guard: None,
+            _fallback: None,
         }
     }
 
-    async fn encrypt(login: &Login, mut tcp: TcpStream) -> Result<Self, ConnectorError> {
-        let broke = |error| connection(format!("{login:?}: requesting TLS: {error}"));
-        if !request_tls(&mut tcp).await.map_err(broke)? {
-            return if login.tls.mode.insists() {
-                Err(tls_unavailable(login))
-            } else {
-                Ok(Self::plain(tcp))
-            };
+    async fn encrypt(login: &Login, mut tcp: TcpStream) -> Result<Self, EncryptionError> {
+        if !request_tls(&mut tcp).await.map_err(EncryptionError::Request)? {
+            if login.tls.mode.insists() {
+                return Err(EncryptionError::Settings(tls_unavailable(login)));
+            }
+            login.fallbacks().note_no_tls(&login.server());
+            return Ok(Self::plain(tcp));
         }
 
-        let config = login.tls.config().await?;
-        let name = login.tls.server_name(&login.host)?;
+        let config = login.tls.config().await.map_err(EncryptionError::Settings)?;
+        let name = login.tls.server_name(&login.host).map_err(EncryptionError::Settings)?;
         let stream = TlsConnector::from(Arc::new(config))
             .connect(name, tcp)
             .await
-            .map_err(|error| handshake_error(login, &error))?;
+            .map_err(EncryptionError::Handshake)?;
+        login.fallbacks().note_success();
+
         let certificates = stream.get_ref().1.peer_certificates();
         let binding = certificates.and_then(<[_]>::first).and_then(|first| server_end_point(first));
-        Ok(Self {
-            stream: Box::new(stream),
-            encrypted: true,
-            binding,
-            blocked_password_message: None,
-            guard: None,
-        })
+        Ok(Self { encrypted: true, binding, ..Self::plain(stream) })
     }
 
     /// Returns true if the connection uses TLS.
@@ -196,6 +217,16 @@ fn handshake_error(login: &Login, error: &io::Error) -> ConnectorError {
         || connection(format!("{login:?}: the TLS handshake was interrupted: {error}")),
         |cause| tls_error(&login.host, cause),
     )
+}
+
+/// Describes a failed handshake without naming the server.
+fn handshake_cause(error: &io::Error) -> String {
+    if let Some(TlsError::InvalidCertificate(why)) = tls_cause(error)
+        && let Some(defect) = certificate_defect(why)
+    {
+        return format!("the server's certificate {defect}");
+    }
+    error.to_string()
 }
 
 fn tls_unavailable(login: &Login) -> ConnectorError {
@@ -280,14 +311,15 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::internal::tls_fallback_warning;
     use crate::{Address, ConnectionSettings, DatabaseUrl};
 
-    /// Logs in to a fake server, and returns the bytes that the server received and the login
-    /// error.
+    /// Logs in to a fake server, and returns the bytes that the server received, the login
+    /// error, and whether there is a warning.
     ///
     /// The server replies to `SSLRequest` with `answer`, fails any TLS handshake, and asks for a
     /// cleartext password.
-    async fn log_in(answer: u8) -> (String, String) {
+    async fn log_in(answer: u8) -> (String, String, bool) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("postgres://user:secret@{}/shop", listener.local_addr().unwrap());
         let settings = ConnectionSettings::for_server(&DatabaseUrl::parse(&url).unwrap()).unwrap();
@@ -309,14 +341,20 @@ mod tests {
             reply
         });
         let error = format!("{:?}", login.connect(&[]).await.err());
-        (server.await.unwrap(), error)
+        (server.await.unwrap(), error, tls_fallback_warning(&login, "source").is_some())
     }
 
     #[tokio::test]
     async fn a_failed_handshake_never_leads_to_a_clear_password() {
         assert!(log_in(b'N').await.0.contains("secret"));
-        let (reply, error) = log_in(b'S').await;
+        let (reply, error, _) = log_in(b'S').await;
         assert_eq!(reply, "");
         assert!(error.contains("the TLS handshake failed"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_failed_handshake_warns_and_a_server_without_tls_does_not() {
+        assert!(log_in(b'S').await.2);
+        assert!(!log_in(b'N').await.2);
     }
 }

@@ -9,6 +9,7 @@ use highwater_control::remedy;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::text::{or_dash, plain, safe};
+use highwater_database::postgres::code::TLS_HANDSHAKE;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -49,6 +50,10 @@ impl CheckFinding {
 
     fn is_note(&self) -> bool {
         self.severity.as_deref() == Some("note")
+    }
+
+    fn is_warning(&self) -> bool {
+        self.severity.as_deref() == Some("warning")
     }
 
     fn cause(&self, kind: &dyn SourceKind) -> Option<FindingCause> {
@@ -153,6 +158,15 @@ impl FindingsReview {
             } else {
                 operator.warn(&format!("{what}; {}", or_dash(&finding.remedy)));
             }
+        }
+    }
+
+    /// Warns if the server's connection to the source has fallen back to clear text.
+    pub(super) fn report_tls_fallback(&self, operator: &dyn Operator) {
+        for finding in self.decoded().filter(|it| it.has_code(TLS_HANDSHAKE) && it.is_warning()) {
+            let what = safe(or_dash(&finding.what));
+            let remedy = safe(or_dash(&finding.remedy));
+            operator.warn(&format!("{what}; {remedy}"));
         }
     }
 

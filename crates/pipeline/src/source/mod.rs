@@ -97,6 +97,7 @@ pub(crate) async fn checked_config(
         operator.report(Event::Findings(&review.findings));
         let next = if needs_password { with_password } else { review.next_step(kind) };
         review.report_extension_tables(operator);
+        review.report_tls_fallback(operator);
         prerequisites(&review.findings, next)?;
         plan.left_out = review.report_left_out(operator);
         review.report_deletes(operator);
@@ -144,6 +145,7 @@ pub(crate) async fn check_connector(
 
     review.report_deletes(api.operator());
     review.report_extension_tables(api.operator());
+    review.report_tls_fallback(api.operator());
     if review.has_foreign_position(plan.form.kind()) {
         let advice = ". If the pipeline's data folder was lost, give its file to highwater run or \
                       highwater pipeline apply with --recover";

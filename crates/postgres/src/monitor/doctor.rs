@@ -2,6 +2,7 @@
 
 use highwater_connector::remedy::RESUME;
 use highwater_connector::{ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset};
+use highwater_database::internal::tls_fallback_warning;
 
 use crate::catalog::Catalog;
 use crate::error::code;
@@ -89,6 +90,7 @@ async fn findings(
             .map(|it| publication_finding(settings, it)),
     );
     findings.extend(preflight::server_warnings(settings, &capacity));
+    findings.extend(tls_fallback_warning(&settings.login, "source"));
     findings.extend(preflight::stall(settings, &capacity));
     findings.extend(preflight::extension_note(settings));
     if is_ready {

@@ -15,13 +15,13 @@ use highwater_cdc::internal::{HandledEvent, RecentEvents};
 use highwater_cdc::source::Warnings;
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
 use highwater_database::Address;
-use highwater_database::internal::SessionKeeper;
+use highwater_database::internal::{SessionKeeper, can_restore_tls, tls_fallback_warning};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
-use crate::error::code;
+use crate::error::{code, connection};
 use crate::preflight;
 use crate::preflight::plan::{PublicationPlan, plan};
 use crate::preflight::retained_wal::{SlotLocation, WalRetention};
@@ -193,7 +193,8 @@ impl Watch {
         self.surveyed.notified().await;
     }
 
-    /// Returns an error if a background check found that the replication stream is missing changes.
+    /// Returns an error if a background check found that the replication stream is missing changes,
+    /// or that its connection must be replaced.
     pub(crate) fn trouble(&self) -> Option<ConnectorError> {
         self.shared.lock().trouble.clone()
     }
@@ -203,7 +204,9 @@ impl Watch {
         let failure =
             shared.failure.iter().map(|it| format!("the last check of the tables failed: {it}"));
         let stall = shared.stall.iter().map(warning_text);
+        let fallback = tls_fallback_warning(&self.settings.login, "source");
         stall
+            .chain(fallback.iter().map(warning_text))
             .chain(shared.warnings.iter().cloned())
             .chain(shared.renamed.texts())
             .chain(failure)
@@ -245,6 +248,11 @@ async fn connect_and_check(
     let mut login = settings.login.clone();
     login.user = store.current_secret("database.user").await.unwrap_or(login.user);
     login.password = store.current_secret("database.password").await.unwrap_or(login.password);
+
+    if can_restore_tls(&login).await {
+        let what = "TLS works again, so the task replaces its unencrypted connections";
+        shared.lock().trouble.get_or_insert_with(|| connection(what));
+    }
 
     let address = Address::Postgres(login.clone());
     let lease = keeper.lease(&address, Box::pin(Catalog::connect_lasting(&login))).await?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::{ErrorKind, Retry};
+use highwater_connector::{ErrorKind, Retry, Severity};
 use highwater_postgres::code;
 use highwater_testkit::{Authority, Certificate, KeyType, Oddity, PostgresServer, PrivateKey};
 use tempfile::TempDir;
@@ -173,6 +173,28 @@ async fn old_certificates_encrypt_and_bind_the_channel_but_cannot_be_verified() 
             let error = rig.refused().await;
             assert!(error.retry == Retry::Never && error.what.contains(cause), "{error}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_fallback_to_clear_text_warns_in_the_checks_and_the_status() {
+    let server = PostgresServer::start();
+    let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
+    rig.sql("alter system set ssl_max_protocol_version = 'TLSv1.2'").await;
+    let certificate = Certificate::self_signed(&["db"]);
+
+    for (ciphers, falls_back) in [("ECDHE-ECDSA-AES128-SHA256", true), ("HIGH", false)] {
+        rig.sql(&format!("alter system set ssl_ciphers = '{ciphers}'")).await;
+        serve(&server, &certificate).await;
+        let findings = rig.examine().await.unwrap();
+        let finding = findings.iter().find(|it| it.code == code::TLS_HANDSHAKE);
+        assert_eq!(finding.map(|it| it.severity), falls_back.then_some(Severity::Warning));
+
+        rig.started().await;
+        rig.settle().await;
+        assert_eq!(encrypted(&rig).await, Some((!falls_back).to_string()));
+        assert_eq!(rig.warnings().contains("not encrypted"), falls_back, "{}", rig.warnings());
+        stopped(&mut rig).await;
     }
 }
 

@@ -23,6 +23,7 @@ mod apply;
 mod cascade;
 mod conversion;
 mod direct;
+mod encryption;
 mod grouping;
 mod key_change;
 mod lookahead;

@@ -55,6 +55,8 @@ pub(super) struct WriterStatus {
     pub(super) schema_warning: Option<String>,
     /// The warnings about drops that wait for consent.
     pub(super) held_drops: Vec<String>,
+    /// The warnings about connections that are unencrypted after a failed handshake.
+    pub(super) tls_warnings: Vec<String>,
 }
 
 /// The number of tables with kept rows that get a warning each.
@@ -84,6 +86,7 @@ impl WriterStatus {
         let kept = kept.map(|(table, kept)| kept_rows_warning(table, kept));
         kept.chain(self.warning().or_else(|| self.schema_warning.clone()))
             .chain(self.held_drops.iter().cloned())
+            .chain(self.tls_warnings.iter().cloned())
             .collect()
     }
 

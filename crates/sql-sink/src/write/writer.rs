@@ -12,6 +12,7 @@ use super::adopted::{
 };
 use super::apply::Applier;
 use super::direct::{Loaded, is_offer};
+use super::encryption::{reconnect_if_tls_works, tls_warnings};
 use super::migration::bind_batch;
 use super::status::{Counts, WriterStatus};
 use super::tables::ReplacementSearch;
@@ -149,18 +150,33 @@ impl Writer {
         });
     }
 
-    /// Looks for target tables that somebody has dropped and created again, at most once per
-    /// `CHECK_INTERVAL`.
+    /// Looks for unencrypted connections, and for target tables that somebody has dropped and
+    /// created again, at most once per `CHECK_INTERVAL`.
     async fn check_copies(&mut self) -> Result<()> {
         if self.copies_checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
         self.copies_checked_at = Some(Instant::now());
 
+        self.check_encryption().await?;
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.report_held_drops().await?;
         if self.applier.session.target.has_new_defects {
             self.report_defects().await?;
+        }
+        Ok(())
+    }
+
+    async fn check_encryption(&mut self) -> Result<()> {
+        let settings = &self.applier.session.settings;
+        let warnings = tls_warnings(settings);
+        let has_fallback = !warnings.is_empty();
+        if self.status.borrow().tls_warnings != warnings {
+            self.report(|status| status.tls_warnings = warnings);
+        }
+
+        if has_fallback {
+            Box::pin(reconnect_if_tls_works(settings)).await?;
         }
         Ok(())
     }
