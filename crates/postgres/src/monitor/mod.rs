@@ -249,7 +249,9 @@ async fn connect_and_check(
     login.user = store.current_secret("database.user").await.unwrap_or(login.user);
     login.password = store.current_secret("database.password").await.unwrap_or(login.password);
 
-    if can_restore_tls(&login).await {
+    // The task asks for a catalog check only after the end of its first snapshot is stored.
+    let is_streaming = shared.lock().files.is_some();
+    if is_streaming && can_restore_tls(&login).await {
         let what = "TLS works again, so the task replaces its unencrypted connections";
         shared.lock().trouble.get_or_insert_with(|| connection(what));
     }
