@@ -40,7 +40,7 @@ pub mod internal {
         Keepable, SessionKeeper, SessionLease, delays_shutdown, has_room, is_alive,
     };
     pub use crate::postgres::fallback::{
-        can_restore_tls, share_tls_fallbacks, tls_fallback_warning,
+        LoginFailure, log_in, share_tls_fallbacks, tls_fallback_warning,
     };
     pub use crate::postgres::pooler::Pooler;
     pub use crate::postgres::shutdown::{is_shutting_down, watch_shutdown};

@@ -1,4 +1,4 @@
-"""A fallback to clear text shows in the plan and the status, until the server's TLS works again."""
+"""A fallback to clear text shows in the plan and the status, until its remedy is followed."""
 
 # suite: part=pipelines/tls-fallback full
 
@@ -46,6 +46,8 @@ class Fallback(ShopTest):
         self.assertEqual(self.cluster.run(ENCRYPTION), "false")
 
         self.configure(ssl_ciphers="HIGH")
+        for connector in self.server.rest("GET", "/connectors"):
+            self.highwater("connector", "restart", connector)
         wait_until("every session is encrypted", lambda: self.cluster.run(ENCRYPTION) == "true", 120, 0.5, self.status)
         self.sql("INSERT INTO orders VALUES (2, 'new order')")
         self.expect("orders", "1|old order\n2|new order")

@@ -1,25 +1,23 @@
-//! Tracks the connections that `sslmode=prefer` has opened without TLS after a failed handshake.
+//! The unencrypted connections of `sslmode=prefer`: when they are opened, and the warning about them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::{Duration, Instant};
 
-use highwater_connector::{Finding, Severity};
-use tokio::time::timeout;
+use highwater_connector::remedy::RESTART_CONNECTOR;
+use highwater_connector::{ConnectorError, Finding, Severity};
 
-use super::{Host, Login, LoginError, Transport, code};
+use super::tls::{ChannelBindingMode, SslMode};
+use super::{Host, Login, Transport, code};
 
-/// The time between two tests of whether TLS works again. Each failure adds a line to the server's log.
-const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The SQLSTATE of a login that `pg_hba.conf` rejects. A wrong password has another one, so it is
+/// never sent twice (rule R8).
+const INVALID_AUTHORIZATION: &str = "28000";
 
-/// The SQLSTATE class of a rejected login.
-const INVALID_AUTHORIZATION: &str = "28";
-
-/// A failed handshake. The unencrypted connection that followed it holds it until it closes.
+/// The reason why a connection is unencrypted although its server offers TLS. The connection holds
+/// it until it closes.
 pub(super) struct Fallback {
-    server: Host,
+    pub(super) server: Host,
     /// Names neither host nor user, which may come from secret references.
-    cause: String,
+    pub(super) cause: String,
 }
 
 /// The fallbacks of a login and its clones.
@@ -28,58 +26,31 @@ pub(super) struct Fallbacks {
     all: Vec<Weak<Fallback>>,
     /// Set if the newest connection fell back. It keeps the warning between brief connections.
     newest: Option<Arc<Fallback>>,
-    next_probe: Option<Instant>,
-    /// Whether a probe's login was rejected. More attempts could lock the account (rule R8).
-    is_rejected: bool,
 }
 
 pub(super) type SharedFallbacks = Arc<Mutex<Fallbacks>>;
 
 impl Fallbacks {
-    pub(super) fn note_failure(
-        &mut self,
-        server: Host,
-        cause: String,
-        now: Instant,
-    ) -> Arc<Fallback> {
-        self.all.retain(|fallback| fallback.strong_count() > 0);
-        if self.all.is_empty() {
-            tracing::warn!(code = code::TLS_HANDSHAKE, cause, "TLS failed; connecting without TLS");
-            self.next_probe = Some(now + PROBE_INTERVAL);
+    /// Records a successful login, and its fallback if it had one.
+    fn note_login(&mut self, fallback: Option<Arc<Fallback>>) {
+        self.all.retain(|earlier| earlier.strong_count() > 0);
+        if let Some(fallback) = &fallback {
+            if self.all.is_empty() {
+                let cause = &fallback.cause;
+                tracing::warn!(code = code::TLS_HANDSHAKE, cause, "connected without TLS");
+            }
+            self.all.push(Arc::downgrade(fallback));
         }
-
-        let fallback = Arc::new(Fallback { server, cause });
-        self.all.push(Arc::downgrade(&fallback));
-        self.newest = Some(Arc::clone(&fallback));
-        fallback
-    }
-
-    pub(super) fn note_success(&mut self) {
-        self.newest = None;
+        self.newest = fallback;
     }
 
     /// Forgets the fallbacks of a server that no longer offers TLS.
     pub(super) fn note_no_tls(&mut self, server: &Host) {
-        self.newest = None;
         self.all.retain(|fallback| fallback.upgrade().is_some_and(|it| it.server != *server));
     }
 
     fn current(&self) -> Option<Arc<Fallback>> {
         self.all.iter().rev().find_map(Weak::upgrade)
-    }
-
-    /// Returns the server to probe, if a probe is due.
-    fn begin_probe(&mut self, now: Instant) -> Option<Host> {
-        if self.is_rejected || now < self.next_probe? {
-            return None;
-        }
-        self.next_probe = Some(now + PROBE_INTERVAL);
-        self.current().map(|fallback| fallback.server.clone())
-    }
-
-    /// Returns true if new connections are encrypted, but an earlier one is still open without TLS.
-    fn has_outdated_connection(&self) -> bool {
-        self.newest.is_none() && self.current().is_some()
     }
 }
 
@@ -87,57 +58,75 @@ impl Login {
     pub(super) fn fallbacks(&self) -> MutexGuard<'_, Fallbacks> {
         self.hosts.fallbacks.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn allows_clear_text(&self) -> bool {
+        self.tls.mode == SslMode::Prefer && self.tls.channel_binding != ChannelBindingMode::Require
+    }
 }
 
-/// Returns a warning if a connection of this login, or of a clone, is unencrypted because its
-/// handshake failed. `role` is `source` or `target`.
+/// The error of an attempt to log in.
+pub trait LoginFailure {
+    /// Wraps the error of a connection that could not be opened.
+    fn of_transport(error: ConnectorError) -> Self;
+
+    /// Returns the SQLSTATE, if the server rejected the login.
+    fn sqlstate(&self) -> Option<&str>;
+}
+
+/// Connects, and logs in with `authenticate`. As in libpq, `prefer` tries again without TLS if the
+/// server rejects the user over TLS, as a `hostnossl` line does.
+///
+/// # Errors
+/// If the server is unreachable or rejects the login.
+pub async fn log_in<T, E: LoginFailure, F: Future<Output = Result<T, E>>>(
+    login: &Login,
+    authenticate: impl Fn(Transport) -> F,
+) -> Result<T, E> {
+    let transport = Transport::open(login).await.map_err(E::of_transport)?;
+    let may_retry = transport.is_encrypted() && login.allows_clear_text();
+    let rejection = match attempt(login, transport, &authenticate).await {
+        Err(error) if may_retry && error.sqlstate() == Some(INVALID_AUTHORIZATION) => error,
+        outcome => return outcome,
+    };
+
+    let Ok(transport) = Transport::open_after_rejection(login).await else { return Err(rejection) };
+    // The first error is the user's problem, unless the second attempt got further.
+    attempt(login, transport, &authenticate).await.map_err(|error| match error.sqlstate() {
+        None | Some(INVALID_AUTHORIZATION) => rejection,
+        Some(_) => error,
+    })
+}
+
+async fn attempt<T, E, F: Future<Output = Result<T, E>>>(
+    login: &Login,
+    transport: Transport,
+    authenticate: &impl Fn(Transport) -> F,
+) -> Result<T, E> {
+    let fallback = transport.fallback.clone();
+    let session = authenticate(transport).await?;
+    login.fallbacks().note_login(fallback);
+    Ok(session)
+}
+
+/// Returns a warning if a connection of this login, or of a clone, is unencrypted although its
+/// server offers TLS. `role` is `source` or `target`.
 pub fn tls_fallback_warning(login: &Login, role: &str) -> Option<Finding> {
     let fallback = login.fallbacks().current()?;
-    let cause = &fallback.cause;
     Some(Finding::new(
         Severity::Warning,
         code::TLS_HANDSHAKE,
-        format!(
-            "the connection to the {role} is not encrypted, because the TLS handshake failed: {cause}"
-        ),
+        format!("the connection to the {role} is not encrypted, because {}", fallback.cause),
         "with sslmode=prefer, all data then crosses the network in clear text",
-        "check PostgreSQL's log, its certificate and its TLS settings; or set sslmode to require to \
-         stop instead, or to disable to accept clear text",
+        format!(
+            "to accept that, set sslmode to disable; otherwise correct PostgreSQL's certificate, TLS \
+             settings or pg_hba.conf, as its log says, and {RESTART_CONNECTOR} if it is running"
+        ),
     ))
 }
 
 /// Makes the connections of `renewed`, a login with newer secrets, count as those of `first`.
 pub fn share_tls_fallbacks(first: &Login, renewed: &mut Login) {
     renewed.hosts.fallbacks = Arc::clone(&first.hosts.fallbacks);
-}
-
-/// Returns true if the caller should reconnect, because it has an unencrypted connection although
-/// TLS works again. Connects at most every ten seconds, and only while there is a warning.
-pub async fn can_restore_tls(login: &Login) -> bool {
-    let Some(server) = login.fallbacks().begin_probe(Instant::now()) else { return false };
-    timeout(PROBE_TIMEOUT, Box::pin(probe(&login.at(&server)))).await.unwrap_or(false)
-}
-
-async fn probe(login: &Login) -> bool {
-    let is_reachable = Transport::open(login).await.is_ok();
-    if !is_reachable || !login.fallbacks().has_outdated_connection() {
-        return false;
-    }
-
-    // `pg_hba.conf` may reject the user over TLS. Reconnecting would then stop a task that works.
-    match login.connect(&[]).await {
-        Ok((client, socket)) => {
-            drop(client);
-            let _ = socket.await;
-            login.fallbacks().has_outdated_connection()
-        }
-        Err(LoginError::Server(error)) => {
-            login.fallbacks().is_rejected =
-                error.code().is_some_and(|state| state.code().starts_with(INVALID_AUTHORIZATION));
-            false
-        }
-        Err(LoginError::Transport(_)) => false,
-    }
 }
 
 #[cfg(test)]
@@ -148,56 +137,34 @@ mod tests {
         Host { name: name.to_owned(), ..Host::default() }
     }
 
-    fn fall_back(fallbacks: &mut Fallbacks, now: Instant) -> Arc<Fallback> {
-        fallbacks.note_failure(server("db"), "no common cipher".to_owned(), now)
+    fn fall_back(fallbacks: &mut Fallbacks) -> Arc<Fallback> {
+        let fallback = Arc::new(Fallback { server: server("db"), cause: String::new() });
+        fallbacks.note_login(Some(Arc::clone(&fallback)));
+        fallback
     }
 
     #[test]
     fn a_fallback_counts_until_tls_works_and_its_connection_has_closed() {
         let mut fallbacks = Fallbacks::default();
-        drop(fall_back(&mut fallbacks, Instant::now()));
+        drop(fall_back(&mut fallbacks));
         assert!(fallbacks.current().is_some(), "the next connection would fall back too");
 
-        let connection = fall_back(&mut fallbacks, Instant::now());
-        assert!(!fallbacks.has_outdated_connection());
-
-        fallbacks.note_success();
-        assert!(fallbacks.current().is_some() && fallbacks.has_outdated_connection());
+        let connection = fall_back(&mut fallbacks);
+        fallbacks.note_login(None);
+        assert!(fallbacks.current().is_some());
 
         drop(connection);
-        assert!(fallbacks.current().is_none() && !fallbacks.has_outdated_connection());
+        assert!(fallbacks.current().is_none());
     }
 
     #[test]
     fn a_server_that_turns_tls_off_has_no_fallbacks() {
         let mut fallbacks = Fallbacks::default();
-        let _connection = fall_back(&mut fallbacks, Instant::now());
+        let _connection = fall_back(&mut fallbacks);
 
         fallbacks.note_no_tls(&server("other"));
         assert!(fallbacks.current().is_some());
         fallbacks.note_no_tls(&server("db"));
         assert!(fallbacks.current().is_none());
-    }
-
-    #[test]
-    fn probes_are_paced_and_end_with_the_warning_or_a_rejected_login() {
-        let start = Instant::now();
-        let after = |intervals: u32| start + PROBE_INTERVAL * intervals;
-        let mut fallbacks = Fallbacks::default();
-        assert_eq!(fallbacks.begin_probe(start), None);
-
-        drop(fall_back(&mut fallbacks, start));
-        assert_eq!(fallbacks.begin_probe(start), None);
-        // Further fallbacks do not postpone the probe.
-        drop(fall_back(&mut fallbacks, after(1)));
-        assert_eq!(fallbacks.begin_probe(after(1)), Some(server("db")));
-        assert_eq!(fallbacks.begin_probe(after(1)), None);
-
-        fallbacks.note_success();
-        assert_eq!(fallbacks.begin_probe(after(2)), None);
-
-        let _connection = fall_back(&mut fallbacks, after(2));
-        fallbacks.is_rejected = true;
-        assert_eq!(fallbacks.begin_probe(after(9)), None);
     }
 }

@@ -160,7 +160,7 @@ impl Login {
         Host { name: self.host.clone(), address: self.address.clone(), port: self.port }
     }
 
-    pub(super) fn at(&self, host: &Host) -> Self {
+    fn at(&self, host: &Host) -> Self {
         let Host { name, address, port } = host.clone();
         Self { host: name, address, port, ..self.clone() }
     }

@@ -5,8 +5,10 @@ use std::time::Duration;
 use highwater_connector::{ConnectorError, ErrorKind};
 use tokio_postgres::Client;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
+use tokio_postgres::error::SqlState;
 
 use super::code;
+use super::fallback::{LoginFailure, log_in};
 use super::hosts::HostList;
 use super::options::Options;
 use super::required_auth::{MethodNotAllowed, allowed_methods};
@@ -64,6 +66,19 @@ pub enum LoginError {
     Server(tokio_postgres::Error),
 }
 
+impl LoginFailure for LoginError {
+    fn of_transport(error: ConnectorError) -> Self {
+        Self::Transport(error)
+    }
+
+    fn sqlstate(&self) -> Option<&str> {
+        match self {
+            Self::Transport(_) => None,
+            Self::Server(error) => error.code().map(SqlState::code),
+        }
+    }
+}
+
 impl Login {
     /// Builds a login from the keys of the source connector. `text` returns the value of a key such
     /// as `database.hostname`, or an empty string.
@@ -110,7 +125,14 @@ impl Login {
     /// # Errors
     /// If the server is unreachable or rejects the login.
     pub async fn connect(&self, settings: &[(&str, &str)]) -> Result<(Client, Socket), LoginError> {
-        let transport = Transport::open(self).await.map_err(LoginError::Transport)?;
+        log_in(self, |transport| self.authenticate(transport, settings)).await
+    }
+
+    async fn authenticate(
+        &self,
+        transport: Transport,
+        settings: &[(&str, &str)],
+    ) -> Result<(Client, Socket), LoginError> {
         let option =
             |(name, value): &(&str, &str)| format!("-c {name}={}", value.replace(' ', "\\ "));
         let mut config = tokio_postgres::Config::new();

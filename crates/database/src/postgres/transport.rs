@@ -8,7 +8,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
@@ -59,13 +59,13 @@ pub struct Transport {
     encrypted: bool,
     /// The SCRAM channel binding data (RFC 5929, `tls-server-end-point`).
     binding: Option<Vec<u8>>,
-    /// The cleartext password message that this transport refuses to send. Set only if a TLS
-    /// handshake failed and the connection fell back to plaintext.
+    /// The cleartext password message that this transport refuses to send. Set only if the
+    /// connection fell back to plaintext.
     blocked_password_message: Option<BytesMut>,
     /// The check of the server's authentication method. It is removed after the login.
     guard: Option<AuthGuard>,
-    /// Keeps the warning about a failed handshake while this connection is open.
-    _fallback: Option<Arc<Fallback>>,
+    /// Keeps the warning about clear text while this connection is open.
+    pub(super) fallback: Option<Arc<Fallback>>,
 }
 
 /// The reason that a connection could not be encrypted.
@@ -92,6 +92,13 @@ impl Transport {
         }
     }
 
+    /// Connects without TLS, because the server has rejected the user over TLS.
+    pub(super) async fn open_after_rejection(login: &Login) -> io::Result<Self> {
+        let cause = "the server rejects this user's login over TLS".to_owned();
+        let guard = AuthGuard::new(&login.allowed_methods);
+        Ok(Self { guard, ..Self::fall_back(login, tcp(login).await?, cause) })
+    }
+
     async fn negotiate(login: &Login) -> Result<Self, ConnectorError> {
         let unreachable = |error| connection(format!("{login:?} cannot be reached: {error}"));
         if login.host.starts_with('/') && login.address.is_empty() {
@@ -112,7 +119,8 @@ impl Transport {
             Err(EncryptionError::Request(cause) | EncryptionError::Handshake(cause))
                 if login.tls.mode == SslMode::Prefer =>
             {
-                Ok(Self::fall_back(login, self::tcp(login).await.map_err(unreachable)?, &cause))
+                let cause = format!("the TLS handshake failed: {}", handshake_cause(&cause));
+                Ok(Self::fall_back(login, self::tcp(login).await.map_err(unreachable)?, cause))
             }
             Err(EncryptionError::Request(error)) => {
                 Err(connection(format!("{login:?}: requesting TLS: {error}")))
@@ -121,15 +129,12 @@ impl Transport {
         }
     }
 
-    fn fall_back(login: &Login, tcp: TcpStream, cause: &io::Error) -> Self {
-        let cause = handshake_cause(cause);
-        let fallback = login.fallbacks().note_failure(login.server(), cause, Instant::now());
-
+    fn fall_back(login: &Login, tcp: TcpStream, cause: String) -> Self {
         let mut message = BytesMut::new();
         let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
         Self {
             blocked_password_message: encoded.ok().map(|()| message),
-            _fallback: Some(fallback),
+            fallback: Some(Arc::new(Fallback { server: login.server(), cause })),
             ..Self::plain(tcp)
         }
     }
@@ -141,7 +146,7 @@ impl Transport {
             binding: None,
             blocked_password_message: None,
             guard: None,
-            _fallback: None,
+            fallback: None,
         }
     }
 
@@ -160,7 +165,6 @@ impl Transport {
             .connect(name, tcp)
             .await
             .map_err(EncryptionError::Handshake)?;
-        login.fallbacks().note_success();
 
         let certificates = stream.get_ref().1.peer_certificates();
         let binding = certificates.and_then(<[_]>::first).and_then(|first| server_end_point(first));
@@ -311,15 +315,14 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::internal::tls_fallback_warning;
     use crate::{Address, ConnectionSettings, DatabaseUrl};
 
-    /// Logs in to a fake server, and returns the bytes that the server received, the login
-    /// error, and whether there is a warning.
+    /// Logs in to a fake server, and returns the bytes that the server received and the login
+    /// error.
     ///
     /// The server replies to `SSLRequest` with `answer`, fails any TLS handshake, and asks for a
     /// cleartext password.
-    async fn log_in(answer: u8) -> (String, String, bool) {
+    async fn log_in(answer: u8) -> (String, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("postgres://user:secret@{}/shop", listener.local_addr().unwrap());
         let settings = ConnectionSettings::for_server(&DatabaseUrl::parse(&url).unwrap()).unwrap();
@@ -341,20 +344,14 @@ mod tests {
             reply
         });
         let error = format!("{:?}", login.connect(&[]).await.err());
-        (server.await.unwrap(), error, tls_fallback_warning(&login, "source").is_some())
+        (server.await.unwrap(), error)
     }
 
     #[tokio::test]
     async fn a_failed_handshake_never_leads_to_a_clear_password() {
         assert!(log_in(b'N').await.0.contains("secret"));
-        let (reply, error, _) = log_in(b'S').await;
+        let (reply, error) = log_in(b'S').await;
         assert_eq!(reply, "");
         assert!(error.contains("the TLS handshake failed"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn a_failed_handshake_warns_and_a_server_without_tls_does_not() {
-        assert!(log_in(b'S').await.2);
-        assert!(!log_in(b'N').await.2);
     }
 }

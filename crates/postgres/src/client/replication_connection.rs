@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
 pub(crate) use highwater_database::internal::is_shutting_down;
+use highwater_database::internal::{LoginFailure, log_in};
 use highwater_database::postgres::Login;
 use highwater_database::postgres::tls_error;
 use highwater_database::postgres::{Transport, tls_cause};
@@ -105,6 +106,19 @@ impl From<QueryError> for ConnectorError {
     }
 }
 
+impl LoginFailure for QueryError {
+    fn of_transport(error: ConnectorError) -> Self {
+        Self::Broken(error)
+    }
+
+    fn sqlstate(&self) -> Option<&str> {
+        match self {
+            Self::Refused(error) => Some(&error.sqlstate),
+            Self::Broken(_) => None,
+        }
+    }
+}
+
 impl Session {
     /// Connects, authenticates and waits until the server is ready.
     ///
@@ -113,8 +127,7 @@ impl Session {
     pub(crate) async fn connect(login: &Login) -> Result<Self, ConnectorError> {
         let attempt = async {
             let login = &login.pin_host().await.map_err(from_login)?;
-            let mut session = Self::greet(login).await?;
-            session.authenticate(login).await?;
+            let mut session = log_in(login, |stream| Self::start(login, stream)).await?;
             session.query(PREPARE).await?;
             Ok(session)
         };
@@ -124,9 +137,8 @@ impl Session {
         }
     }
 
-    /// Opens a connection and sends the startup message.
-    async fn greet(login: &Login) -> Result<Self, ConnectorError> {
-        let stream = Transport::open(login).await?;
+    /// Sends the startup message and authenticates.
+    async fn start(login: &Login, stream: Transport) -> Result<Self, QueryError> {
         let frames = FrameBuffer::new(HANDSHAKE_LIMIT);
         let mut session = Self { stream, frames, login: login.clone(), mark: None };
         let parameters = [
@@ -144,10 +156,11 @@ impl Session {
         frontend::startup_message(parameters, &mut out)
             .map_err(|error| connection(format!("cannot encode the startup message: {error}")))?;
         session.send(&out).await?;
+        session.authenticate(login).await?;
         Ok(session)
     }
 
-    async fn authenticate(&mut self, login: &Login) -> Result<(), ConnectorError> {
+    async fn authenticate(&mut self, login: &Login) -> Result<(), QueryError> {
         let mut authentication = Authentication::new(login, self.stream.channel_binding());
         loop {
             let (tag, body) = self.message().await?;
@@ -158,10 +171,10 @@ impl Session {
                     AuthStep::Wait | AuthStep::Authenticated => {}
                 },
                 b'Z' => return Ok(()),
-                b'E' => return Err(server_error("connecting", body).into()),
+                b'E' => return Err(QueryError::Refused(server_error("connecting", body))),
                 // Parameters, the cancel key, notices.
                 b'S' | b'K' | b'N' | b'v' => {}
-                other => return Err(unexpected(other)),
+                other => return Err(unexpected(other).into()),
             }
         }
     }

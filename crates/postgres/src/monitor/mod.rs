@@ -15,13 +15,13 @@ use highwater_cdc::internal::{HandledEvent, RecentEvents};
 use highwater_cdc::source::Warnings;
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
 use highwater_database::Address;
-use highwater_database::internal::{SessionKeeper, can_restore_tls, tls_fallback_warning};
+use highwater_database::internal::{SessionKeeper, tls_fallback_warning};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
-use crate::error::{code, connection};
+use crate::error::code;
 use crate::preflight;
 use crate::preflight::plan::{PublicationPlan, plan};
 use crate::preflight::retained_wal::{SlotLocation, WalRetention};
@@ -193,8 +193,7 @@ impl Watch {
         self.surveyed.notified().await;
     }
 
-    /// Returns an error if a background check found that the replication stream is missing changes,
-    /// or that its connection must be replaced.
+    /// Returns an error if a background check found that the replication stream is missing changes.
     pub(crate) fn trouble(&self) -> Option<ConnectorError> {
         self.shared.lock().trouble.clone()
     }
@@ -248,13 +247,6 @@ async fn connect_and_check(
     let mut login = settings.login.clone();
     login.user = store.current_secret("database.user").await.unwrap_or(login.user);
     login.password = store.current_secret("database.password").await.unwrap_or(login.password);
-
-    // The task asks for a catalog check only after the end of its first snapshot is stored.
-    let is_streaming = shared.lock().files.is_some();
-    if is_streaming && can_restore_tls(&login).await {
-        let what = "TLS works again, so the task replaces its unencrypted connections";
-        shared.lock().trouble.get_or_insert_with(|| connection(what));
-    }
 
     let address = Address::Postgres(login.clone());
     let lease = keeper.lease(&address, Box::pin(Catalog::connect_lasting(&login))).await?;

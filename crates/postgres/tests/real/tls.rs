@@ -199,6 +199,29 @@ async fn a_fallback_to_clear_text_warns_in_the_checks_and_the_status() {
 }
 
 #[tokio::test]
+async fn prefer_connects_without_tls_if_only_that_is_allowed() {
+    let server = PostgresServer::start();
+    let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
+    server.put("pg_hba.conf", "local all all trust\nhostnossl all all all scram-sha-256\n");
+    serve(&server, &Certificate::self_signed(&["db"])).await;
+
+    rig.started().await;
+    rig.settle().await;
+    assert_eq!(encrypted(&rig).await.as_deref(), Some("false"));
+    assert!(rig.warnings().contains("rejects this user's login over TLS"), "{}", rig.warnings());
+    stopped(&mut rig).await;
+
+    // The second attempt has the more useful error.
+    rig.set("database.password", "wrong");
+    let error = rig.refused().await;
+    assert!(error.what.contains("password authentication failed"), "{error}");
+
+    rig.set("database.sslmode", "require");
+    let error = rig.refused().await;
+    assert!(error.what.contains("no pg_hba.conf entry"), "{error}");
+}
+
+#[tokio::test]
 async fn certificate_errors_name_the_cause() {
     let (server, files) = (PostgresServer::start(), Files::new());
     let ours = Authority::new("ours");

@@ -12,7 +12,7 @@ use super::adopted::{
 };
 use super::apply::Applier;
 use super::direct::{Loaded, is_offer};
-use super::encryption::{reconnect_if_tls_works, tls_warnings};
+use super::encryption::tls_warnings;
 use super::migration::bind_batch;
 use super::status::{Counts, WriterStatus};
 use super::tables::ReplacementSearch;
@@ -158,7 +158,7 @@ impl Writer {
         }
         self.copies_checked_at = Some(Instant::now());
 
-        self.check_encryption().await?;
+        self.check_encryption();
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.report_held_drops().await?;
         if self.applier.session.target.has_new_defects {
@@ -167,18 +167,11 @@ impl Writer {
         Ok(())
     }
 
-    async fn check_encryption(&mut self) -> Result<()> {
-        let settings = &self.applier.session.settings;
-        let warnings = tls_warnings(settings);
-        let has_fallback = !warnings.is_empty();
+    fn check_encryption(&self) {
+        let warnings = tls_warnings(&self.applier.session.settings);
         if self.status.borrow().tls_warnings != warnings {
             self.report(|status| status.tls_warnings = warnings);
         }
-
-        if has_fallback {
-            Box::pin(reconnect_if_tls_works(settings)).await?;
-        }
-        Ok(())
     }
 
     async fn report_held_drops(&mut self) -> Result<()> {
