@@ -130,6 +130,27 @@ fn in_use<'a>(candidates: &[Candidate<'a>], known: Known) -> Option<Candidate<'a
     candidates.iter().copied().find(|it| capture.is(it.instance))
 }
 
+/// Returns the instance whose columns consumers have at the LSN `first`, if they have the table.
+/// `is_described` is true if the connector has ever described the table.
+pub(crate) fn last_read<'a>(
+    candidates: &[Candidate<'a>],
+    known: Known,
+    is_described: bool,
+    first: Lsn,
+) -> Option<Candidate<'a>> {
+    if let (Known::From(capture), Some(own)) = (known, in_use(candidates, known)) {
+        let is_rewound = !own.has_begun(first) && own.instance.start == capture.since;
+        return (!is_rewound).then_some(own);
+    }
+    if !is_described && !matches!(known, Known::Imported) {
+        return None;
+    }
+
+    // No state names the instance after an import, a reset or a rename. Debezium reads the newest.
+    let begun = candidates.iter().copied().filter(|it| it.is_readable && it.has_begun(first));
+    begun.max_by_key(|it| it.age())
+}
+
 /// Returns the capture instance from which a table is read once the connector has caught up.
 pub(crate) fn eventual<'a>(candidates: &[Candidate<'a>], known: Known) -> Option<Candidate<'a>> {
     match in_use(candidates, known) {
@@ -360,6 +381,23 @@ mod tests {
         assert_eq!(chosen(&both, Known::Never, &after(15)), (NEWER, New));
         assert_eq!(chosen(&both, using(NEWER), &after(15)), (NEWER, Complete));
         assert_eq!(chosen(&both, Known::Imported, &after(15)), (OLD, New));
+    }
+
+    #[test]
+    fn consumers_without_stored_state_have_the_columns_of_the_newest_instance() {
+        let both = [instance(OLD, ""), instance(NEWER, "a")];
+        let both = [both[0].candidate(), both[1].candidate()];
+        for (known, is_described, first, expected) in [
+            (Known::Never, false, 99, None),
+            (Known::Never, true, 99, Some(NEWER)),
+            (Known::Imported, false, 99, Some(NEWER)),
+            (Known::Imported, false, 15, Some(OLD)),
+            (using(OLD), true, 99, Some(OLD)),
+            (using(NEWER), true, 15, None),
+        ] {
+            let found = last_read(&both, known, is_described, lsn(first));
+            assert_eq!(found.map(|it| it.instance.id), expected, "{known:?} at {first}");
+        }
     }
 
     #[test]

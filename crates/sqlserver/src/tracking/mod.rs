@@ -13,7 +13,9 @@ use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Job, Name as _, Outcome, StoredOffset as _};
 use highwater_connector::Severity;
 
-use crate::catalog::instances::{Candidate, Capture, Continuity, Known, choose, cleaned, eventual};
+use crate::catalog::instances::{
+    Candidate, Capture, Continuity, Known, choose, cleaned, eventual, last_read,
+};
 use crate::catalog::{history, user_tables};
 use crate::error::{Result, code, lost_position};
 use crate::output::{Table, TableSource, Version, versions_up_to};
@@ -118,16 +120,18 @@ impl SqlServer {
     /// in use may have been created to withhold that column.
     pub(crate) fn candidates(&self, name: &TableName) -> Vec<Candidate<'_>> {
         let mut candidates = self.session.catalog.candidates(name);
-        let Known::From(capture) = self.known(name) else { return candidates };
-        let Some(own) = candidates.iter().copied().find(|it| capture.is(it.instance)) else {
+        let history = &self.context.output.history;
+        let is_described = candidates
+            .iter()
+            .any(|it| history.by_id(&self.settings.table_id(it.instance.source)).is_some());
+        let first = self.context.offset.first_unread();
+        let Some(own) = last_read(&candidates, self.known(name), is_described, first) else {
             return candidates;
         };
-        let first = self.context.offset.first_unread();
-        let is_rewound = !own.has_begun(first) && own.instance.start == capture.since;
+
         candidates.retain(|other| {
             let mut added = own.lacking.iter().filter(|column| !other.lacking.contains(column));
-            is_rewound
-                || other.age() >= own.age()
+            other.age() >= own.age()
                 || added.all(|column| self.was_delivered(own.instance, column.id))
         });
         candidates

@@ -137,6 +137,19 @@ class AnyServer(SharedTableTest):
         self.cli("connector", "patch", self.name, f"{EXCLUDE}=withholding")
         self.connector.wait("it is read again", lambda: self.copy("t") == [{"id": 1, "item": "bolt", "n": 1}])
 
+    def test_a_reset_of_the_offset_adds_no_column_that_consumers_never_had(self) -> None:
+        self.table("t", COLUMNS, "(1, 'bolt', 1)")
+        self.session.enable("t", "withholding", columns="id,n")
+        self.start({EXCLUDE: "dbo_t"})
+        self.barrier()
+        self.cli("connector", "patch", self.name, f"{EXCLUDE}=")
+        self.stop()
+        self.connector.rest("DELETE", "/offsets")
+        self.connector.resume()
+        self.barrier()
+        self.assertEqual(self.events("t").count("snapshot_begin"), 2)
+        self.assertEqual(self.copy("t"), [{"id": 1, "n": 1}])
+
     def test_a_hidden_change_table_is_a_missing_permission(self) -> None:
         self.table("t", COLUMNS, "(1, 'bolt', 1)")
         self.sql(f"DENY SELECT ON cdc.dbo_t_CT TO {READER}")
