@@ -59,12 +59,15 @@ pub struct ReadContext<'a> {
     pub descriptions: &'a [TableDescription],
     /// The limit on each request.
     pub timeout: Duration,
+    /// Whether a selected column that the source does not capture is [`ValueKind::Unchecked`].
+    /// Otherwise reading it fails.
+    pub skips_uncaptured: bool,
 }
 
 impl<'a> ReadContext<'a> {
     /// Creates a context.
     pub const fn new(descriptions: &'a [TableDescription], timeout: Duration) -> Self {
-        Self { descriptions, timeout }
+        Self { descriptions, timeout, skips_uncaptured: false }
     }
 }
 

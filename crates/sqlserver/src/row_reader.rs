@@ -29,6 +29,8 @@ const MAX_PARAMETERS: usize = 200;
 /// The connections that read the catalog and the rows.
 pub(crate) struct SqlServerRows {
     settings: Settings,
+    /// See [`ReadContext::skips_uncaptured`].
+    skips_uncaptured: bool,
     open: Option<Open>,
     /// The last layout that was read of each table. Its `columns` include the `missing` ones.
     layouts: BTreeMap<TableName, Layout>,
@@ -118,7 +120,8 @@ impl SqlServerRows {
     pub(crate) fn new(settings: Settings, context: ReadContext<'_>) -> Self {
         let mut settings = settings.for_operator();
         settings.login.query_timeout = context.timeout;
-        Self { settings, open: None, layouts: BTreeMap::new() }
+        let skips_uncaptured = context.skips_uncaptured;
+        Self { settings, skips_uncaptured, open: None, layouts: BTreeMap::new() }
     }
 
     /// Does what [`RowReader::read`] does. Only a sample limits the rows of a table without a key.
@@ -226,10 +229,13 @@ impl RowReader for SqlServerRows {
                 true => ReadColumn::new(&column.name, ValueKind::Hidden),
                 false => ReadColumn::new(&column.name, kind(&column.sql_type)),
             });
-        // A comparison fails for each of these that it does not ignore: either the copy lacks the
-        // column, or `select` refuses to read it.
+        // A comparison fails for each of these that it neither ignores nor skips: either the copy
+        // lacks the column, or `select` refuses to read it.
         let uncaptured = layout.missing.iter().map(|column| {
             let kind = match settings.delivers(&name.plain(), &column.name) {
+                true if self.skips_uncaptured => {
+                    ValueKind::Unchecked("the capture instance lacks it")
+                }
                 true => kind(&column.sql_type),
                 false => ValueKind::Hidden,
             };

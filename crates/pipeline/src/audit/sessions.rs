@@ -15,6 +15,7 @@ use super::meter::BusyMeter;
 use super::plan::AuditPlan;
 use super::quota::SessionQuota;
 use super::{Hindrance, Ledger, Observation, Schedule, Side};
+use crate::verify::rows::UncapturedColumns;
 
 /// The limit of each statement. It also ends a wait for a lock.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -189,7 +190,11 @@ impl AuditSessions {
         };
 
         let opened = Instant::now();
-        let rows = observation.pipeline.open_rows(&observation.settings[0], REQUEST_TIMEOUT).await;
+        let settings = &observation.settings[0];
+        let rows = observation
+            .pipeline
+            .open_rows(settings, REQUEST_TIMEOUT, UncapturedColumns::Skip)
+            .await;
         let target = self.connect(target, "target");
         let sessions = match (rows.map_err(|error| to_hindrance(Side::Source, error))?, &source) {
             (Some(rows), _) => {

@@ -10,6 +10,7 @@ use highwater_verify::{CopyOptions, Database, Matching, Sessions, Suspects};
 
 use super::Plan;
 use super::choice::needs_repair;
+use crate::verify::rows::UncapturedColumns;
 use crate::verify::{Findings, StoredPipeline};
 
 /// Returns true if the plan repairs something, and addresses every row by its key.
@@ -33,7 +34,7 @@ pub async fn recheck_repaired(
     let timeout = options.base.statement_timeout;
     let verifier = pipeline.verifier(host, sink).ok()?;
     let address = verifier.address()?;
-    let rows = pipeline.open_rows(source, timeout).await.ok()??;
+    let rows = pipeline.open_rows(source, timeout, UncapturedColumns::Fail).await.ok()??;
     pipeline.catch_up(api).await.ok()?;
 
     let all = rows.tables();

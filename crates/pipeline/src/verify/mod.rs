@@ -7,7 +7,7 @@
 pub(crate) mod advice;
 pub(crate) mod pipeline;
 pub(crate) mod report;
-mod rows;
+pub(crate) mod rows;
 mod stored;
 pub(crate) mod verdict;
 

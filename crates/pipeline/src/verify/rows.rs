@@ -38,6 +38,16 @@ pub(crate) struct RowLogin<'a> {
     pub(crate) descriptions: &'a [TableDescription],
     /// The lists that decide which journal entries the copy has; see [`prefixed_lists`].
     pub(crate) lists: &'a Settings,
+    pub(crate) uncaptured: UncapturedColumns,
+}
+
+/// The effect of a selected column that the source does not capture.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UncapturedColumns {
+    /// The table's comparison fails.
+    Fail,
+    /// The other columns are compared, and the table counts as unchecked.
+    Skip,
 }
 
 /// Returns a connector's lists of tables and columns, under one of the prefixes of [`JournalField`].
@@ -66,9 +76,10 @@ impl RowLogin<'_> {
             config = config.with(key, list);
         }
 
+        let mut context = ReadContext::new(self.descriptions, timeout);
+        context.skips_uncaptured = self.uncaptured == UncapturedColumns::Skip;
         let reader =
-            self.connector.row_reader(&config, ReadContext::new(self.descriptions, timeout));
-        let reader = reader.map_err(|error| invalid(error.what))?;
+            self.connector.row_reader(&config, context).map_err(|error| invalid(error.what))?;
         RowSource::open(reader.ok_or_else(|| invalid("the source cannot be read".to_owned()))?)
             .await
     }
@@ -154,10 +165,13 @@ impl<'a> UrlSource<'a> {
         let mut may_ask = operator.can_prompt();
         loop {
             settings.extend(self.connection.clone());
-            let connector = self.connector;
-            let descriptions = &self.descriptions[..];
-            let login =
-                RowLogin { connector, settings: &settings, descriptions, lists: &self.lists };
+            let login = RowLogin {
+                connector: self.connector,
+                settings: &settings,
+                descriptions: &self.descriptions,
+                lists: &self.lists,
+                uncaptured: UncapturedColumns::Fail,
+            };
             let key = self.form.key("database.password");
             // Some connectors reject a missing password before they try to log in.
             let is_login_error = |error: &Error| {

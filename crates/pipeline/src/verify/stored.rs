@@ -30,7 +30,7 @@ use highwater_verify::{
 use serde_json::json;
 
 use super::advice::{Advice, advice, obstacle_in_settings};
-use super::rows::{RowLogin, prefixed_lists};
+use super::rows::{RowLogin, UncapturedColumns, prefixed_lists};
 use super::verdict::{self, CUT_OVER, DIFFERENT};
 use super::{ignore_hidden_columns, report};
 use crate::waiting::wait_for_pipeline;
@@ -258,10 +258,11 @@ impl StoredPipeline {
         &self,
         settings: &Settings,
         timeout: Duration,
+        uncaptured: UncapturedColumns,
     ) -> Result<Option<RowSource>, Error> {
         let RowAccess::Rows { kinds, class, descriptions } = &self.access else { return Ok(None) };
         let Some(connector) = kinds.source_of_class(class) else { return Ok(None) };
-        RowLogin { connector, settings, descriptions, lists: &self.lists }
+        RowLogin { connector, settings, descriptions, lists: &self.lists, uncaptured }
             .open(timeout)
             .await
             .map(Some)
@@ -330,8 +331,9 @@ impl StoredPipeline {
         options.base.recheck = recheck.unwrap_or(options.base.recheck);
 
         // A source whose connector reads the rows is compared in one session.
-        if let Some(rows) = self.open_rows(source, options.base.statement_timeout).await? {
-            verifier.connect(api.operator(), options.base.statement_timeout).await?;
+        let timeout = options.base.statement_timeout;
+        if let Some(rows) = self.open_rows(source, timeout, UncapturedColumns::Fail).await? {
+            verifier.connect(api.operator(), timeout).await?;
             let all = rows.tables();
             let mut tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
             // A table that the source cannot capture is reported as unchecked.

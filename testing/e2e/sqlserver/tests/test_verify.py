@@ -94,6 +94,7 @@ class AnyServer(SourceTest):
         self.assertRegex(printed, "(?s)column late.*unchecked +dbo.plain")
         await_audit(self.server, self.sink, matched=1, unchecked=2)
         wait_until("both have a reason", lambda: len(audit_of(self.server, self.sink)["tables"]) == 2)
+        self.assertIn("matched, except for column late", str(audit_of(self.server, self.sink)["tables"]))
 
     def test_a_column_that_is_no_longer_captured_fails_while_its_values_are_still_equal(self):
         self.table("t", "id int PRIMARY KEY, item varchar(9), n int", "(1, 'bolt', 1)")
