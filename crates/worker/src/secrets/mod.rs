@@ -6,6 +6,7 @@ pub(crate) mod providers;
 mod redact;
 pub(crate) mod redacting_task;
 mod references;
+mod vocabulary;
 
 pub(crate) use providers::{Resolved, SecretProviders};
 pub(crate) use redact::{MASK, Redactor};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_connector::{Attempt, ConnectorError, Finding, Problem};
 
 use super::references::has_reference;
+use super::vocabulary::{is_own_word, is_value};
 use crate::plugins::Properties;
 
 /// The text that is shown in place of a secret.
@@ -44,11 +45,7 @@ impl Redactor {
 
     /// Returns the text with its secrets masked.
     pub(crate) fn text(&self, text: &str) -> String {
-        let redacted = |text: String, secret: &String| match secret.len() {
-            ..=MAX_SHORT_SECRET_BYTES => mask_word(&text, secret),
-            _ => text.replace(secret.as_str(), MASK),
-        };
-        self.secrets.iter().fold(text.to_owned(), redacted)
+        self.secrets.iter().fold(text.to_owned(), |text, secret| mask(&text, secret))
     }
 
     /// Returns the JSON document with the secrets in its strings masked.
@@ -131,24 +128,34 @@ fn strings_to_mask(value: &str) -> Vec<String> {
     plain.flat_map(with_escaped_forms).flatten().filter(is_revealing).collect()
 }
 
-/// Masks each occurrence of `word` that has no letter or digit next to it.
-fn mask_word(text: &str, word: &str) -> String {
-    let mut masked = String::with_capacity(text.len());
-    let mut rest = text;
-    let mut before: Option<char> = None;
-    while let Some(at) = rest.find(word) {
-        let (head, tail) = rest.split_at(at);
-        let tail = &tail[word.len()..];
-        let is_word_char = |char: Option<char>| char.is_some_and(char::is_alphanumeric);
-        let is_whole_word = !is_word_char(head.chars().next_back().or(before))
-            && !is_word_char(tail.chars().next());
-        masked.push_str(head);
-        masked.push_str(if is_whole_word { MASK } else { word });
-        before = word.chars().next_back();
-        rest = tail;
+/// Returns the text with one secret masked.
+fn mask(text: &str, secret: &str) -> String {
+    if is_own_word(secret) {
+        mask_where(text, secret, is_value)
+    } else if secret.len() <= MAX_SHORT_SECRET_BYTES {
+        mask_where(text, secret, is_whole_word)
+    } else {
+        text.replace(secret, MASK)
     }
-    masked.push_str(rest);
-    masked
+}
+
+/// Masks each occurrence of `secret` for which `applies` accepts the text before and after it.
+fn mask_where(text: &str, secret: &str, applies: fn(&str, &str) -> bool) -> String {
+    let mut masked = String::with_capacity(text.len());
+    let mut copied = 0;
+    for (start, _) in text.match_indices(secret) {
+        let end = start + secret.len();
+        if applies(&text[..start], &text[end..]) {
+            masked.push_str(&text[copied..start]);
+            masked.push_str(MASK);
+            copied = end;
+        }
+    }
+    masked + &text[copied..]
+}
+
+fn is_whole_word(before: &str, after: &str) -> bool {
+    !before.ends_with(char::is_alphanumeric) && !after.starts_with(char::is_alphanumeric)
 }
 
 #[cfg(test)]
@@ -186,16 +193,34 @@ mod tests {
 
     #[test]
     fn short_secret_is_masked_only_as_a_whole_word() {
-        let redactor = redactor(&["a", "42"]);
+        let redactor = redactor(&["zz", "42"]);
         assert_eq!(
-            redactor.text("a map of a, 42 and 420"),
-            format!("{MASK} map of {MASK}, {MASK} and 420")
+            redactor.text("zz buzz of zz, 42 and 420"),
+            format!("{MASK} buzz of {MASK}, {MASK} and 420")
         );
     }
 
     #[test]
+    fn ordinary_word_is_masked_as_a_value_and_not_in_fixed_text() {
+        let redactor = redactor(&["secret", "highwater", "postgres", "password"]);
+        for fixed in [
+            "to sign them, add secret: ${env:BILLING_SECRET}",
+            "password authentication failed; run `highwater doctor`, and check both secrets",
+            r#"write it as postgres://USER@HOST, and add {"secret": "TEXT"}"#,
+        ] {
+            assert_eq!(redactor.text(fixed), fixed);
+        }
+
+        for value in
+            ["%", "db://%:%@host", "a=%&b", "app:%", "user \"%\"", "'%'", r#"{\"a\":\"%\"}"#]
+        {
+            assert_eq!(redactor.text(&value.replace('%', "secret")), value.replace('%', MASK));
+        }
+    }
+
+    #[test]
     fn longer_secret_is_masked_before_its_substring() {
-        assert_eq!(redactor(&["pass", "password"]).text("is password"), format!("is {MASK}"));
+        assert_eq!(redactor(&["s3cr", "s3cret"]).text("is s3cret"), format!("is {MASK}"));
     }
 
     #[test]

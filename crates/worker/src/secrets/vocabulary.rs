@@ -1,0 +1,30 @@
+//! Secrets that are words of Highwater's own messages, such as `secret` or `postgres`. Asterisks in
+//! the fixed text would garble the advice, and would reveal the secret to anyone who knows the text.
+
+use std::collections::HashSet;
+use std::sync::LazyLock;
+
+/// The reference of errors and warnings, which has the words of their messages and remedies.
+const REFERENCE: &str = include_str!("../../../../docs/reference/errors.toml");
+
+static WORDS: LazyLock<HashSet<&str>> =
+    LazyLock::new(|| REFERENCE.split(|char: char| !char.is_ascii_alphabetic()).collect());
+
+/// Returns true if Highwater's fixed text has this word.
+pub(super) fn is_own_word(text: &str) -> bool {
+    WORDS.contains(text)
+}
+
+/// Returns true if a word between `before` and `after` is a value: the whole text, a quoted string,
+/// the right side of an assignment, or a part of a URL's login.
+pub(super) fn is_value(before: &str, after: &str) -> bool {
+    // A quote may be escaped, as in JSON inside JSON.
+    let mut rest = after.trim_start_matches('\\').chars();
+    match (before.chars().next_back(), rest.next()) {
+        (_, Some(next)) if next.is_alphanumeric() => false,
+        (None, None) | (Some('=' | ':'), _) | (Some('/'), Some(':' | '@')) => true,
+        // A colon after the quote makes the word a key.
+        (Some(quote @ ('"' | '\'' | '`')), Some(next)) => next == quote && rest.next() != Some(':'),
+        _ => false,
+    }
+}
