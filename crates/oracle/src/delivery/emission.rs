@@ -132,6 +132,11 @@ impl Emission {
         Ok(self.upcoming.as_mut().filter(|_| self.index >= self.skip))
     }
 
+    /// Returns the change that [`Self::upcoming`] has read, even if it will be skipped.
+    pub(crate) const fn peeked(&self) -> Option<&Change> {
+        self.upcoming.as_ref()
+    }
+
     /// Returns the next change, or fails if the number of changes differs from the transaction's
     /// count. A surplus change is detected before the last expected change is returned.
     fn next(&mut self) -> Result<Option<Change>, OracleError> {

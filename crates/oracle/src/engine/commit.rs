@@ -15,6 +15,14 @@ use crate::position::{CommitPoint, Skip, TransactionPositions};
 use crate::transaction::buffer::Buffer;
 use crate::{Change, Code, Committed, OracleError, RedoPoint, RedoRow, Scn, TransactionKey, Verb};
 
+/// The reason why consumers need a snapshot after a change.
+enum StaleCause {
+    /// A default that only the dictionary has is unknown.
+    Default(String),
+    /// A large object, or a column of a reinserted row, is unknown.
+    Values(String),
+}
+
 impl<O: RecordOutput> Engine<O> {
     pub(super) fn commit(&mut self, row: &RedoRow) -> Result<(), Stopped> {
         if self.ends_earlier_transaction(row) {
@@ -91,7 +99,14 @@ impl<O: RecordOutput> Engine<O> {
         let Some((skip, positions)) = self.advance_to(commit, first, committed.count)? else {
             return Ok(());
         };
-        self.deliver(committed, &reinserted, halves, skip, positions)
+        // A row that moves is a delete and an insert. Only a move between partitions changes a key.
+        let unpaired = match omitted {
+            0 if is_reordered => self.miner.objects().partitioned(),
+            0 => BTreeSet::new(),
+            _ => self.miner.objects().tables(),
+        };
+        let nulls = TransactionNulls::new(&committed, skip, unpaired);
+        self.deliver(committed, &reinserted, halves, skip, positions, nulls)
     }
 
     /// Responds to the tables in which a transaction has rolled back a change that cannot be found.
@@ -183,12 +198,12 @@ impl<O: RecordOutput> Engine<O> {
         halves: BTreeSet<u64>,
         skip: u64,
         positions: TransactionPositions,
+        mut nulls: TransactionNulls,
     ) -> Result<(), Stopped> {
         let at = |positions: TransactionPositions| -> PositionAt {
             Box::new(move |changes| positions.at(changes))
         };
         let commit = committed.commit.scn;
-        let mut nulls = TransactionNulls::new(commit, committed.count, skip);
         let mut emission = self.delivery.begin(committed, skip, at(positions.clone()));
         emission.set_halves(halves);
         let now_ms = now_ms();
@@ -208,8 +223,11 @@ impl<O: RecordOutput> Engine<O> {
                 // True only for the first change of each table whose values cannot be filled in.
                 let is_lacking =
                     stale_cause.is_some() && outdated.insert(Arc::clone(&change.table));
-                if is_lacking && let Some(cause) = stale_cause {
-                    self.outdate(&change.table, &cause);
+                match stale_cause {
+                    Some(_) if !is_lacking => {}
+                    Some(StaleCause::Default(cause)) => self.repair_defaults(&change.table, &cause),
+                    Some(StaleCause::Values(cause)) => self.outdate(&change.table, &cause),
+                    None => {}
                 }
 
                 let signal = self.signal_in(change);
@@ -221,6 +239,8 @@ impl<O: RecordOutput> Engine<O> {
                     }
                     emission.reposition(at(positions.rebased(&self.progress.position().base)));
                 }
+            } else if let Some(skipped) = emission.peeked() {
+                nulls.pass_over(skipped);
             }
 
             let first = self.records.len();
@@ -253,12 +273,13 @@ impl<O: RecordOutput> Engine<O> {
         commit: Scn,
         is_reinserted: bool,
         nulls: &mut TransactionNulls,
-    ) -> Result<Option<String>, Stopped> {
+    ) -> Result<Option<StaleCause>, Stopped> {
         let stale_cause = self.supply_defaults(change, is_reinserted, nulls)?;
         if self.fill_in(change, commit, is_reinserted)? {
-            return Ok(stale_cause);
+            return Ok(stale_cause.map(StaleCause::Default));
         }
-        Ok(Some(format!("values that the redo lacks cannot be read as of SCN {commit}")))
+        let cause = format!("values that the redo lacks cannot be read as of SCN {commit}");
+        Ok(Some(StaleCause::Values(cause)))
     }
 
     /// Finishes delivering a source transaction, and emits the internal records that were deferred

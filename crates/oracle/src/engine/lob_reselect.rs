@@ -226,7 +226,7 @@ fn is_lacking(column: &ColumnLayout, change: &Change, after: &Columns<'_>) -> bo
 }
 
 /// Returns the row's key after the change, or `None` if it has no key that a query can use.
-fn key(
+pub(super) fn key(
     version: &LayoutVersion,
     before: &Columns<'_>,
     after: &Columns<'_>,

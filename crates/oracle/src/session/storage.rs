@@ -25,23 +25,22 @@ pub struct ColumnDefaults {
     pub columns: Vec<String>,
     /// The columns that have a default. Oracle cannot remove a default, only replace it by NULL.
     pub defaulted: BTreeSet<String>,
-    /// The columns with a default that are stored after a guard column. Oracle adds that hidden
-    /// column with the first nullable column that it adds with a default.
-    pub guarded: BTreeSet<String>,
+    /// Whether the table has a guard column. Oracle adds that hidden column with the first nullable
+    /// column that it adds with a default.
+    pub has_guard: bool,
     /// The name of the guard column, whose bits tell which guarded columns a row stores.
     pub guard: Option<String>,
 }
 
 impl ColumnDefaults {
-    /// Marks the columns that are stored after one of the `guards`. `positions` are the names of all
-    /// stored columns by `SEGMENT_COLUMN_ID`.
+    /// Notes the table's guard columns. `positions` are the names of all stored columns by
+    /// `SEGMENT_COLUMN_ID`.
     pub fn set_guards(&mut self, guards: &[String], positions: &BTreeMap<u32, String>) {
         let mut later = positions.values().skip_while(|name| !guards.contains(name)).skip(1);
-        self.guarded =
-            later.clone().filter(|name| self.defaulted.contains(*name)).cloned().collect();
-        // The first of them was added with a default, unless that column has been dropped.
+        // The column after a guard was added with a default, unless that column has been dropped.
         self.defaulted.extend(later.next().filter(|name| self.columns.contains(name)).cloned());
 
+        self.has_guard = !guards.is_empty();
         self.guard = match guards {
             [only] => Some(only.clone()),
             _ => None,

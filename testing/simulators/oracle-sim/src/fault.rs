@@ -1,6 +1,6 @@
 //! Fault injection: errors that the simulated database returns on request.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 
 use highwater_oracle::mining::ora::OraClasses;
 use highwater_oracle::{ErrorClass, SessionError};
@@ -38,6 +38,8 @@ pub enum Call {
     ScnAt,
     /// The `table_rows` method.
     TableRows,
+    /// The `child_tables` method. It is only counted, and never fails.
+    ChildTables,
     /// The `build_dictionary` method.
     BuildDictionary,
     /// The `reconnect` method.
@@ -103,8 +105,8 @@ pub(crate) struct Faults {
     switches: Option<Random>,
     /// Whether a query of the current SCN advances it.
     pub(crate) advances_scn: bool,
-    /// Number of LogMiner starts.
-    pub(crate) mining_starts: u64,
+    /// Number of calls of each method.
+    pub(crate) calls: HashMap<Call, u64>,
 }
 
 /// Database activity that occurs in the middle of a read.
@@ -158,9 +160,13 @@ impl Faults {
         });
     }
 
+    pub(crate) fn count(&mut self, call: Call) {
+        *self.calls.entry(call).or_default() += 1;
+    }
+
     /// Returns the moment and error with which a new call must fail, if any.
     pub(crate) fn next(&mut self, call: Call) -> Option<(Moment, SessionError)> {
-        self.mining_starts += u64::from(call == Call::StartMining);
+        self.count(call);
         match self.planned.iter().position(|planned| planned.call == call) {
             Some(place) => {
                 self.planned.remove(place).map(|planned| (planned.moment, planned.error))

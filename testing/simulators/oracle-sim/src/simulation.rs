@@ -47,7 +47,12 @@ impl Simulation {
 
     /// Returns how often sessions have started LogMiner.
     pub fn mining_starts(&self) -> u64 {
-        self.faults.lock().mining_starts
+        self.calls(Call::StartMining)
+    }
+
+    /// Returns how often sessions have called a method.
+    pub fn calls(&self, call: Call) -> u64 {
+        self.faults.lock().calls.get(&call).copied().unwrap_or(0)
     }
 
     /// Runs one action of a client or of the database itself.

@@ -8,9 +8,6 @@ use crate::delivery::Form;
 use crate::statement::{Columns, Literal};
 use crate::{ColumnDefaults, ColumnLayout};
 
-/// The number of rows that are checked before the NULLs of an unguarded column are believed.
-const CHECKED_ROWS: u32 = 64;
-
 /// Limit on the values of a guard column that are remembered for one column.
 const MAX_GUARD_VALUES: usize = 256;
 
@@ -26,9 +23,10 @@ pub(super) enum Doubt {
     RequiredLater,
     /// The column is nullable, and each row may show either NULL or the default.
     EachRow,
-    /// The column is nullable and has a default, but no guard column. Oracle documents no way in
-    /// which it could hide a value. It may once have been NOT NULL, so its first NULLs are checked.
-    Unlikely { checks_left: u32 },
+    /// The column is nullable and has a default, but its table has no guard column. It may have been
+    /// added as NOT NULL. Oracle then shows `NVL(column, default)` for all rows (Ilmar Kerm, "12c
+    /// metadata only default values for NULL columns"), so one row that shows NULL ends the doubt.
+    Unguarded,
 }
 
 /// The value of a row's guard column, as far as the redo shows it.
@@ -44,6 +42,8 @@ pub(super) enum Guard {
 pub(super) struct DoubtfulColumn {
     pub(super) layout: ColumnLayout,
     pub(super) doubt: Doubt,
+    /// The value with which the column was added, once a row has shown it.
+    pub(super) default: Option<Literal<'static>>,
     /// The values that a stored NULL has turned out to show. A required column has one, under
     /// [`Guard::Unknown`].
     shown: BTreeMap<Guard, Literal<'static>>,
@@ -55,17 +55,15 @@ impl DoubtfulColumn {
         self.shown.get(self.deciding(guard)?)
     }
 
-    /// Notes the value that a query has shown for a stored NULL, or `None` if the query failed.
-    pub(super) fn learn(&mut self, guard: &Guard, value: Option<&Literal<'static>>) {
-        if let Doubt::Unlikely { checks_left } = self.doubt {
-            self.doubt = match value {
-                None => self.doubt,
-                Some(Literal::Null) => {
-                    Doubt::Unlikely { checks_left: checks_left.saturating_sub(1) }
-                }
-                Some(_) => Doubt::EachRow,
-            };
-        } else if let Some((guard, value)) = self.deciding(guard).zip(value)
+    fn learn(&mut self, guard: &Guard, value: &Literal<'static>) {
+        if *value != Literal::Null {
+            self.default = Some(value.clone());
+        }
+
+        if self.doubt == Doubt::Unguarded {
+            // No source says how such a column shows a NULL that is assigned to it.
+            self.doubt = Doubt::EachRow;
+        } else if let Some(guard) = self.deciding(guard)
             && self.shown.len() < MAX_GUARD_VALUES
         {
             self.shown.insert(guard.clone(), value.clone());
@@ -77,7 +75,7 @@ impl DoubtfulColumn {
         match self.doubt {
             Doubt::Required | Doubt::RequiredLater => Some(&Guard::Unknown),
             Doubt::EachRow if *guard != Guard::Unknown => Some(guard),
-            Doubt::EachRow | Doubt::Unlikely { .. } => None,
+            Doubt::EachRow | Doubt::Unguarded => None,
         }
     }
 }
@@ -105,25 +103,30 @@ impl DoubtfulColumns {
         let mut doubtful = BTreeMap::new();
         for column in columns {
             let name = &column.name;
-            let doubt = match has_same_names {
-                true => doubt(
-                    column,
-                    defaults.defaulted.contains(name),
-                    defaults.guarded.contains(name) || was_required(name),
-                ),
-                false => doubt(
-                    column,
-                    !defaults.defaulted.is_empty(),
-                    !defaults.guarded.is_empty() || was_required(name),
-                ),
+            let has_default = match has_same_names {
+                true => defaults.defaulted.contains(name),
+                false => !defaults.defaulted.is_empty(),
             };
-            if let Some(doubt) = doubt {
+            // The dictionary's views do not say which columns a guard covers.
+            let may_differ_by_row = defaults.has_guard || was_required(name);
+            if let Some(doubt) = doubt(column, has_default, may_differ_by_row) {
                 let layout = column.clone();
                 let shown = BTreeMap::new();
-                doubtful.insert(name.clone(), DoubtfulColumn { layout, doubt, shown });
+                doubtful
+                    .insert(name.clone(), DoubtfulColumn { layout, doubt, default: None, shown });
             }
         }
         Self { columns: doubtful, guard: defaults.guard.clone(), refused_at: None }
+    }
+
+    /// Notes the value that a query has shown for a NULL that a row stores in a column.
+    pub(super) fn learn(&mut self, name: &str, guard: &Guard, value: &Literal<'static>) {
+        let Some(column) = self.columns.get_mut(name) else { return };
+        if column.doubt == Doubt::Unguarded && *value == Literal::Null {
+            self.columns.remove(name);
+        } else {
+            column.learn(guard, value);
+        }
     }
 
     /// Notes that the user may not read the table. An audited database records each such attempt.
@@ -133,11 +136,6 @@ impl DoubtfulColumns {
 
     pub(super) fn is_refused(&self) -> bool {
         self.refused_at.is_some_and(|at| at.elapsed() < REFUSAL_PAUSE)
-    }
-
-    /// Stops doubting the unguarded columns that have passed all of their checks.
-    pub(super) fn drop_checked(&mut self) {
-        self.columns.retain(|_, column| column.doubt != Doubt::Unlikely { checks_left: 0 });
     }
 
     pub(super) fn has_nullable(&self) -> bool {
@@ -167,7 +165,7 @@ impl DoubtfulColumns {
     }
 }
 
-fn doubt(column: &ColumnLayout, has_default: bool, may_hide_default: bool) -> Option<Doubt> {
+fn doubt(column: &ColumnLayout, has_default: bool, may_differ_by_row: bool) -> Option<Doubt> {
     let form = Form::of(column);
     if form.is_large() || form == Form::Unread {
         return None;
@@ -176,8 +174,8 @@ fn doubt(column: &ColumnLayout, has_default: bool, may_hide_default: bool) -> Op
     match (column.is_nullable, has_default) {
         (false, true) => Some(Doubt::Required),
         (false, false) => Some(Doubt::RequiredLater),
-        (true, true) if may_hide_default => Some(Doubt::EachRow),
-        (true, true) => Some(Doubt::Unlikely { checks_left: CHECKED_ROWS }),
+        (true, true) if may_differ_by_row => Some(Doubt::EachRow),
+        (true, true) => Some(Doubt::Unguarded),
         (true, false) => None,
     }
 }
@@ -195,14 +193,13 @@ mod tests {
     use super::*;
 
     const GUARD: &str = "SYS_NC00003$";
-    const UNLIKELY: Doubt = Doubt::Unlikely { checks_left: CHECKED_ROWS };
 
     fn names<T: FromIterator<String>>(names: &str) -> T {
         names.split_whitespace().map(str::to_owned).collect()
     }
 
     /// Judges a version whose columns `ID` and `KIND` are NOT NULL.
-    fn judged(present: &str, defaulted: &str, guarded: &str) -> DoubtfulColumns {
+    fn judged(present: &str, defaulted: &str, has_guard: bool) -> DoubtfulColumns {
         let columns = ["ID", "NOTE", "SIZE", "KIND", "STATE"].map(|name| ColumnLayout {
             name: name.to_owned(),
             type_name: "VARCHAR2".to_owned(),
@@ -214,14 +211,14 @@ mod tests {
         let defaults = ColumnDefaults {
             columns: names(present),
             defaulted: names(defaulted),
-            guarded: names(guarded),
-            guard: Some(GUARD.to_owned()),
+            has_guard,
+            guard: has_guard.then(|| GUARD.to_owned()),
         };
         DoubtfulColumns::new(&columns, &defaults, |_| false)
     }
 
     fn table() -> DoubtfulColumns {
-        judged("ID NOTE SIZE KIND STATE LATER", "SIZE KIND STATE", "STATE")
+        judged("ID NOTE SIZE KIND STATE LATER", "SIZE KIND STATE", true)
     }
 
     fn doubts(table: &DoubtfulColumns) -> Vec<(&str, Doubt)> {
@@ -233,7 +230,7 @@ mod tests {
         let expected = [
             ("ID", Doubt::RequiredLater),
             ("KIND", Doubt::Required),
-            ("SIZE", UNLIKELY),
+            ("SIZE", Doubt::EachRow),
             ("STATE", Doubt::EachRow),
         ];
         assert_eq!(doubts(&table()), expected);
@@ -242,8 +239,8 @@ mod tests {
     #[test]
     fn names_prove_nothing_after_a_later_swap() {
         let swapped = "ID STATE SIZE KIND NOTE";
-        assert_eq!(judged(swapped, "NOTE", "NOTE").columns["STATE"].doubt, Doubt::EachRow);
-        assert!(!judged(swapped, "", "").columns.contains_key("STATE"));
+        assert_eq!(judged(swapped, "NOTE", true).columns["STATE"].doubt, Doubt::EachRow);
+        assert!(!judged(swapped, "", false).columns.contains_key("STATE"));
     }
 
     #[test]
@@ -265,25 +262,28 @@ mod tests {
         let value = Literal::Text("NEW".into());
         let bits = table.guard_in(&vec![(GUARD.into(), Literal::Raw("01".into()))]);
         for column in table.columns.values_mut() {
-            column.learn(&Guard::Unknown, Some(&value));
+            column.learn(&Guard::Unknown, &value);
         }
         assert_eq!(table.columns["KIND"].known(&bits), Some(&value));
         assert_eq!(table.columns["SIZE"].known(&Guard::Unknown), None);
 
         let state = table.columns.get_mut("STATE").unwrap();
-        state.learn(&Guard::Null, Some(&value));
+        state.learn(&Guard::Null, &value);
         assert_eq!(state.known(&Guard::Null), Some(&value));
         assert_eq!(state.known(&bits), None);
         assert_eq!(state.known(&Guard::Unknown), None);
     }
 
     #[test]
-    fn an_unguarded_column_costs_a_limited_number_of_queries() {
-        let mut table = table();
-        for _ in 0..CHECKED_ROWS {
-            table.columns.get_mut("SIZE").unwrap().learn(&Guard::Unknown, Some(&Literal::Null));
-            table.drop_checked();
+    fn a_real_null_ends_the_doubt_only_in_a_table_without_a_guard() {
+        for has_guard in [false, true] {
+            let mut table = judged("ID NOTE SIZE KIND STATE", "SIZE STATE", has_guard);
+            table.learn("SIZE", &Guard::Unknown, &Literal::Null);
+            assert_eq!(table.columns.contains_key("SIZE"), has_guard);
+
+            table.learn("STATE", &Guard::Unknown, &Literal::Text("old".into()));
+            table.learn("STATE", &Guard::Unknown, &Literal::Null);
+            assert_eq!(table.columns["STATE"].doubt, Doubt::EachRow);
         }
-        assert!(!table.columns.contains_key("SIZE"));
     }
 }

@@ -6,39 +6,53 @@
 //!
 //! - `columns` decides which NULLs need proof, and remembers the values that were found.
 //! - `transaction` tracks the NULLs that the transaction has written itself.
+//! - `new_row` resolves the inserts that store an old row again.
+//! - `reads` queries a row.
+//! - `repair` paces the snapshots of tables whose values stay unknown.
 
 mod columns;
+mod new_row;
+mod reads;
+mod repair;
 mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_connector::remedy::RESTART_CONNECTOR;
 
-use super::lob_reselect::{Reselected, at_row_id, query_single_row};
+use super::lob_reselect::{at_row_id, key};
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
-use crate::delivery::{Form, redo_literal};
 use crate::schema::{KeySource, LayoutVersion};
 use crate::statement::{Columns, Literal, WrittenColumn, read_lob, read_row};
 use crate::{
     Change, ColumnDefaults, ColumnLayout, ErrorClass, Image, Scn, Session, SessionError, TableName,
-    TableRead, Verb,
+    Verb,
 };
-use columns::{Doubt, DoubtfulColumns, Guard};
+use columns::{Doubt, DoubtfulColumns};
+use reads::{Found, ReadTime};
+use repair::Repairs;
+use transaction::DeletedRow;
 
 pub(super) use transaction::TransactionNulls;
 
-/// The doubtful columns of each table version that has had a NULL since its table's last DDL.
+/// The engine's knowledge of defaults. None of it is stored.
 #[derive(Debug, Default)]
-pub(super) struct DictionaryDefaults(HashMap<(Arc<TableName>, u32), DoubtfulColumns>);
+pub(super) struct DictionaryDefaults {
+    /// The doubtful columns of each table version that has had a NULL since its table's last DDL.
+    tables: HashMap<(Arc<TableName>, u32), DoubtfulColumns>,
+    repairs: Repairs,
+}
 
 impl DictionaryDefaults {
     pub(super) fn forget(&mut self, table: &TableName) {
-        self.0.retain(|(known, _), _| **known != *table);
+        self.tables.retain(|(known, _), _| **known != *table);
     }
 }
+
+/// The columns and values of a key by which a query can find a row.
+type RowKey = Vec<(ColumnLayout, String)>;
 
 /// The values that a change's NULLs stand for, by column. `None` if a value is not proven.
 type Values = BTreeMap<String, Option<Literal<'static>>>;
@@ -49,6 +63,11 @@ struct Subject<'a> {
     version: &'a LayoutVersion,
     /// Whether the change is an insert that was made from an update.
     is_reinserted: bool,
+    /// The row that the table's previous change has deleted, if that may have hidden a default.
+    deleted: Option<DeletedRow>,
+    /// The row's keys before and after the change, if a query needs them in place of a ROWID.
+    old_key: Option<RowKey>,
+    new_key: Option<RowKey>,
     table: &'a mut DoubtfulColumns,
     transaction: &'a mut TransactionNulls,
     /// The reason why consumers need a snapshot of the table after this change.
@@ -64,24 +83,23 @@ impl<O: RecordOutput> Engine<O> {
         is_reinserted: bool,
         transaction: &mut TransactionNulls,
     ) -> Result<Option<String>, Stopped> {
+        let deleted = transaction.take_deleted(change);
         if !change.sql.contains("NULL") {
             return Ok(None);
         }
 
         let key = (Arc::clone(&change.table), change.table_version);
-        let known = self.defaults.0.get(&key);
+        let known = self.defaults.tables.get(&key);
+        let may_be_old =
+            is_reinserted || deleted.is_some() || transaction.unpaired.contains(&change.table);
         if change.verb == Verb::Insert
-            && !is_reinserted
+            && !may_be_old
             && known.is_none_or(DoubtfulColumns::has_nullable)
         {
             transaction.insert(change);
         }
         let is_doubtful = known.is_none_or(|table| match change.verb {
-            Verb::Insert => {
-                is_reinserted
-                    || transaction.may_have_moved(&change.table)
-                    || table.may_be_inserted(&change.sql)
-            }
+            Verb::Insert => may_be_old || table.may_be_inserted(&change.sql),
             Verb::Update | Verb::Delete => table.has_null_in(&change.sql),
         });
         if !is_doubtful {
@@ -93,7 +111,7 @@ impl<O: RecordOutput> Engine<O> {
         else {
             return Ok(None);
         };
-        let mut table = match self.defaults.0.remove(&key) {
+        let mut table = match self.defaults.tables.remove(&key) {
             Some(table) => table,
             None => self.doubtful_columns(&version)?,
         };
@@ -101,6 +119,9 @@ impl<O: RecordOutput> Engine<O> {
             change,
             version: &version,
             is_reinserted,
+            deleted,
+            old_key: None,
+            new_key: None,
             table: &mut table,
             transaction,
             stale_cause: None,
@@ -108,8 +129,7 @@ impl<O: RecordOutput> Engine<O> {
         let sql = self.resolved_sql(&mut subject)?;
         let stale_cause = subject.stale_cause;
 
-        table.drop_checked();
-        self.defaults.0.insert(key, table);
+        self.defaults.tables.insert(key, table);
         if let Some(sql) = sql {
             change.sql = sql.into();
         }
@@ -129,7 +149,7 @@ impl<O: RecordOutput> Engine<O> {
             ));
             let columns = Vec::from_iter(version.columns.iter().map(|it| it.name.clone()));
             let defaulted = BTreeSet::from_iter(columns.iter().cloned());
-            ColumnDefaults { columns, guarded: defaulted.clone(), defaulted, guard: None }
+            ColumnDefaults { columns, defaulted, has_guard: true, guard: None }
         });
 
         Ok(DoubtfulColumns::new(&version.columns, &defaults, |column| {
@@ -144,6 +164,7 @@ impl<O: RecordOutput> Engine<O> {
         if change.image == Image::Locator {
             let Ok(block) = read_lob(&change.sql) else { return Ok(None) };
             let Some((column, mut row)) = block.column.zip(block.row) else { return Ok(None) };
+            subject.note_keys(&row.before, &Vec::new());
             let has_changed = self.resolve_old_row(subject, &mut row.before, &mut Vec::new())?;
             return Ok(has_changed.then(|| WrittenColumn { column, row }.to_sql()));
         }
@@ -151,6 +172,7 @@ impl<O: RecordOutput> Engine<O> {
         let Ok(mut row) = read_row(&change.sql, self.settings.output.quoting) else {
             return Ok(None);
         };
+        subject.note_keys(&row.before, &row.after);
         let has_changed = match row.verb {
             Verb::Insert => self.resolve_new_row(subject, &mut row.after)?,
             Verb::Update | Verb::Delete => {
@@ -172,25 +194,24 @@ impl<O: RecordOutput> Engine<O> {
         set: &mut Columns<'_>,
     ) -> Result<bool, Stopped> {
         let change = subject.change;
+        let changes_key = set.iter().any(|it| subject.is_key(&it.0) && !before.contains(it));
         let mut has_changed = false;
         for (name, value) in self.old_values(subject, before)? {
-            let is_set_to_null = is_null(set, &name);
+            if value == Some(Literal::Null)
+                || value.is_none() && subject.keeps_unproven_null(&name, set)
+            {
+                continue;
+            }
+
+            let is_resolved = self.resolve_assignment(subject, &name, value.as_ref(), set)?;
             match value {
-                Some(Literal::Null) => continue,
-                Some(value) => {
-                    if is_set_to_null && self.is_only_listed(subject, &name, &value)? {
-                        replace(set, &name, &value);
-                    }
+                Some(value) if is_resolved => {
                     replace(before, &name, &value);
                     subject.check_key_order(&name, set);
                 }
-                None if subject.believes_null(&name, set) => continue,
-                None => {
-                    before.retain(|(other, _)| *other != name);
-                    if is_set_to_null && subject.doubt(&name) == Some(Doubt::Required) {
-                        set.retain(|(other, _)| *other != name);
-                    }
-                    self.report_omission(subject, &name, set);
+                _ => {
+                    remove(before, &name);
+                    self.report_omission(subject, &name, changes_key);
                 }
             }
             has_changed = true;
@@ -200,7 +221,7 @@ impl<O: RecordOutput> Engine<O> {
             subject.transaction.clear(change, name);
         }
         if has_changed && change.verb == Verb::Delete {
-            subject.transaction.deleted_from.insert(Arc::clone(&change.table));
+            subject.transaction.delete(change);
         }
         Ok(has_changed)
     }
@@ -212,6 +233,12 @@ impl<O: RecordOutput> Engine<O> {
         before: &Columns<'_>,
     ) -> Result<Values, Stopped> {
         let guard = subject.table.guard_in(before);
+        // The row from before the transaction may show a value that has been cleared since.
+        let knows_all_cleared = subject.transaction.knows_all_cleared;
+        let is_identified = subject.is_identified();
+        let is_provable =
+            |column: &ColumnLayout| is_identified && (!column.is_nullable || knows_all_cleared);
+
         let mut values = Values::new();
         let mut unknown = Vec::new();
         for (name, column) in subject.table.columns.iter().filter(|(it, _)| is_null(before, it)) {
@@ -220,151 +247,81 @@ impl<O: RecordOutput> Engine<O> {
             }
 
             let known = column.known(&guard).cloned();
-            // The row from before the transaction says nothing about a value that was cleared since.
-            let is_provable = !column.layout.is_nullable || subject.transaction.knows_all_cleared;
-            if known.is_none() && is_provable {
+            // The NULL of any row is proof for an unguarded column.
+            if known.is_none() && is_identified || column.doubt == Doubt::Unguarded {
                 unknown.push(column.layout.clone());
             }
             values.insert(name.clone(), known);
         }
 
-        let scn = subject.transaction.commit.previous();
-        let found = self.read_values(subject, &unknown, scn)?;
-        for layout in unknown {
-            let value = found.value(&layout);
-            if let Some(column) = subject.table.columns.get_mut(&layout.name) {
-                column.learn(&guard, value.as_ref());
+        let found = self.read_values(subject, &unknown, ReadTime::BeforeCommit)?;
+        for column in unknown {
+            if let Some(value) = found.value(&column)
+                && (is_provable(&column) || value == Literal::Null)
+            {
+                subject.table.learn(&column.name, &guard, &value);
+                values.insert(column.name, Some(value));
             }
-            values.insert(layout.name, value);
         }
         Ok(values)
     }
 
-    /// Returns true if an update lists a column as NULL without changing its `default`. Oracle may
-    /// do that for the columns that precede a changed one (oracdc's `OraCdcLogMinerTable`).
-    fn is_only_listed(
+    /// Resolves `SET name = NULL` in a row that stored no value. Oracle may list the columns that
+    /// precede a changed one like that, without changing them (oracdc's `OraCdcLogMinerTable`).
+    /// `default` is the column's old value, if that is proven. Returns false if the update may or
+    /// may not have changed it, so that neither image can have it.
+    fn resolve_assignment(
         &mut self,
         subject: &mut Subject<'_>,
         name: &str,
-        default: &Literal<'static>,
+        default: Option<&Literal<'static>>,
+        set: &mut Columns<'_>,
     ) -> Result<bool, Stopped> {
         let version = subject.version;
-        let Some(column) = version.column(name).filter(|it| it.is_nullable) else {
+        let Some(column) = version.column(name) else { return Ok(true) };
+        if !is_null(set, name) || column.is_nullable && !precedes_another(version, set, name) {
             return Ok(true);
-        };
-
-        let commit = subject.transaction.commit;
-        let found = self.read_values(subject, std::slice::from_ref(column), commit)?;
-        if found == Found::Unreadable {
-            subject.stale_cause = Some(unreadable_default(name, commit));
-        }
-        Ok(found.value(column).as_ref() == Some(default))
-    }
-
-    /// Resolves the NULLs of an insert that stores an old row again. Returns true if it has changed.
-    fn resolve_new_row(
-        &mut self,
-        subject: &mut Subject<'_>,
-        row: &mut Columns<'_>,
-    ) -> Result<bool, Stopped> {
-        let guard = subject.table.guard_in(row);
-        let has_moved = subject.transaction.may_have_moved(&subject.change.table);
-        let may_be_old = guard == Guard::Null || (guard == Guard::Unknown && has_moved);
-        let mut values = Values::new();
-        let mut unknown = Vec::new();
-        for (name, column) in subject.table.columns.iter().filter(|(it, _)| is_null(row, it)) {
-            let may_be_default = subject.is_reinserted
-                || column.doubt == Doubt::Required
-                || (column.doubt == Doubt::EachRow && may_be_old);
-            // The update that became this insert may have cleared the column.
-            subject.transaction.knows_all_cleared &=
-                !(subject.is_reinserted && column.layout.is_nullable);
-            if may_be_default {
-                let known = column.known(&guard).cloned();
-                unknown.extend(known.is_none().then(|| column.layout.clone()));
-                values.insert(name.clone(), known);
-            }
         }
 
-        // A later change may have set the column, so nothing is learned from this query.
-        let commit = subject.transaction.commit;
-        let found = self.read_values(subject, &unknown, commit)?;
-        values.extend(unknown.iter().map(|column| (column.name.clone(), found.value(column))));
-
-        let mut has_changed = false;
-        for (name, value) in values {
-            let is_likely = matches!(subject.doubt(&name), Some(Doubt::Required | Doubt::EachRow));
-            match value {
-                Some(Literal::Null) => continue,
-                Some(value) => replace(row, &name, &value),
-                None if is_likely && (has_moved || subject.is_reinserted) => {
-                    row.retain(|(other, _)| *other != name);
-                    // `complete_insert` reports what a reinserted row lacks.
-                    if !subject.is_reinserted && found != Found::NoRow {
-                        subject.stale_cause = Some(unreadable_default(&name, commit));
-                    }
+        // In any other column, a stored NULL shows the same value before and after the update.
+        if subject.doubt(name) == Some(Doubt::EachRow) {
+            let found =
+                self.read_values(subject, std::slice::from_ref(column), ReadTime::Commit)?;
+            match found.value(column) {
+                Some(Literal::Null) => return Ok(true),
+                Some(value) if Some(&value) == default => {}
+                _ if subject.is_key(name) => {
+                    subject.lacks(name);
+                    return Ok(true);
                 }
-                None => continue,
+                _ => {
+                    // Otherwise a later change has set the column or removed the row.
+                    if found == Found::Unreadable {
+                        subject.lacks(name);
+                    }
+                    subject.transaction.knows_all_cleared = false;
+                    remove(set, name);
+                    return Ok(false);
+                }
             }
-            has_changed = true;
         }
-        Ok(has_changed)
+
+        match default {
+            Some(default) => replace(set, name, default),
+            None => remove(set, name),
+        }
+        Ok(true)
     }
 
-    /// Reads columns of the change's row as of an SCN.
-    fn read_values(
-        &mut self,
-        subject: &mut Subject<'_>,
-        columns: &[ColumnLayout],
-        as_of: Scn,
-    ) -> Result<Found, Stopped> {
-        let change = subject.change;
-        let table = &change.table;
-        // A key may have belonged to another row at that time.
-        let Some(rows) = at_row_id(change) else { return Ok(Found::Unreadable) };
-        if columns.is_empty()
-            || subject.table.is_refused()
-            || !subject.transaction.begin_query(table)
-        {
-            return Ok(Found::Unreadable);
-        }
-
-        // A transaction can take many queries, during which the task may be stopped.
-        self.outlet.wait(Duration::ZERO)?;
-        let read = TableRead { table, as_of, columns, large_max_bytes: 0, rows };
-        let row = self.query(|session| match query_single_row(session, &read) {
-            Err(error) if !is_retried(&error) => Ok(Err(error)),
-            row => row.map(Ok),
-        })?;
-        // A connector without snapshots need not have the grants to read its tables.
-        if row.as_ref().is_err_and(|error| error.class == ErrorClass::Privilege) {
-            subject.table.note_refusal();
-        }
-
-        Ok(match row.unwrap_or(Reselected::Unreadable) {
-            Reselected::Row(row) => Found::Row(
-                std::iter::zip(columns, row.values)
-                    .map(|(it, value)| (it.name.clone(), redo_literal(Form::of(it), value)))
-                    .collect(),
-            ),
-            Reselected::Gone => Found::NoRow,
-            Reselected::Unreadable => {
-                subject.transaction.unreadable.insert(Arc::clone(table));
-                Found::Unreadable
-            }
-        })
-    }
-
-    fn report_omission(&mut self, subject: &mut Subject<'_>, column: &str, set: &Columns<'_>) {
+    fn report_omission(&mut self, subject: &mut Subject<'_>, column: &str, changes_key: bool) {
         if subject.doubt(column) == Some(Doubt::RequiredLater) {
             return;
         }
 
         let table = &subject.change.table;
-        // Consumers keep a value only under the same key, and a NULL in SET may be either value.
-        let sets_key = set.iter().any(|(name, _)| subject.is_key(name));
-        if subject.version.key.source == KeySource::None || sets_key || is_null(set, column) {
-            subject.stale_cause = Some(unreadable_default(column, subject.transaction.commit));
+        // Consumers keep a value only under the same key.
+        if subject.version.key.source == KeySource::None || changes_key {
+            subject.lacks(column);
         } else if subject.transaction.reported.insert(Arc::clone(table)) {
             self.warnings.note(format!(
                 "records of {table} omit the old value of column {column}, because the redo's NULL \
@@ -383,20 +340,48 @@ impl Subject<'_> {
         self.version.key.columns.iter().any(|key| key == column)
     }
 
-    /// Returns true if a NULL that could not be checked is delivered, because the dictionary rules
-    /// out a default. `set` is the change's SET clause.
-    fn believes_null(&self, column: &str, set: &Columns<'_>) -> bool {
+    /// Returns true if a query finds the change's own row. Its key may belong to another row before
+    /// or after the transaction's other changes.
+    fn is_identified(&self) -> bool {
+        at_row_id(self.change).is_some() || !self.transaction.has_several_changes
+    }
+
+    fn note_keys(&mut self, before: &Columns<'_>, after: &Columns<'_>) {
+        // A query by any other key could scan the table.
+        let is_indexed =
+            matches!(self.version.key.source, KeySource::PrimaryKey | KeySource::UniqueIndex(_));
+        if is_indexed && at_row_id(self.change).is_none() {
+            self.old_key = key(self.version, before, &Vec::new());
+            self.new_key = key(self.version, before, after);
+        }
+    }
+
+    /// Returns true if a NULL that could not be checked is delivered instead of being omitted.
+    /// `set` is the change's SET clause.
+    fn keeps_unproven_null(&mut self, column: &str, set: &Columns<'_>) -> bool {
         match self.doubt(column) {
-            Some(Doubt::Required | Doubt::EachRow) => false,
-            // The value is still omitted where that costs consumers nothing.
+            // A change without a key column could not be delivered at all.
+            Some(Doubt::EachRow | Doubt::Unguarded) if self.is_key(column) => {
+                self.lacks(column);
+                true
+            }
+            Some(Doubt::Required | Doubt::EachRow | Doubt::Unguarded) => false,
+            // The dictionary rules out a default. The value is still omitted where that costs
+            // consumers nothing.
             Some(Doubt::RequiredLater) => {
                 self.change.verb == Verb::Delete
                     || self.version.key.source == KeySource::None
                     || self.is_key(column)
                     || set.iter().any(|(name, _)| name == column)
             }
-            Some(Doubt::Unlikely { .. }) | None => true,
+            None => true,
         }
+    }
+
+    /// Requests a snapshot, because consumers may not get the value of `column` otherwise.
+    fn lacks(&mut self, column: &str) {
+        let commit = self.transaction.commit;
+        self.stale_cause = Some(unreadable_default(column, commit));
     }
 
     /// Requests a snapshot if an update changes a key of which `column` had NULL in the redo. The
@@ -408,23 +393,6 @@ impl Subject<'_> {
                 "keys have changed at SCN {}, and the redo lacks the default of key column {column}",
                 self.transaction.commit
             ));
-        }
-    }
-}
-
-/// The result of a query for the doubtful columns of one row.
-#[derive(PartialEq, Eq)]
-enum Found {
-    Row(BTreeMap<String, Literal<'static>>),
-    NoRow,
-    Unreadable,
-}
-
-impl Found {
-    fn value(&self, column: &ColumnLayout) -> Option<Literal<'static>> {
-        match self {
-            Self::Row(values) => values.get(&column.name).cloned(),
-            Self::NoRow | Self::Unreadable => None,
         }
     }
 }
@@ -457,6 +425,19 @@ fn replace(clause: &mut Columns<'_>, column: &str, value: &Literal<'static>) {
     for (_, old) in clause.iter_mut().filter(|(name, _)| name == column) {
         *old = value.clone();
     }
+}
+
+fn remove(clause: &mut Columns<'_>, column: &str) {
+    clause.retain(|(name, _)| name != column);
+}
+
+/// Returns true if SET has a column that may be stored after `column`. The version lists invisible
+/// columns last, so the order of SET counts too.
+fn precedes_another(version: &LayoutVersion, set: &Columns<'_>, column: &str) -> bool {
+    let mut later = version.columns.iter().skip_while(|it| it.name != column).skip(1);
+
+    set.last().is_some_and(|(last, _)| last != column)
+        || later.any(|it| set.iter().any(|(name, _)| *name == it.name))
 }
 
 fn unreadable_default(column: &str, commit: Scn) -> String {

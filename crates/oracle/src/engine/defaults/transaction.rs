@@ -1,13 +1,20 @@
 //! Tracks what a transaction's earlier changes mean for the NULLs of its later ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::engine::lob_reselect::at_row_id;
-use crate::{Change, Scn, TableName, Verb};
+use crate::{Change, Committed, Scn, TableName, Verb};
 
 /// Limit on the queries for one transaction, and on the rows that are remembered.
 const MAX_ROWS: usize = 10_000;
+
+/// A deleted row that may have hidden a default. The table's next insert may store it again.
+#[derive(Debug)]
+pub(super) struct DeletedRow {
+    pub(super) row_id: Box<str>,
+    pub(super) sql: Box<str>,
+}
 
 /// The state of one transaction while its changes are delivered.
 #[derive(Debug)]
@@ -20,29 +27,33 @@ pub(in crate::engine) struct TransactionNulls {
     inserted: BTreeSet<Box<str>>,
     /// False if `cleared` may lack a value.
     pub(super) knows_all_cleared: bool,
-    /// The tables from which a row with a doubtful NULL was deleted, perhaps to move it.
-    pub(super) deleted_from: BTreeSet<Arc<TableName>>,
+    deleted: BTreeMap<Arc<TableName>, DeletedRow>,
+    /// The tables in which the insert of a moved row may not follow its delete.
+    pub(super) unpaired: BTreeSet<Arc<TableName>>,
     /// The tables that cannot be read as of this transaction.
     pub(super) unreadable: BTreeSet<Arc<TableName>>,
     /// The tables for which an omitted value has been reported.
     pub(super) reported: BTreeSet<Arc<TableName>>,
-    is_resumed: bool,
     queries: usize,
 }
 
 impl TransactionNulls {
-    /// `skipped` of the `count` changes were delivered before a restart, and are not seen again.
-    pub(in crate::engine) const fn new(commit: Scn, count: u64, skipped: u64) -> Self {
+    /// `skipped` of the transaction's changes were delivered before a restart.
+    pub(in crate::engine) fn new(
+        committed: &Committed,
+        skipped: u64,
+        unpaired: BTreeSet<Arc<TableName>>,
+    ) -> Self {
         Self {
-            commit,
-            has_several_changes: count > 1,
+            commit: committed.commit.scn,
+            has_several_changes: committed.count > 1,
             cleared: BTreeSet::new(),
             inserted: BTreeSet::new(),
             knows_all_cleared: skipped == 0,
-            deleted_from: BTreeSet::new(),
+            deleted: BTreeMap::new(),
+            unpaired,
             unreadable: BTreeSet::new(),
             reported: BTreeSet::new(),
-            is_resumed: skipped > 0,
             queries: 0,
         }
     }
@@ -50,6 +61,10 @@ impl TransactionNulls {
     /// Notes a change that is not delivered, and therefore not examined.
     pub(in crate::engine) fn pass_over(&mut self, change: &Change) {
         self.knows_all_cleared &= change.verb != Verb::Update;
+        self.take_deleted(change);
+        if change.verb == Verb::Delete && change.sql.contains("NULL") {
+            self.delete(change);
+        }
     }
 
     /// Notes that a change has set a column to NULL.
@@ -61,15 +76,23 @@ impl TransactionNulls {
         }
     }
 
-    /// Returns true if an insert into a table may be an old row that moves to another partition.
-    pub(super) fn may_have_moved(&self, table: &TableName) -> bool {
-        self.is_resumed || self.deleted_from.contains(table)
+    /// Notes the delete of a row that may have hidden a default.
+    pub(super) fn delete(&mut self, change: &Change) {
+        let row = DeletedRow { row_id: change.row_id.clone(), sql: change.sql.clone() };
+        self.deleted.insert(Arc::clone(&change.table), row);
     }
 
-    /// Notes an insert, unless its row may have moved.
+    /// Returns the row that an insert may move. Only the first insert after a delete can do that.
+    pub(super) fn take_deleted(&mut self, change: &Change) -> Option<DeletedRow> {
+        match change.verb {
+            Verb::Insert | Verb::Delete => self.deleted.remove(&change.table),
+            Verb::Update => None,
+        }
+    }
+
+    /// Notes the insert of a new row.
     pub(super) fn insert(&mut self, change: &Change) {
-        let is_new = at_row_id(change).is_some() && !self.may_have_moved(&change.table);
-        if is_new && self.inserted.len() < MAX_ROWS {
+        if at_row_id(change).is_some() && self.inserted.len() < MAX_ROWS {
             self.inserted.insert(change.row_id.clone());
         }
     }

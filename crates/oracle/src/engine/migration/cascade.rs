@@ -36,6 +36,9 @@ impl<O: RecordOutput> Engine<O> {
             let listed = self.query(|session| session.table_objects())?;
             let shrunk = self.miner.objects().with_lost_objects(&listed);
             candidates.retain(|table| shrunk.contains(table));
+            if candidates.is_empty() {
+                return Ok(());
+            }
         }
 
         for child in self.descendants(parent)? {

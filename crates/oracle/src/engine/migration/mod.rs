@@ -121,6 +121,7 @@ impl<O: RecordOutput> Engine<O> {
         self.release_departed()?;
         self.follow_redefinitions()?;
         self.read_joined()?;
+        self.start_postponed_repairs();
         if is_urgent || self.migrations.checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL) {
             self.migrations.checked = Some(Instant::now());
             self.complete_joined()?;

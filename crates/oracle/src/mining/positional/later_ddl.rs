@@ -104,7 +104,7 @@ impl LastStatements {
     }
 }
 
-/// What the statements ahead of the cursor have done to one table.
+/// A summary of one table's DDL statements that have not been mined yet.
 #[derive(Debug)]
 pub(super) struct TableDdl {
     /// Whether any statement explains why LogMiner cannot decode the table's rows.
@@ -117,7 +117,7 @@ pub(super) struct TableDdl {
     pub(super) renames: Vec<Rename>,
 }
 
-/// The statements that were found ahead of the cursor.
+/// The DDL statements that a search has found in the redo that has not been mined yet.
 #[derive(Debug, Default)]
 pub(super) struct LaterDdl {
     all: LastStatements,

@@ -42,6 +42,11 @@ pub enum Ddl {
     TruncateCascade,
     /// Adds a foreign key with `ON DELETE CASCADE` to this table. No statement checks it.
     References(String),
+    /// Drops the first partition, also from the tables that are partitioned by reference to this
+    /// one. The redo has only the parent's statement.
+    DropPartition,
+    /// Truncates the first partition with `CASCADE`, which has the same reach.
+    TruncatePartition,
     /// Swaps names with this interim table, as `DBMS_REDEFINITION` does without a statement in the redo.
     FinishRedefinition(String),
     /// Gives the table a new data object number, and all rows new ROWIDs.
@@ -117,6 +122,8 @@ impl Database {
                 self.tables[number].parent = Some(self.table_number(parent));
                 self.alter(number, &alter(&clause), Vec::new());
             }
+            Ddl::DropPartition => self.drop_first_partition(number),
+            Ddl::TruncatePartition => self.truncate_first_partition(number),
             Ddl::FinishRedefinition(interim) => self.swap_names(number, self.table_number(interim)),
             Ddl::Move => {
                 self.alter(number, &alter("MOVE"), Vec::new());

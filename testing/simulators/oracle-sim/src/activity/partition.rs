@@ -32,6 +32,30 @@ impl Database {
         };
         self.alter(number, &text, removed);
     }
+
+    pub(crate) fn drop_first_partition(&mut self, number: usize) {
+        for child in self.referencing(number) {
+            child.drop_partition(0);
+        }
+
+        let (text, removed) = self.tables[number].drop_partition(0);
+        self.alter(number, &text, removed);
+    }
+
+    pub(crate) fn truncate_first_partition(&mut self, number: usize) {
+        for child in self.referencing(number) {
+            child.truncate_partition(0);
+        }
+
+        let (text, removed) = self.tables[number].truncate_partition(0);
+        self.alter(number, &format!("{text} CASCADE"), removed);
+    }
+
+    /// Returns the tables that are partitioned by reference to a table.
+    fn referencing(&mut self, number: usize) -> impl Iterator<Item = &mut Table> {
+        let tables = self.tables.iter_mut();
+        tables.filter(move |it| it.is_partitioned_by_reference && it.parent == Some(number))
+    }
 }
 
 impl Table {

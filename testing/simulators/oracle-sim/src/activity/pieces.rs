@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use highwater_oracle::Operation;
 
+use crate::logminer::lob::{LobCall, LobRow};
 use crate::logminer::render::NO_ROW;
 use crate::logs::record::{Content, Verbatim};
 use crate::storage::column::quoted;
@@ -23,6 +24,9 @@ pub enum Piece<'a> {
     Update(&'a str),
     /// Replaces the CLOB in a column.
     Clob(&'a str, &'a str),
+    /// Writes to the start of the CLOB in the table's last column. Unlike the other pieces, it loses
+    /// its column names if DDL follows before it is mined. The row must exist.
+    LastClob(&'a str),
     /// Writes an XML document to a column. Each piece is an `SQL_REDO`.
     Xml(&'a str, &'a [&'a str]),
     /// Writes an extended string to a column, in these pieces.
@@ -37,6 +41,20 @@ impl Piece<'_> {
     /// Returns the rows of the record.
     pub(crate) fn contents(self, number: usize, table: &Table) -> Vec<Content> {
         let (object, real) = table.place(1, 1);
+        if let Self::LastClob(text) = self {
+            return Vec::from_iter(table.rows.values().take(1).map(|row| {
+                Content::Lob(Arc::new(LobRow {
+                    table: number,
+                    layout: Arc::clone(&table.layout),
+                    object,
+                    column: table.layout.columns.len() - 1,
+                    row: Arc::clone(&row.image),
+                    row_id: NO_ROW.into(),
+                    call: LobCall::Write { offset: 1, data: text.into() },
+                }))
+            }));
+        }
+
         let has_row_id = matches!(self, Self::Update(_) | Self::End | Self::Undo(_));
         let name = &table.layout.name;
         let rows = self.rows(&format!("\"{}\".\"{}\"", name.owner, name.table));
@@ -97,6 +115,7 @@ impl Piece<'_> {
                 let begin = [(Operation::StringBegin, begin)].into_iter();
                 begin.chain(writes).chain([bare(Operation::StringEnd)]).collect()
             }
+            Self::LastClob(_) => Vec::new(),
             Self::End => vec![bare(Operation::Internal)],
             Self::Undo(operation) => vec![bare(operation)],
         }

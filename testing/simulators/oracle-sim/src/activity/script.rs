@@ -35,10 +35,14 @@ pub enum Dml {
     Insert { table: String, row: RowImage },
     /// Assigns the columns in `set` to the row with key `id`.
     Update { table: String, id: u64, set: RowImage },
+    /// Like `Update`, but SET also lists as NULL each earlier column whose default the row does not
+    /// store (oracdc's `OraCdcLogMinerTable`). Those columns keep their values.
+    PaddedUpdate { table: String, id: u64, set: RowImage },
     /// Deletes the row with key `id`.
     Delete { table: String, id: u64 },
     /// Gives several rows new keys, as pairs of the old and the new one. Like Oracle, it checks the
-    /// keys only at its end, so it may shift or swap them.
+    /// keys only at its end, so it may shift or swap them. A row whose new key belongs to another
+    /// partition is deleted and inserted.
     Rekey { table: String, ids: Vec<(u64, u64)> },
 }
 
@@ -95,6 +99,40 @@ impl Script {
             has_key,
             logging,
         );
+    }
+
+    /// Gives an empty table three partitions, which the key's remainder selects. With a `parent`,
+    /// the table is partitioned by reference. This must precede the start of a source.
+    pub fn partition(&self, table: &str, parent: Option<&str>) {
+        self.act(|database| {
+            let number = database.table_number(table);
+            let first = database.new_object(0);
+            let parent = parent.map(|name| database.table_number(name));
+            let table = &mut database.tables[number];
+            table.layout =
+                Arc::new(Layout { kind: Kind::Partitioned, ..Layout::clone(&table.layout) });
+            table.objects = vec![first, first + 1, first + 2];
+            table.highest_object = first + 2;
+            table.parent = parent;
+            table.is_partitioned_by_reference = parent.is_some();
+        });
+    }
+
+    /// Makes the redo of a table show its guard column. No source says when a real server does.
+    pub fn log_guard(&self, table: &str) {
+        self.act(|database| {
+            let number = database.table_number(table);
+            let layout = Arc::make_mut(&mut database.tables[number].layout);
+            layout.columns.iter_mut().for_each(|it| it.has_logged_guard = it.is_guarded);
+        });
+    }
+
+    /// Makes queries of a table's past fail with ORA-01555.
+    pub fn expire_undo(&self, table: &str) {
+        self.act(|database| {
+            let number = database.table_number(table);
+            database.tables[number].oldest_undo = database.clock.scn();
+        });
     }
 
     /// Lets enough time pass for a source to tell that all DDL so far is in the past.
@@ -261,35 +299,41 @@ impl Database {
     fn execute(&mut self, client: &Client, statement: &Dml) -> Vec<AppliedChange> {
         let (Dml::Insert { table, .. }
         | Dml::Update { table, .. }
+        | Dml::PaddedUpdate { table, .. }
         | Dml::Delete { table, .. }
         | Dml::Rekey { table, .. }) = statement;
         let (number, changed) = (self.table_number(table), self.clock.scn());
         let (table, locked_by) = (&mut self.tables[number], Some(client.number));
         let update = |table: &mut Table, (place, old): (u64, StoredRow), set: &RowImage| {
-            let (image, set) = assigned(table, &old.image, set);
+            let (image, mut set) = assigned(table, &old.image, set);
+            if matches!(statement, Dml::PaddedUpdate { .. }) {
+                set = padded(table, &image, &set);
+            }
             let after = Some(Arc::clone(&image));
             let change =
                 RowChange { after, set, ..RowChange::of(number, table, &old, Verb::Update) };
-            table.rows.insert(place, StoredRow { image, locked_by, ..old.clone() });
-            applied(change, place, Some(old))
+            let row = StoredRow { image, locked_by, ..old.clone() };
+            let (partition, _) = table.place(table.key_number(&row.image), place);
+            if table.is_partitioned() && partition != old.object {
+                let delete = RowChange::of(number, table, &old, Verb::Delete);
+                return vec![applied(delete, place, Some(old)), insert(number, table, row)];
+            }
+
+            table.rows.insert(place, row);
+            vec![applied(change, place, Some(old))]
         };
         match statement {
             Dml::Insert { row, .. } => {
                 let (image, _) =
                     assigned(table, &vec![None; table.layout.columns.len()].into(), row);
-                let place = table.fresh_place();
-                let (object, row_id) = table.place(table.key_number(&image), place);
-                let after = Some(Arc::clone(&image));
+                let row_id = Arc::default();
                 let row =
-                    StoredRow { row_id, object, image, locked_by, changed, is_excluded: false };
-                let change =
-                    RowChange { after, ..RowChange::of(number, table, &row, Verb::Insert) };
-                table.rows.insert(place, row);
-                vec![applied(change, place, None)]
+                    StoredRow { row_id, object: 0, image, locked_by, changed, is_excluded: false };
+                vec![insert(number, table, row)]
             }
-            Dml::Update { id, set, .. } => {
+            Dml::Update { id, set, .. } | Dml::PaddedUpdate { id, set, .. } => {
                 let row = take_row(table, *id);
-                vec![update(table, row, set)]
+                update(table, row, set)
             }
             Dml::Delete { id, .. } => {
                 let (place, old) = take_row(table, *id);
@@ -299,7 +343,8 @@ impl Database {
                 let rows: Vec<_> =
                     ids.iter().map(|(old, new)| (take_row(table, *old), new)).collect();
                 let set = |id: &u64| RowImage::from([("ID".to_owned(), Some(id.to_string()))]);
-                let done = rows.into_iter().map(|(row, id)| update(table, row, &set(id))).collect();
+                let done =
+                    rows.into_iter().flat_map(|(row, id)| update(table, row, &set(id))).collect();
                 let keys = table.rows.values().map(|row| table.key_number(&row.image));
                 let is_unique = keys.collect::<BTreeSet<_>>().len() == table.rows.len();
                 assert!(is_unique || !table.has_key, "ORA-00001: unique constraint violated");
@@ -307,6 +352,28 @@ impl Database {
             }
         }
     }
+}
+
+/// Stores a row in a new slot, which determines its object and ROWID.
+fn insert(number: usize, table: &mut Table, mut row: StoredRow) -> AppliedChange {
+    let place = table.fresh_place();
+    (row.object, row.row_id) = table.place(table.key_number(&row.image), place);
+    let after = Some(Arc::clone(&row.image));
+    let change = RowChange { after, ..RowChange::of(number, table, &row, Verb::Insert) };
+
+    table.rows.insert(place, row);
+    applied(change, place, None)
+}
+
+/// Returns the indexes in `set`, and those of the earlier columns that `row` does not store.
+fn padded(table: &Table, row: &Row, set: &[usize]) -> Vec<usize> {
+    let mut places = Vec::from_iter(0..=set.last().copied().unwrap_or(0));
+    places.retain(|place| {
+        let column = &table.layout.columns[*place];
+        set.contains(place)
+            || row[*place].as_ref().is_some_and(|it| column.is_only_in_dictionary(it))
+    });
+    places
 }
 
 fn applied(change: RowChange, place: u64, before: Option<StoredRow>) -> AppliedChange {
@@ -327,7 +394,7 @@ fn assigned(table: &Table, row: &Row, values: &RowImage) -> (Row, Vec<usize>) {
     let (mut row, mut places) = (row.to_vec(), Vec::new());
     for (place, column) in table.layout.columns.iter().enumerate() {
         if let Some(value) = values.get(&column.name) {
-            row[place] = value.as_deref().map(Into::into);
+            row[place] = value.as_deref().map(Into::into).or_else(|| column.shown_for_null());
             places.push(place);
         }
     }

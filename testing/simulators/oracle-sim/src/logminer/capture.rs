@@ -249,6 +249,7 @@ impl Session for SimSession {
     }
 
     fn child_tables(&mut self, table: &TableName) -> Result<Vec<TableName>, SessionError> {
+        self.faults.lock().count(Call::ChildTables);
         let catalog = self.simulation.catalog().into_iter();
         Ok(catalog
             .filter(|it| it.parent.as_ref() == Some(table))

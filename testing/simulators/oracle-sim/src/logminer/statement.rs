@@ -112,7 +112,29 @@ impl Writer<'_> {
             None => format!("{} IS NULL", self.column(place)),
             Some(_) => format!("{} = {}", self.column(place), self.literal(place, value)),
         });
-        terms.collect::<Vec<_>>().join(" and ")
+        let guard = self.guard(row).map(|(name, bits)| match bits {
+            None => format!("{name} IS NULL"),
+            Some(bits) => format!("{name} = {bits}"),
+        });
+        terms.chain(guard).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Returns the guard column and its literal, if the redo has them. It has a bit for each guarded
+    /// column that the row stores, and is NULL if there is none.
+    fn guard(&self, row: &[Value]) -> Option<(String, Option<String>)> {
+        let is_logged = self.layout.columns.iter().any(|column| column.has_logged_guard);
+        if !is_logged || self.names != Names::Known {
+            return None;
+        }
+
+        let guarded = self.layout.columns.iter().zip(row).filter(|(column, _)| column.is_guarded);
+        let mut bits = 0_u8;
+        for (bit, (column, value)) in guarded.enumerate() {
+            let is_stored = !value.as_ref().is_some_and(|it| column.is_only_in_dictionary(it));
+            bits |= u8::from(is_stored) << bit;
+        }
+        let guard = name(&format!("SYS_NC{:05}$", self.layout.guard_position()?));
+        Some((guard, (bits != 0).then(|| format!("HEXTORAW('{bits:02x}')"))))
     }
 
     /// Returns a value as the row stores it. A row from before `ADD ... DEFAULT` stores NULL
@@ -141,13 +163,17 @@ impl Writer<'_> {
     }
 
     fn insert(&self, row: &[Value]) -> String {
-        let columns: Vec<_> = (0..row.len()).map(|place| self.column(place)).collect();
-        let values: Vec<_> = row
+        let mut columns: Vec<_> = (0..row.len()).map(|place| self.column(place)).collect();
+        let mut values: Vec<_> = row
             .iter()
             .zip(&self.layout.columns)
             .enumerate()
             .map(|(place, (value, column))| self.inserted(place, column, value))
             .collect();
+        if let Some((name, bits)) = self.guard(row) {
+            columns.push(name);
+            values.push(bits.unwrap_or_else(|| "NULL".to_owned()));
+        }
         format!("insert into {}({}) values ({})", self.table(), columns.join(","), values.join(","))
     }
 

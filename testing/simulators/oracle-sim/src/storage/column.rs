@@ -46,6 +46,8 @@ pub(crate) struct Column {
     pub(crate) dictionary_default: Value,
     /// Whether a hidden guard column tells that default from a stored NULL.
     pub(crate) is_guarded: bool,
+    /// Whether the redo has the value of that guard column.
+    pub(crate) has_logged_guard: bool,
 }
 
 impl Column {
@@ -57,6 +59,7 @@ impl Column {
             has_default: false,
             dictionary_default: None,
             is_guarded: false,
+            has_logged_guard: false,
         }
     }
 
@@ -73,6 +76,12 @@ impl Column {
     /// Returns true if a query shows `value`, but the row and its redo have NULL.
     pub(crate) fn is_only_in_dictionary(&self, value: &Arc<str>) -> bool {
         self.dictionary_default.as_ref().is_some_and(|default| Arc::ptr_eq(default, value))
+    }
+
+    /// Returns what a query shows after NULL is assigned. Without a guard, Oracle cannot tell that
+    /// NULL from the one of an older row, and shows `NVL(column, default)`.
+    pub(crate) fn shown_for_null(&self) -> Value {
+        self.dictionary_default.clone().filter(|_| self.is_nullable && !self.is_guarded)
     }
 
     pub(crate) fn required(name: &str, kind: ColumnType) -> Self {

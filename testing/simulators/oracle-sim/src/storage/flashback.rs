@@ -53,6 +53,9 @@ impl Database {
         if table.last_ddl > scn {
             return Err(ora(1466, "unable to read data - table definition has changed"));
         }
+        if table.oldest_undo > scn {
+            return Err(ora(1555, "snapshot too old"));
+        }
         let key = |row: &Row, row_id: &Arc<str>| match table.is_scripted {
             true => vec![Some(Some(Arc::clone(row_id)))],
             false => Vec::from_iter(table.layout.key.iter().map(|at| row.get(*at).cloned())),

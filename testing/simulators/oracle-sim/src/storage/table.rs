@@ -125,6 +125,10 @@ pub(crate) struct Table {
     pub(crate) virtual_columns: Vec<(usize, String)>,
     /// The index of the table to which this one has a foreign key.
     pub(crate) parent: Option<usize>,
+    /// Whether the table loses a partition together with `parent`.
+    pub(crate) is_partitioned_by_reference: bool,
+    /// The earliest SCN as of which a query can read the table.
+    pub(crate) oldest_undo: Scn,
     pub(crate) last_ddl: Scn,
     pub(crate) last_ddl_us: i64,
     pub(crate) rows: BTreeMap<u64, StoredRow>,
@@ -152,6 +156,8 @@ impl Table {
             is_scripted: false,
             virtual_columns: Vec::new(),
             parent: None,
+            is_partitioned_by_reference: false,
+            oldest_undo: Scn(0),
             last_ddl: Scn(0),
             last_ddl_us: 0,
             rows: BTreeMap::new(),

@@ -4,6 +4,7 @@ mod additions;
 mod defaults;
 mod hiding;
 mod listed;
+mod moved_rows;
 mod renaming;
 mod renumbering;
 mod replica;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{RecordKind, SourceOffset, SourceRecord};
+use highwater_oracle::Verb;
 use highwater_oracle::engine::{Engine, EngineStart, OnTableChange, Stopped};
 use highwater_oracle::mining::table_filter::{ColumnFilter, TableFilter};
 use highwater_oracle::schema::{KeyRules, MissingKey};
@@ -31,6 +32,10 @@ pub(super) struct Capture<'a> {
     pub(super) listed: Option<&'static str>,
     /// Whether a table needs no key, from the next start on.
     pub(super) allows_keyless: bool,
+    /// The value of `cdc.key.columns`, from the next start on.
+    pub(super) key_columns: Option<&'static str>,
+    /// Whether deletes are skipped, from the next start on.
+    pub(super) skips_deletes: bool,
     running: Option<(Engine<RecordCollector>, RecordCollector, tempfile::TempDir)>,
     log: Vec<SourceRecord>,
     /// The length of the log when `offset` was stored.
@@ -47,6 +52,8 @@ impl<'a> Capture<'a> {
             hidden: None,
             listed: None,
             allows_keyless: false,
+            key_columns: None,
+            skips_deletes: false,
             running: None,
             log: Vec::new(),
             stored: 0,
@@ -67,6 +74,12 @@ impl<'a> Capture<'a> {
         }
         if self.allows_keyless {
             settings.keys = KeyRules::parse("", MissingKey::None).unwrap();
+        }
+        if let Some(keys) = self.key_columns {
+            settings.keys = KeyRules::parse(keys, MissingKey::Fail).unwrap();
+        }
+        if self.skips_deletes {
+            settings.output.debezium.skipped.extend([Verb::Delete]);
         }
         settings.snapshot.mode = SnapshotMode::Initial;
         let (offset, tables) = (self.offset.clone(), descriptions(&self.log));

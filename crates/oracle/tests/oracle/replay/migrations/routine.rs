@@ -2,7 +2,7 @@
 
 use highwater_oracle::Code;
 use highwater_oracle::engine::{OnTableChange, Stopped};
-use highwater_oracle_sim::{Ddl, Dml, RowImage, Script};
+use highwater_oracle_sim::{Ddl, Dml, Piece, RowImage, Script};
 use proptest::prelude::*;
 
 use super::replica::Capture;
@@ -136,6 +136,31 @@ fn rows_before_a_statement_that_pads_values_are_not_decoded() {
     capture.crash(100, 100);
     capture.mode = OnTableChange::Snapshot;
     assert_converges(&mut capture);
+}
+
+#[test]
+fn a_large_object_that_is_written_just_before_ddl_is_never_lost_silently() {
+    for is_mined_first in [true, false] {
+        let script = database(false);
+        script.create_typed_table("C", &[("P", "VARCHAR2", 30), ("STORY", "CLOB", 0)]);
+        script.commit(&[insert("C", 1)]);
+        let mut capture = running(&script, OnTableChange::Fail);
+        script.commit_pieces("C", &[Piece::LastClob("tale"), Piece::End], || {});
+        if is_mined_first {
+            capture.catch_up().unwrap();
+        }
+
+        script.define("C", &widen("P", 40));
+        let mut expected = "u".to_owned();
+        if !is_mined_first {
+            assert_stops(&mut capture);
+            capture.crash(100, 100);
+            capture.mode = OnTableChange::Snapshot;
+            expected = format!("gap {FIRST_READ}");
+        }
+        capture.catch_up().unwrap();
+        assert_eq!(changes(&capture, "C"), format!("{FIRST_READ} {expected}"));
+    }
 }
 
 #[test]

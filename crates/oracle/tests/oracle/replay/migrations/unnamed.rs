@@ -1,7 +1,7 @@
 //! Tables whose rows change without a statement that names them.
 
 use highwater_oracle::engine::OnTableChange;
-use highwater_oracle_sim::{Ddl, Dml, Script};
+use highwater_oracle_sim::{Call, Ddl, Dml, Script};
 
 use super::replica::Capture;
 use super::{FIRST_READ, STEADY, assert_converges, database, insert, running, update};
@@ -20,7 +20,7 @@ fn finish_redefinition(script: &Script) {
 }
 
 /// Returns the stale marks of an offset after all statements so far.
-fn stale_tables(script: &Script, capture: &mut Capture<'_>) -> Option<String> {
+pub(super) fn stale_tables(script: &Script, capture: &mut Capture<'_>) -> Option<String> {
     capture.catch_up().unwrap();
     script.commit(&[insert(STEADY, 2)]);
     capture.catch_up().unwrap();
@@ -78,4 +78,40 @@ fn a_truncation_reaches_the_descendants_of_an_uncaptured_table() {
     script.commit(&[insert("B", 2)]);
     assert_converges(&mut capture);
     assert_eq!(capture.operations(STEADY), FIRST_READ);
+}
+
+/// Returns a database with the partitioned tables `X`, `C` and `D`, of which `C` is partitioned by
+/// reference to `X`. Each partition has a row.
+fn with_partitions() -> Script {
+    let script = database(false);
+    for (table, parent) in [("X", None), ("C", Some("X")), ("D", None)] {
+        script.create_table(table, &["P".to_owned()]);
+        script.partition(table, parent);
+        script.commit(&[insert(table, 1), insert(table, 2), insert(table, 3)]);
+    }
+    script.settle();
+    script
+}
+
+#[test]
+fn a_child_is_read_again_when_it_loses_a_partitions_rows_with_its_parent() {
+    for ddl in [Ddl::TruncatePartition, Ddl::DropPartition] {
+        let script = with_partitions();
+        let mut capture = running(&script, OnTableChange::Snapshot);
+        script.define("X", &ddl);
+
+        assert_converges(&mut capture);
+        assert_eq!(capture.copy()["C"].len(), 2, "{ddl:?}");
+        assert_eq!(capture.operations("D").matches("snapshot_begin").count(), 1);
+    }
+}
+
+#[test]
+fn no_foreign_key_is_followed_if_no_other_table_has_lost_a_partition() {
+    let script = with_partitions();
+    let mut capture = running(&script, OnTableChange::Snapshot);
+    script.define("D", &Ddl::DropPartition);
+
+    assert_converges(&mut capture);
+    assert_eq!(script.simulation().calls(Call::ChildTables), 0);
 }

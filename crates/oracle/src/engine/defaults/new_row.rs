@@ -1,0 +1,129 @@
+//! Resolves the NULLs of an insert that stores an old row again.
+//!
+//! The redo of a row that moves is a delete, followed by an insert. Any other insert stores all of
+//! its values, so its NULLs are real.
+
+use super::columns::{Doubt, Guard};
+use super::reads::{Found, ReadTime};
+use super::transaction::DeletedRow;
+use super::{Subject, is_null, remove, replace};
+use crate::engine::lob_reselect::at_row_id;
+use crate::engine::output::RecordOutput;
+use crate::engine::{Engine, Stopped};
+use crate::statement::{Columns, Literal, Quoting, read_row};
+use crate::{Change, ColumnLayout};
+
+/// The number of characters at the start of a ROWID that name its segment.
+const SEGMENT_CHARACTERS: usize = 6;
+
+impl<O: RecordOutput> Engine<O> {
+    /// Returns true if `row` has changed.
+    pub(super) fn resolve_new_row(
+        &mut self,
+        subject: &mut Subject<'_>,
+        row: &mut Columns<'_>,
+    ) -> Result<bool, Stopped> {
+        let change = subject.change;
+        let quoting = self.settings.output.quoting;
+        let guard = subject.table.guard_in(row);
+        let may_have_moved = subject.transaction.unpaired.contains(&change.table)
+            || subject.deleted.as_ref().is_some_and(|it| may_be_same_row(it, change, row, quoting));
+        let may_be_old = subject.is_reinserted
+            || guard == Guard::Null
+            || guard == Guard::Unknown && may_have_moved;
+        if !may_be_old && !may_have_moved {
+            subject.transaction.insert(change);
+        }
+
+        let mut has_changed = false;
+        let mut unknown = Vec::new();
+        for (name, column) in &subject.table.columns {
+            if !is_null(row, name) {
+                continue;
+            }
+
+            // The update that became this insert may have cleared the column.
+            subject.transaction.knows_all_cleared &=
+                !(subject.is_reinserted && column.layout.is_nullable);
+            let may_be_default = match column.doubt {
+                Doubt::Required => true,
+                Doubt::RequiredLater => subject.is_reinserted,
+                Doubt::EachRow | Doubt::Unguarded => may_be_old,
+            };
+            match column.known(&guard) {
+                _ if !may_be_default => {}
+                Some(Literal::Null) => {}
+                Some(value) => {
+                    replace(row, name, value);
+                    has_changed = true;
+                }
+                None => unknown.push(column.layout.clone()),
+            }
+        }
+
+        let found = self.read_values(subject, &unknown, ReadTime::Commit)?;
+        for column in &unknown {
+            has_changed |= subject.use_later_value(column, &found, may_be_old, row);
+            // A later change may have set the column, so nothing else is learned from this query.
+            if subject.doubt(&column.name) == Some(Doubt::Unguarded)
+                && found.value(column) == Some(Literal::Null)
+            {
+                subject.table.learn(&column.name, &guard, &Literal::Null);
+            }
+        }
+        Ok(has_changed)
+    }
+}
+
+impl Subject<'_> {
+    /// Resolves an inserted NULL with the row's state at the commit. Returns true if `row` has changed.
+    fn use_later_value(
+        &mut self,
+        column: &ColumnLayout,
+        found: &Found,
+        may_be_old: bool,
+        row: &mut Columns<'_>,
+    ) -> bool {
+        let name = &column.name;
+        let default = self.table.columns.get(name).and_then(|it| it.default.as_ref());
+        match found.value(column) {
+            Some(Literal::Null) => return false,
+            Some(value) if self.is_reinserted || default.is_none_or(|it| *it == value) => {
+                replace(row, name, &value);
+                return true;
+            }
+            None if !may_be_old || self.doubt(name) == Some(Doubt::RequiredLater) => return false,
+            // A later change has set the column or removed the row, unless the query has failed.
+            _ => {}
+        }
+
+        // A change without a key column could not be delivered at all.
+        let keeps_null = column.is_nullable && self.is_key(name);
+        // `complete_insert` reports what a reinserted row lacks.
+        if keeps_null || *found == Found::Unreadable && !self.is_reinserted {
+            self.lacks(name);
+        }
+        if !keeps_null {
+            remove(row, name);
+        }
+        !keeps_null
+    }
+}
+
+/// Returns true if an insert may store the row that was just deleted. A row changes its values
+/// while it moves only if it goes to another partition.
+fn may_be_same_row(
+    deleted: &DeletedRow,
+    insert: &Change,
+    row: &Columns<'_>,
+    quoting: Quoting,
+) -> bool {
+    let is_same_segment = at_row_id(insert).is_some()
+        && deleted.row_id.get(..SEGMENT_CHARACTERS) == insert.row_id.get(..SEGMENT_CHARACTERS);
+    let Ok(old) = read_row(&deleted.sql, quoting) else { return true };
+
+    !is_same_segment
+        || old.before.iter().all(|(name, value)| {
+            row.iter().all(|(other, inserted)| other != name || inserted == value)
+        })
+}

@@ -1,0 +1,91 @@
+//! Queries the doubtful columns of a change's row.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Subject, is_retried};
+use crate::delivery::{Form, redo_literal};
+use crate::engine::lob_reselect::{Reselected, at_row_id, query_single_row};
+use crate::engine::output::RecordOutput;
+use crate::engine::{Engine, Stopped};
+use crate::statement::Literal;
+use crate::{ColumnLayout, ErrorClass, TableRead, TableRows};
+
+/// The state of a row that a query shows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReadTime {
+    BeforeCommit,
+    Commit,
+}
+
+/// The result of a query for the doubtful columns of one row.
+#[derive(PartialEq, Eq)]
+pub(super) enum Found {
+    Row(BTreeMap<String, Literal<'static>>),
+    NoRow,
+    Unreadable,
+}
+
+impl Found {
+    pub(super) fn value(&self, column: &ColumnLayout) -> Option<Literal<'static>> {
+        match self {
+            Self::Row(values) => values.get(&column.name).cloned(),
+            Self::NoRow | Self::Unreadable => None,
+        }
+    }
+}
+
+impl<O: RecordOutput> Engine<O> {
+    /// Reads columns of the change's row. Before the commit, the result may be another row unless
+    /// [`Subject::is_identified`].
+    pub(super) fn read_values(
+        &mut self,
+        subject: &mut Subject<'_>,
+        columns: &[ColumnLayout],
+        time: ReadTime,
+    ) -> Result<Found, Stopped> {
+        let change = subject.change;
+        let table = &change.table;
+        let commit = subject.transaction.commit;
+        let (key, as_of) = match time {
+            ReadTime::BeforeCommit => (subject.old_key.as_deref(), commit.previous()),
+            ReadTime::Commit if subject.is_identified() => (subject.new_key.as_deref(), commit),
+            ReadTime::Commit => (None, commit),
+        };
+        let Some(rows) = at_row_id(change).or_else(|| key.map(TableRows::Keyed)) else {
+            return Ok(Found::Unreadable);
+        };
+        if columns.is_empty()
+            || subject.table.is_refused()
+            || !subject.transaction.begin_query(table)
+        {
+            return Ok(Found::Unreadable);
+        }
+
+        // A transaction can take many queries, during which the task may be stopped.
+        self.outlet.wait(Duration::ZERO)?;
+        let read = TableRead { table, as_of, columns, large_max_bytes: 0, rows };
+        let row = self.query(|session| match query_single_row(session, &read) {
+            Err(error) if !is_retried(&error) => Ok(Err(error)),
+            row => row.map(Ok),
+        })?;
+        // A connector without snapshots need not have the grants to read its tables.
+        if row.as_ref().is_err_and(|error| error.class == ErrorClass::Privilege) {
+            subject.table.note_refusal();
+        }
+
+        Ok(match row.unwrap_or(Reselected::Unreadable) {
+            Reselected::Row(row) => Found::Row(
+                std::iter::zip(columns, row.values)
+                    .map(|(it, value)| (it.name.clone(), redo_literal(Form::of(it), value)))
+                    .collect(),
+            ),
+            Reselected::Gone => Found::NoRow,
+            Reselected::Unreadable => {
+                subject.transaction.unreadable.insert(Arc::clone(table));
+                Found::Unreadable
+            }
+        })
+    }
+}
