@@ -13,6 +13,9 @@ const MAX_ANCESTORS: usize = 32;
 const PAGE_ROWS: usize = 1_000;
 const MAX_COLUMNS: usize = 20_000;
 
+/// Maximum number of table names in one query, which must fit into a URL.
+pub(crate) const NAMES_AT_ONCE: usize = 50;
+
 /// The part of a table's definition that the user may read.
 #[derive(Debug, Default)]
 pub(crate) struct Definition {
@@ -65,6 +68,38 @@ impl Lineage {
             other => other,
         }
     }
+}
+
+/// Maps the `name` of each matching row to its `field`. The map is empty if access is refused.
+pub(crate) async fn field_by_name(
+    client: &Client,
+    table: &str,
+    query: &str,
+    field: &str,
+) -> Result<BTreeMap<String, String>, Error> {
+    let call = Call::list(table, query, 2 * NAMES_AT_ONCE).with("sysparm_no_count", true);
+    let rows = match client.rows(&call.with("sysparm_fields", format!("name,{field}"))).await {
+        Err(Error::Refused(_)) => Vec::new(),
+        other => other?.0,
+    };
+    Ok(rows
+        .iter()
+        .filter_map(|row| Some((row.text("name")?.into(), row.text(field)?.into())))
+        .collect())
+}
+
+/// Returns a `field` of each table's own dictionary entry, as far as the user may read it.
+pub(crate) async fn table_settings(
+    client: &Client,
+    tables: &[String],
+    field: &str,
+) -> Result<BTreeMap<String, String>, Error> {
+    let mut settings = BTreeMap::new();
+    for names in tables.chunks(NAMES_AT_ONCE) {
+        let query = format!("nameIN{}^elementISEMPTY", names.join(","));
+        settings.extend(field_by_name(client, "sys_dictionary", &query, field).await?);
+    }
+    Ok(settings)
 }
 
 pub(crate) async fn definition(client: &Client, table: &str) -> Result<Definition, Error> {

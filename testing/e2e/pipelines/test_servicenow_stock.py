@@ -199,6 +199,28 @@ class Long(Case):
         self.verify()
         self.assertEqual(self.sql("SELECT count(u_token) FROM incident"), "11")
 
+    def test_a_password_is_hidden_again_without_the_dictionary(self) -> None:
+        self.define("u_token", "password2")
+        requested = {"snow.requested.fields": "incident.u_token"}
+        no_dictionary = {"forbidden_tables": ["sys_dictionary"]}
+        for row, switches, wide in (
+            ("never_typed", no_dictionary, requested),
+            ("requested", {}, requested),
+            ("other_type", {}, {"snow.omitted.field.types": "password"}),
+        ):
+            with self.subTest(row):
+                self.instance.steer("switches", switches)
+                self.apply(settings=wide)
+                self.write(f"{row}_before", u_token="shown")
+                self.verify()
+                self.assertEqual(self.cell(f"{row}_before", "u_token"), "shown")
+
+                self.instance.steer("switches", no_dictionary)
+                self.apply(settings={"snow.omitted.field.types": "password,password2"})
+                self.write(row, u_token=f"NEVER_{row}")
+                wait_until("the row arrives", lambda row=row: self.cell(row, "sys_id"))
+                self.assertNotIn(f"NEVER_{row}", self.highwater("topic", "read", "itsm"))
+
     def test_an_unchanged_file_gives_a_stored_pipeline_no_new_default(self) -> None:
         self.define("u_token", "password2", default="cipher")
         self.apply()

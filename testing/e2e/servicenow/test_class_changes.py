@@ -16,6 +16,7 @@ LINUX = "cmdb_ci_linux_server"
 WINDOWS = "cmdb_ci_win_server"
 LIMIT = "snow.class.changes.max.rows"
 WARNING = "rows that change their class may remain"
+QUICK_FAILURE = {"snow.retry.max.attempts": "1", "snow.source.batch.size": "1", "snow.source.overlap.seconds": "2"}
 
 
 class Case(stock.Case):
@@ -25,6 +26,9 @@ class Case(stock.Case):
 
     def switch(self, **switches: object) -> None:
         self.instance.steer("switches", switches)
+
+    def fail_requests(self, text: str) -> None:
+        self.instance.steer("faults", [{"fault": {"status": 503}, "on": text, "times": 1_000}])
 
     def copied(self, table: str) -> list[str]:
         return sorted(self.sql(f"SELECT sys_id FROM {table}").split())
@@ -55,7 +59,7 @@ class Moves(Case):
 
         self.server.kill()
         # Neither the audit nor its permission is needed.
-        self.switch(forbidden_tables=["sys_audit"], unaudited_tables=[COMPUTER, WINDOWS])
+        self.switch(forbidden_tables=["sys_audit"])
         self.set_class(WINDOWS, "switched", "returned")
         self.set_class(COMPUTER, "downgraded", "deleted")
         self.set_class(LINUX, "upgraded", "returned")
@@ -125,6 +129,41 @@ class Long(Case):
         self.switch()
         self.assertEqual(self.deletes(), [f"{LINUX} moved"])
         self.assertNotIn(WARNING, self.status())
+
+    def test_a_base_table_that_times_out_delays_only_the_deletes(self) -> None:
+        self.set_class(LINUX, "moved")
+        self.start(LINUX, settings=QUICK_FAILURE | {"snow.http.request.timeout.ms": "3000"})
+
+        self.instance.steer("faults", [{"fault": {"slow": 10_000}, "on": "/table/cmdb_ci?", "times": 1_000}])
+        self.set_class(WINDOWS, "moved")
+        self.set_class(LINUX, "new")
+        self.assertIn("the base table cmdb_ci cannot be read: no usable response", self.status())
+        self.set_class(LINUX, "newer")
+        wait_until("the other changes arrive", lambda: self.copied(LINUX) == ["moved", "new", "newer"])
+
+        self.instance.steer("faults", [])
+        wait_until("the warning ends", lambda: WARNING not in self.status())
+        self.assertEqual(self.deletes(), [f"{LINUX} moved"])
+
+    def test_each_other_failing_query_is_a_warning_until_it_succeeds(self) -> None:
+        self.set_class(LINUX, "moved")
+        self.start(LINUX, settings={LIMIT: "0"})
+        first_ids = "query=sys_idISNOTEMPTY^ORDERBY"
+        all_deletes = "query=sys_created_on>"
+
+        self.fail_requests(first_ids)
+        self.start(LINUX, settings=QUICK_FAILURE)
+        self.assertIn("the IDs of their rows cannot be listed", self.status())
+        self.fail_requests(all_deletes)
+        wait_until("the deletes fail", lambda: "sys_audit_delete cannot be read" in self.status())
+        self.assertNotIn(WARNING, self.status())
+
+        self.fail_requests("sys_idINmoved")
+        self.set_class(WINDOWS, "moved")
+        wait_until("the lookup fails", lambda: WARNING in self.status())
+        self.instance.steer("faults", [])
+        wait_until("the warnings end", lambda: "SOURCE_DELETES" not in self.status())
+        self.assertEqual(self.deletes(), [f"{LINUX} moved"])
 
     def test_a_class_that_the_user_cannot_see_is_reported(self) -> None:
         self.set_class(LINUX, "moved")

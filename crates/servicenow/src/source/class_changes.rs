@@ -79,14 +79,15 @@ pub(super) fn warning(tables: &str, why: &str, remedy: &str) -> Finding {
         "the instance records no delete when a row moves to another table",
         format!(
             "grant the user read access to sys_db_object, and read and query_range access to \
-             sys_id, sys_updated_on and {CLASS} in all rows of the base table; {remedy}"
+             sys_id, sys_updated_on and {CLASS} in all rows of the base table; if its queries time \
+             out, index its sys_updated_on; {remedy}"
         ),
     )
 }
 
 /// Returns whether a class is in the hierarchy of `base` without extending one of `tables`, or `None`
 /// if too little of its lineage is visible.
-fn is_outside(class: &Lineage, tables: &[String], base: &str) -> Option<bool> {
+pub(super) fn is_outside(class: &Lineage, tables: &[String], base: &str) -> Option<bool> {
     if tables.iter().any(|table| class.contains(table)) {
         return Some(false);
     }

@@ -1,8 +1,7 @@
 //! The plain source's reader of rows that leave its table by a change of class.
 //!
-//! The plain source stores nothing about single rows. It therefore asks `sys_audit` which of the
-//! base table's changed rows once had one of its classes. That table is far too large to poll, so it
-//! is queried only by `documentkey`.
+//! The plain source stores nothing about single rows. It therefore asks `class_audit` which of the
+//! base table's changed rows once had one of its classes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,25 +10,25 @@ use std::time::Duration;
 use highwater_connector::Finding;
 use tokio::time::Instant;
 
+use super::class_audit::{self, AUDIT, ClassAudit, Entry};
 use super::class_changes::{self, Base, Departures, HIDDEN_BASE};
-use super::lookup::IDS_AT_ONCE;
+use super::detached::{CHECK_PAUSE, Detached};
+use super::offset::ClassProgress;
 use super::page::PositionedRow;
 use super::stepped_reader::{PollStep, SteppedReader};
-use super::table::{CLASS, DELETED_ID, Table};
+use super::table::{CLASS, MOD_COUNT, Table};
 use super::validation::TableValidator;
-use crate::call::Call;
 use crate::client::Client;
 use crate::clock::Second;
 use crate::error::Error;
-use crate::query::{escaped, is_literal};
-
-const AUDIT: &str = "sys_audit";
-
-/// Maximum number of audit entries that one lookup returns.
-const MAX_ENTRIES: usize = 10_000;
+use crate::query::is_literal;
+use crate::row::Row;
 
 /// Maximum number of audit entries that are remembered as emitted. Beyond it, deletes can repeat.
 const REMEMBERED_ENTRIES: usize = 100_000;
+
+/// Maximum number of rows after the end of a poll that are searched for unhandled entries.
+const MAX_NEWER_ROWS: usize = 1_000;
 
 /// The pause after a failure, such as a missing permission.
 const RETRY_PAUSE: Duration = Duration::from_secs(300);
@@ -37,25 +36,27 @@ const RETRY_PAUSE: Duration = Duration::from_secs(300);
 pub(super) struct ClassStep {
     /// The rows of the base table that have left the table.
     pub(super) departed: Vec<PositionedRow>,
-    /// The position to store once the deletes of these rows are emitted.
-    pub(super) read_until: Option<Second>,
-    pub(super) warning: Option<Finding>,
+    /// The progress to store once the deletes of these rows are emitted.
+    pub(super) progress: ClassProgress,
+    pub(super) warnings: Vec<Finding>,
 }
 
-/// An audit entry which says that a row once had one of the table's classes.
-struct Entry {
-    id: String,
-    row: String,
+/// The state of the reader of the base table.
+enum BaseReader {
+    Closed,
+    Idle(Box<SteppedReader>),
+    Reading(Detached<(SteppedReader, PollStep)>),
 }
 
 pub(super) struct ClassFeed {
     pub(super) due: Instant,
     /// Whether the table has turned out to extend no other.
     pub(super) is_needless: bool,
-    read_until: Option<Second>,
-    base: Option<SteppedReader>,
-    /// The audit entries that have caused a delete, so that later updates of their rows cause none.
-    emitted: BTreeSet<String>,
+    progress: ClassProgress,
+    base: BaseReader,
+    audit: ClassAudit,
+    /// The time of each entry after `progress.audit_until` that has caused a delete, by its ID.
+    emitted: BTreeMap<String, Second>,
     /// The reason that an earlier page may have had further departures.
     doubt: Option<String>,
     /// The reason that changes of class may be missed.
@@ -63,13 +64,14 @@ pub(super) struct ClassFeed {
 }
 
 impl ClassFeed {
-    pub(super) const fn new(read_until: Option<Second>, due: Instant) -> Self {
+    pub(super) fn new(progress: ClassProgress, due: Instant) -> Self {
         Self {
             due,
             is_needless: false,
-            read_until,
-            base: None,
-            emitted: BTreeSet::new(),
+            base: BaseReader::Closed,
+            audit: ClassAudit::new(progress.unaudited.clone()),
+            progress,
+            emitted: BTreeMap::new(),
             doubt: None,
             problem: None,
         }
@@ -82,15 +84,18 @@ impl ClassFeed {
         table: &Table,
     ) -> Result<ClassStep, Error> {
         // A row that left before the first start was never emitted.
-        let from = *self.read_until.get_or_insert(client.now()?.minus(table.lag + 1));
-        let read = match self.base.take() {
-            Some(base) => self.read(client, table, base).await,
-            None => self.open(client, table, from).await.map(|()| Vec::new()),
+        let from = *self.progress.read_until.get_or_insert(client.now()?.minus(table.lag + 1));
+        let read = match std::mem::replace(&mut self.base, BaseReader::Closed) {
+            BaseReader::Closed => self.open(client, table, from).await.map(|()| Vec::new()),
+            BaseReader::Idle(base) => {
+                self.receive(client, table, Detached::spawn(base.into_step())).await
+            }
+            BaseReader::Reading(request) => self.receive(client, table, request).await,
         };
 
         let departed = match read {
             Ok(departed) => departed,
-            Err(error @ Error::Login(_)) => return Err(error),
+            Err(error @ (Error::Login(_) | Error::Panicked)) => return Err(error),
             Err(error) => {
                 self.problem = Some(format!("its base table or {AUDIT} cannot be read: {error}"));
                 self.due = Instant::now() + RETRY_PAUSE;
@@ -102,9 +107,11 @@ impl ClassFeed {
              snow.table.{}.deletes.class.changes=false",
             table.alias
         );
-        let warning =
+        let problem =
             self.problem.as_ref().map(|why| class_changes::warning(&table.name, why, &remedy));
-        Ok(ClassStep { departed, read_until: self.read_until, warning })
+        let warnings = problem.into_iter().chain(self.audit.warning(table)).collect();
+        self.progress.unaudited = self.audit.first_unaudited().cloned();
+        Ok(ClassStep { departed, progress: self.progress.clone(), warnings })
     }
 
     async fn open(
@@ -116,7 +123,7 @@ impl ClassFeed {
         match Base::read(client, &table.name).await? {
             Base::Itself => {
                 self.is_needless = true;
-                self.read_until = None;
+                self.progress = ClassProgress::default();
                 self.problem = None;
             }
             Base::Unknown => {
@@ -124,35 +131,51 @@ impl ClassFeed {
                 self.due = Instant::now() + RETRY_PAUSE;
             }
             Base::Table(base) => {
-                check_audit(client).await?;
-                self.base = Some(SteppedReader::new(client, table.base_listing(&base)?, from.0));
+                class_audit::check_lookups(client).await?;
+                let reader = SteppedReader::new(client, table.base_listing(&base)?, from.0);
+                self.base = BaseReader::Idle(Box::new(reader));
                 self.due = Instant::now();
             }
         }
         Ok(())
     }
 
-    /// Takes a step of `base`. After an error it is dropped, because it remembers the page as read.
-    async fn read(
+    /// Handles the result of a step, if it has one. After an error the reader is dropped, because it
+    /// remembers the page as read.
+    async fn receive(
         &mut self,
         client: &Client,
         table: &Table,
-        mut base: SteppedReader,
+        mut request: Detached<(SteppedReader, PollStep)>,
     ) -> Result<Vec<PositionedRow>, Error> {
         let mut departed = Vec::new();
-        match base.step().await? {
+        let Some(result) = request.result().await else {
+            self.base = BaseReader::Reading(request);
+            self.due = Instant::now() + CHECK_PAUSE;
+            return Ok(departed);
+        };
+
+        let (base, step) = result?;
+        let listing = &base.reader.table;
+        match step {
             PollStep::Rows(page) => {
                 let last = page.last().map(|row| row.cursor.second);
-                departed = self.departed(client, table, &base.reader.table.name, page).await?;
-                self.read_until = self.read_until.max(last);
+                departed = self.departed(client, table, &listing.name, page).await?;
+                self.progress.read_until = self.progress.read_until.max(last);
                 self.due = Instant::now();
             }
-            PollStep::End(_) => {
-                self.problem = class_changes::blind_spot(&base).or_else(|| self.doubt.clone());
+            PollStep::End(horizon) => {
+                self.audit.check_classes(client, table, &listing.name, BTreeSet::new()).await?;
+                let hidden =
+                    self.audit.has_hidden_entries.then(|| class_changes::hidden_rows(AUDIT));
+                self.problem = class_changes::blind_spot(&base).or(self.doubt.clone()).or(hidden);
+                if let Some(horizon) = horizon {
+                    self.pass_entries(client, table, listing, horizon).await?;
+                }
                 self.due = Instant::now() + class_changes::pause(table);
             }
         }
-        self.base = Some(base);
+        self.base = BaseReader::Idle(Box::new(base));
         Ok(departed)
     }
 
@@ -163,13 +186,15 @@ impl ClassFeed {
         base: &str,
         mut page: Vec<PositionedRow>,
     ) -> Result<Vec<PositionedRow>, Error> {
-        let mut candidates: BTreeMap<_, _> =
-            page.iter().filter_map(|row| in_another_class(row, table)).collect();
-        let ids: Vec<_> = candidates.keys().map(String::as_str).collect();
-        let mut entries = Vec::new();
-        for ids in ids.chunks(IDS_AT_ONCE) {
-            entries.extend(self.new_entries(client, table, ids).await?);
-        }
+        let rows: Vec<_> = page.iter().map(PositionedRow::row).collect();
+        let mut candidates = in_other_classes(&rows, table);
+        let mut entries = self.new_entries(client, table, &candidates).await?;
+
+        // A row that was never updated has always had its class.
+        let updated = rows.iter().filter(|row| row.text(MOD_COUNT) != Some("0"));
+        let classes = updated.filter_map(|row| candidates.get(row.text("sys_id")?).cloned());
+        let classes = BTreeSet::from_iter(classes);
+        self.audit.check_classes(client, table, base, classes).await?;
 
         let former_rows: BTreeSet<_> = entries.iter().map(|entry| &entry.row).collect();
         candidates.retain(|id, _| former_rows.contains(id));
@@ -181,7 +206,7 @@ impl ClassFeed {
             self.emitted.clear();
         }
         entries.retain(|entry| departed.contains(&entry.row));
-        self.emitted.extend(entries.into_iter().map(|entry| entry.id));
+        self.emitted.extend(entries.into_iter().map(|entry| (entry.id, entry.time)));
         page.retain(|row| departed.contains(&row.cursor.id));
         Ok(page)
     }
@@ -191,39 +216,56 @@ impl ClassFeed {
         &mut self,
         client: &Client,
         table: &Table,
-        ids: &[&str],
+        rows: &BTreeMap<String, String>,
     ) -> Result<Vec<Entry>, Error> {
-        let columns = ["sys_id", DELETED_ID, "fieldname", "oldvalue", "sys_created_on"];
-        let query = format!("{DELETED_ID}IN{}^fieldname={CLASS}", escaped(&ids.join(",")));
-        let call = Call::list(AUDIT, &query, MAX_ENTRIES).with("sysparm_fields", columns.join(","));
-        let (rows, count) = client.rows(&call).await?;
-        if count > Some(rows.len()) {
-            self.doubt = Some(class_changes::hidden_rows(AUDIT));
+        let ids: Vec<_> = rows.keys().map(String::as_str).collect();
+        let since = self.progress.audit_until.map_or(table.start, |until| until.plus(1));
+        let mut entries = self.audit.entries(client, table, &ids, since).await?;
+        entries.retain(|entry| !self.emitted.contains_key(&entry.id));
+        Ok(entries)
+    }
+
+    /// Moves the stored position of the audit past the emitted entries, after a poll up to `horizon`.
+    /// A restart then does not delete their rows again.
+    async fn pass_entries(
+        &mut self,
+        client: &Client,
+        table: &Table,
+        listing: &Table,
+        horizon: Second,
+    ) -> Result<(), Error> {
+        let settled = horizon.minus(listing.overlap);
+        let Some(until) = self.emitted.values().copied().filter(|time| *time <= settled).max()
+        else {
+            return Ok(());
+        };
+
+        // No poll has seen a row that left earlier and has been updated ever since. Such a row is
+        // now newer than the horizon, and its entry must stay after the position.
+        let call = listing.list(&format!("{}>{horizon}", listing.time_column), MAX_NEWER_ROWS);
+        let (newer, count) = client.rows(&call).await?;
+        if newer.len() >= MAX_NEWER_ROWS || count > Some(newer.len()) {
+            return Ok(());
         }
 
-        let mut entries = Vec::new();
-        for row in &rows {
-            let [id, key, field, old_class, time] =
-                columns.map(|it| row.text(it).ok_or_else(|| Error::ColumnHidden(it.to_owned())));
-            let old_class = old_class?;
-            let entry = Entry { id: id?.to_owned(), row: key?.to_owned() };
-            if field? == CLASS
-                && table.deleted_classes.iter().any(|class| class == old_class)
-                && Second::parse(time?) >= Some(table.start)
-                && !self.emitted.contains(&entry.id)
-            {
-                entries.push(entry);
-            }
+        let waiting = self.new_entries(client, table, &in_other_classes(&newer, table)).await?;
+        if waiting.iter().all(|entry| entry.time > until) {
+            self.progress.audit_until = Some(until);
+            self.emitted.retain(|_, time| *time > until);
         }
-        Ok(entries)
+        Ok(())
     }
 }
 
-/// Returns the ID and class of a row of the base table, unless the class is one of the table's.
-fn in_another_class(row: &PositionedRow, table: &Table) -> Option<(String, String)> {
-    let class = row.row().text(CLASS)?.to_owned();
-    let is_candidate = is_literal(&row.cursor.id) && !table.deleted_classes.contains(&class);
-    is_candidate.then(|| (row.cursor.id.clone(), class))
+/// Returns the class of each row of the base table by its ID, unless the class is one of the table's.
+fn in_other_classes(rows: &[Row], table: &Table) -> BTreeMap<String, String> {
+    let listed = rows.iter().filter_map(|row| row.text("sys_id").zip(row.text(CLASS)));
+    listed
+        .filter(|(id, class)| {
+            is_literal(id) && table.deleted_classes.iter().all(|own| own != class)
+        })
+        .map(|(id, class)| (id.to_owned(), class.to_owned()))
+        .collect()
 }
 
 /// Returns true if the table's rows show that it is part of a hierarchy.
@@ -232,15 +274,4 @@ async fn has_classes(client: &Client, table: &Table) -> Result<bool, Error> {
     table.columns.push(CLASS.to_owned());
     let sample = TableValidator { client, table: &table }.sample().await?;
     Ok(sample.iter().any(|row| row.0.contains_key(CLASS)))
-}
-
-/// Checks that lookups by key work. If the instance dropped their term, each would scan the audit.
-async fn check_audit(client: &Client) -> Result<(), Error> {
-    let call = Call::list(AUDIT, &format!("{DELETED_ID}=no_such_row"), 1)
-        .with("sysparm_fields", "sys_id")
-        .with("sysparm_no_count", true);
-    if client.rows(&call).await?.0.is_empty() {
-        return Ok(());
-    }
-    Err(Error::QueryIgnored(format!("conditions on {AUDIT}.{DELETED_ID} are ignored")))
 }

@@ -10,14 +10,14 @@ use highwater_connector::{
     SourceTask, Topics,
 };
 
-use super::move_plan;
+use super::class_changes::Base;
 use super::offset::{self, Offset};
 use super::table::Table;
 use super::task::TableTask;
 use super::validation::{TableValidator, future_rows_soon};
 use super::warnings::{self, Omissions};
 use super::window::Cursor;
-use super::{assignment, keys};
+use super::{assignment, class_audit, keys, move_plan};
 use crate::connection::Connection;
 use crate::error::{Error, invalid};
 use crate::instances::Instances;
@@ -232,6 +232,12 @@ impl SourceConnector for ServiceNowSource {
             validator.sample().await.map_err(|error| failure(Error::Deletes(Box::new(error))))?;
             let hidden_rows = validator.hidden_rows().await;
             delete_findings = Omissions { hidden_rows, ..Omissions::default() }.findings(audit);
+        }
+
+        if table.follows_class_changes
+            && matches!(Base::read(client, &table.name).await, Ok(Base::Table(_)))
+        {
+            delete_findings.push(class_audit::note(&table.name));
         }
 
         // This search can be slow and comes last, because any later request would have to wait for it.

@@ -2,7 +2,8 @@
 //! snapshot.
 //!
 //! Only one request runs at a time, and pages are emitted in the order in which they were fetched.
-//! A snapshot row or a delete therefore never follows a newer version of its row.
+//! A snapshot row or a delete therefore never follows a newer version of its row. A slow poll of the
+//! base table is `detached`, because its rows are looked up again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use tokio::time::{Instant, sleep_until};
 
 use super::class_feed::{ClassFeed, ClassStep};
 use super::lookup::existing_ids;
+use super::offset::ClassProgress;
 use super::page::PositionedRow;
 use super::reader::Reader;
 use super::table::{DELETED_ID, Table};
 use crate::client::Client;
-use crate::clock::Second;
 use crate::error::Error;
 
 /// Time to wait before checking again whether the instance's clock has reached the next second.
@@ -66,10 +67,10 @@ impl Feeds {
         client: Arc<Client>,
         table: Arc<Table>,
         readers: Vec<(Feed, Reader)>,
-        classes_until: Option<Second>,
+        classes: ClassProgress,
     ) -> Self {
         let due = Instant::now();
-        let classes = table.follows_class_changes.then(|| ClassFeed::new(classes_until, due));
+        let classes = table.follows_class_changes.then(|| ClassFeed::new(classes, due));
         let scheduled =
             |(feed, reader)| ScheduledReader { feed, reader, stage: Stage::Unopened, due };
         Self { client, table, queue: readers.into_iter().map(scheduled).collect(), classes }

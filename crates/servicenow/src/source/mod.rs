@@ -8,10 +8,12 @@
 //! This module may import from the modules at the crate root, but not from `sink`.
 
 mod assignment;
+mod class_audit;
 mod class_changes;
 mod class_feed;
 mod connector;
 mod dedup;
+mod detached;
 mod feeds;
 mod keys;
 mod lookup;

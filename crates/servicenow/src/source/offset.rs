@@ -6,11 +6,13 @@ use highwater_connector::{Position, SourceOffset, SourcePartition};
 use super::table::{Range, Table};
 use super::window::{Cursor, RowBoundary};
 use crate::clock::Second;
-use crate::query::is_literal;
+use crate::query::{is_literal, is_name};
 
 const CLASSES_UNTIL: &str = "classes_timestamp";
+const AUDIT_UNTIL: &str = "classes_audit_timestamp";
+const UNAUDITED: &str = "classes_unaudited";
 
-pub(super) const FIELDS: [&str; 19] = [
+pub(super) const FIELDS: [&str; 21] = [
     "version",
     "timestamp",
     "sys_id",
@@ -20,6 +22,8 @@ pub(super) const FIELDS: [&str; 19] = [
     "deletes_timestamp",
     "deletes_sys_id",
     CLASSES_UNTIL,
+    AUDIT_UNTIL,
+    UNAUDITED,
     "snapshot_request",
     "snapshot_state",
     "snapshot_since",
@@ -143,6 +147,40 @@ impl Snapshot {
     }
 }
 
+/// The progress of the search for rows that have left the table by a change of class.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct ClassProgress {
+    /// The time up to which the base table was searched.
+    pub(super) read_until: Option<Second>,
+    /// The time up to which the entries of `sys_audit` have caused their deletes.
+    pub(super) audit_until: Option<Second>,
+    /// A class that was found to lack auditing, so that its warning survives a restart.
+    pub(super) unaudited: Option<String>,
+}
+
+impl ClassProgress {
+    fn parse(stored: &SourceOffset) -> Result<Self, String> {
+        Ok(Self {
+            read_until: time(stored, CLASSES_UNTIL)?,
+            audit_until: time(stored, AUDIT_UNTIL)?,
+            unaudited: stored.text(UNAUDITED).filter(|class| is_name(class)).map(str::to_owned),
+        })
+    }
+
+    fn write(&self, offset: &mut SourceOffset) {
+        let fields = [
+            (CLASSES_UNTIL, self.read_until.map(|time| time.to_string())),
+            (AUDIT_UNTIL, self.audit_until.map(|time| time.to_string())),
+            (UNAUDITED, self.unaudited.clone()),
+        ];
+        for (field, text) in fields {
+            if let Some(text) = text {
+                offset.set(field, text);
+            }
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Offset {
     /// The timestamp and ID of the newest row that was emitted as a change.
@@ -154,8 +192,7 @@ pub(crate) struct Offset {
     pub(super) hidden_rows: usize,
     /// The timestamp and ID of the newest `sys_audit_delete` row that was emitted.
     pub(super) deletes: Option<Cursor>,
-    /// The time up to which the base table was searched for changes of class.
-    pub(super) classes_until: Option<Second>,
+    pub(super) classes: ClassProgress,
     pub(crate) snapshot: Option<Snapshot>,
 }
 
@@ -199,7 +236,7 @@ impl Offset {
             fingerprint: expected.into(),
             hidden_rows: count(stored, "hidden_rows"),
             deletes: cursor(stored, "deletes_")?,
-            classes_until: time(stored, CLASSES_UNTIL)?,
+            classes: ClassProgress::parse(stored)?,
             snapshot: Snapshot::parse(stored)?,
         })
     }
@@ -216,11 +253,10 @@ impl Offset {
 
 impl Position for Offset {
     fn offset(&self) -> SourceOffset {
-        let Self { cursor, phase, fingerprint, hidden_rows, deletes, classes_until, snapshot } =
-            self;
+        let Self { cursor, phase, fingerprint, hidden_rows, deletes, classes, snapshot } = self;
         let is_extended = cursor.is_none()
             || deletes.is_some()
-            || classes_until.is_some()
+            || classes.read_until.is_some()
             || snapshot.as_ref().is_some_and(Snapshot::is_active);
         let mut offset = SourceOffset::default();
         offset.set("version", if is_extended { EXTENDED_VERSION } else { VERSION });
@@ -229,9 +265,7 @@ impl Position for Offset {
         offset.set("fingerprint", fingerprint.as_str());
         write_count(&mut offset, "hidden_rows", *hidden_rows);
         write_cursor(&mut offset, "deletes_", deletes.as_ref());
-        if let Some(second) = classes_until {
-            offset.set(CLASSES_UNTIL, second.to_string());
-        }
+        classes.write(&mut offset);
         if let Some(snapshot) = snapshot {
             snapshot.write(&mut offset);
         }

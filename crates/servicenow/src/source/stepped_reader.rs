@@ -48,4 +48,10 @@ impl SteppedReader {
         }
         Ok(PollStep::End(self.reader.read_status.borrow().read_until))
     }
+
+    /// Does what [`Self::step`] does, and returns the reader unless it has failed.
+    pub(super) async fn into_step(mut self) -> Result<(Self, PollStep), Error> {
+        let step = self.step().await?;
+        Ok((self, step))
+    }
 }

@@ -17,7 +17,7 @@ use tracing::Instrument as _;
 
 use super::class_feed::ClassStep;
 use super::feeds::{Event, Feed, Feeds};
-use super::offset::{Offset, Phase, SnapshotState, resumption};
+use super::offset::{ClassProgress, Offset, Phase, SnapshotState, resumption};
 use super::page::PositionedRow;
 use super::reader::{ReadStatus, Reader};
 use super::record::Records;
@@ -26,7 +26,6 @@ use super::warnings::{self, Omissions};
 use super::window::Cursor;
 use crate::answer::excerpt;
 use crate::client::Client;
-use crate::clock::Second;
 use crate::counters::{self, Counters};
 use crate::error::{Error, invalid};
 use crate::instances::Instances;
@@ -65,10 +64,10 @@ struct TableRun {
     /// snapshot), its table settings and its current status.
     readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
     config_warnings: Vec<Finding>,
-    /// The reason that changes of class may be missed.
-    class_warning: Option<Finding>,
-    /// The position of the changes of class, once the current page has been emitted.
-    classes_until: Option<Second>,
+    /// The reasons that changes of class may be missed.
+    class_warnings: Vec<Finding>,
+    /// The progress of the changes of class, once the current page has been emitted.
+    classes: ClassProgress,
     events: mpsc::Receiver<Result<Event, Error>>,
     /// The feed from which `page` came.
     feed: Feed,
@@ -118,7 +117,7 @@ impl TableRun {
             self.emitted.phase = self.read_status.borrow().phase;
         }
         self.count_hidden();
-        self.emitted.classes_until = self.classes_until;
+        self.emitted.classes.clone_from(&self.classes);
         if self.stored != self.emitted {
             self.store.store(&self.emitted.offset()).await?;
             self.stored = self.emitted.clone();
@@ -126,11 +125,11 @@ impl TableRun {
         let Ok(event) = timeout(max_wait, self.events.recv()).await else { return Ok(()) };
         match event.unwrap_or(Err(Error::Panicked)).map_err(|error| self.table.failure(&error))? {
             Event::Page(feed, rows) => (self.feed, self.page) = (feed, rows.into()),
-            Event::ClassChanges(ClassStep { departed, read_until, warning }) => {
+            Event::ClassChanges(ClassStep { departed, progress, warnings }) => {
                 self.feed = Feed::ClassChanges;
                 self.page = departed.into();
-                self.classes_until = read_until;
-                self.class_warning = warning;
+                self.classes = progress;
+                self.class_warnings = warnings;
             }
             Event::SnapshotEnded(error) => self.end_snapshot(error),
         }
@@ -225,7 +224,7 @@ impl TableRun {
 
     fn findings(&self) -> Vec<Finding> {
         let omitted = self.omissions().flat_map(|(table, omissions)| omissions.findings(table));
-        omitted.chain(self.class_warning.clone()).collect()
+        omitted.chain(self.class_warnings.iter().cloned()).collect()
     }
 
     /// Returns the number of seconds by which the reader of changes is behind the instance's clock.
@@ -257,14 +256,15 @@ impl SourceTask for TableTask {
         let table = Arc::clone(&self.table);
         let stored = Offset::of(start.offset.as_ref(), &table);
         let stored = stored.map_err(|why| table.failure(&Error::Offset(why)))?;
-        let client = self.instances.client(&self.config, 1).map_err(invalid)?;
+        // The second request is a slow poll of the base table.
+        let client = self.instances.client(&self.config, 2).map_err(invalid)?;
         let readers = readers(&client, &table, &stored).map_err(|error| table.failure(&error))?;
         let watched = |(feed, reader): &(Feed, Reader)| {
             (*feed, Arc::clone(&reader.table), reader.read_status.subscribe())
         };
         let watched: Vec<_> = readers.iter().map(watched).collect();
         let feeds =
-            Feeds::new(Arc::clone(&client), Arc::clone(&table), readers, stored.classes_until);
+            Feeds::new(Arc::clone(&client), Arc::clone(&table), readers, stored.classes.clone());
         let (sender, events) = mpsc::channel(1);
         let run = self.run.insert(TableRun {
             counters: client.counters.by("alias", &table.alias),
@@ -274,8 +274,8 @@ impl SourceTask for TableTask {
             read_status: watched[0].2.clone(),
             readers: watched,
             config_warnings: warnings::of_aliases(&self.config, &table),
-            class_warning: None,
-            classes_until: stored.classes_until,
+            class_warnings: Vec::new(),
+            classes: stored.classes.clone(),
             feed: Feed::Changes,
             page: VecDeque::new(),
             emitted: stored.clone(),

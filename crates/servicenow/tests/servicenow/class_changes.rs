@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_servicenow_sim::row;
+use highwater_connector::SourceConnector as _;
+use highwater_servicenow_sim::{Fault, Scheduled, row};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -50,6 +51,103 @@ async fn only_a_row_that_leaves_the_table_is_deleted_and_only_once() {
     assert_eq!(deletes(&source), ["downgraded"]);
     assert_eq!(source.warnings(), "");
     assert!(world.requests("/sys_audit?").iter().all(|it| it.line.contains("query=documentkey")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_after_a_restart_does_not_repeat_a_delete() {
+    let world = World::new(1);
+    let mut source = servers(&world, &["moved"], "").await;
+    set_class(&world, "moved", COMPUTER);
+    wait(20_000).await;
+
+    source.crash(0, 0).await;
+    source.start(1);
+    world.instance().write("cmdb_ci", "moved", row([("name", "later")]), 0);
+    wait(20_000).await;
+    assert_eq!(deletes(&source), ["moved"]);
+
+    set_class(&world, "moved", SERVER);
+    wait(20_000).await;
+    set_class(&world, "moved", COMPUTER);
+    wait(20_000).await;
+    assert_eq!(deletes(&source), ["moved", "moved"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_stays_ahead_of_the_polls_is_deleted_after_a_later_move() {
+    let world = World::new(1);
+    let source = servers(&world, &["busy", "quiet"], "").await;
+    set_class(&world, "busy", COMPUTER);
+    set_class(&world, "quiet", COMPUTER);
+    for number in 0..100 {
+        world.instance().write("cmdb_ci", "busy", row([("name", &*number.to_string())]), 0);
+        wait(300).await;
+    }
+    assert_eq!(deletes(&source), ["quiet"]);
+
+    wait(20_000).await;
+    assert_eq!(deletes(&source), ["quiet", "busy"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_leaves_through_an_unlisted_subclass_is_deleted() {
+    let world = World::new(1);
+    set_class(&world, "linux", LINUX);
+    let source = servers(&world, &[], "").await;
+    set_class(&world, "linux", COMPUTER);
+    wait(20_000).await;
+    assert_eq!(deletes(&source), ["linux"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_updated_row_of_an_unaudited_class_is_reported_until_auditing_is_on() {
+    let world = World::new(1);
+    let set_audit = |class, value| {
+        world.instance().write("sys_dictionary", class, row([("audit", value)]), 0);
+    };
+    set_audit(COMPUTER, "false");
+    set_audit(LINUX, "false");
+    let mut source = servers(&world, &["moved", "upgraded"], "").await;
+    set_class(&world, "new", COMPUTER);
+    set_class(&world, "upgraded", LINUX);
+    wait(20_000).await;
+    assert_eq!(source.warnings(), "");
+
+    set_class(&world, "moved", COMPUTER);
+    wait(20_000).await;
+    set_class(&world, "later", SERVER);
+    wait(20_000).await;
+    source.crash(0, 0).await;
+    source.start(1);
+    wait(20_000).await;
+    assert!(source.warnings().contains(&format!("no auditing for {COMPUTER};")));
+
+    set_audit(COMPUTER, "true");
+    wait(RETRY_MS).await;
+    assert_eq!(source.warnings(), "");
+    let findings = source.connector.examine(&source.config(), None).await.unwrap();
+    assert!(findings.iter().any(|it| it.what.contains("only if sys_audit shows")), "{findings:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_base_table_that_times_out_delays_no_other_change() {
+    let world = World::new(1);
+    let source = servers(&world, &["moved"], "").await;
+    let on = "/table/cmdb_ci?".into();
+    let timeouts = Scheduled { fault: Fault::Slow(90_000), on, skip: 0, times: usize::MAX };
+    world.instance().faults.push(timeouts);
+    set_class(&world, "moved", COMPUTER);
+
+    for number in 0..100 {
+        set_class(&world, &number.to_string(), SERVER);
+        wait(15_000).await;
+        assert_eq!(source.records().len(), number + 2);
+    }
+    assert!(source.error().is_none() && source.warnings().contains("change their class"));
+
+    world.instance().faults.clear();
+    wait(2 * RETRY_MS).await;
+    assert_eq!((deletes(&source), source.warnings()), (vec!["moved".into()], String::new()));
 }
 
 #[tokio::test(start_paused = true)]

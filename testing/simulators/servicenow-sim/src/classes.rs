@@ -40,9 +40,11 @@ impl Instance {
         self.lineage(class).contains(&base).then(|| class.to_owned())
     }
 
-    /// Records a change of class in `sys_audit`. The setting of the new class decides.
+    /// Records a change of class in `sys_audit`. The dictionary entry of the new class decides.
     pub(crate) fn audit_class_change(&mut self, id: &str, old: &str, new: &str) {
-        if old != new && !self.switches.unaudited_tables.contains(new) {
+        let entry =
+            self.tables.get("sys_dictionary").and_then(|dictionary| dictionary.rows.get(new));
+        if old != new && entry.is_some_and(|entry| cell(entry, "audit") == "true") {
             let change = [("fieldname", CLASS), ("oldvalue", old), ("newvalue", new)];
             let subject = [("tablename", new), ("documentkey", id)];
             self.insert("sys_audit", row(change.into_iter().chain(subject)));

@@ -91,7 +91,7 @@ impl Instance {
         self.write(
             "sys_dictionary",
             name,
-            row([("name", &**name), ("internal_type", "collection")]),
+            row([("name", &**name), ("internal_type", "collection"), ("audit", "true")]),
             0,
         );
         for (column, kind) in columns {

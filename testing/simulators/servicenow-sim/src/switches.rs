@@ -12,8 +12,6 @@ pub struct Switches {
     pub hidden_rows: BTreeMap<String, String>,
     /// By table, an encoded query of the rows that a before-query rule removes, also from counts.
     pub filtered_rows: BTreeMap<String, String>,
-    /// Classes whose updates are not recorded in `sys_audit`.
-    pub unaudited_tables: BTreeSet<String>,
     /// Columns that are left out of rows.
     pub hidden_columns: BTreeSet<String>,
     /// By column, an encoded query of the rows in which it is left out: a field ACL with a condition.

@@ -160,7 +160,7 @@ pub(crate) fn shipped() -> Vec<Table> {
         plain
             .named("sys_dictionary")
             .with(Text, "name element internal_type attributes")
-            .with(Boolean, "active"),
+            .with(Boolean, "active audit"),
         log.named("sys_audit_delete").with(Text, "tablename documentkey"),
         log.named("sys_journal_field").with(Text, "name element element_id value"),
         plain.named("u_incident_import").with(Text, "u_correlation_id u_short_description u_state"),

@@ -3,10 +3,10 @@
 //! A ServiceNow table can extend another, which then returns the rows of both. A row's *class* is
 //! the most specific table that it belongs to. The *dictionary* describes the fields of each table.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::source::Name as _;
-use highwater_connector::definitions::{self, Definitions, Detail};
+use highwater_connector::definitions::{self, Definitions, Delivery, Detail};
 use highwater_connector::{ConnectorError, Dialect, ErrorKind};
 
 use super::fields::{self, Field, ID};
@@ -17,7 +17,7 @@ use super::settings::{
 };
 use crate::call::Call;
 use crate::client::Client;
-use crate::dictionary::{self, Definition};
+use crate::dictionary::{self, Definition, NAMES_AT_ONCE};
 use crate::error::Error;
 use crate::query::{BaseQuery, is_name};
 use crate::row::Row;
@@ -30,10 +30,9 @@ pub(super) const CREATED: &str = "sys_created_on";
 /// The field of `sys_audit_delete` that has the class of the deleted row.
 pub(super) const DELETED_CLASS: &str = "tablename";
 
-const MAX_TABLES: usize = 100;
+const PASSWORD_TYPES: [&str; 2] = ["password", "password2"];
 
-/// Maximum number of table names in one query, which must fit into a URL.
-pub(super) const NAMES_AT_ONCE: usize = 50;
+pub(super) const MAX_TABLES: usize = 100;
 
 /// Maximum number of tables that extend one table.
 const MAX_CLASSES: usize = 5_000;
@@ -90,6 +89,16 @@ pub(super) async fn selected(
     }
 }
 
+fn listed_column(field: &Field, delivery: Delivery) -> definitions::Column {
+    let described = field.column();
+    let mut column = definitions::Column::default();
+    column.name = described.name;
+    column.declared = described.source_type;
+    column.is_nullable = described.is_nullable;
+    column.delivery = delivery;
+    column
+}
+
 /// Lists the selected tables with their fields, or the names of all tables.
 pub(super) async fn listing(
     settings: &Settings,
@@ -103,20 +112,15 @@ pub(super) async fn listing(
         }
         _ => selected(&client, settings).await?,
     };
-    let column = |field: &Field| {
-        let described = field.column();
-        let mut column = definitions::Column::default();
-        (column.name, column.declared) = (described.name, described.source_type);
-        column.is_nullable = described.is_nullable;
-        column
-    };
     let mut listing = Definitions::new(Dialect::Postgres, &settings.instance);
     for name in names {
         let mut table = definitions::Table::default();
         if detail >= Detail::Columns {
             let observed = Observed::read(&client, settings, &name).await;
             let observed = observed.map_err(|error| settings.failure(&name, &error))?;
-            table.columns = observed.all_fields(&[], settings).iter().map(column).collect();
+            for field in observed.all_fields(&[], settings) {
+                table.columns.push(listed_column(&field, observed.delivery(&field.name, settings)));
+            }
             table.key = vec![ID.to_owned()];
         }
         (table.name, table.is_captured) = (definitions::Name::new(None, SCHEMA, name), true);
@@ -134,8 +138,10 @@ pub(super) struct Observed {
     pub(super) sample: Vec<Row>,
     /// The names of the fields in the sample.
     pub(super) shown: BTreeSet<String>,
-    /// The fields that were left out earlier because of their type.
+    /// The fields that had an omitted type earlier, whether or not they were requested.
     pub(super) once_omitted: BTreeSet<String>,
+    /// The types of the fields that the dictionary has shown to be passwords earlier.
+    pub(super) once_passwords: BTreeMap<String, String>,
 }
 
 impl Observed {
@@ -191,23 +197,66 @@ impl Observed {
         if has_field(CREATED) && !has_field(UPDATED) {
             CREATED.clone_into(&mut table.time_column);
         }
-        Ok(Self { table, dictionary, sample, shown, once_omitted: BTreeSet::new() })
+        Ok(Self {
+            table,
+            dictionary,
+            sample,
+            shown,
+            once_omitted: BTreeSet::new(),
+            once_passwords: BTreeMap::new(),
+        })
+    }
+
+    /// Returns a field's type in the dictionary, or the one that it had there as a password.
+    fn declared_type(&self, field: &str) -> Option<&str> {
+        let declared = self.dictionary.as_ref().ok().and_then(|it| it.columns.get(field));
+        let declared = declared.filter(|kind| !kind.is_empty());
+        declared.or_else(|| self.once_passwords.get(field)).map(String::as_str)
+    }
+
+    /// Returns the type of each field that is known to be a password.
+    pub(super) fn passwords(&self) -> BTreeMap<String, String> {
+        let listed = self.dictionary.iter().flat_map(|it| it.columns.keys());
+        let typed = listed
+            .chain(self.once_passwords.keys())
+            .filter_map(|field| Some((field.clone(), self.declared_type(field)?.to_owned())));
+        typed.filter(|(_, kind)| PASSWORD_TYPES.contains(&kind.as_str())).collect()
+    }
+
+    /// Returns true if a field is left out unless it is requested.
+    pub(super) fn has_omitted_type(&self, field: &str, settings: &Settings) -> bool {
+        let types = settings.list(OMITTED_TYPES);
+        match self.declared_type(field) {
+            _ if field == ID => false,
+            Some(kind) => types.contains(&kind),
+            // A field that was omitted stays omitted, and only such a field needs a request.
+            None if self.once_omitted.contains(field) || self.is_requested(field, settings) => {
+                !types.is_empty()
+            }
+            // Without the dictionary, only the name shows that `user_password` is a password.
+            None => types.contains(&"password") && field.ends_with("password"),
+        }
+    }
+
+    fn is_requested(&self, field: &str, settings: &Settings) -> bool {
+        settings.lists(REQUESTED_FIELDS, &self.table.name, field)
     }
 
     /// Returns true if a field is left out because of its type.
     pub(super) fn omits(&self, field: &str, settings: &Settings) -> bool {
-        let types = settings.list(OMITTED_TYPES);
-        let declared = self.dictionary.as_ref().ok().and_then(|it| it.columns.get(field));
-        // If the dictionary no longer shows a field's type, a field that was omitted stays omitted.
-        let has_omitted_type = match declared.filter(|kind| !kind.is_empty()) {
-            Some(kind) => types.contains(&kind.as_str()),
-            None if self.once_omitted.contains(field) => !types.is_empty(),
-            // Without the dictionary, only the name shows that `user_password` is a password.
-            None => types.contains(&"password") && field.ends_with("password"),
-        };
-        has_omitted_type
-            && field != ID
-            && !settings.lists(REQUESTED_FIELDS, &self.table.name, field)
+        self.has_omitted_type(field, settings) && !self.is_requested(field, settings)
+    }
+
+    /// Returns what records have of a field.
+    fn delivery(&self, field: &str, settings: &Settings) -> Delivery {
+        let rules = settings.column_rules(&self.table.name, field);
+        if self.omits(field, settings) || rules.is_excluded && field != ID {
+            Delivery::Excluded
+        } else if rules.mask.is_some() {
+            Delivery::Masked
+        } else {
+            Delivery::Values
+        }
     }
 
     /// Returns the inactive fields that rows lack.

@@ -1,12 +1,14 @@
 //! The checks before a start, and the warnings that they share with a running task.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_cdc::source::Name as _;
 use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, Finding, Severity};
+use tokio::time::{Instant, timeout_at};
 
 use super::catalog::{self, Hierarchy, Observed, UPDATED};
 use super::deletes::DeleteRules;
@@ -24,6 +26,10 @@ use crate::source::validation::TableValidator;
 
 /// Number of tables that are checked at a time.
 const MAX_CONCURRENT_CHECKS: usize = 4;
+
+/// The time from the start of all checks until that of the base tables is given up. The worker waits
+/// only a little longer for the result.
+const BASES_TIMEOUT: Duration = Duration::from_secs(9);
 
 const REPAIR: &str = "highwater pipeline repair then removes the rows that remain";
 
@@ -307,6 +313,7 @@ fn uncopied_value_notes(tables: &[Observed], settings: &Settings) -> Vec<Finding
 }
 
 pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, ConnectorError> {
+    let bases_deadline = Instant::now() + BASES_TIMEOUT;
     let client = settings.client(MAX_CONCURRENT_CHECKS)?;
     let names = catalog::selected(&client, settings).await?;
     let results = join_all(names.iter().map(|name| check(&client, settings, name))).await;
@@ -349,8 +356,18 @@ pub(super) async fn examine(settings: &Settings) -> Result<Vec<Finding>, Connect
         ),
     }));
     if settings.tracked_rows() > 0 {
-        let checked = check_bases(&client, &tables).await;
-        findings.extend(checked.map_err(|error| settings.failure("sys_db_object", &error))?);
+        match timeout_at(bases_deadline, check_bases(&client, &tables)).await {
+            Ok(checked) => {
+                findings
+                    .extend(checked.map_err(|error| settings.failure("sys_db_object", &error))?);
+            }
+            Err(_) => findings.push(note(
+                "the base tables were not checked, because the instance did not answer in time"
+                    .to_owned(),
+                "they show the rows that change their class",
+                "the running task warns if it cannot read one",
+            )),
+        }
     }
     findings.extend(uncopied_value_notes(&tables, settings));
     findings.extend(unmatched(settings, &fields));

@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::{Finding, Severity};
 
-use super::catalog::NAMES_AT_ONCE;
 use super::journal;
-use crate::call::Call;
 use crate::client::Client;
+use crate::dictionary;
 use crate::error::Error;
 
 /// The property that lists the system tables whose deletes are recorded.
@@ -36,37 +35,13 @@ fn list_contains(list: &str, item: &str) -> bool {
     list.split(',').any(|it| it.replace(' ', "").trim_end_matches("=true") == item)
 }
 
-/// Maps the `name` of each matching row to its `field`. The map is empty if access is refused.
-async fn read_field_by_name(
-    client: &Client,
-    table: &str,
-    query: &str,
-    field: &str,
-) -> Result<BTreeMap<String, String>, Error> {
-    let call = Call::list(table, query, 2 * NAMES_AT_ONCE).with("sysparm_no_count", true);
-    let rows = match client.rows(&call.with("sysparm_fields", format!("name,{field}"))).await {
-        Err(Error::Refused(_)) => Vec::new(),
-        other => other?.0,
-    };
-    Ok(rows
-        .iter()
-        .filter_map(|row| Some((row.text("name")?.into(), row.text(field)?.into())))
-        .collect())
-}
-
 impl DeleteRules {
     pub(super) async fn read(client: &Client, tables: &[String]) -> Result<Self, Error> {
-        let mut attributes = BTreeMap::new();
-        for names in tables.chunks(NAMES_AT_ONCE) {
-            let query = format!("nameIN{}^elementISEMPTY", names.join(","));
-            attributes
-                .extend(read_field_by_name(client, "sys_dictionary", &query, "attributes").await?);
-        }
-
         let query = format!("nameIN{AUDITED},{IGNORED}");
         Ok(Self {
-            attributes,
-            properties: read_field_by_name(client, "sys_properties", &query, "value").await?,
+            attributes: dictionary::table_settings(client, tables, "attributes").await?,
+            properties: dictionary::field_by_name(client, "sys_properties", &query, "value")
+                .await?,
         })
     }
 

@@ -2,11 +2,16 @@
 //!
 //! A *family* is the tracked tables that have one base table. They share its polls, so that the
 //! instance lists each changed row once, however many of its classes are selected.
+//!
+//! A base table can be far larger than the selected ones. Its slow or failing polls therefore delay
+//! only these deletes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_cdc::source::QualifiedName;
+use highwater_connector::ConnectorError;
 use tokio::time::Instant;
 
 use super::catalog::{self, DELETED_CLASS};
@@ -16,8 +21,12 @@ use super::output::warn;
 use super::poll::Polled;
 use super::scan::Scan;
 use super::task::{Result, Trail};
+use crate::client::Client;
 use crate::clock::Second;
+use crate::error::Error;
+use crate::row::Row;
 use crate::source::class_changes::{self, Departures};
+use crate::source::detached::{CHECK_PAUSE, Detached};
 use crate::source::page::PositionedRow;
 use crate::source::stepped_reader::{PollStep, SteppedReader};
 use crate::source::table::{CLASS, DELETED_ID, Table};
@@ -41,26 +50,84 @@ fn sightings(page: &[PositionedRow], id_column: &str, class_column: &str) -> Vec
     sightings
 }
 
-enum Stage {
-    Resting,
-    /// Lists the IDs of a table whose rows were delivered before it was tracked.
-    Ids(QualifiedName, Box<Scan>),
+/// The parts of a family's round, in their order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    /// Lists the IDs of the tables whose rows were delivered before they were tracked.
+    Ids,
     BaseRows,
     /// Finds the rows that were deleted in their new class before the base table showed them.
     Deletes,
 }
 
+enum Fetched {
+    Ids(QualifiedName, Box<Scan>, Vec<Row>),
+    Step(Box<SteppedReader>, PollStep),
+}
+
+enum Stage {
+    Resting,
+    Ids(QualifiedName, Box<Scan>),
+    BaseRows,
+    Deletes,
+    Waiting(Part, Detached<Fetched>),
+}
+
+/// The reason that a step has failed.
+enum StepError {
+    /// A request has failed, which usually concerns only the family.
+    Request(Error),
+    Task(ConnectorError),
+}
+
 pub(super) struct Family {
     /// The settings that list the changed rows of the base table.
     listing: Table,
+    /// The readers. One that fails is dropped, because it may remember its page as read.
     base_rows: Option<SteppedReader>,
     deletes: Option<SteppedReader>,
     stage: Stage,
     due: Instant,
+    /// The part that got no usable response, until it succeeds. Meanwhile, a warning is shown, and
+    /// barriers neither wait for the family nor shorten its rest.
+    stalled: Option<Part>,
     /// The barrier that the current round passes.
     barrier: Option<Second>,
     /// The newest barrier that a round has passed.
-    pub(super) passed: Option<Second>,
+    passed: Option<Second>,
+}
+
+impl Family {
+    pub(super) fn delays(&self, barrier: Second) -> bool {
+        self.stalled.is_none() && self.passed < Some(barrier)
+    }
+
+    fn enter(&mut self, stage: Stage) {
+        let pause = match stage {
+            Stage::Resting => {
+                self.passed = self.passed.max(self.barrier.take());
+                class_changes::pause(&self.listing)
+            }
+            Stage::Waiting(..) => CHECK_PAUSE,
+            Stage::Ids(..) | Stage::BaseRows | Stage::Deletes => Duration::ZERO,
+        };
+        self.stage = stage;
+        self.due = Instant::now() + pause;
+    }
+}
+
+async fn fetch_ids(
+    client: Arc<Client>,
+    table: QualifiedName,
+    mut scan: Box<Scan>,
+) -> Result<Fetched, Error> {
+    let rows = scan.next_page(&client).await?;
+    Ok(Fetched::Ids(table, scan, rows))
+}
+
+async fn fetch_step(reader: SteppedReader) -> Result<Fetched, Error> {
+    let (reader, step) = reader.into_step().await?;
+    Ok(Fetched::Step(Box::new(reader), step))
 }
 
 impl Trail {
@@ -107,6 +174,7 @@ impl Trail {
             deletes: None,
             stage: Stage::Resting,
             due: Instant::now(),
+            stalled: None,
             barrier: None,
             passed: None,
         });
@@ -133,8 +201,8 @@ impl Trail {
     }
 
     fn is_due(&self, base: &str, family: &Family, limit: Instant) -> bool {
-        let is_forced =
-            matches!(family.stage, Stage::Resting) && family.passed < self.passed_by_members(base);
+        let is_forced = matches!(family.stage, Stage::Resting)
+            && self.passed_by_members(base).is_some_and(|barrier| family.delays(barrier));
         (is_forced || family.due <= limit) && self.members(base).all(|it| self.takes_changes(it))
     }
 
@@ -146,126 +214,239 @@ impl Trail {
     /// Performs the next step of a family's round, which reads at most one page.
     pub(super) async fn poll_family(&mut self, base: &str) -> Result<()> {
         let Some(mut family) = self.families.remove(base) else { return Ok(()) };
-        family.stage = match std::mem::replace(&mut family.stage, Stage::Resting) {
-            Stage::Resting => {
-                family.barrier = self.passed_by_members(base);
-                self.next_id_scan(base)
-            }
-            Stage::Ids(table, scan) => match self.track_page(&table, *scan).await? {
-                Some(scan) => Stage::Ids(table, Box::new(scan)),
-                None => self.next_id_scan(base),
-            },
-            Stage::BaseRows => self.read_base_rows(&mut family).await?,
-            Stage::Deletes => self.read_family_deletes(&mut family).await?,
-        };
-
-        family.due = Instant::now();
-        if matches!(family.stage, Stage::Resting) {
-            family.passed = family.passed.max(family.barrier.take());
-            family.due += class_changes::pause(&family.listing);
+        match self.next_request(&mut family) {
+            Stage::Waiting(part, request) => self.receive(&mut family, part, request).await?,
+            stage => family.enter(stage),
         }
         self.families.insert(base.to_owned(), family);
         Ok(())
     }
 
-    /// Returns the next stage. The base table waits until all IDs are known.
-    fn next_id_scan(&self, base: &str) -> Stage {
-        let pending = self.members(base).find_map(|it| Some((it, self.pending_id_scan(it)?)));
-        pending.map_or(Stage::BaseRows, |(it, scan)| Stage::Ids(it.name.clone(), Box::new(scan)))
+    /// Returns the stage after the family's present one, and sends its request if it has one.
+    fn next_request(&mut self, family: &mut Family) -> Stage {
+        let base = &family.listing.name.clone();
+        let Some(position) = self.family_position(base) else { return Stage::Resting };
+        match std::mem::replace(&mut family.stage, Stage::Resting) {
+            Stage::Resting => {
+                family.barrier = self.passed_by_members(base);
+                self.next_id_scan(family)
+            }
+            Stage::Ids(table, scan) => {
+                let request = fetch_ids(Arc::clone(&self.client), table, scan);
+                Stage::Waiting(Part::Ids, Detached::spawn(request))
+            }
+            Stage::BaseRows => {
+                let reader = family.base_rows.take().unwrap_or_else(|| {
+                    let listing = family.listing.clone();
+                    SteppedReader::new(&self.client, listing, position.base_rows.second)
+                });
+                Stage::Waiting(Part::BaseRows, Detached::spawn(fetch_step(reader)))
+            }
+            Stage::Deletes => {
+                let reader = family.deletes.take().or_else(|| {
+                    let audit = catalog::all_deletes(&family.listing)?;
+                    Some(SteppedReader::new(&self.client, audit, position.deletes.second))
+                });
+                let Some(reader) = reader else { return Stage::Resting };
+                Stage::Waiting(Part::Deletes, Detached::spawn(fetch_step(reader)))
+            }
+            waiting @ Stage::Waiting(..) => waiting,
+        }
     }
 
-    async fn read_base_rows(&mut self, family: &mut Family) -> Result<Stage> {
-        let Table { name: base, overlap, .. } = &family.listing;
-        let Some(position) = self.family_position(base) else { return Ok(Stage::Resting) };
-        let reader = family.base_rows.get_or_insert_with(|| {
-            SteppedReader::new(&self.client, family.listing.clone(), position.base_rows.second)
-        });
+    /// Returns the next stage. The base table waits until all IDs are known.
+    fn next_id_scan(&mut self, family: &mut Family) -> Stage {
+        let pending = self
+            .members(&family.listing.name)
+            .find_map(|it| Some((it.name.clone(), self.pending_id_scan(it)?)));
+        let Some((table, scan)) = pending else {
+            self.end_part(family, Part::Ids, None);
+            return Stage::BaseRows;
+        };
+        Stage::Ids(table, Box::new(scan))
+    }
 
-        let problem = match self.watch(reader.step()).await {
-            Ok(PollStep::Rows(page)) => {
+    /// Handles the result of a request, if it has one. A failure becomes a warning. It moves no
+    /// position, so the departures arrive once the request succeeds.
+    async fn receive(
+        &mut self,
+        family: &mut Family,
+        part: Part,
+        mut request: Detached<Fetched>,
+    ) -> Result<()> {
+        let Some(result) = request.result().await else {
+            family.enter(Stage::Waiting(part, request));
+            return Ok(());
+        };
+
+        let handled = match result {
+            Ok(fetched) => self.handle(family, part, fetched).await,
+            Err(error) => Err(StepError::Request(error)),
+        };
+        match handled {
+            Ok(stage) => family.enter(stage),
+            Err(StepError::Task(error)) => return Err(error),
+            Err(StepError::Request(error @ (Error::Login(_) | Error::Panicked))) => {
+                return Err(self.context.settings.failure(&family.listing.name, &error));
+            }
+            Err(StepError::Request(error)) => {
+                self.fail_part(family, part, &error, request.elapsed())
+            }
+        }
+        Ok(())
+    }
+
+    /// Warns of a part that has failed after `elapsed`, and chooses what follows it.
+    fn fail_part(&mut self, family: &mut Family, part: Part, error: &Error, elapsed: Duration) {
+        let problem = match part {
+            Part::Ids => format!("the IDs of their rows cannot be listed: {error}"),
+            Part::BaseRows => checks::unreadable_base(&family.listing.name, error),
+            Part::Deletes => format!("sys_audit_delete cannot be read: {error}"),
+        };
+        self.end_part(family, part, Some(problem));
+
+        if matches!(error, Error::Unavailable(_)) {
+            family.stalled = Some(part);
+            family.enter(Stage::Resting);
+            // Queries that time out burden the instance, so the rest is as long as the attempt.
+            let rest = elapsed.min(self.context.settings.dictionary_interval);
+            family.due = family.due.max(Instant::now() + rest);
+        } else {
+            family.enter(if part == Part::BaseRows { Stage::Deletes } else { Stage::Resting });
+        }
+    }
+
+    /// Replaces the warning of a part.
+    fn end_part(&mut self, family: &mut Family, part: Part, problem: Option<String>) {
+        family.stalled.take_if(|stalled| *stalled == part);
+
+        let base = &family.listing.name;
+        let finding = problem.map(|why| {
+            let tables = self.member_names(base);
+            match part {
+                Part::Ids | Part::BaseRows => checks::missed_departures(&tables, &why),
+                Part::Deletes => {
+                    checks::no_deletes(&format!("rows that have just left {tables}"), &why)
+                }
+            }
+        });
+        let kind = match part {
+            Part::Ids => "listing of IDs",
+            Part::BaseRows => "base table",
+            Part::Deletes => "deletes of other classes",
+        };
+        warn(&mut self.context, kind, base, finding);
+    }
+
+    async fn handle(
+        &mut self,
+        family: &mut Family,
+        part: Part,
+        fetched: Fetched,
+    ) -> Result<Stage, StepError> {
+        match fetched {
+            Fetched::Ids(table, scan, rows) => {
+                let continues = self.track_page(&table, &scan, &rows).await;
+                if continues.map_err(StepError::Task)? {
+                    return Ok(Stage::Ids(table, scan));
+                }
+                Ok(self.next_id_scan(family))
+            }
+            Fetched::Step(reader, step) if part == Part::BaseRows => {
+                self.handle_base_rows(family, *reader, step).await
+            }
+            Fetched::Step(reader, step) => self.handle_deletes(family, *reader, step).await,
+        }
+    }
+
+    async fn handle_base_rows(
+        &mut self,
+        family: &mut Family,
+        reader: SteppedReader,
+        step: PollStep,
+    ) -> Result<Stage, StepError> {
+        let Table { name: base, overlap, .. } = &family.listing;
+        let stage = match step {
+            PollStep::Rows(page) => {
                 self.remove_departed(base, &sightings(&page, "sys_id", CLASS)).await?;
                 if let Some(last) = page.last() {
                     self.move_family(base, |it| it.base_rows.pass_row(last.cursor.second.0));
                 }
-                return Ok(Stage::BaseRows);
+                Stage::BaseRows
             }
-            Ok(PollStep::End(horizon)) => {
+            PollStep::End(horizon) => {
                 let horizon = horizon.map_or(0, |it| it.0);
                 self.move_family(base, |it| it.base_rows.pass_poll(horizon, *overlap));
-                class_changes::blind_spot(reader)
-            }
-            Err(error) if checks::is_instance_wide(&error) => {
-                return Err(self.context.settings.failure(base, &error));
-            }
-            // The position stays, so the departures arrive once the base table can be read.
-            Err(error) => {
-                family.base_rows = None;
-                Some(checks::unreadable_base(base, &error))
+                self.end_part(family, Part::BaseRows, class_changes::blind_spot(&reader));
+                Stage::Deletes
             }
         };
-
-        let finding = problem.map(|why| checks::missed_departures(&self.member_names(base), &why));
-        warn(&mut self.context, "base table", base, finding);
-        Ok(Stage::Deletes)
+        family.base_rows = Some(reader);
+        Ok(stage)
     }
 
-    async fn read_family_deletes(&mut self, family: &mut Family) -> Result<Stage> {
+    async fn handle_deletes(
+        &mut self,
+        family: &mut Family,
+        reader: SteppedReader,
+        step: PollStep,
+    ) -> Result<Stage, StepError> {
         let Table { name: base, overlap, .. } = &family.listing;
-        if family.deletes.is_none() {
-            let audit = catalog::all_deletes(&family.listing).zip(self.family_position(base));
-            family.deletes =
-                audit.map(|(audit, at)| SteppedReader::new(&self.client, audit, at.deletes.second));
-        }
-        let Some(reader) = &mut family.deletes else { return Ok(Stage::Resting) };
-
-        let problem = match self.watch(reader.step()).await {
-            Ok(PollStep::Rows(page)) => {
+        let stage = match step {
+            PollStep::Rows(page) => {
                 self.remove_departed(base, &sightings(&page, DELETED_ID, DELETED_CLASS)).await?;
                 if let Some(last) = page.last() {
                     self.move_family(base, |it| it.deletes.pass_row(last.cursor.second.0));
                 }
-                return Ok(Stage::Deletes);
+                Stage::Deletes
             }
-            Ok(PollStep::End(horizon)) => {
+            PollStep::End(horizon) => {
                 let horizon = horizon.map_or(0, |it| it.0);
                 self.move_family(base, |it| it.deletes.pass_poll(horizon, *overlap));
-                class_changes::blind_spot(reader)
-            }
-            Err(error) if checks::is_instance_wide(&error) => {
-                return Err(self.context.settings.failure(base, &error));
-            }
-            Err(error) => {
-                family.deletes = None;
-                Some(format!("sys_audit_delete cannot be read: {error}"))
+                self.end_part(family, Part::Deletes, class_changes::blind_spot(&reader));
+                Stage::Resting
             }
         };
-
-        let rows = format!("rows that have just left {}", self.member_names(base));
-        let finding = problem.map(|why| checks::no_deletes(&rows, &why));
-        warn(&mut self.context, "deletes of other classes", base, finding);
-        Ok(Stage::Resting)
+        family.deletes = Some(reader);
+        Ok(stage)
     }
 
     /// Writes a delete for each sighted row in each table that it has left.
-    async fn remove_departed(&mut self, base: &str, sightings: &[Sighting]) -> Result<()> {
-        let client = Arc::clone(&self.client);
+    async fn remove_departed(
+        &mut self,
+        base: &str,
+        sightings: &[Sighting],
+    ) -> Result<(), StepError> {
         let names: Vec<_> = self.members(base).map(|polled| polled.name.clone()).collect();
         for name in names {
             let Some(mut polled) = self.tables.remove(&name) else { continue };
-            let candidates = self.candidates(&polled, sightings);
-            let lookup = class_changes::departed(&client, &polled.table, base, &candidates);
-            let Departures { ids: mut departed, doubt } = self.request(&name.table, lookup).await?;
-            if let Some(why) = doubt {
-                let finding = checks::missed_departures(&name.table, &why);
-                warn(&mut self.context, "hidden class", &name.table, [finding]);
-            }
-
-            for Sighting { id, time, .. } in sightings {
-                if departed.remove(id) {
-                    self.write_delete(&mut polled, id, *time)?;
-                }
-            }
+            let removed = self.remove_from(&mut polled, base, sightings).await;
             self.tables.insert(name, polled);
+            removed?;
+        }
+        Ok(())
+    }
+
+    async fn remove_from(
+        &mut self,
+        polled: &mut Polled,
+        base: &str,
+        sightings: &[Sighting],
+    ) -> Result<(), StepError> {
+        let client = Arc::clone(&self.client);
+        let candidates = self.candidates(polled, sightings);
+        let lookup = class_changes::departed(&client, &polled.table, base, &candidates);
+        let Departures { ids: mut departed, doubt } =
+            self.watch(lookup).await.map_err(StepError::Request)?;
+        if let Some(why) = doubt {
+            let finding = checks::missed_departures(&polled.name.table, &why);
+            warn(&mut self.context, "hidden class", &polled.name.table, [finding]);
+        }
+
+        for Sighting { id, time, .. } in sightings {
+            if departed.remove(id) {
+                self.write_delete(polled, id, *time).map_err(StepError::Task)?;
+            }
         }
         Ok(())
     }

@@ -61,6 +61,25 @@ impl Trail {
         Ok(found)
     }
 
+    /// Writes the rows that exist again after a delete, as updates. Their timestamp can be old, and an
+    /// insert that a destination's filter drops would leave the deleted version there.
+    pub(super) async fn write_restored(
+        &mut self,
+        polled: &mut Polled,
+        restored: &[Cursor],
+    ) -> Result<()> {
+        let rows: Vec<_> = self.fetch(polled, restored).await?.into_values().flatten().collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+
+        self.prepare_for(polled, &rows).await?;
+        for chosen in self.choose(polled, rows).await? {
+            self.write_version(polled, &chosen, false, None)?;
+        }
+        Ok(())
+    }
+
     /// Writes the versions of a listed page that are not delivered yet, in the listing's order.
     pub(super) async fn write_listed(
         &mut self,

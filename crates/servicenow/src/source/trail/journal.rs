@@ -8,12 +8,12 @@ use highwater_cdc::columns::Mask;
 use highwater_cdc::decode::internal::JournalField;
 use sha2::{Digest as _, Sha256};
 
-use super::catalog::{self, Hierarchy, NAMES_AT_ONCE};
+use super::catalog::{self, Hierarchy};
 use super::fields::ID;
 use super::scan::{Scan, is_listable, with_ids};
 use super::settings::{SCHEMA, Settings};
 use crate::client::Client;
-use crate::dictionary::{self, Definition};
+use crate::dictionary::{self, Definition, NAMES_AT_ONCE};
 use crate::error::Error;
 use crate::query::BaseQuery;
 use crate::row::Row;

@@ -9,7 +9,7 @@
 //! chooses the work notes and comments, and `deletes` finds out which deletes the instance records.
 //!
 //! `departures` deletes the rows that leave a table by a change of class. For that, `tracking` keeps
-//! the IDs of the table's rows in an `id_set`.
+//! the IDs of the table's rows in an `id_set`. Its slow polls run beside the others.
 
 mod catalog;
 mod checks;

@@ -118,9 +118,12 @@ pub(crate) struct TableState {
     pub(super) classes: BTreeSet<String>,
     /// The position of deletes when the table's hierarchy was last read.
     classes_known_until: Option<i64>,
-    /// The fields that are left out because of their type, which the dictionary may hide later.
+    /// The fields that are left out unless they are requested. The dictionary may hide their type later.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) omitted: BTreeSet<String>,
+    /// The type of each password field, in case that type is omitted once the dictionary hides it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) passwords: BTreeMap<String, String>,
     /// For the journal table, the digests of the kinds of entries that are delivered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) journal_scope: Option<BTreeSet<String>>,

@@ -23,6 +23,7 @@ use crate::clock::Second;
 use crate::counters;
 use crate::keys::MAX_RESPONSE_BYTES;
 use crate::row::Row;
+use crate::source::table::MOD_COUNT;
 
 /// The kind of the warning about values that access rules hide.
 pub(super) const MISSING_FIELD: &str = "missing field";
@@ -69,6 +70,10 @@ impl Trail {
         format!("{:010}/{:012}", self.context.offset.run, self.sequence)
     }
 
+    pub(super) fn is_of_this_run(&self, position: &str) -> bool {
+        position.split_once('/').is_some_and(|(run, _)| run.parse() == Ok(self.context.offset.run))
+    }
+
     /// Writes one change as a transaction of its own.
     pub(super) fn write<R: SourceRow>(
         &mut self,
@@ -95,13 +100,22 @@ impl Trail {
         chosen: &ChosenRow,
         time: Option<Second>,
     ) -> Result<()> {
-        let row = &chosen.row;
-        let after = polled.image(row);
+        // A row is new if it was never modified, or if the table is polled by the time of creation.
+        let is_new = chosen.row.text(MOD_COUNT) == Some("0") || polled.table.time_column != UPDATED;
+        self.write_version(polled, chosen, is_new, time)
+    }
+
+    /// Writes a row as an insert if it `is_new`, and otherwise as an update.
+    pub(super) fn write_version(
+        &mut self,
+        polled: &Polled,
+        chosen: &ChosenRow,
+        is_new: bool,
+        time: Option<Second>,
+    ) -> Result<()> {
+        let after = polled.image(&chosen.row);
         let from = self.context.output.records.len();
         let skipped = self.context.shared().skipped;
-        // A row is new if it was never modified, or if the table is polled by the time of creation.
-        let is_new = row.text(crate::source::table::MOD_COUNT) == Some("0")
-            || polled.table.time_column != UPDATED;
         match is_new {
             true if !skipped.insert => self.write(polled, Op::Create(after), time),
             false if !skipped.update => {
@@ -161,10 +175,12 @@ impl Trail {
     /// Prepares to write `rows`: reads the table's definition again if they do not fit its fields, and
     /// notes their classes and IDs.
     pub(super) async fn prepare_for(&mut self, polled: &mut Polled, rows: &[Row]) -> Result<()> {
+        let mut left_out = polled.omitted.clone();
+        left_out.retain(|name| polled.fields.iter().all(|field| field.name != *name));
         // A row fits if each of its cells is either valid for a known field or omitted by type.
         let fits = |row: &Row| {
             let cells = polled.fields.iter().filter_map(|it| Some((it, row.0.get(&it.name)?)));
-            let omitted = polled.omitted.iter().filter(|name| row.0.contains_key(*name)).count();
+            let omitted = left_out.iter().filter(|name| row.0.contains_key(*name)).count();
             cells.filter(|(field, cell)| field.value(cell).is_ok()).count() + omitted == row.0.len()
         };
         // A field that rows begin to lack may have become inactive.
@@ -194,6 +210,9 @@ impl Trail {
         let mut observed = self.request(&table, read).await?;
         observed.shown.extend(names_in(rows));
         observed.once_omitted.clone_from(&polled.omitted);
+        if let Some(state) = self.context.state.tables().get(&polled.name) {
+            observed.once_passwords.clone_from(&state.passwords);
+        }
         warn(&mut self.context, "definition", &table, checks::of_definition(&observed, &settings));
         let hidden = checks::hidden_fields(&observed, &settings).len();
         client.counters.by("alias", &table).set(counters::HIDDEN_COLUMNS, hidden);
@@ -225,9 +244,13 @@ impl Trail {
     fn note_unread_fields(&mut self, polled: &mut Polled, observed: &Observed) {
         let settings = &self.context.settings;
         polled.table.columns = observed.needed(settings);
-        polled.omitted.extend(observed.all_fields(&[], settings).into_iter().map(|it| it.name));
-        polled.omitted.retain(|field| observed.omits(field, settings));
-        self.context.state.change_table(&polled.name, |it| it.omitted.clone_from(&polled.omitted));
+        let fields = observed.all_fields(&polled.fields, settings);
+        polled.omitted.extend(fields.into_iter().map(|it| it.name));
+        polled.omitted.retain(|field| observed.has_omitted_type(field, settings));
+        self.context.state.change_table(&polled.name, |state| {
+            state.omitted.clone_from(&polled.omitted);
+            state.passwords = observed.passwords();
+        });
 
         let before = std::mem::take(&mut polled.inactive);
         for name in observed.inactive() {

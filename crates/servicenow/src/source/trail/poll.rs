@@ -61,7 +61,7 @@ pub(super) struct Polled {
     pub(super) fields: Vec<Field>,
     /// The inactive fields, each with the table's position when that was noticed.
     pub(super) inactive: BTreeMap<String, Second>,
-    /// The fields that are left out because of their type.
+    /// The fields that are left out because of their type, unless they are requested.
     pub(super) omitted: BTreeSet<String>,
     /// The fields that rows have lacked, for which the dictionary was already asked.
     pub(super) lacking: BTreeSet<String>,
@@ -386,9 +386,16 @@ impl Trail {
         page.retain(|it| {
             it.row().text(DELETED_CLASS).is_some_and(|it| polled.classes.contains(it))
         });
+        let mut restored: BTreeMap<_, _> =
+            page.iter().map(|audit| (deleted_id(audit), audit.cursor.second)).collect();
         for audit in self.request(&name, still_deleted(&client, &polled.table, page)).await? {
-            self.write_delete(polled, &deleted_id(&audit), audit.cursor.second)?;
+            let id = deleted_id(&audit);
+            self.write_delete(polled, &id, audit.cursor.second)?;
+            restored.remove(&id);
         }
+        let restored: Vec<_> =
+            restored.into_iter().map(|(id, second)| Cursor { second, id }).collect();
+        self.write_restored(polled, &restored).await?;
 
         if let Some(second) = last {
             self.context.state.change_table(&polled.name, |it| it.deletes.pass_row(second.0));

@@ -164,8 +164,9 @@ impl Trail {
             let from = self.context.output.records.len();
             self.write_read(polled, Op::Read(polled.image(&chosen.row)), stamp, mark)?;
             self.add_journal_header(chosen, from);
-            // After any other snapshot, consumers of changes still expect the row's change.
-            if job.is_first {
+            // After any other snapshot, consumers of changes still expect the row's change. So do
+            // those that got an older version before a crash, and whose filter drops this one.
+            if job.is_first && self.is_of_this_run(&point) {
                 polled.remember(&chosen.row);
             }
         }

@@ -139,7 +139,8 @@ impl DatabaseSource for Trail {
 
     async fn open(mut context: Context<Self>, stored: Option<SourceOffset>) -> Result<Self> {
         let settings = Arc::clone(&context.settings);
-        let client = settings.client(1)?;
+        // Beside the task's one request, each family can have a slow one.
+        let client = settings.client(1 + catalog::MAX_TABLES)?;
         let names = catalog::selected(&client, &settings).await?;
         let stored = stored.as_ref().map_or(Ok(None), Offset::parse).map_err(|why| {
             let what = Error::Offset(why);
@@ -241,9 +242,9 @@ impl DatabaseSource for Trail {
     }
 
     async fn has_passed(&mut self, end: &i64) -> Result<bool> {
-        let tables = self.tables.values().map(|polled| polled.passed);
-        let families = self.families.values().map(|family| family.passed);
-        Ok(tables.chain(families).all(|passed| passed >= Some(Second(*end))))
+        let end = Second(*end);
+        Ok(self.tables.values().all(|polled| polled.passed >= Some(end))
+            && !self.families.values().any(|family| family.delays(end)))
     }
 
     fn status(&mut self) -> Status {

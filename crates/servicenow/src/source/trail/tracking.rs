@@ -156,15 +156,14 @@ impl Trail {
         Some(Scan::new(polled.table.cursors_only(), last_id.as_deref()))
     }
 
-    /// Tracks the next page of such a scan. Returns the scan if it must continue.
+    /// Tracks the next page of such a scan. Returns true if the scan must continue.
     pub(super) async fn track_page(
         &mut self,
         table: &QualifiedName,
-        mut scan: Scan,
-    ) -> Result<Option<Scan>> {
-        let client = Arc::clone(&self.client);
-        let rows = self.request(&table.table, scan.next_page(&client)).await?;
-        self.track(table, &rows).await?;
+        scan: &Scan,
+        rows: &[Row],
+    ) -> Result<bool> {
+        self.track(table, rows).await?;
 
         let next =
             if scan.is_complete() { IdListing::Complete } else { IdListing::After(scan.last_id()) };
@@ -173,6 +172,6 @@ impl Trail {
         if is_listing {
             self.change_tracking(table, |it| it.listing = next);
         }
-        Ok((is_listing && !scan.is_complete()).then_some(scan))
+        Ok(is_listing && !scan.is_complete())
     }
 }
