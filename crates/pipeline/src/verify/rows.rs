@@ -50,10 +50,12 @@ pub(crate) enum UncapturedColumns {
     Skip,
 }
 
-/// Returns a connector's lists of tables and columns, under one of the prefixes of [`JournalField`].
+/// Returns a connector's lists of tables and columns, and its shape, under one of the prefixes of
+/// [`JournalField`].
 pub(super) fn prefixed_lists(prefix: &str, config: &Value) -> Settings {
     let list = |key| Some((format!("{prefix}{key}"), config.get(key)?.as_str()?.to_owned()));
-    list_keys(None).into_iter().filter_map(list).filter(|(_, list)| !list.contains("${")).collect()
+    let keys = list_keys(None).into_iter().chain([highwater_cdc::rules::shape::SETTING]);
+    keys.filter_map(list).filter(|(_, list)| !list.contains("${")).collect()
 }
 
 impl RowLogin<'_> {

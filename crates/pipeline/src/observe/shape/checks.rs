@@ -171,9 +171,10 @@ impl Checks<'_> {
         }
 
         let Some(reader) = self.listing(source)? else { return Ok(Vec::new()) };
-        Ok(constraints::of_definitions(
-            &reader.read(operator, &json!(source), Detail::Tables).await?,
-        ))
+        let has_definitions =
+            self.wanted.spelling.iter().any(|it| it.form.kind().has_definitions());
+        let detail = if has_definitions { Detail::Tables } else { Detail::Columns };
+        Ok(constraints::of_definitions(&reader.read(operator, &json!(source), detail).await?))
     }
 
     /// Returns a destination's lists and rules after the change.

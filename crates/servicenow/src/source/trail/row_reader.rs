@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_cdc::filter::{NameFilter, Patterns};
 use highwater_cdc::schema::ColumnSchema;
 use highwater_cdc::source::Name as _;
 use highwater_connector::rows::{
@@ -17,7 +16,7 @@ use super::catalog::{self, Observed};
 use super::fields::{Field, FieldType, ID};
 use super::journal::{self, ChosenRow, Journal};
 use super::scan::{Scan, with_ids};
-use super::settings::{SCHEMA, Settings, qualified};
+use super::settings::{CopyRules, SCHEMA, Settings, qualified};
 use crate::client::Client;
 use crate::error::{Error, invalid};
 use crate::query::{BaseQuery, is_literal};
@@ -33,8 +32,7 @@ pub(super) struct Comparison {
     /// The fields of each table, at first as the connector has last described them.
     fields: BTreeMap<String, Vec<Field>>,
     journal: Option<Journal>,
-    /// The tables and the excluded columns of the copy.
-    copy_lists: (NameFilter, Patterns),
+    copy_rules: CopyRules,
 }
 
 fn read_error(error: &ConnectorError) -> ReadError {
@@ -80,7 +78,7 @@ impl Comparison {
             fields: fields.collect(),
             journal: None,
             connector: settings.of_connector()?,
-            copy_lists: settings.copy_lists().map_err(invalid)?,
+            copy_rules: settings.copy_rules().map_err(invalid)?,
             settings,
         })
     }
@@ -109,12 +107,11 @@ impl Comparison {
     async fn page(&self, scan: &mut Scan, take: &mut dyn FnMut(&Row)) -> Result<(), Error> {
         let rows = scan.next_page(&self.client).await?;
         let journal = self.journal_of(&scan.table.name);
-        let (tables, columns) = &self.copy_lists;
 
         for ChosenRow { row, field } in
             journal::choose(journal, &self.client, &self.connector, rows).await?
         {
-            if field.is_none_or(|field| field.passes(tables, columns)) {
+            if field.is_none_or(|field| self.copy_rules.selects(&field)) {
                 take(&row);
             }
         }

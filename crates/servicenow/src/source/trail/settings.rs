@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
+use highwater_cdc::rules::shape::{self, DestinationShape, ShapeSpec};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_cdc::settings::RECORD_LIMIT;
 use highwater_cdc::source::{self, Dialect, QualifiedName, SourceSettings};
@@ -109,6 +110,22 @@ pub(super) fn definition() -> ConfigDef {
         .chain(shared.keys().iter().filter(applies))
         .chain(crate::keys::KEYS.iter().filter(|key| key.name != URL));
     ConfigDef::new(keys.cloned().collect())
+}
+
+/// Stands for a copy's key, because a row reader computes no hash.
+const ANY_MASK_KEY: &str = "any key of the right length";
+
+/// The rules that decide which journal entries a copy has.
+pub(super) struct CopyRules {
+    tables: NameFilter,
+    excluded_columns: Patterns,
+    shape: DestinationShape,
+}
+
+impl CopyRules {
+    pub(super) fn selects(&self, field: &JournalField) -> bool {
+        field.passes(&self.tables, &self.excluded_columns) && !self.shape.withholds(field)
+    }
 }
 
 pub(crate) struct Settings {
@@ -251,10 +268,17 @@ impl Settings {
         Self::read(&self.config.below(JournalField::SOURCE_PREFIX).or(self.config.clone()))
     }
 
-    /// Returns the tables and the excluded columns of the copy that a row reader is compared with.
-    pub(super) fn copy_lists(&self) -> Result<(NameFilter, Patterns), Problem> {
+    /// Returns the rules of the copy that a row reader is compared with.
+    pub(super) fn copy_rules(&self) -> Result<CopyRules, Problem> {
         let copy = self.config.below(JournalField::COPY_PREFIX);
-        Ok((filter(&copy)?, compile_patterns(&copy, "column.exclude.list")?))
+        let invalid = |why: String| Problem::new(shape::SETTING, why);
+        let spec = ShapeSpec::parse(copy.text(shape::SETTING)).map_err(invalid)?;
+        let shape = DestinationShape::new(spec, Some(ANY_MASK_KEY));
+        Ok(CopyRules {
+            tables: filter(&copy)?,
+            excluded_columns: compile_patterns(&copy, "column.exclude.list")?,
+            shape: shape.map_err(|error| invalid(error.to_string()))?,
+        })
     }
 
     pub(super) fn failure(&self, table: &str, error: &Error) -> ConnectorError {
