@@ -20,6 +20,7 @@ use super::document::StoredDocument;
 use super::schema::LEVEL;
 use crate::privileges::freeze::{self, HeldPrivileges, Loss};
 use crate::privileges::{self, PrivilegeScope, ROLE_MAP, RoleMap};
+use crate::sql::bookkeeping::Document;
 
 /// The two databases, and the pipeline's part of them.
 pub(super) struct AccessSides {
@@ -57,7 +58,7 @@ pub(super) async fn check_role_map(
 
 /// Returns the document in the target that records the source's privileges.
 const fn privilege_record(sink: &str) -> StoredDocument<'_> {
-    StoredDocument { name: "grants", sink }
+    StoredDocument { document: Document::Grants, sink }
 }
 
 impl AccessSides {

@@ -31,10 +31,7 @@ use super::replaced::{
     CopyContent, any_row, contents, delivers_all_rows, find_rows, has_placeholder_name,
 };
 use super::stored_copies::StoredCopies;
-use crate::target::OMISSION;
-
-/// The table in which the sink lists the tables that it has written.
-const TABLES: &str = "highwater_tables";
+use crate::sql::bookkeeping::{RowKey, StoredRow, TABLES};
 
 /// The `defect` value with which the sink marks a target table that was dropped, until a complete
 /// snapshot refills the table.
@@ -269,9 +266,7 @@ impl<'a> TargetCopies<'a> {
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
         let narrowing = Narrowing::load(api, connector, settings).await?;
         let names = narrowing.rename(names);
-        let written =
-            read_sink_rows(target, sink, [TABLES, "source_table, source_name, target_table"])
-                .await?;
+        let written = stored_rows(target, sink).await?;
 
         let states = StoredCopies::of(&written);
         let ignores_case =
@@ -301,8 +296,8 @@ impl<'a> TargetCopies<'a> {
             let full = full_name(name);
             written
                 .iter()
-                .filter(move |row| row.first() == Some(&full))
-                .filter_map(|row| row.last())
+                .filter(move |row| row.source_table == full)
+                .filter_map(StoredRow::registered_table)
         };
 
         let copy_of = |name: &TableName| {
@@ -408,13 +403,8 @@ impl TargetCheck for TargetCopies<'_> {
             return Ok(TargetState::Behind);
         }
 
-        // The sink stores the rows that violate a unique index under names that begin with `!`.
-        let sink_rows =
-            read_sink_rows(&mut target, sink, [TABLES, "target_table, source_table, source_name"])
-                .await?;
-        if sink_rows.iter().any(
-            |row| matches!(&row[..], [name, source, _] if name.starts_with('!') && source.is_empty()),
-        ) {
+        let sink_rows = stored_rows(&mut target, sink).await?;
+        if sink_rows.iter().any(|row| matches!(row.key, RowKey::WaitingRows { .. })) {
             if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
                 return Ok(TargetState::Behind);
             }
@@ -471,9 +461,8 @@ async fn lost_copies(
 }
 
 /// Returns the JSON in a row of `highwater_tables`, if the row records what a selection has left out.
-fn omission(row: Vec<String>) -> Option<String> {
-    let [name, source, json] = row.try_into().ok()?;
-    if name.starts_with(OMISSION) && source.is_empty() { Some(json) } else { None }
+fn omission(row: StoredRow) -> Option<String> {
+    matches!(row.key, RowKey::Omission { .. }).then_some(row.text)
 }
 
 /// Lists the tables that the target database should have, without querying the source database.
@@ -485,8 +474,7 @@ async fn written_tables(
     Connectors { source, sink, .. }: Connectors<'_>,
     target: &mut Database,
 ) -> Result<Vec<ExpectedCopy>, CommandError> {
-    let rows =
-        read_sink_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+    let rows = stored_rows(target, sink).await?;
     let states = StoredCopies::of(&rows);
 
     let existing = target.tables().await?;
@@ -509,18 +497,18 @@ async fn written_tables(
     for table in described_tables(api, source).await? {
         // The sink puts the database's name before the connector's name of a table.
         let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));
-        let written = rows.iter().find_map(|row| match &row[..] {
-            [full, _, copy]
-                if is_own(full)
+        let written = rows.iter().find_map(|row| match &row.key {
+            RowKey::Registration(copy)
+                if is_own(&row.source_table)
                     && (!has_placeholder_name(copy) || has_placeholder_name(&table)) =>
             {
-                Some((full, find(copy)))
+                Some((&row.source_table, find(copy)))
             }
             _ => None,
         });
 
         // A copy that exists only under a placeholder name counts as missing.
-        let is_written = rows.iter().any(|row| row.first().is_some_and(|full| is_own(full)));
+        let is_written = rows.iter().any(|row| is_own(&row.source_table));
         let mut presence = CopyPresence::Present;
         if let Some((full, Some(copy))) = written {
             copies.push((copy, states.marker(full, copy)));
@@ -556,9 +544,19 @@ pub(super) async fn remove_written(
     sink: &str,
     tables: &mut Vec<&TableName>,
 ) -> Result<(), CommandError> {
-    let written = read_sink_rows(target, sink, [TABLES, "target_table"]).await?;
-    tables.retain(|table| !written.iter().flatten().any(|stored| is_named(table, stored)));
+    let written = stored_rows(target, sink).await?;
+    tables.retain(|table| {
+        !written
+            .iter()
+            .filter_map(StoredRow::registered_table)
+            .any(|stored| is_named(table, stored))
+    });
     Ok(())
+}
+
+/// Reads a sink's rows of `highwater_tables`.
+async fn stored_rows(target: &mut Database, sink: &str) -> Result<Vec<StoredRow>, CommandError> {
+    Ok(StoredRow::parse_all(read_sink_rows(target, sink, [TABLES, StoredRow::COLUMNS]).await?))
 }
 
 /// Reads `columns` from this sink's rows in one of its bookkeeping tables in the target. Returns no

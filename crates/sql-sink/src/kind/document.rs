@@ -6,14 +6,12 @@ use highwater_verify::{Database, Engine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::stored::{TABLES, has_table};
+use super::stored::has_table;
+use crate::sql::bookkeeping::{Document, RowGroup, RowKey, TABLES, split_into_parts};
 
-/// The size of one row's part. MySQL's `text` type holds 65,535 bytes.
-const PART_BYTES: usize = 60_000;
-
-/// A JSON value that is split across the rows named `=NAME.00000`, `=NAME.00001` and so on.
+/// A JSON value that is split across numbered rows.
 pub(super) struct StoredDocument<'a> {
-    pub(super) name: &'static str,
+    pub(super) document: Document,
     pub(super) sink: &'a str,
 }
 
@@ -27,9 +25,9 @@ impl StoredDocument<'_> {
         }
 
         let sql = format!(
-            "SELECT source_name FROM {TABLES} WHERE connector = {} AND target_table LIKE '={}.%' ORDER BY target_table",
+            "SELECT source_name FROM {TABLES} WHERE connector = {} AND {} ORDER BY target_table",
             target.engine.literal(self.sink),
-            self.name
+            RowGroup::Document(self.document).condition()
         );
         let json = target.rows(&sql).await?.concat().concat();
 
@@ -45,13 +43,11 @@ impl StoredDocument<'_> {
     ) -> Result<(), CommandError> {
         let engine = target.engine;
         let json = serde_json::to_string(value).unwrap_or_default();
-        let mut rest = json.as_str();
+        let sink = engine.literal(self.sink);
         let mut rows = Vec::new();
-        while !rest.is_empty() {
-            let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
-            let [sink, part] = [self.sink, part].map(|text| engine.literal(text));
-            rows.push(format!("({sink}, '={}.{:05}', {part}, '')", self.name, rows.len()));
-            rest = tail;
+        for (part, text) in split_into_parts(&json).into_iter().enumerate() {
+            let key = RowKey::Document { document: self.document, part }.literal();
+            rows.push(format!("({sink}, {key}, {}, '')", engine.literal(text)));
         }
 
         let on_conflict = match engine {

@@ -7,10 +7,8 @@ use highwater_database::WritableSession;
 use highwater_verify::{Database, Engine};
 
 use super::checks::OFFSETS;
-use super::stored::{TABLES, address_of, has_table};
-
-/// The row's `target_table`, as an SQL literal.
-const ROW: &str = "'=rules'";
+use super::stored::{address_of, has_table};
+use crate::sql::bookkeeping::{SingleRow, TABLES};
 
 /// The size of MySQL's `text`.
 const MYSQL_BYTES: usize = 65_535;
@@ -20,7 +18,10 @@ pub(super) async fn read(target: &mut Database) -> Result<Vec<String>, CommandEr
     if !has_table(target, TABLES).await? {
         return Ok(Vec::new());
     }
-    let sql = format!("SELECT source_name FROM {TABLES} WHERE target_table = {ROW}");
+    let sql = format!(
+        "SELECT source_name FROM {TABLES} WHERE target_table = {}",
+        SingleRow::Rules.literal()
+    );
     Ok(target.rows(&sql).await?.concat())
 }
 
@@ -42,6 +43,7 @@ pub(super) async fn store(
     // An empty record counts as none, which is safer than an outdated one.
     let record = if engine == Engine::MySql && record.len() > MYSQL_BYTES { "" } else { record };
     let name = engine.literal(sink);
+    let key = SingleRow::Rules.literal();
     let text = engine.literal(record);
     let sql = format!("SELECT topic_id FROM {OFFSETS} WHERE connector = {name}");
     if !is_owner(trail_id, &reader.rows(&sql).await?.concat()) {
@@ -50,7 +52,7 @@ pub(super) async fn store(
 
     let sql = format!(
         "SELECT t.source_name FROM {OFFSETS} o LEFT JOIN {TABLES} t \
-         ON t.connector = o.connector AND t.target_table = {ROW} WHERE o.connector = {name}"
+         ON t.connector = o.connector AND t.target_table = {key} WHERE o.connector = {name}"
     );
     // The query has no row without a checkpoint. An unchanged record needs no write.
     match reader.rows(&sql).await?.concat().first() {
@@ -65,7 +67,7 @@ pub(super) async fn store(
     };
     let sql = format!(
         "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) \
-         VALUES ({name}, {ROW}, {text}, '') {on_conflict} source_name = {text}"
+         VALUES ({name}, {key}, {text}, '') {on_conflict} source_name = {text}"
     );
     WritableSession::connect(&address, "target", STATEMENT_TIMEOUT).await?.rows(&sql).await?;
     Ok(true)

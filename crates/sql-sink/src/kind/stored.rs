@@ -12,10 +12,10 @@ use super::config::{SINK_URL, target_settings};
 use super::cutover::marker;
 use super::schema::{LEVEL, SOURCE, SOURCE_PASSWORD, SOURCE_URL};
 use crate::protection::statements;
+use crate::sql::bookkeeping::{SingleRow, TABLES};
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys};
 
 const USER: &str = "connection.username";
-pub(super) const TABLES: &str = "highwater_tables";
 
 /// Returns the URL of a sink that has the settings which `highwater replicate` writes.
 pub(super) fn url_of(shown: &Settings) -> Option<SinkUrl> {
@@ -81,7 +81,7 @@ pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
     if reader.engine == Engine::Postgres && has_table(&mut reader, TABLES).await? {
         let sql = format!(
             "SELECT source_name::json ->> 'statement' FROM {TABLES} WHERE connector = {name} AND target_table = {}",
-            crate::target::DROPPED_KEY
+            SingleRow::DroppedKey.literal()
         );
         let statement = reader.value(&sql).await?;
         if !statement.is_empty() && writer.rows(&statement).await.is_err() {

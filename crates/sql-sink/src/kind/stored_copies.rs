@@ -4,9 +4,9 @@
 
 use highwater_verify::TableName;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
 use crate::sql::Marker;
+use crate::sql::bookkeeping::{RowKey, StoredRow, joined_mappings};
 
 /// A part of the sink's `CopyState`.
 #[derive(Deserialize)]
@@ -39,9 +39,13 @@ pub(super) struct StoredCopies {
 }
 
 impl StoredCopies {
-    /// Decodes rows that begin with the columns `source_table` and `source_name`.
-    pub(super) fn of(rows: &[Vec<String>]) -> Self {
-        Self { states: decode(rows), mappings: decode(rows) }
+    pub(super) fn of(rows: &[StoredRow]) -> Self {
+        let states = rows.iter().filter(|row| matches!(row.key, RowKey::State(_)));
+        let mappings = joined_mappings(rows).into_values();
+        Self {
+            states: states.filter_map(|row| serde_json::from_str(&row.text).ok()).collect(),
+            mappings: mappings.filter_map(|json| serde_json::from_str(&json).ok()).collect(),
+        }
     }
 
     /// Returns the state of the source table whose full name `is_source` accepts.
@@ -56,10 +60,4 @@ impl StoredCopies {
         })?;
         mapping.marker.as_ref()
     }
-}
-
-/// Decodes the JSON of the rows without a source table. Rows of other kinds than `T` are left out.
-fn decode<T: DeserializeOwned>(rows: &[Vec<String>]) -> Vec<T> {
-    let documents = rows.iter().filter(|row| row.first().is_some_and(String::is_empty));
-    documents.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect()
 }

@@ -22,6 +22,7 @@ use super::config::{configure_comparison, table_format, target_settings, uses_ur
 use super::cutover::marker::is_released;
 use super::definitions;
 use super::stored::has_table;
+use crate::sql::bookkeeping::RowKey;
 
 /// The verifier of a database whose URL the operator has given.
 pub(super) struct UrlVerifier {
@@ -159,10 +160,12 @@ impl Verifier for StoredVerifier {
         }
 
         // A table in the session's default schema is registered without it. A sink that merges tables
-        // registers none, and has only the row of the copy's state, whose name begins with `#`.
+        // registers none, and has only the row of the copy's state.
         let names = [qualified_name(&table.schema, &table.table), name_part(&table.table).into()];
-        let rows = names.iter().flat_map(|name| [name.clone(), format!("#{name}")]);
-        let rows: Vec<_> = rows.map(|name| target.engine.literal(&name)).collect();
+        let rows = names
+            .iter()
+            .flat_map(|name| [RowKey::Registration(name.clone()), RowKey::State(name.clone())]);
+        let rows: Vec<_> = rows.map(|key| target.engine.literal(&key.to_string())).collect();
         let sql = format!(
             "SELECT 1 FROM highwater_tables WHERE target_table IN ({}) AND connector <> {}",
             rows.join(", "),

@@ -18,25 +18,11 @@ use highwater_connector::{name_parts, qualified_name};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::sql::bookkeeping::{RowKey, SingleRow};
 use crate::types::Engine;
 
 /// The time within which a sink must use a grant.
 const GRANT_LIFETIME: Duration = Duration::from_hours(1);
-
-// The names of the rows, in the column `target_table`.
-
-/// The progress of a sink's cut-over.
-const CUTOVER: &str = "=cutover";
-/// The same row, after another sink has taken the name or the cut-over was abandoned.
-const MOVED: &str = "=moved";
-/// The sink has used the `overwrite: true` of a pipeline file.
-const OVERWRITE: &str = "=overwrite";
-/// The sinks whose cut-overs do not bind this one.
-const EXEMPT: &str = "=exempt";
-/// The last grant. It belongs to no sink.
-const GRANT: &str = "=allowed";
-/// The start of a row that names a table of a removed sink.
-const RETAINED: char = '*';
 
 /// A target table's name, in the form in which it is compared. A sink may fold names.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -158,28 +144,29 @@ impl Protection {
             };
 
             let sink = sinks.entry(connector).or_default();
-            match name.as_str() {
-                _ if !source_table.is_empty() => {
-                    sink.written.insert(ProtectedName::of_stored(&name, schema));
+            match RowKey::parse(&name, &source_table) {
+                // A sink that merges tables registers none, and has only their states.
+                Some(RowKey::Registration(table) | RowKey::State(table)) => {
+                    sink.written.insert(ProtectedName::of_stored(&table, schema));
                 }
-                CUTOVER => {
+                Some(RowKey::Retained(table)) => {
+                    sink.retained.insert(ProtectedName::of_stored(&table, schema));
+                }
+                Some(RowKey::Single(SingleRow::Cutover)) => {
                     sink.cutover = Some(serde_json::from_str(&json).unwrap_or_default());
                     markers.insert(json);
                 }
-                MOVED => {
+                Some(RowKey::Single(SingleRow::Moved)) => {
                     sink.was_moved = true;
                     markers.insert(json);
                 }
-                EXEMPT => sink.exempt_from = Some(serde_json::from_str(&json).unwrap_or_default()),
-                GRANT => grant = serde_json::from_str(&json).unwrap_or_default(),
-                _ => {
-                    if let Some(table) = name.strip_prefix(RETAINED) {
-                        sink.retained.insert(ProtectedName::of_stored(table, schema));
-                    } else if let Some(table) = name.strip_prefix('#') {
-                        // The row of a copy's state. A sink that merges tables has no other row for them.
-                        sink.written.insert(ProtectedName::of_stored(table, schema));
-                    }
+                Some(RowKey::Single(SingleRow::Exempt)) => {
+                    sink.exempt_from = Some(serde_json::from_str(&json).unwrap_or_default())
                 }
+                Some(RowKey::Single(SingleRow::Grant)) => {
+                    grant = serde_json::from_str(&json).unwrap_or_default()
+                }
+                _ => {}
             }
         }
 

@@ -7,20 +7,26 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 
-use super::{
-    CUTOVER, EXEMPT, GRANT, GRANT_LIFETIME, MOVED, OVERWRITE, OverwriteGrant, OwnCutover,
-    Protection, RETAINED, unix_seconds,
-};
+use super::{GRANT_LIFETIME, OverwriteGrant, OwnCutover, Protection, unix_seconds};
+use crate::sql::bookkeeping::SingleRow::{Cutover, Exempt, Grant, Moved, Overwrite};
+use crate::sql::bookkeeping::{RowGroup, SingleRow, TABLES};
 use crate::sql::literal;
 use crate::types::Engine;
 
-const TABLES: &str = "highwater_tables";
 const COLUMNS: &str = "connector, target_table, source_name, source_table";
 
-/// The condition for the rows `own` that name a table which their sink has written: a table's registration,
-/// or the state of its copy, whose name is the table's with the prefix `#`.
-const IS_WRITTEN: &str = r#"(own.source_table <> ''
-    OR own.target_table LIKE '#%' AND own.source_name LIKE '%"is_written":true%')"#;
+/// Returns the condition for the rows `own` that name a table which their sink has written: a table's
+/// registration, or the state of its copy.
+fn written_condition() -> String {
+    format!(
+        r#"(own.source_table <> '' OR own.target_table LIKE {} AND own.source_name LIKE '%"is_written":true%')"#,
+        RowGroup::States.pattern()
+    )
+}
+
+fn key_list(rows: &[SingleRow]) -> String {
+    rows.iter().map(|row| row.literal()).collect::<Vec<_>>().join(", ")
+}
 
 /// The sinks whose tables [`rows_query`] lists.
 #[derive(Clone, Copy)]
@@ -60,13 +66,17 @@ pub(crate) fn rows_query(engine: Engine, schema: &str, listed: ListedSinks) -> S
     let is_listed = match listed {
         ListedSinks::All => "TRUE".to_owned(),
         ListedSinks::CutOver => format!(
-            "connector IN (SELECT connector FROM {table} WHERE target_table IN ('{CUTOVER}', '{MOVED}'))"
+            "connector IN (SELECT connector FROM {table} WHERE target_table IN ({}))",
+            key_list(&[Cutover, Moved])
         ),
     };
 
     format!(
-        "SELECT {COLUMNS} FROM {table} own WHERE target_table IN ('{CUTOVER}', '{MOVED}', '{EXEMPT}', '{GRANT}') \
-         OR (target_table LIKE '{RETAINED}%' OR {IS_WRITTEN}) AND {is_listed}"
+        "SELECT {COLUMNS} FROM {table} own WHERE target_table IN ({}) \
+         OR (target_table LIKE {} OR {}) AND {is_listed}",
+        key_list(&[Cutover, Moved, Exempt, Grant]),
+        RowGroup::Retained.pattern(),
+        written_condition()
     )
 }
 
@@ -74,25 +84,29 @@ pub(crate) fn rows_query(engine: Engine, schema: &str, listed: ListedSinks) -> S
 /// protect the target. `sink` is an SQL literal.
 pub(crate) fn removal(engine: Engine, sink: &str) -> [String; 2] {
     let deletion = format!(
-        "DELETE FROM {TABLES} WHERE connector = {sink} AND target_table NOT LIKE '{RETAINED}%' \
-         AND target_table NOT IN ('{CUTOVER}', '{MOVED}', '{OVERWRITE}')"
+        "DELETE FROM {TABLES} WHERE connector = {sink} AND target_table NOT LIKE {} AND target_table NOT IN ({})",
+        RowGroup::Retained.pattern(),
+        key_list(&[Cutover, Moved, Overwrite])
     );
     [name_retention(engine, TABLES, sink), deletion]
 }
 
 /// Returns the statement which records that a sink has used the `overwrite: true` of a file.
 pub(crate) fn overwrite_record(engine: Engine, sink: &str) -> String {
-    upsert(engine, TABLES, sink, OVERWRITE, &true)
+    upsert(engine, TABLES, sink, Overwrite, &true)
 }
 
 /// Returns the statement that copies the names of a sink's tables into rows that outlive the sink,
 /// if it was cut over or has used `overwrite: true`.
 fn name_retention(engine: Engine, table: &str, sink: &str) -> String {
     let rows = format!(
-        "INTO {table} ({COLUMNS}) SELECT own.connector, CONCAT('{RETAINED}', CASE WHEN own.source_table = '' \
+        "INTO {table} ({COLUMNS}) SELECT own.connector, CONCAT('{}', CASE WHEN own.source_table = '' \
          THEN SUBSTR(own.target_table, 2) ELSE own.target_table END), '', '' \
          FROM {table} own JOIN {table} marker ON marker.connector = own.connector \
-         WHERE own.connector = {sink} AND marker.target_table IN ('{CUTOVER}', '{OVERWRITE}') AND {IS_WRITTEN}"
+         WHERE own.connector = {sink} AND marker.target_table IN ({}) AND {}",
+        RowGroup::Retained.prefix(),
+        key_list(&[Cutover, Overwrite]),
+        written_condition()
     );
     match engine {
         Engine::Postgres => format!("INSERT {rows} ON CONFLICT DO NOTHING"),
@@ -104,15 +118,22 @@ fn table_in(engine: Engine, schema: &str) -> String {
     format!("{}.{TABLES}", engine.quoted(schema))
 }
 
-fn upsert(engine: Engine, table: &str, sink: &str, row: &str, value: &impl Serialize) -> String {
+fn upsert(
+    engine: Engine,
+    table: &str,
+    sink: &str,
+    row: SingleRow,
+    value: &impl Serialize,
+) -> String {
     let json = literal(&serde_json::to_string(value).unwrap_or_default());
     let on_conflict = match engine {
         Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
         Engine::MySql => "ON DUPLICATE KEY UPDATE",
     };
     format!(
-        "INSERT INTO {table} ({COLUMNS}) VALUES ({}, '{row}', {json}, '') {on_conflict} source_name = {json}",
-        literal(sink)
+        "INSERT INTO {table} ({COLUMNS}) VALUES ({}, {}, {json}, '') {on_conflict} source_name = {json}",
+        literal(sink),
+        row.literal()
     )
 }
 
@@ -128,7 +149,7 @@ impl Protection {
             covers: self.cutovers.clone(),
             until: unix_seconds(now + GRANT_LIFETIME),
         };
-        upsert(self.engine, &self.table(), "", GRANT, &grant)
+        upsert(self.engine, &self.table(), "", Grant, &grant)
     }
 
     /// Returns the statements with which a sink uses the grant. The grant stays valid until the
@@ -138,7 +159,7 @@ impl Protection {
         let mut statements = vec![self.exemption_statement(sink, &self.cut_over_names())];
         statements.extend(self.release_of_tables());
         statements.extend(self.retirement(sink));
-        statements.push(upsert(self.engine, &self.table(), "", GRANT, &used));
+        statements.push(upsert(self.engine, &self.table(), "", Grant, &used));
         statements
     }
 
@@ -185,14 +206,15 @@ impl Protection {
 
         let table = self.table();
         let connector = literal(sink);
-        let row = |name: &str| format!("connector = {connector} AND target_table = '{name}'");
+        let marker = format!("connector = {connector} AND target_table = {}", Cutover.literal());
+        let deletion = format!("DELETE FROM {table} WHERE {marker}");
         if self.own_cutover(sink) == OwnCutover::None {
-            return vec![format!("DELETE FROM {table} WHERE {}", row(CUTOVER))];
+            return vec![deletion];
         }
 
         let copy = format!(
-            "INTO {table} ({COLUMNS}) SELECT connector, '{MOVED}', source_name, '' FROM {table} WHERE {}",
-            row(CUTOVER)
+            "INTO {table} ({COLUMNS}) SELECT connector, {}, source_name, '' FROM {table} WHERE {marker}",
+            Moved.literal()
         );
         let copy = match self.engine {
             Engine::Postgres => format!(
@@ -200,7 +222,6 @@ impl Protection {
             ),
             Engine::MySql => format!("REPLACE {copy}"),
         };
-        let deletion = format!("DELETE FROM {table} WHERE {}", row(CUTOVER));
         vec![name_retention(self.engine, &table, &connector), copy, deletion]
     }
 
@@ -218,7 +239,8 @@ impl Protection {
             statements.push(name_retention(self.engine, &table, &connector));
             statements.push(format!(
                 "DELETE FROM {table} WHERE connector = {connector} \
-                 AND (source_table <> '' OR target_table LIKE '#%')"
+                 AND (source_table <> '' OR target_table LIKE {})",
+                RowGroup::States.pattern()
             ));
         }
         statements
@@ -233,6 +255,6 @@ impl Protection {
     }
 
     fn exemption_statement(&self, sink: &str, names: &BTreeSet<&String>) -> String {
-        upsert(self.engine, &self.table(), sink, EXEMPT, names)
+        upsert(self.engine, &self.table(), sink, Exempt, names)
     }
 }

@@ -1,8 +1,5 @@
 //! Records which objects Highwater has created in the target, in extra rows of the bookkeeping
 //! table `highwater_tables`.
-//!
-//! The key of a table's row is `+` followed by the table's name. The row whose key is just `+`
-//! holds the state of the whole pipeline. The rows `+.000` and so on hold the parts of its [`DefinitionLedger`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,20 +11,11 @@ use super::definitions::DefinitionLedger;
 use crate::error::Result;
 use crate::evolve::{PreparedTable, TableMapping};
 use crate::record::{TableName, source_table};
-use crate::sql::{Marker, created_row, literal};
+use crate::sql::bookkeeping::{
+    RowGroup, RowKey, SingleRow, StoredRow, TABLES, joined_mappings, split_into_parts,
+};
+use crate::sql::{Marker, literal};
 use crate::target::Target;
-
-/// The start of the names of the ledger's rows. No table's name starts with a dot.
-const LEDGER: &str = "+.";
-
-/// The start of the name of the row that marks an emptied PostgreSQL copy. Its OID follows.
-const EMPTIED: &str = "=emptied.";
-
-/// The name of the row whose value changes before a column is narrowed, as a literal.
-const NARROWING: &str = "'=narrowing'";
-
-/// The maximum size of one part of the ledger. MySQL's `text` type holds 65,535 bytes.
-const PART_BYTES: usize = 60_000;
 
 /// The pipeline-wide state of schema copying, which is stored in the target's `highwater_tables`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -88,33 +76,36 @@ impl CreationRecords {
     /// Returns the query for the rows of the sink whose name is the literal `connector`.
     pub(super) fn query(connector: &str) -> String {
         format!(
-            "SELECT target_table, source_name FROM highwater_tables WHERE connector = {connector}
-             AND (target_table LIKE '+_%' OR target_table LIKE '.%')"
+            "SELECT {} FROM {TABLES} WHERE connector = {connector} AND ({} OR {})",
+            StoredRow::COLUMNS,
+            RowGroup::SchemaCopy.condition(),
+            RowGroup::Mappings.condition()
         )
     }
 
     /// Parses the result of [`Self::query`]. The objects of an unreadable record count as the user's.
-    pub(super) fn parse(mut rows: Vec<Vec<String>>) -> Self {
-        rows.sort();
-        let mut documents = BTreeMap::<String, String>::new();
-        for row in rows {
-            let [name, json] = &row[..] else { continue };
-            // Mappings (`.`) and the ledger are stored in numbered parts, which are joined here.
-            let has_parts = name.starts_with('.') || name.starts_with(LEDGER);
-            let whole = name.trim_end_matches(|it: char| has_parts && it.is_ascii_digit());
-            documents.entry(whole.to_owned()).or_default().push_str(json);
-        }
-
-        let ledger = serde_json::from_str(&documents.remove(LEDGER).unwrap_or_default());
-        // The names that begin with `.` sort after those that begin with `+`, the records of tables.
-        let mappings = documents.split_off(".").into_values();
+    pub(super) fn parse(rows: Vec<Vec<String>>) -> Self {
+        let rows = StoredRow::parse_all(rows);
+        let mappings = joined_mappings(&rows).into_values();
         let mappings: Vec<_> =
             mappings.filter_map(|json| serde_json::from_str(&json).ok()).collect();
-        Self {
-            managed: CreationStore::combine(documents, &mappings),
-            ledger: ledger.unwrap_or_default(),
-        }
+
+        let notes = notes_of(rows);
+        Self { ledger: ledger_of(&notes), managed: CreationStore::combine(notes, &mappings) }
     }
+}
+
+/// The contents of notes in `highwater_tables`. The parts of a long note are in order.
+type Notes = BTreeMap<RowKey, String>;
+
+fn notes_of(rows: Vec<StoredRow>) -> Notes {
+    rows.into_iter().map(|row| (row.key, row.text)).collect()
+}
+
+fn ledger_of(notes: &Notes) -> DefinitionLedger {
+    let parts = notes.iter().filter(|(key, _)| matches!(key, RowKey::Ledger { .. }));
+    let json: String = parts.map(|(_, text)| text.as_str()).collect();
+    serde_json::from_str(&json).unwrap_or_default()
 }
 
 pub(crate) struct CreationStore<'a> {
@@ -123,23 +114,23 @@ pub(crate) struct CreationStore<'a> {
 }
 
 impl CreationStore<'_> {
-    async fn rows(&mut self, condition: &str) -> Result<BTreeMap<String, String>> {
+    async fn notes(&mut self, condition: &str) -> Result<Notes> {
         let sql = format!(
-            "SELECT target_table, source_name FROM highwater_tables WHERE connector = {} AND target_table {condition}",
+            "SELECT {} FROM {TABLES} WHERE connector = {} AND {condition}",
+            StoredRow::COLUMNS,
             literal(self.connector)
         );
-        let pair =
-            |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, json]| (name, json));
-        Ok(self.target.query(&sql).await?.into_iter().filter_map(pair).collect())
+        Ok(notes_of(StoredRow::parse_all(self.target.query(&sql).await?)))
     }
 
     pub(super) async fn pipeline(&mut self) -> Result<SchemaCopyState> {
-        let rows = self.rows("= '+'").await?;
-        Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()).unwrap_or_default())
+        let json = self.target.own_row(&SingleRow::SchemaCopy.key()).await?;
+        Ok(json.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default())
     }
 
     pub(super) async fn set_pipeline(&mut self, pipeline: &SchemaCopyState) -> Result<()> {
-        self.target.store_row("'+'", &serde_json::to_string(pipeline).unwrap_or_default()).await
+        let json = serde_json::to_string(pipeline).unwrap_or_default();
+        self.target.store_row(&SingleRow::SchemaCopy.key(), &json).await
     }
 
     pub(super) async fn records(&mut self) -> Result<CreationRecords> {
@@ -149,24 +140,20 @@ impl CreationStore<'_> {
     }
 
     pub(super) async fn ledger(&mut self) -> Result<DefinitionLedger> {
-        let json: String = self.rows(&format!("LIKE '{LEDGER}%'")).await?.into_values().collect();
-        Ok(serde_json::from_str(&json).unwrap_or_default())
+        Ok(ledger_of(&self.notes(&RowGroup::Ledger.condition()).await?))
     }
 
     /// Replaces the ledger. No transaction may be open.
     pub(super) async fn set_ledger(&mut self, ledger: &DefinitionLedger) -> Result<()> {
         let json = serde_json::to_string(ledger).unwrap_or_default();
-        let stored = self.rows(&format!("LIKE '{LEDGER}%'")).await?.len();
-        let mut rest = json.as_str();
-        let mut number = 0;
+        let stored = self.notes(&RowGroup::Ledger.condition()).await?.len();
+        let mut parts = split_into_parts(&json);
+        // The surplus rows of a longer, earlier ledger are emptied.
+        parts.resize(parts.len().max(stored), "");
 
         self.target.execute("BEGIN").await?;
-        // The surplus rows of a longer, earlier ledger are emptied.
-        while !rest.is_empty() || number < stored {
-            let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
-            self.target.store_row(&format!("'{LEDGER}{number:03}'"), part).await?;
-            rest = tail;
-            number += 1;
+        for (part, text) in parts.into_iter().enumerate() {
+            self.target.store_row(&RowKey::Ledger { part }, text).await?;
         }
         self.target.execute("COMMIT").await.map(drop)
     }
@@ -198,16 +185,16 @@ impl CreationStore<'_> {
 
     /// Tells the running sink that the types which it has cached are about to change.
     pub(super) async fn announce_narrowing(&mut self) -> Result<()> {
-        self.target.store_row(NARROWING, &Generation::mint().to_string()).await
+        self.target.store_row(&SingleRow::Narrowing.key(), &Generation::mint().to_string()).await
     }
 
     /// Returns a value that differs after each [`Self::announce_narrowing`].
     ///
     /// Creates the row with an empty value, because `READ COMMITTED` cannot lock a missing row.
     pub(super) async fn last_narrowing(&mut self) -> Result<String> {
-        let last = self.rows(&format!("= {NARROWING}")).await?.into_values().next();
+        let last = self.target.own_row(&SingleRow::Narrowing.key()).await?;
         if last.is_none() {
-            let insertion = self.target.row_insertion(NARROWING, ["", ""]);
+            let insertion = self.target.row_insertion(&SingleRow::Narrowing.key(), ["", ""]);
             self.target.run(&[insertion]).await?;
         }
         Ok(last.unwrap_or_default())
@@ -216,18 +203,20 @@ impl CreationStore<'_> {
     /// Returns the newest value of [`Self::last_narrowing`]. The next announcement waits until the
     /// open MySQL transaction ends.
     pub(super) async fn hold_narrowing(&mut self) -> Result<String> {
-        let rows = self.rows(&format!("= {NARROWING} LOCK IN SHARE MODE")).await?;
+        let key = SingleRow::Narrowing.literal();
+        let rows = self.notes(&format!("target_table = {key} LOCK IN SHARE MODE")).await?;
         Ok(rows.into_values().next().unwrap_or_default())
     }
 
     /// Records that the sink has emptied a PostgreSQL copy, and no longer writes it.
     pub(crate) async fn set_emptied(&mut self, copy: &Marker) -> Result<()> {
-        self.target.store_row(&literal(&format!("{EMPTIED}{}", copy.table)), "{}").await
+        self.target.store_row(&RowKey::Emptied { oid: copy.table.clone() }, "{}").await
     }
 
     /// Returns true if the table whose OID the SQL expression `oid` yields is an emptied copy.
     pub(super) async fn is_emptied(&mut self, oid: &str) -> Result<bool> {
-        Ok(!self.rows(&format!("= concat('{EMPTIED}', {oid}::oid)")).await?.is_empty())
+        let key = format!("concat('{}', {oid}::oid)", RowGroup::Emptied.prefix());
+        Ok(!self.notes(&format!("target_table = {key}")).await?.is_empty())
     }
 
     /// Lists the partitioned PostgreSQL tables that the sink writes under their source's names, and
@@ -259,7 +248,7 @@ impl CreationStore<'_> {
     /// Returns the record of the indexes and other objects that Highwater created for `table`.
     /// Returns `None` if the user created the table.
     pub(super) async fn created(&mut self, table: &TableName) -> Result<Option<CreatedObjects>> {
-        let json = self.target.own_row(&created_row(table)).await?;
+        let json = self.target.own_row(&RowKey::created(table)).await?;
         Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
     }
 
@@ -273,12 +262,13 @@ impl CreationStore<'_> {
         &mut self,
         oid: u32,
     ) -> Result<Option<(TableName, PreparedTable)>> {
-        let condition = format!("LIKE '+_%' AND source_name LIKE '%\"oid\":{oid},%'");
-        for (row, json) in self.rows(&condition).await? {
+        let notes = RowGroup::SchemaCopy.condition();
+        let condition = format!("{notes} AND source_name LIKE '%\"oid\":{oid},%'");
+        for (row, json) in self.notes(&condition).await? {
             if let Ok(CreatedObjects { target, prepared: Some(prepared), .. }) =
                 serde_json::from_str(&json)
                 && prepared.oid == Some(oid)
-                && row == format!("+{target}")
+                && row == RowKey::created(&target)
             {
                 return Ok(Some((target, prepared)));
             }
@@ -314,13 +304,18 @@ impl CreationStore<'_> {
         created: &CreatedObjects,
     ) -> Result<()> {
         self.target
-            .store_row(&created_row(table), &serde_json::to_string(created).unwrap_or_default())
+            .store_row(&RowKey::created(table), &serde_json::to_string(created).unwrap_or_default())
             .await
     }
 
     /// Lists the tables that `highwater replicate` or the sink has created.
     pub(super) async fn managed(&mut self) -> Result<Vec<ManagedTable>> {
-        let rows = self.rows(&format!("LIKE '+_%' AND target_table NOT LIKE '{LEDGER}%'")).await?;
+        let condition = format!(
+            "{} AND target_table NOT LIKE {}",
+            RowGroup::SchemaCopy.condition(),
+            RowGroup::Ledger.pattern()
+        );
+        let rows = self.notes(&condition).await?;
         Ok(Self::combine(rows, &self.target.mappings(None).await?))
     }
 
@@ -329,18 +324,22 @@ impl CreationStore<'_> {
         &mut self,
         mappings: &[TableMapping],
     ) -> Result<Vec<ManagedTable>> {
-        let names: Vec<_> = mappings.iter().map(|mapping| created_row(&mapping.table)).collect();
-        Ok(Self::combine(self.rows(&format!("IN ({})", names.join(", "))).await?, mappings))
+        let names: Vec<_> =
+            mappings.iter().map(|mapping| RowKey::created(&mapping.table).literal()).collect();
+        Ok(Self::combine(
+            self.notes(&format!("target_table IN ({})", names.join(", "))).await?,
+            mappings,
+        ))
     }
 
     /// Joins the tables' records in `rows` with the sink's mappings.
-    fn combine(mut rows: BTreeMap<String, String>, mappings: &[TableMapping]) -> Vec<ManagedTable> {
+    fn combine(mut rows: Notes, mappings: &[TableMapping]) -> Vec<ManagedTable> {
         let mut managed = Vec::new();
         let parse = |json: String| serde_json::from_str::<CreatedObjects>(&json).ok();
         for mapping in
             mappings.iter().filter(|mapping| mapping.member.is_none() && !mapping.is_dropped)
         {
-            let stored = rows.remove(&format!("+{}", mapping.table)).and_then(parse);
+            let stored = rows.remove(&RowKey::created(&mapping.table)).and_then(parse);
             let is_stored = stored.is_some();
             let created = match stored {
                 Some(created) => created,
@@ -369,12 +368,13 @@ impl CreationStore<'_> {
         }
 
         for held in mappings.iter().filter(|mapping| mapping.is_held) {
-            rows.remove(&format!("+{}", held.table));
+            rows.remove(&RowKey::created(&held.table));
         }
 
         // The remaining records are of tables that have had no change record, and so have no mapping.
         for (row, json) in rows {
-            let Some(created) = parse(json).filter(|created| row == format!("+{}", created.target))
+            let Some(created) =
+                parse(json).filter(|created| row == RowKey::created(&created.target))
             else {
                 continue;
             };
@@ -396,6 +396,10 @@ impl CreationStore<'_> {
 
     /// Returns true if the sink is in the middle of a table's snapshot.
     pub(super) async fn has_running_snapshot(&mut self) -> Result<bool> {
-        Ok(!self.rows("LIKE '#%' AND source_name LIKE '%\"snapshot\":\"%'").await?.is_empty())
+        let states = RowGroup::States.condition();
+        Ok(!self
+            .notes(&format!("{states} AND source_name LIKE '%\"snapshot\":\"%'"))
+            .await?
+            .is_empty())
     }
 }

@@ -4,12 +4,14 @@
 //! `table` compares a record's columns with the target table. `net` reduces changes to one per key.
 //! `batch` groups changes into steps, which are groups of changes that can share statements.
 //! `stages` orders changes around unlogged foreign key actions.
-//! `postgres` and `mysql` write the statements of a step.
+//! `postgres` and `mysql` write the statements of a step. `bookkeeping` names the rows of
+//! `highwater_tables`.
 //!
 //! Names and values from records reach a statement only through the functions of this module, or as
 //! parameters.
 
 mod batch;
+pub(crate) mod bookkeeping;
 mod bulk_insert;
 mod cascade;
 mod copy;
@@ -169,25 +171,6 @@ pub(crate) fn typed_literal(engine: Engine, column: &Column, text: &str) -> Stri
     match engine {
         Engine::Postgres => format!("{}::{}", literal(text), column.detail),
         Engine::MySql => mysql::typed_literal(column, text),
-    }
-}
-
-/// Returns, as an SQL literal, the key of the `highwater_tables` row that lists the objects which
-/// Highwater created for `table`.
-pub(crate) fn created_row(table: &TableName) -> String {
-    literal(&format!("+{table}"))
-}
-
-/// Returns the statement that updates the bookkeeping row (see [`created_row`]) of a renamed table.
-/// If `to` is `None`, the statement deletes the row.
-pub(crate) fn move_created(connector: &str, from: &TableName, to: Option<&TableName>) -> String {
-    let row =
-        format!("connector = {} AND target_table = {}", literal(connector), created_row(from));
-    match to {
-        Some(to) => {
-            format!("UPDATE highwater_tables SET target_table = {} WHERE {row}", created_row(to))
-        }
-        None => format!("DELETE FROM highwater_tables WHERE {row}"),
     }
 }
 

@@ -10,11 +10,11 @@ use highwater_connector::{CONNECTOR_NAME, TopicPartition};
 use super::Target;
 use crate::error::{Result, SinkError, code, position_lost, retry, stop};
 use crate::record::TableName;
+use crate::sql::bookkeeping::{RowKey, TABLES};
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
 use crate::types::Engine;
 
 pub(super) const OFFSETS: &str = "highwater_offsets";
-pub(super) const TABLES: &str = "highwater_tables";
 
 /// The name and column definitions of each of the sink's bookkeeping tables. `{text}` stands for
 /// the collation, and `{hash}` for a type that holds 32 bytes.
@@ -304,9 +304,9 @@ impl Target {
         origin: &(String, String),
     ) -> Result<()> {
         let (server, source) = origin;
-        let name = literal(&table.to_string());
+        let key = RowKey::registration(table);
         let mut is_reserved = false;
-        for row in self.named_rows(&name).await? {
+        for row in self.named_rows(&key).await? {
             let [connector, other_server, other] = &row[..] else { continue };
             let is_own = *connector == self.connector;
             is_reserved |= is_own;
@@ -321,11 +321,12 @@ impl Target {
             );
             let remedy = format!(
                 "give them different tables with collection.name.format; or merge them on purpose: {}; or, if the first \
-                 is no longer copied: DELETE FROM {TABLES} WHERE target_table = {name}",
+                 is no longer copied: DELETE FROM {TABLES} WHERE target_table = {}",
                 Action::set_all(&[
                     ("truncate.enabled", "false"),
                     ("snapshot.delete.enabled", "false")
-                ])
+                ]),
+                key.literal()
             );
             return Err(stop(code::TABLE, what, remedy));
         }
@@ -344,19 +345,19 @@ impl Target {
     ) -> Result<()> {
         let (server, source) = origin;
 
-        let name = literal(&table.to_string());
+        let key = RowKey::registration(table);
         let texts = [server.as_str(), source.as_str()];
-        if self.prefetched_rows(&name).is_some_and(|rows| self.own_text(rows).is_some()) {
+        if self.prefetched_rows(&key).is_some_and(|rows| self.own_text(rows).is_some()) {
             return Ok(());
         }
-        let statements = vec![self.row_insertion(&name, texts)];
-        self.write_row(&name, Some(texts), statements).await
+        let statements = vec![self.row_insertion(&key, texts)];
+        self.write_row(&key, Some(texts), statements).await
     }
 
     /// Returns true if the target has a bookkeeping row which says that this connector writes
     /// `table`.
     pub(crate) async fn remembers(&mut self, table: &TableName) -> Result<bool> {
-        let rows = self.named_rows(&literal(&table.to_string())).await?;
+        let rows = self.named_rows(&RowKey::registration(table)).await?;
         Ok(self.own_text(&rows).is_some())
     }
 }

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use highwater_connector::Retry;
 use highwater_connector::remedy::{Action, RESTART};
 
-use super::checkpoint::TABLES;
 use super::{Assumption, Target};
 use crate::error::{Result, SinkError, code, stop};
 use crate::settings::Settings;
+use crate::sql::bookkeeping::TABLES;
 use crate::sql::{Binding, Statement, literal};
 use crate::types::Engine;
 

@@ -5,17 +5,12 @@ use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Retry, TopicPartition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest as _, Sha256};
 
 use super::Target;
-use super::checkpoint::TABLES;
 use crate::error::{Cause, Result, SinkError, code, stop};
+use crate::sql::bookkeeping::{IdDigest, RowGroup, RowKey, TABLES, split_into_parts};
 use crate::sql::literal;
 use crate::types::Engine;
-
-/// The maximum size in bytes of one chunk of the JSON that stores postponed rows. The JSON is split
-/// because MySQL's `text` holds only 65,535 bytes.
-const PART_BYTES: usize = 60_000;
 
 /// A kind of constraint that a valid record can violate temporarily, because the target applies
 /// changes in a different order than the source checked them.
@@ -35,12 +30,6 @@ impl Violation {
             _ => None,
         }
     }
-}
-
-/// Returns the text that identifies a topic partition in the keys of the bookkeeping table
-/// `highwater_tables`.
-fn partition_id(partition: &TopicPartition) -> String {
-    base16ct::lower::encode_string(&Sha256::digest(partition.to_string())[..16])
 }
 
 impl Target {
@@ -84,10 +73,11 @@ impl Target {
         Ok(())
     }
 
-    /// Returns the `FROM` and `WHERE` clauses for this connector's bookkeeping rows whose key matches `pattern`.
-    fn named_like(&self, pattern: &str) -> String {
+    /// Returns the `FROM` and `WHERE` clauses for the stored waiting rows of a topic partition.
+    fn waiting_parts(&self, partition: &IdDigest) -> String {
         let connector = literal(&self.connector);
-        format!("FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{pattern}'")
+        let pattern = RowGroup::WaitingRowsOf(partition).pattern();
+        format!("FROM {TABLES} WHERE connector = {connector} AND target_table LIKE {pattern}")
     }
 
     /// Reads the rows of a topic partition that were postponed after a unique violation. Also
@@ -96,9 +86,9 @@ impl Target {
         &mut self,
         partition: &TopicPartition,
     ) -> Result<(i64, Vec<T>)> {
-        let id = partition_id(partition);
-        let [time, parts] = [format!("@{id}"), format!("!{id}.%")].map(|it| self.named_like(&it));
-        let time = self.query(&format!("SELECT source_name {time}")).await?.concat().concat();
+        let partition = IdDigest::of(&partition.to_string());
+        let parts = self.waiting_parts(&partition);
+        let time = self.own_row(&RowKey::SnapshotTime { partition }).await?.unwrap_or_default();
         let sql = format!("SELECT source_name {parts} ORDER BY target_table");
         let rows = match self.query(&sql).await?.concat().concat() {
             json if json.is_empty() => Vec::new(),
@@ -115,30 +105,24 @@ impl Target {
 
     /// Stores the rows of a topic partition that are postponed after a unique violation, and the
     /// time of its last snapshot record. Replaces what was stored before.
-    ///
-    /// The rows are kept in `highwater_tables`, under keys that begin with `!`. Those keys exist
-    /// only while rows are postponed.
     pub(crate) async fn store_waiting_rows<T: Serialize + Sync>(
         &mut self,
         partition: &TopicPartition,
         horizon_us: i64,
         rows: &[T],
     ) -> Result<()> {
-        let id = partition_id(partition);
-        self.store_row(&format!("'@{id}'"), &horizon_us.to_string()).await?;
-        self.execute(format!("DELETE {}", self.named_like(&format!("!{id}.%")))).await?;
+        let partition = IdDigest::of(&partition.to_string());
+        let time = RowKey::SnapshotTime { partition: partition.clone() };
+        self.store_row(&time, &horizon_us.to_string()).await?;
+        self.execute(format!("DELETE {}", self.waiting_parts(&partition))).await?;
         if rows.is_empty() {
             return Ok(());
         }
 
         let json = serde_json::to_string(rows).unwrap_or_default();
-        let mut rest = json.as_str();
-        let mut number = 0;
-        while !rest.is_empty() {
-            let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
-            self.store_row(&format!("'!{id}.{number:06}'"), part).await?;
-            rest = tail;
-            number += 1;
+        for (part, text) in split_into_parts(&json).into_iter().enumerate() {
+            self.store_row(&RowKey::WaitingRows { partition: partition.clone(), part }, text)
+                .await?;
         }
         Ok(())
     }

@@ -1,9 +1,5 @@
 //! Tracks whether each target table differs from its source table, and why. A complete snapshot
 //! marks the table as matching again.
-//!
-//! Each table's state is an extra row in the existing bookkeeping table `highwater_tables`, so an
-//! upgrade needs no privilege to create or alter a table. The row's key is `#` followed by the
-//! table's name. Highwater 0.2.0 ignores such rows.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +7,9 @@ use highwater_destination::internal::KeptRows;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
-use super::checkpoint::TABLES;
 use crate::error::Result;
 use crate::record::{MergedPartition, Shape, TableName};
+use crate::sql::bookkeeping::{RowGroup, RowKey, StoredRow, TABLES};
 use crate::sql::literal;
 
 /// The reason that a target table differs from its source table. If several reasons apply, the
@@ -201,12 +197,10 @@ impl CopyState {
 /// Returns the SQL statement that an operator can run to clear the warning that a table differs
 /// from its source.
 pub(crate) fn dismissal(table: &str) -> String {
-    format!("DELETE FROM {TABLES} WHERE target_table = {}", row_name(table))
-}
-
-/// Returns the key of a table's state row as an SQL literal.
-pub(super) fn row_name(table: &str) -> String {
-    literal(&format!("#{table}"))
+    format!(
+        "DELETE FROM {TABLES} WHERE target_table = {}",
+        RowKey::State(table.to_owned()).literal()
+    )
 }
 
 impl Target {
@@ -214,19 +208,23 @@ impl Target {
     /// A state records whether a target table matches its source table.
     async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, CopyState>> {
         let sql = format!(
-            "SELECT target_table, source_name FROM {TABLES} WHERE connector = {} AND source_table = '' \
-             AND target_table LIKE '#%' AND {condition}",
-            literal(&self.connector)
+            "SELECT {} FROM {TABLES} WHERE connector = {} AND {} AND {condition}",
+            StoredRow::COLUMNS,
+            literal(&self.connector),
+            RowGroup::States.condition()
         );
-        let state = |row: Vec<String>| {
-            let [name, json] = row.try_into().ok()?;
-            Some((name.strip_prefix('#')?.to_owned(), CopyState::parse(&json)))
-        };
-        Ok(self.query(&sql).await?.into_iter().filter_map(state).collect())
+
+        let mut states = BTreeMap::new();
+        for row in StoredRow::parse_all(self.query(&sql).await?) {
+            if let RowKey::State(table) = row.key {
+                states.insert(table, CopyState::parse(&row.text));
+            }
+        }
+        Ok(states)
     }
 
     pub(crate) async fn copy_state(&mut self, table: &TableName) -> Result<CopyState> {
-        let rows = self.named_rows(&row_name(&table.to_string())).await?;
+        let rows = self.named_rows(&RowKey::state(table)).await?;
         // A state row has an empty `source_table`, which is the last field.
         let rows: super::Rows =
             rows.into_iter().filter(|row| row.last().is_some_and(String::is_empty)).collect();
@@ -235,7 +233,7 @@ impl Target {
 
     /// Returns true if a table's state has been read ahead.
     pub(crate) fn knows_state(&self, table: &TableName) -> bool {
-        self.prefetched_rows(&row_name(&table.to_string())).is_some()
+        self.prefetched_rows(&RowKey::state(table)).is_some()
     }
 
     /// Returns the states of the target tables that differ from their source.
@@ -325,22 +323,11 @@ impl Target {
 
     async fn replace_state(&mut self, table: &str, old: &CopyState, new: &CopyState) -> Result<()> {
         self.has_new_defects |= old.defect != new.defect || old.kept != new.kept;
-        let name = row_name(table);
-        let json = serde_json::to_string(new).unwrap_or_default();
-        let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
+        let key = RowKey::State(table.to_owned());
         if !new.needs_row() {
-            let delete = format!("DELETE FROM {TABLES} WHERE {row}");
-            return self.write_row(&name, None, vec![delete.into()]).await;
+            return self.write_row(&key, None, vec![self.row_deletion(&key).into()]).await;
         }
-        self.store_row(&name, &json).await
-    }
-
-    /// Inserts or replaces a row of `highwater_tables` that holds JSON. `name` is an SQL literal.
-    pub(crate) async fn store_row(&mut self, name: &str, json: &str) -> Result<()> {
-        let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
-        let update = format!("UPDATE {TABLES} SET source_name = {} WHERE {row}", literal(json));
-        let statements = vec![self.row_insertion(name, [json, ""]), update.into()];
-        self.write_row(name, Some([json, ""]), statements).await
+        self.store_row(&key, &serde_json::to_string(new).unwrap_or_default()).await
     }
 }
 

@@ -2,18 +2,15 @@
 //!
 //! An index is built faster from all rows than row by row, so the primary key of a PostgreSQL table
 //! that Highwater created is dropped during the copy. The statement that restores it is stored in the
-//! same transaction, in the row `^key` of `highwater_tables`.
+//! same transaction, in [`SingleRow::DroppedKey`].
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint::TABLES;
 use super::{Target, not_defined};
 use crate::error::{Cause, Result};
-use crate::sql::{Binding, created_row, literal};
+use crate::sql::bookkeeping::{RowKey, SingleRow};
+use crate::sql::{Binding, literal};
 use crate::types::Engine;
-
-/// The key of the row that holds a [`DroppedKey`], as an SQL literal.
-pub(crate) const ROW: &str = "'^key'";
 
 /// Finds a primary key that its definition alone recreates, and that nobody downstream observes.
 const PLAIN_KEY: &str = "SELECT quote_ident(conname), pg_get_constraintdef(k.oid)
@@ -69,12 +66,7 @@ impl Target {
 
     /// Returns true if `highwater replicate` or the schema copy has created the table.
     pub(crate) async fn has_created(&mut self, binding: &Binding) -> Result<bool> {
-        let row = created_row(&binding.table.name);
-        let connector = literal(&self.connector);
-        let sql = format!(
-            "SELECT 1 FROM {TABLES} WHERE target_table = {row} AND connector = {connector}"
-        );
-        Ok(!self.query(&sql).await?.is_empty())
+        Ok(self.own_row(&RowKey::created(&binding.table.name)).await?.is_some())
     }
 
     /// Drops the table's primary key until [`Self::restore_key`], unless something depends on the key
@@ -91,7 +83,7 @@ impl Target {
         let json = serde_json::to_string(&key).unwrap_or_default();
 
         self.execute("BEGIN; SET LOCAL lock_timeout = '1s'").await?;
-        self.store_row(ROW, &json).await?;
+        self.store_row(&SingleRow::DroppedKey.key(), &json).await?;
         let end = if self.execute(drop).await.is_ok() { "COMMIT" } else { "ROLLBACK" };
         self.execute(end).await.map(|_| ())
     }
@@ -99,10 +91,9 @@ impl Target {
     /// Recreates the primary key that a direct copy has dropped, if there is one. No transaction may
     /// be open.
     pub(crate) async fn restore_key(&mut self) -> Result<KeyRestoration> {
-        let row = format!("target_table = {ROW} AND connector = {}", literal(&self.connector));
-        let stored = self.query(&format!("SELECT source_name FROM {TABLES} WHERE {row}")).await?;
-        let parse = |json: String| serde_json::from_str::<DroppedKey>(&json).ok();
-        let Some(key) = stored.concat().pop().and_then(parse) else {
+        let row = SingleRow::DroppedKey.key();
+        let stored = self.own_row(&row).await?.unwrap_or_default();
+        let Ok(key) = serde_json::from_str::<DroppedKey>(&stored) else {
             return Ok(KeyRestoration::Complete);
         };
 
@@ -118,7 +109,7 @@ impl Target {
             restoration = added.map_err(|error| not_defined(error, &key.statement))?;
         }
 
-        self.execute(format!("DELETE FROM {TABLES} WHERE {row}")).await.map(|_| restoration)
+        self.execute(self.row_deletion(&row)).await.map(|_| restoration)
     }
 
     async fn add_key(&mut self, key: &DroppedKey) -> Result<KeyRestoration> {

@@ -2,17 +2,14 @@
 //! a server session of other clients.
 //!
 //! Each transaction of the holder takes the advisory lock for its own duration, which may be hours.
-//! A row of `highwater_tables` with the holder's name and a time covers the pauses between them.
+//! A row of `highwater_tables` with the holder's name, a space and a time covers the pauses between them.
 
 use std::time::{Duration, Instant};
 
-use super::checkpoint::TABLES;
 use super::{Target, TargetSession};
 use crate::error::Result;
+use crate::sql::bookkeeping::{SingleRow, TABLES};
 use crate::sql::literal;
-
-/// The key of the lease's row, as an SQL literal. Its `source_name` is the holder's name, a space and the time.
-const ROW: &str = "'^lease'";
 
 /// The time after its last renewal at which a lease can be taken over.
 const DURATION: Duration = Duration::from_secs(30);
@@ -41,11 +38,12 @@ impl Target {
     /// SQL expression for the key of the advisory lock. No transaction may be open.
     pub(crate) async fn try_lease(&mut self, key: &str) -> Result<bool> {
         let connector = literal(&self.connector);
+        let name = SingleRow::Lease.literal();
         let holder = format!("concat({}, ' ', {NOW})", literal(&self.owner));
         // This writes no row if another transaction has the lock, or if the stored lease has not expired.
         let acquisition = format!(
             "INSERT INTO {TABLES} AS held (connector, target_table, source_name, source_table)
-             SELECT {connector}, {ROW}, {holder}, '' WHERE pg_try_advisory_xact_lock({key})
+             SELECT {connector}, {name}, {holder}, '' WHERE pg_try_advisory_xact_lock({key})
              ON CONFLICT (target_table, connector) DO UPDATE SET source_name = excluded.source_name
              WHERE abs({NOW} - split_part(held.source_name, ' ', 2)::numeric) > {}",
             DURATION.as_secs()
@@ -80,8 +78,8 @@ impl Target {
 
     fn lease_condition(&self, owner: &str) -> String {
         format!(
-            "target_table = {ROW} AND connector = {} AND split_part(source_name, ' ', 1) = {}",
-            literal(&self.connector),
+            "{} AND split_part(source_name, ' ', 1) = {}",
+            self.own_row_condition(&SingleRow::Lease.key()),
             literal(owner)
         )
     }

@@ -34,9 +34,8 @@ pub(crate) use self::checkpoint::{
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
-pub(crate) use self::direct::{KeyRestoration, ROW as DROPPED_KEY};
+pub(crate) use self::direct::KeyRestoration;
 pub(crate) use self::grants::ShownGrants;
-pub(crate) use self::mappings::OMISSION;
 use self::mysql::MySql;
 pub(crate) use self::other_writers::deregistration;
 use self::postgres::Postgres;

@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use highwater_destination::internal::OtherWriter;
 
 use super::Target;
-use super::checkpoint::{OFFSETS, TABLES};
-use super::copy_state::{CopyState, row_name};
+use super::checkpoint::OFFSETS;
+use super::copy_state::CopyState;
 use crate::error::Result;
 use crate::record::{Shape, TableName};
+use crate::sql::bookkeeping::{RowGroup, RowKey, SingleRow, TABLES};
 use crate::sql::literal;
-
-/// The row with the [`CommitCounts`] that the other sinks had at a sink's first start.
-const EARLIER_SINKS: &str = "=earlier";
 
 /// The number of commits of each sink in the target.
 type CommitCounts = BTreeMap<String, String>;
@@ -20,8 +18,9 @@ type CommitCounts = BTreeMap<String, String>;
 /// Returns the SQL statement that makes the target forget the tables of a connector that is gone.
 pub(crate) fn deregistration(connector: &str) -> String {
     format!(
-        "DELETE FROM {TABLES} WHERE connector = {} AND (source_table <> '' OR target_table LIKE '#%')",
-        literal(connector)
+        "DELETE FROM {TABLES} WHERE connector = {} AND (source_table <> '' OR target_table LIKE {})",
+        literal(connector),
+        RowGroup::States.pattern()
     )
 }
 
@@ -46,7 +45,7 @@ impl Target {
         }
 
         let json = serde_json::to_string(&commits).unwrap_or_default();
-        let insertion = self.row_insertion(&literal(EARLIER_SINKS), [&json, ""]);
+        let insertion = self.row_insertion(&SingleRow::EarlierSinks.key(), [&json, ""]);
         self.run(&[insertion]).await.map(drop)
     }
 
@@ -67,7 +66,7 @@ impl Target {
             return Ok(Vec::new());
         }
 
-        let stored = self.named_rows(&literal(EARLIER_SINKS)).await?;
+        let stored = self.named_rows(&SingleRow::EarlierSinks.key()).await?;
         let earlier = self.own_text(&stored).and_then(|json| serde_json::from_str(json).ok());
         let earlier: CommitCounts = earlier.unwrap_or_default();
 
@@ -75,27 +74,37 @@ impl Target {
         let default_schema = self.default_schema().await?;
         let reserved = spellings(&shape.table, &default_schema);
         let partition = spellings(&shape.copy_name().table, &default_schema);
-        let states = reserved.iter().chain(&partition).map(|name| row_name(&name.to_string()));
-        let names: Vec<_> =
-            reserved.iter().map(|name| literal(&name.to_string())).chain(states).collect();
+        let states = reserved.iter().chain(&partition).map(RowKey::state);
+        let names: Vec<_> = reserved
+            .iter()
+            .map(RowKey::registration)
+            .chain(states)
+            .map(|key| key.literal())
+            .collect();
         let sql = format!(
-            "SELECT connector, source_name, source_table FROM {TABLES} \
+            "SELECT connector, target_table, source_name, source_table FROM {TABLES} \
              WHERE connector <> {} AND target_table IN ({}) ORDER BY connector",
             literal(&self.connector),
             names.join(", ")
         );
 
         let own_source = shape.source.as_ref().map(|(_, table)| table);
-        let writer = |row: Vec<String>| {
-            let [connector, state, reserved] = row.try_into().ok()?;
-            // A row without a `source_table` is a state row, whose JSON names the source table.
-            let source =
-                if reserved.is_empty() { CopyState::parse(&state).source } else { Some(reserved) };
+        let mut writers = Vec::new();
+        for row in self.query(&sql).await? {
+            let Ok([connector, name, text, source_table]) = <[String; 4]>::try_from(row) else {
+                continue;
+            };
+            let source = match RowKey::parse(&name, &source_table) {
+                Some(RowKey::Registration(_)) => Some(source_table),
+                Some(RowKey::State(_)) => CopyState::parse(&text).source,
+                _ => continue,
+            };
+
             let has_same_source = source.is_some() && source.as_ref() == own_source;
             let is_idle = commits.get(&connector) == earlier.get(&connector);
-            Some(OtherWriter { connector, may_be_predecessor: has_same_source && is_idle })
-        };
-        Ok(self.query(&sql).await?.into_iter().filter_map(writer).collect())
+            writers.push(OtherWriter { connector, may_be_predecessor: has_same_source && is_idle });
+        }
+        Ok(writers)
     }
 }
 

@@ -9,11 +9,11 @@ use std::collections::{BTreeSet, HashMap};
 
 use highwater_connector::Retry;
 
-use super::checkpoint::TABLES;
-use super::{Rows, Target, copy_state, mappings};
+use super::{Rows, Target, mappings};
 use crate::error::{Result, SinkError, code};
 use crate::record::TableName;
-use crate::sql::{Statement, Table, created_row, literal};
+use crate::sql::bookkeeping::{RowKey, TABLES};
+use crate::sql::{Statement, Table, literal};
 
 /// The things to read ahead.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(super) struct Prefetched {
     /// The result of [`Target::locations`] for each wanted table.
     pub(super) locations: HashMap<TableName, Vec<String>>,
     /// The `connector`, `source_name` and `source_table` of all rows of `highwater_tables` that have
-    /// a wanted name, by the name's SQL literal.
+    /// a wanted key, by their `target_table`.
     rows: HashMap<String, Rows>,
     queue: Vec<Statement<'static>>,
 }
@@ -70,24 +70,24 @@ impl Target {
     }
 
     async fn read_rows(&mut self, wanted: &PrefetchRequest) -> Result<HashMap<String, Rows>> {
-        let tables = wanted.tables.iter().map(|table| literal(&table.to_string()));
-        let creations = wanted.tables.iter().map(created_row);
-        let states = wanted.states.iter().map(|table| copy_state::row_name(&table.to_string()));
+        let tables = wanted.tables.iter().map(RowKey::registration);
+        let creations = wanted.tables.iter().map(RowKey::created);
+        let states = wanted.states.iter().map(RowKey::state);
         let parts = wanted.mappings.iter().flat_map(|id| mappings::first_parts(id));
-        let names: Vec<_> = tables.chain(creations).chain(states).chain(parts).collect();
-        if names.is_empty() {
+        let keys: Vec<_> = tables.chain(creations).chain(states).chain(parts).collect();
+        if keys.is_empty() {
             return Ok(HashMap::new());
         }
 
         let sql = format!(
             "SELECT target_table, connector, source_name, source_table FROM {TABLES} WHERE target_table IN ({})",
-            names.join(", ")
+            keys.iter().map(RowKey::literal).collect::<Vec<_>>().join(", ")
         );
         let mut rows_by_name: HashMap<_, _> =
-            names.into_iter().map(|name| (name, Rows::new())).collect();
+            keys.iter().map(|key| (key.to_string(), Rows::new())).collect();
         for row in self.query(&sql).await? {
             if let [name, rest @ ..] = &row[..] {
-                rows_by_name.entry(literal(name)).or_default().push(rest.to_vec());
+                rows_by_name.entry(name.clone()).or_default().push(rest.to_vec());
             }
         }
         Ok(rows_by_name)
@@ -161,23 +161,27 @@ impl Target {
     }
 
     /// Returns the `connector`, `source_name` and `source_table` of the rows of `highwater_tables`
-    /// whose name is the SQL literal `name`.
-    pub(super) async fn named_rows(&mut self, name: &str) -> Result<Rows> {
-        if let Some(rows) = self.prefetched_rows(name) {
+    /// with this key.
+    pub(super) async fn named_rows(&mut self, key: &RowKey) -> Result<Rows> {
+        if let Some(rows) = self.prefetched_rows(key) {
             return Ok(rows.clone());
         }
         let columns = "connector, source_name, source_table";
-        self.query(&format!("SELECT {columns} FROM {TABLES} WHERE target_table = {name}")).await
+        self.query(&format!(
+            "SELECT {columns} FROM {TABLES} WHERE target_table = {}",
+            key.literal()
+        ))
+        .await
     }
 
-    /// Returns the `source_name` of this connector's row whose name is the SQL literal `name`.
-    pub(crate) async fn own_row(&mut self, name: &str) -> Result<Option<String>> {
-        let rows = self.named_rows(name).await?;
+    /// Returns the `source_name` of this connector's row with this key.
+    pub(crate) async fn own_row(&mut self, key: &RowKey) -> Result<Option<String>> {
+        let rows = self.named_rows(key).await?;
         Ok(self.own_text(&rows).cloned())
     }
 
-    pub(super) fn prefetched_rows(&self, name: &str) -> Option<&Rows> {
-        self.prefetched.as_ref()?.rows.get(name)
+    pub(super) fn prefetched_rows(&self, key: &RowKey) -> Option<&Rows> {
+        self.prefetched.as_ref()?.rows.get(&key.to_string())
     }
 
     /// Returns the `source_name` of this connector's row among the result of [`Self::named_rows`].
@@ -185,11 +189,11 @@ impl Target {
         rows.iter().find(|row| row.first() == Some(&self.connector))?.get(1)
     }
 
-    /// Runs or queues statements that change only this connector's row `name`. They leave it with
+    /// Runs or queues statements that change only this connector's row `key`. They leave it with
     /// these `source_name` and `source_table`, or delete it.
     pub(super) async fn write_row(
         &mut self,
-        name: &str,
+        key: &RowKey,
         result: Option<[&str; 2]>,
         statements: Vec<Statement<'static>>,
     ) -> Result<()> {
@@ -197,7 +201,7 @@ impl Target {
             return self.run(&statements).await.map(drop);
         };
 
-        if let Some(rows) = prefetched.rows.get_mut(name) {
+        if let Some(rows) = prefetched.rows.get_mut(&key.to_string()) {
             let connector = self.connector.as_str();
             rows.retain(|row| row.first().is_some_and(|other| other != connector));
             rows.extend(
@@ -209,15 +213,33 @@ impl Target {
         Ok(())
     }
 
-    /// Returns the statement that inserts this connector's row `name`, unless it exists.
-    pub(crate) fn row_insertion(&self, name: &str, texts: [&str; 2]) -> Statement<'static> {
+    /// Returns the statement that inserts this connector's row `key`, unless it exists.
+    pub(crate) fn row_insertion(&self, key: &RowKey, texts: [&str; 2]) -> Statement<'static> {
         let [text, table] = texts.map(literal);
         let connector = literal(&self.connector);
+        let name = key.literal();
         let on_conflict = self.keep_existing_clause();
         format!(
             "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) \
              VALUES ({connector}, {name}, {text}, {table}) {on_conflict}"
         )
         .into()
+    }
+
+    /// Returns the SQL condition for this connector's row `key`.
+    pub(super) fn own_row_condition(&self, key: &RowKey) -> String {
+        format!("target_table = {} AND connector = {}", key.literal(), literal(&self.connector))
+    }
+
+    pub(super) fn row_deletion(&self, key: &RowKey) -> String {
+        format!("DELETE FROM {TABLES} WHERE {}", self.own_row_condition(key))
+    }
+
+    /// Inserts or replaces one of this connector's notes.
+    pub(crate) async fn store_row(&mut self, key: &RowKey, json: &str) -> Result<()> {
+        let row = self.own_row_condition(key);
+        let update = format!("UPDATE {TABLES} SET source_name = {} WHERE {row}", literal(json));
+        let statements = vec![self.row_insertion(key, [json, ""]), update.into()];
+        self.write_row(key, Some([json, ""]), statements).await
     }
 }

@@ -19,6 +19,7 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 use crate::kind::document::StoredDocument;
+use crate::sql::bookkeeping::Document;
 
 const ENGINE: Engine = Engine::Postgres;
 const WRITE_PRIVILEGES: &str = "SELECT, INSERT, UPDATE, DELETE";
@@ -345,7 +346,7 @@ pub(in crate::kind) async fn copy(
 
     let mut target = Database::connect(endpoint.address(), "target", STATEMENT_TIMEOUT).await?;
     let copies = ConfigurationTable::list(&mut target).await?;
-    let document = StoredDocument { name: "extensions", sink: &pipeline.sink.name };
+    let document = StoredDocument { document: Document::Extensions, sink: &pipeline.sink.name };
     let earlier: CopiedRows = document.read(&mut target).await?.unwrap_or_default();
 
     let mut run = ExtensionCopy {

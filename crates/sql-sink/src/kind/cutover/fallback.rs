@@ -17,7 +17,7 @@ use super::privileges::grantee;
 use super::saved_triggers::{self, SavedTrigger};
 use super::standby::{LOST_VALUES, StandbyRecord};
 use crate::evolve::TableMapping;
-use crate::kind::stored::TABLES;
+use crate::sql::bookkeeping::{RowGroup, TABLES};
 
 const DISABLED_EVENTS: &str = "SELECT event_name FROM information_schema.events \
                                WHERE event_schema = DATABASE() AND status = 'DISABLED'";
@@ -146,10 +146,10 @@ impl SqlCutover<'_> {
 
     /// Prints the drops that still waited for consent, which the stopped sink can no longer run.
     async fn warn_of_held_drops(&self, old: &mut Database, sink: &str) -> Result<(), CommandError> {
-        // The rows whose names begin with a dot hold the JSON of the table mappings, in parts.
         let sql = format!(
-            "SELECT source_name FROM {TABLES} WHERE connector = {} AND target_table LIKE '.%' ORDER BY target_table",
-            old.engine.literal(sink)
+            "SELECT source_name FROM {TABLES} WHERE connector = {} AND {} ORDER BY target_table",
+            old.engine.literal(sink),
+            RowGroup::Mappings.condition()
         );
         let json = old.rows(&sql).await?.concat().concat();
         let mappings = serde_json::Deserializer::from_str(&json).into_iter::<TableMapping>();

@@ -1,5 +1,5 @@
 //! Stores the progress of a cut-over in the target database, as one row of the sink's bookkeeping
-//! table `highwater_tables`.
+//! table `highwater_tables`. The sink reads the phase there, and refuses to write to a live target.
 
 use highwater_connector::Generation;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
@@ -9,19 +9,18 @@ use highwater_verify::{Cause, Database, Engine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The `target_table` value, as a SQL literal, of the row in `highwater_tables` that stores the
-/// cut-over's progress. The sink reads the phase there, and refuses to write to a live target.
-const ROW: &str = "'=cutover'";
+use crate::sql::bookkeeping::SingleRow;
 
 /// Reads the stored cut-over state of every pipeline that writes to the `target` database.
 pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Marker>, CommandError> {
-    read_rows(target, &format!("target_table = {ROW}")).await
+    read_rows(target, SingleRow::Cutover, None).await
 }
 
-/// Reads the JSON in the rows of `highwater_tables` that satisfy an SQL condition.
+/// Reads the JSON in a row of one sink, or of all sinks if `sink` is `None`.
 pub(super) async fn read_rows<T: DeserializeOwned>(
     target: &mut Database,
-    condition: &str,
+    row: SingleRow,
+    sink: Option<&str>,
 ) -> Result<Vec<T>, CommandError> {
     if target.engine == Engine::Postgres
         && target.value("SELECT to_regclass('highwater_tables')").await?.is_empty()
@@ -29,7 +28,12 @@ pub(super) async fn read_rows<T: DeserializeOwned>(
         return Ok(Vec::new());
     }
 
-    let sql = format!("SELECT source_name FROM highwater_tables WHERE {condition}");
+    let of_sink = sink.map(|sink| format!(" AND connector = {}", target.engine.literal(sink)));
+    let sql = format!(
+        "SELECT source_name FROM highwater_tables WHERE target_table = {}{}",
+        row.literal(),
+        of_sink.unwrap_or_default()
+    );
     let rows = match target.rows(&sql).await {
         Err(error) if error.cause == Cause::NotFound => Vec::new(),
         rows => rows?,
@@ -48,17 +52,18 @@ struct IdentifiedMarker<'a> {
 
 pub(super) async fn store(marker: &Marker, target: &Endpoint) -> Result<(), CommandError> {
     let identified = IdentifiedMarker { marker, id: Generation::mint().to_string() };
-    store_row(target, ROW, &marker.sink, &identified).await
+    store_row(target, SingleRow::Cutover, &marker.sink, &identified).await
 }
 
-/// Stores JSON in a sink's row of `highwater_tables`. `row` is its name, as an SQL literal.
+/// Stores JSON in a sink's row of `highwater_tables`.
 pub(super) async fn store_row(
     target: &Endpoint,
-    row: &str,
+    row: SingleRow,
     sink: &str,
     value: &impl Serialize,
 ) -> Result<(), CommandError> {
     let engine = target.engine;
+    let row = row.literal();
     let json = engine.literal(&serde_json::to_string(value).unwrap_or_default());
     let on_conflict = match engine {
         Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
@@ -77,7 +82,7 @@ pub(super) async fn store_row(
 pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CommandError> {
     let mut reader = Database::connect(target.address(), "target", STATEMENT_TIMEOUT).await?;
     if read_all(&mut reader).await?.iter().any(|marker| marker.sink == sink) {
-        let sql = deletion(target.engine, ROW, sink);
+        let sql = deletion(target.engine, SingleRow::Cutover, sink);
         target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
     }
     Ok(())
@@ -89,7 +94,8 @@ pub(crate) async fn has_stopped(target: &mut Database, sink: &str) -> Result<boo
 }
 
 /// Returns the SQL statement that deletes one of a sink's rows.
-pub(super) fn deletion(engine: Engine, row: &str, sink: &str) -> String {
+pub(super) fn deletion(engine: Engine, row: SingleRow, sink: &str) -> String {
+    let row = row.literal();
     let sink = engine.literal(sink);
     format!("DELETE FROM highwater_tables WHERE target_table = {row} AND connector = {sink}")
 }

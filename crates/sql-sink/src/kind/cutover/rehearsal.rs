@@ -22,16 +22,14 @@ use crate::kind::config::configure_comparison;
 use crate::kind::obstacles::listed;
 use crate::kind::schema::{SchemaCopySteps, failed};
 use crate::schema::{Omission, Reason};
-
-/// The `target_table` of the rehearsal's row in `highwater_tables`, as an SQL literal.
-const ROW: &str = "'=rehearsal'";
+use crate::sql::bookkeeping::SingleRow;
 
 #[async_trait(?Send)]
 impl RehearsalTarget for SqlCutover<'_> {
     async fn last_rehearsal(&mut self, sink: &str) -> Result<Option<Rehearsal>, CommandError> {
-        let sink = self.target.engine.literal(sink);
-        let condition = format!("target_table = {ROW} AND connector = {sink}");
-        Ok(marker::read_rows(&mut self.connect_target().await?, &condition).await?.pop())
+        Ok(marker::read_rows(&mut self.connect_target().await?, SingleRow::Rehearsal, Some(sink))
+            .await?
+            .pop())
     }
 
     async fn store_rehearsal(
@@ -40,9 +38,9 @@ impl RehearsalTarget for SqlCutover<'_> {
         rehearsal: Option<&Rehearsal>,
     ) -> Result<(), CommandError> {
         if let Some(rehearsal) = rehearsal {
-            marker::store_row(&self.target, ROW, sink, rehearsal).await?;
+            marker::store_row(&self.target, SingleRow::Rehearsal, sink, rehearsal).await?;
         } else if self.last_rehearsal(sink).await?.is_some() {
-            let sql = marker::deletion(self.target.engine, ROW, sink);
+            let sql = marker::deletion(self.target.engine, SingleRow::Rehearsal, sink);
             self.target.connect_writable(self.timeout).await?.rows(&sql).await?;
         }
         Ok(())

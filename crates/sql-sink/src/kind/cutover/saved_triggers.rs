@@ -8,7 +8,8 @@ use highwater_verify::{Cause, Database, Engine};
 use serde::{Deserialize, Serialize};
 
 use crate::kind::document::StoredDocument;
-use crate::kind::stored::{TABLES, has_table};
+use crate::kind::stored::has_table;
+use crate::sql::bookkeeping::{Document, TABLES};
 use crate::target::mysql_registry_definition;
 
 const ENGINE: Engine = Engine::MySql;
@@ -64,7 +65,7 @@ pub(super) async fn existing(database: &mut Database) -> Result<Vec<SavedTrigger
 
 /// The rows have the pipeline's name instead of its sink's, so that they outlive the sink.
 const fn document(way_back: &str) -> StoredDocument<'_> {
-    StoredDocument { name: "triggers", sink: way_back }
+    StoredDocument { document: Document::Triggers, sink: way_back }
 }
 
 pub(super) async fn saved(

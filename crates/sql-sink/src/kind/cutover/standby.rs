@@ -15,6 +15,7 @@ use crate::kind::checks::OFFSETS;
 use crate::kind::config::as_settings;
 use crate::kind::document::StoredDocument;
 use crate::kind::stored::{has_table, target_of};
+use crate::sql::bookkeeping::Document;
 
 /// The number of values by which each sequence is kept ahead, for transactions that never reach the trail.
 pub(super) const LOST_VALUES: u64 = 1_000;
@@ -34,7 +35,7 @@ pub(super) struct StandbyRecord {
 
 impl StandbyRecord {
     const fn document(sink: &str) -> StoredDocument<'_> {
-        StoredDocument { name: "standby", sink }
+        StoredDocument { document: Document::Standby, sink }
     }
 
     pub(super) async fn read(old: &mut Database, sink: &str) -> Result<Self, CommandError> {

@@ -17,10 +17,8 @@ use highwater_database::{Fields, ReadOnlySession, WritableSession};
 use highwater_verify::{CopyOptions, Database, Engine, Error, Listed, Scope, TableName};
 
 use super::{SqlCutover, marker, unlogged_names};
+use crate::sql::bookkeeping::SingleRow;
 use crate::types::{ColumnType, SqlType, declare};
-
-/// The `target_table` of the list of filled copies in `highwater_tables`, as an SQL literal.
-const ROW: &str = "'=unlogged'";
 
 /// The number of rows that are read at a time.
 const PAGE_ROWS: usize = 500;
@@ -370,9 +368,11 @@ impl SqlCutover<'_> {
     ) -> Result<(), CommandError> {
         let mut target = self.connect_target().await?;
         let engine = target.engine;
-        let condition = format!("target_table = {ROW} AND connector = {}", engine.literal(sink));
+
         let filled_earlier =
-            marker::read_rows::<Vec<String>>(&mut target, &condition).await?.concat();
+            marker::read_rows::<Vec<String>>(&mut target, SingleRow::Unlogged, Some(sink))
+                .await?
+                .concat();
 
         let mut filled = Vec::new();
         for UnloggedTable { copy, .. } in tables {
@@ -480,7 +480,7 @@ impl SqlCutover<'_> {
 
         let copy_names: Vec<_> =
             tables.iter().map(|it| it.copy.quoted(self.target.engine)).collect();
-        marker::store_row(&self.target, ROW, &marker.sink, &copy_names).await?;
+        marker::store_row(&self.target, SingleRow::Unlogged, &marker.sink, &copy_names).await?;
 
         let mut source = self.connect_source().await?;
         for UnloggedTable { name, .. } in &tables {

@@ -10,6 +10,7 @@ use highwater_control::error::CommandError;
 use highwater_verify::{Database, Engine, TableName};
 
 use crate::kind::document::StoredDocument;
+use crate::sql::bookkeeping::Document;
 
 /// Lists each column with a hash of its ids and of all the names by which a rule can match it. The
 /// row of the table itself has an empty column.
@@ -23,7 +24,7 @@ const NAMES: &str = "
     WHERE relkind = 'r' AND relpersistence = 'u'";
 
 const fn names_of(sink: &str) -> StoredDocument<'_> {
-    StoredDocument { name: "names", sink }
+    StoredDocument { document: Document::Names, sink }
 }
 
 pub(in crate::kind) async fn record(
