@@ -11,10 +11,9 @@ use highwater_destination::selection::Selection;
 use highwater_destination::{ApplyTask, Store};
 
 use crate::error::code;
-use crate::settings::{InsertMode, KeyMode, Settings, WriteMode, url_warnings};
+use crate::settings::{InsertMode, KeyMode, Settings, WriteMode, confluent, keys, url_warnings};
 use crate::target::Target;
 use crate::write::SqlStore;
-use crate::{confluent, keys};
 
 /// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
 /// keys and defaults.

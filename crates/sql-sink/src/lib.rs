@@ -5,7 +5,13 @@
 //! fencing epoch. After any failure the task reads the checkpoint
 //! and continues from it. The consumer group's offsets only show progress.
 //!
-//! The modules, along the flow of data:
+//! The crate has three jobs, each in one folder. `write` and `kind` use `schema`, and never each other.
+//!
+//! - `write` writes rows. It is the destination under `highwater_destination`'s task.
+//! - `schema` copies definitions: types, indexes and constraints from the source's catalog.
+//! - `kind` checks a plan and a cut-over, for `highwater replicate`, `verify` and `cutover`.
+//!
+//! The other folders serve all three, and use none of them. Along the flow of data:
 //!
 //! - `settings`: the configuration, under the names of Debezium's JDBC sink.
 //! - `types`: the column types of the targets, and whether a value fits one.
@@ -14,10 +20,6 @@
 //! - `evolve`: plans the schema changes that keep a table equal to its source, without I/O.
 //! - `protection`: decides which tables a sink must not overwrite after a cut-over, without I/O.
 //! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
-//! - `schema`: copies types, indexes and constraints from the source's catalog, and follows them.
-//! - `privileges`: compares and copies owners, grants and settings, for the cut-over.
-//! - `write`: the destination under `highwater_destination`'s task, which runs the transactions.
-//! - `kind`: a target database as `highwater replicate`, `verify` and `cutover` see it.
 //!
 //! ```
 //! use highwater_connector::SinkConnector as _;
@@ -28,13 +30,10 @@
 //! assert!(sink.problems(&config).is_empty());
 //! ```
 
-mod confluent;
 mod connector;
 mod error;
 mod evolve;
-mod keys;
 mod kind;
-mod privileges;
 mod protection;
 mod record;
 pub mod schema;

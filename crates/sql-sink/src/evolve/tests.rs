@@ -31,7 +31,8 @@ impl Model {
         ];
         let values = values.map(|(key, value)| (key.to_owned(), value)).into();
         let settings =
-            Settings::new(&crate::keys::highwater().parse(&values, &[]).unwrap(), false).unwrap();
+            Settings::new(&crate::settings::keys::highwater().parse(&values, &[]).unwrap(), false)
+                .unwrap();
         let shape = Shape::described(&settings, columns, SourceIdentity::default());
         let key: Vec<_> = shape.key.iter().map(|at| shape.columns[*at].name.clone()).collect();
         let table = Table {

@@ -18,8 +18,9 @@ use highwater_verify::{Cause, CopyOptions, Database, Engine, Listed, TargetNames
 use super::config::configure_comparison;
 use super::document::StoredDocument;
 use super::schema::LEVEL;
-use crate::privileges::freeze::{self, HeldPrivileges, Loss};
-use crate::privileges::{self, PrivilegeScope, ROLE_MAP, RoleMap};
+use crate::kind::privileges::freeze::{self, HeldPrivileges, Loss};
+use crate::kind::privileges::{self, PrivilegeScope};
+use crate::settings::{ROLE_MAP, RoleMap};
 use crate::sql::bookkeeping::Document;
 
 /// The two databases, and the pipeline's part of them.

@@ -194,7 +194,7 @@ fn checkable_settings(draft: &Draft, sink: &Value) -> Option<Settings> {
         return None;
     }
 
-    let config = crate::keys::highwater().parse_known(&as_settings(sink)).ok()?;
+    let config = crate::settings::keys::highwater().parse_known(&as_settings(sink)).ok()?;
     Settings::new(&config, false).ok()
 }
 

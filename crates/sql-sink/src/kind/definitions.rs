@@ -8,11 +8,10 @@ use highwater_database::Address;
 use highwater_verify::{CopyOptions, Database, Engine, NoteKind, Scope};
 
 use super::schema::{LEVEL, failed, shape_of};
-use crate::privileges::ROLE_MAP;
 use crate::record::TableName;
 use crate::schema::definitions::{CopiedExtent, TargetWriter, differences};
 use crate::schema::shaped::alters_tables;
-use crate::settings::CopyLevel;
+use crate::settings::{CopyLevel, ROLE_MAP};
 use crate::target::ShownGrants;
 
 /// Returns a sentence for each group of MySQL's definitions that a comparison or a full copy misses.

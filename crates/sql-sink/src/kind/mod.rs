@@ -9,6 +9,7 @@
 //! `columns` checks names and types, and `changed_settings` the changes of an existing sink.
 //! `overwrite` protects live databases and earlier copies.
 //! `definitions` and `access` compare what rows do not show, and `document` stores the source's earlier state.
+//! `privileges` compares and copies owners, grants and settings.
 
 mod access;
 mod changed_settings;
@@ -27,6 +28,7 @@ mod hidden_triggers;
 mod obstacles;
 mod overwrite;
 mod pg_dump;
+mod privileges;
 mod replaced;
 mod replication;
 mod rules;

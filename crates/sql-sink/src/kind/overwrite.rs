@@ -319,7 +319,7 @@ fn login_of(endpoint: &Endpoint) -> Settings {
 }
 
 fn sink_settings(login: &Settings) -> Result<crate::settings::Settings> {
-    let config = crate::keys::highwater().parse_known(login);
+    let config = crate::settings::keys::highwater().parse_known(login);
     let config = config.map_err(|all| unusable_login(problems(&all)))?;
     crate::settings::Settings::new(&config, false).map_err(|it| unusable_login(problems(&[it])))
 }

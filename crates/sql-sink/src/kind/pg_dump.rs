@@ -12,7 +12,7 @@ use highwater_database::internal::Pooler;
 use highwater_database::postgres::{Login, Session};
 use serde_json::Value;
 
-use crate::privileges::{ROLE_MAP, RoleMap};
+use crate::settings::{ROLE_MAP, RoleMap};
 
 const FLAGS: [&str; 10] = [
     "--schema-only",

@@ -39,7 +39,7 @@ use super::overwrite::{self, OverwriteGuard, refuse_resumption};
 use super::schema::{self, SchemaCopySteps};
 use super::verifier::UrlVerifier;
 use super::{access, changed_settings, checks, columns, obstacles, unlisted};
-use crate::privileges;
+use crate::kind::privileges;
 use crate::schema::Copier;
 use crate::settings::ADOPTION;
 
@@ -174,8 +174,12 @@ impl SqlTarget {
         copied: &BTreeSet<String>,
     ) -> Result<(), CommandError> {
         let Some(before) = &self.previous else { return Ok(()) };
-        let changes =
-            SettingChanges { operator, definition: crate::keys::highwater(), before, after };
+        let changes = SettingChanges {
+            operator,
+            definition: crate::settings::keys::highwater(),
+            before,
+            after,
+        };
         let is_partitioned = |it: &Listed| it.is_partitioned || !it.ancestors.is_empty();
         let mut partitioned = draft.tables.iter().flatten().filter(|it| is_partitioned(it));
         let keeps_partitions = partitioned.any(|it| copied.contains(&qualified(&it.name)))

@@ -8,11 +8,11 @@ use highwater_cdc::decode::{Operation, SOURCE_HEADER, TABLE_HEADER};
 use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Type, Value};
 
 use super::connect_value::{column_type, is_placeholder, text};
-use super::naming::EnvelopeNames;
 use super::shape::{COORDINATES, RecordFields};
 use super::tombstone::TopicTables;
 use super::{Cell, DecodedEvent, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
+use crate::settings::naming::EnvelopeNames;
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, SqlType};
 

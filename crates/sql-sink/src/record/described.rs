@@ -10,10 +10,10 @@ use highwater_connector::{Cascade, Column, TableDescription, TableIdentity};
 use super::identity::{
     Bound, Membership, MergedPartition, PartitionLevel, SourceIdentity, description_before,
 };
-use super::naming::EnvelopeNames;
 use super::shape::RecordFields;
 use super::{Cascades, Provenance, Shape, SourceForeignKey};
 use crate::error::{Result, SinkError, code, stop};
+use crate::settings::naming::EnvelopeNames;
 use crate::settings::{EvolutionMode, KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 

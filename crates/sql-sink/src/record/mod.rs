@@ -13,7 +13,6 @@ mod decoder;
 mod described;
 mod first_versions;
 mod identity;
-mod naming;
 mod pattern;
 mod provenance;
 mod servicenow;
@@ -25,15 +24,16 @@ mod trail;
 
 use std::sync::Arc;
 
-use crate::types::Text;
 pub(crate) use cascade::{Cascades, ParentChange, SourceForeignKey};
 pub(crate) use decoder::{ChangeDecoder, key_change};
 pub(crate) use identity::{
     Bound, Membership, MergedPartition, PartitionLevel, SOURCE_PARTITION, SourceIdentity,
 };
-pub(crate) use naming::{NameFormat, TableName, source_table};
 pub(crate) use provenance::Provenance;
 pub(crate) use shape::{DELETED, Shape, ShapeColumn, target_table};
+
+pub(crate) use crate::settings::naming::{TableName, source_table};
+use crate::types::Text;
 
 pub(crate) type Cell = highwater_cdc::apply::Cell<Text>;
 

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_cdc::apply::{HISTORY_COLUMNS, key_text};
 
-use super::naming::EnvelopeNames;
 use super::{
     Cell, Membership, MergedPartition, Provenance, Row, SOURCE_PARTITION, SourceIdentity, TableName,
 };
 use crate::error::{Result, unreadable};
+use crate::settings::naming::EnvelopeNames;
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 
@@ -358,7 +358,7 @@ impl Shape {
     /// Builds a test layout with two integer columns: the key `id`, and `n`.
     pub(crate) fn for_test(table: &str) -> Arc<Self> {
         let values = [("connection.url".to_owned(), "postgres://u@h/d".to_owned())].into();
-        let config = crate::keys::highwater().parse(&values, &[]).unwrap();
+        let config = crate::settings::keys::highwater().parse(&values, &[]).unwrap();
         let columns = ["id", "n"].map(|name| (name.to_owned(), SqlType::Integer(32).into())).into();
         let key = vec!["id".to_owned()];
         let fields = RecordFields { columns, key, is_complete: true, ..RecordFields::default() };

@@ -80,7 +80,7 @@ const TYPES: [(&str, &[&str]); 5] = [
 pub(super) fn settings(extra: &[(&str, &str)]) -> Settings {
     let values = extra.iter().chain(&[("connection.url", "postgres://u@h/d")]);
     let values = values.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    Settings::new(&crate::keys::highwater().parse(&values, &[]).unwrap(), false).unwrap()
+    Settings::new(&crate::settings::keys::highwater().parse(&values, &[]).unwrap(), false).unwrap()
 }
 
 fn value() -> impl Strategy<Value = Value> {

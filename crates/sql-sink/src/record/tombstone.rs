@@ -8,10 +8,10 @@ use highwater_connector::remedy::Action;
 use highwater_connector::{Generation, Hw, LogRecord, SinkRecord};
 
 use super::decoder::header;
-use super::naming::EnvelopeNames;
 use super::shape::table_name;
 use crate::error::{Result, SinkError, bad_record, unreadable};
 use crate::settings::Settings;
+use crate::settings::naming::EnvelopeNames;
 
 /// The parts that a delete and its tombstone have in common.
 #[derive(PartialEq, Eq)]

@@ -18,10 +18,10 @@ use serde_json::value::RawValue;
 use super::action::remove_placeholders;
 use super::decoder::header;
 use super::described::ShapeInputs;
-use super::naming::EnvelopeNames;
 use super::{Cell, DecodedEvent, Provenance, Row, Shape};
 use crate::error::{Result, code, stop, unreadable};
 use crate::settings::Settings;
+use crate::settings::naming::EnvelopeNames;
 use crate::types::{Origin, SqlType};
 
 /// Returns true if `value` is a change envelope for an event without rows, such as a schema change.

@@ -26,9 +26,8 @@ use super::store::SchemaCopyState;
 use super::wanted::TableTranslator;
 use super::{CopyLevel, partitions, prepared, read_only, shared_engine, target_catalog};
 use crate::error::{Result, code, stop};
-use crate::privileges::ROLE_MAP;
 use crate::record::{TableName, target_table};
-use crate::settings::Settings;
+use crate::settings::{ROLE_MAP, Settings};
 use crate::target::{PrefetchRequest, Target};
 use crate::types::Engine;
 
@@ -135,7 +134,7 @@ impl Copier {
             stop(code::TABLE, problems.join("; "), "correct the sink's settings")
         };
 
-        let parsed = crate::keys::highwater().parse_known(config).map_err(invalid)?;
+        let parsed = crate::settings::keys::highwater().parse_known(config).map_err(invalid)?;
         let mut settings =
             Settings::new(&parsed, false).map_err(|problem| invalid(vec![problem]))?;
         let text = |key: &str| config.get(key).cloned().unwrap_or_default();

@@ -19,7 +19,7 @@ pub(super) fn settings(changes: &[(&str, &str)]) -> Settings {
     let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let values = base.iter().chain(changes).map(owned).collect();
 
-    let config = crate::keys::highwater().parse(&values, &[]).unwrap();
+    let config = crate::settings::keys::highwater().parse(&values, &[]).unwrap();
     Settings::new(&config, false).unwrap()
 }
 

@@ -10,8 +10,8 @@ use highwater_verify::{Database, Engine};
 
 use super::{SqlCutover, behaviour};
 use crate::kind::access::{AccessSides, is_access_copied};
+use crate::kind::privileges::{self, Fix};
 use crate::kind::schema::LEVEL;
-use crate::privileges::{self, Fix};
 
 /// The most rounds of corrections. A change of owner merges privileges, and a new definer drops them, so
 /// one round is not enough.

@@ -21,7 +21,7 @@ use crate::kind::config::configure_comparison;
 use crate::kind::obstacles::listed;
 use crate::kind::schema::LEVEL;
 use crate::kind::stored::forget_at;
-use crate::privileges::ROLE_MAP;
+use crate::settings::ROLE_MAP;
 
 const OMIT_REVERSE: &str = "omit --reverse";
 

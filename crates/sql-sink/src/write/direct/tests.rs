@@ -20,7 +20,7 @@ const MYSQL: &str = "mysql://u@h/d";
 fn settings(url: &str, others: &[(&str, &str)]) -> Arc<Settings> {
     let values = others.iter().copied().chain([("connection.url", url)]);
     let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let config = crate::keys::highwater().parse(&values, &[]).unwrap();
+    let config = crate::settings::keys::highwater().parse(&values, &[]).unwrap();
     Arc::new(Settings::new(&config, false).unwrap())
 }
 

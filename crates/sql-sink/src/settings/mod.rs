@@ -1,4 +1,12 @@
 //! Parses and validates the SQL sink's configuration.
+//!
+//! `keys` defines the settings, `confluent` adds those of Confluent's JDBC sink, and `role_map` parses
+//! the operator's choice of other role names. `naming` derives the names of target tables.
+
+pub(crate) mod confluent;
+pub(crate) mod keys;
+pub(crate) mod naming;
+mod role_map;
 
 use highwater_connector::{Config, Problem};
 use highwater_database::conversion::Rules;
@@ -7,9 +15,9 @@ use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 use highwater_destination::selection::Selection;
 
-use crate::confluent::TableNames;
-use crate::privileges::{ROLE_MAP, RoleMap};
-use crate::record::NameFormat;
+use self::confluent::TableNames;
+use self::naming::NameFormat;
+pub(crate) use self::role_map::{ROLE_MAP, RoleMap};
 use crate::types::Engine;
 
 pub(crate) const ADOPTION: &str = "schema.adopt.enabled";

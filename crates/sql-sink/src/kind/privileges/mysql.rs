@@ -10,7 +10,8 @@ use highwater_control::kind::Impact;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
 use super::freeze::{GrantSubject, HeldPrivileges, Holdings};
-use super::{Fix, PrivilegePlan, PrivilegeScope, ROLE_MAP, RoleMap, definers};
+use super::{Fix, PrivilegePlan, PrivilegeScope, definers};
+use crate::settings::{ROLE_MAP, RoleMap};
 
 const ENGINE: Engine = Engine::MySql;
 

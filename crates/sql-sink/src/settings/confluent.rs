@@ -6,7 +6,7 @@ use highwater_connector::KeyType::{Boolean, Choice, List};
 use highwater_connector::{Config, ConfigDef, ConfigKey, KeyType, Problem, keys};
 use highwater_database::DatabaseUrl;
 
-use crate::record::TableName;
+use super::naming::TableName;
 use crate::settings::Settings;
 use crate::types::Engine;
 
@@ -79,7 +79,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
         /// Accepted for compatibility. The SQL dialect is always determined from connection.url.
         "dialect.name": Choice(DIALECTS), Some(""), Low;
         /// The time zone in which times are written. Only UTC is supported.
-        "db.timezone": Choice(crate::keys::UTC), Some("UTC"), Low;
+        "db.timezone": Choice(crate::settings::keys::UTC), Some("UTC"), Low;
         /// The time zone in which dates are written. Both accepted values mean UTC.
         "date.timezone": Choice(&["DB_TIMEZONE", "UTC"]), Some("DB_TIMEZONE"), Low;
         /// Whether a NULL is replaced with the field's default value. Only false is supported.

@@ -6,7 +6,8 @@ use highwater_control::kind::Impact;
 use highwater_verify::Engine;
 
 use super::catalog::{CatalogRole, PrivilegeCatalog};
-use super::{Fix, PrivilegeScope, ROLE_MAP, RoleMap};
+use super::{Fix, PrivilegeScope};
+use crate::settings::{ROLE_MAP, RoleMap};
 
 /// The predefined roles whose members need no grant.
 const ALL_DATA: [&str; 2] = ["pg_read_all_data", "pg_write_all_data"];

@@ -10,7 +10,8 @@ use highwater_control::kind::Impact;
 use highwater_verify::{Database, Engine, Error};
 
 use super::mysql::MySqlAccount;
-use super::{Fix, PrivilegePlan, ROLE_MAP, RoleMap};
+use super::{Fix, PrivilegePlan};
+use crate::settings::{ROLE_MAP, RoleMap};
 
 const ENGINE: Engine = Engine::MySql;
 

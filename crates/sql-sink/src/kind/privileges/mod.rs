@@ -8,14 +8,12 @@
 //! - `mysql` compares MySQL's accounts and grants, and `definers` the accounts that its views,
 //!   routines and triggers run as.
 //! - `freeze` finds the revocations that may only have stopped the applications.
-//! - `role_map` has the operator's choice of other names.
 
 mod catalog;
 mod definers;
 pub(crate) mod freeze;
 mod mysql;
 mod objects;
-mod role_map;
 mod roles;
 mod settings;
 #[cfg(test)]
@@ -27,7 +25,7 @@ use highwater_control::kind::{Difference, Impact};
 use highwater_database::WritableSession;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
-pub(crate) use self::role_map::{ROLE_MAP, RoleMap};
+use crate::settings::RoleMap;
 
 /// The number of fixes in one PostgreSQL transaction. Each holds a lock until the commit.
 const FIXES_PER_TRANSACTION: usize = 50;

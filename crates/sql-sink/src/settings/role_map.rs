@@ -9,7 +9,7 @@ pub(crate) const ROLE_MAP: &str = "schema.role.map";
 
 /// The target's name of each role that gets another one.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct RoleMap(pub(super) BTreeMap<String, String>);
+pub(crate) struct RoleMap(pub(crate) BTreeMap<String, String>);
 
 impl RoleMap {
     /// Parses `OLD=NEW,OLD=NEW`. An error is the rest of a sentence that starts with the key.
@@ -67,7 +67,7 @@ impl RoleMap {
         warnings
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 

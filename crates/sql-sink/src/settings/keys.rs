@@ -70,7 +70,7 @@ pub(crate) fn confluent() -> ConfigDef {
     // Only the quoting of names differs from Debezium's defaults.
     let mut defaults = DEBEZIUM_DEFAULTS.to_vec();
     defaults.retain(|(name, _)| *name != "quote.identifiers");
-    ConfigDef::new([with_defaults(&defaults), crate::confluent::keys()].concat())
+    ConfigDef::new([with_defaults(&defaults), crate::settings::confluent::keys()].concat())
 }
 
 pub(crate) fn debezium() -> ConfigDef {
@@ -92,7 +92,7 @@ pub(crate) fn debezium() -> ConfigDef {
 
     let accepted = |name| ConfigKey::new(name, String, Some(""), Low, "Has no effect.");
     all.extend(WITHOUT_EFFECT.map(accepted));
-    all.extend(crate::confluent::ignored_confluent_keys());
+    all.extend(crate::settings::confluent::ignored_confluent_keys());
     ConfigDef::new(all)
 }
 

@@ -30,20 +30,20 @@ impl fmt::Display for TableName {
 /// The names that identify a record's source table, read from the `source` field of its envelope. A
 /// record without an envelope has none of them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
-pub(super) struct EnvelopeNames {
-    pub(super) connector: Option<String>,
-    pub(super) name: Option<String>,
-    pub(super) db: Option<String>,
-    pub(super) schema: Option<String>,
-    pub(super) table: Option<String>,
+pub(crate) struct EnvelopeNames {
+    pub(crate) connector: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) db: Option<String>,
+    pub(crate) schema: Option<String>,
+    pub(crate) table: Option<String>,
     /// Oracle's pluggable database.
-    pub(super) pdb: Option<String>,
+    pub(crate) pdb: Option<String>,
 }
 
 impl EnvelopeNames {
     /// Returns the source connector's name and the source table's qualified name, or `None` if the
     /// record names no table.
-    pub(super) fn identity(&self) -> Option<(String, String)> {
+    pub(crate) fn identity(&self) -> Option<(String, String)> {
         self.table.as_ref()?;
         let parts = [&self.db, &self.pdb, &self.schema, &self.table].into_iter().flatten();
         let table = parts.map(|part| name_part(part)).collect::<Vec<_>>().join(".");
@@ -51,7 +51,7 @@ impl EnvelopeNames {
     }
 
     /// Returns the table's name as its description has it.
-    pub(super) fn qualified(&self) -> Option<String> {
+    pub(crate) fn qualified(&self) -> Option<String> {
         let qualifier = [&self.schema, &self.db].into_iter().flatten().find(|it| !it.is_empty());
         let parts = self.pdb.iter().chain(qualifier).chain([self.table.as_ref()?]);
         Some(parts.map(|part| name_part(part)).collect::<Vec<_>>().join("."))
@@ -59,7 +59,7 @@ impl EnvelopeNames {
 
     /// Returns a clone in which the table and its schema or database are replaced by those in the
     /// dotted name `qualified`.
-    pub(super) fn with_table(&self, qualified: &str) -> Self {
+    pub(crate) fn with_table(&self, qualified: &str) -> Self {
         let mut names = self.clone();
         let mut parts = name_parts(qualified);
         names.table = parts.pop();
@@ -134,7 +134,7 @@ impl NameFormat {
     ///
     /// If `collection.name.format` has a placeholder for which the record has no value, the error
     /// is that placeholder, such as `${source.table}`.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &self,
         engine: Engine,
         topic: &str,
