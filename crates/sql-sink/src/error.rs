@@ -40,11 +40,17 @@ pub(crate) enum Cause {
     Unfit {
         column: String,
     },
+    /// A value needs the wider type that is postponed for its column.
+    PostponedType {
+        column: String,
+    },
     /// An object, such as a primary key or a partition, already exists.
     DuplicateObject,
     WrongObjectType,
     /// Another object, such as a view, may depend on the altered column.
     DependentObjects,
+    /// A statement has waited too long for another session's lock.
+    LockTimeout,
     /// The changes must be written in smaller groups.
     MustSplit,
     Other,

@@ -121,6 +121,9 @@ pub(super) struct MappedSourceColumn {
     /// Whether the target column had its values before the sink started.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_adopted: bool,
+    /// The wider type that the target column gets once no view of a user depends on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) postponed_type: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -279,7 +282,10 @@ impl TableMapping {
             placed.table = self.table.clone();
             for column in &mut placed.columns {
                 match column.id.as_deref().map(|id| self.column(id)) {
-                    Some(Some(mapped)) => column.name.clone_from(&mapped.name),
+                    Some(Some(mapped)) => {
+                        column.name.clone_from(&mapped.name);
+                        column.is_postponed = mapped.postponed_type().is_some();
+                    }
                     // The column has an id, but no target column. An empty name keeps it from being written.
                     Some(None) if skips_unknown => {
                         column.name = String::new();

@@ -113,6 +113,7 @@ impl EvolutionPlanner<'_> {
             state: MappedColumnState::Delivered,
             former_id: None,
             is_adopted: false,
+            postponed_type: None,
         }
     }
 
@@ -163,6 +164,7 @@ impl EvolutionPlanner<'_> {
                     }
                     source.declared.clone_from(&old.declared);
                     source.is_adopted = old.is_adopted;
+                    source.postponed_type.clone_from(&old.postponed_type);
                     let first_id = old.former_id.clone().unwrap_or_else(|| old.id.clone());
                     source.former_id = Some(first_id).filter(|id| *id != source.id);
                 }
@@ -314,22 +316,23 @@ impl EvolutionPlanner<'_> {
             if differs
                 && !column.is_generated
                 && !is_custom
-                && !self.keeps_wider_type(at, column, &source.declared)
+                && !self.keeps_wider_type(at, column, source)
             {
                 return Some(EvolutionStep::Retype { name: name.clone(), declared });
             }
             source.declared = declared;
+            source.postponed_type = None;
         }
         None
     }
 
     /// Returns true if a target column must keep its type although the source column's type is
-    /// narrower. `applied` is the type stored in the mapping.
+    /// narrower.
     ///
     /// A target column may be narrowed only for the schema change record that narrowed the source
     /// column. A replayed older table description must not narrow it, because no snapshot would
     /// restore the lost values.
-    fn keeps_wider_type(&self, at: usize, column: &Column, applied: &str) -> bool {
+    fn keeps_wider_type(&self, at: usize, column: &Column, mapped: &MappedSourceColumn) -> bool {
         let engine = self.settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
         let wanted = kind_of(&declared_type(engine, self.shape, at));
@@ -341,8 +344,9 @@ impl EvolutionPlanner<'_> {
         });
 
         // The record is the one that narrows the column if the target has the type from just before it.
+        let current = mapped.postponed_type.as_deref().map_or(column.kind, kind_of);
         let is_next_change =
-            self.is_ddl && kind_of(before.as_deref().unwrap_or(applied)) == column.kind;
+            self.is_ddl && kind_of(before.as_deref().unwrap_or(&mapped.declared)) == current;
         // MySQL cannot put long text into a key.
         let joins_key = self.shape.key.contains(&at) && !self.is_in_primary_key(&column.name);
         is_narrower && !is_next_change && !(joins_key && engine == Engine::MySql)

@@ -203,7 +203,7 @@ impl FirstDescription<'_> {
             _ => format!("~{}", old.name),
         };
         let column_type = old.column_type(self.engine);
-        Some(ShapeColumn { name: old.name.clone(), column_type, id: Some(id) })
+        Some(ShapeColumn { name: old.name.clone(), column_type, id: Some(id), is_postponed: false })
     }
 
     fn earlier_key(&self, columns: &[ShapeColumn]) -> Vec<usize> {

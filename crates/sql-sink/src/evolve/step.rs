@@ -112,7 +112,10 @@ impl EvolutionStep {
 
         match (self, &mut column.holds) {
             (Self::Rename { to, .. }, _) => column.name.clone_from(to),
-            (Self::Retype { declared, .. }, Some(source)) => source.declared.clone_from(declared),
+            (Self::Retype { declared, .. }, Some(source)) => {
+                source.declared.clone_from(declared);
+                source.postponed_type = None;
+            }
             (Self::Copy { to, .. }, Some(source)) => {
                 // The new column takes over the source column, and the old one becomes a leftover.
                 let moved = source.clone();

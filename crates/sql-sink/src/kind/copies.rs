@@ -31,7 +31,8 @@ use super::replaced::{
     CopyContent, any_row, contents, delivers_all_rows, find_rows, has_placeholder_name,
 };
 use super::stored_copies::StoredCopies;
-use crate::sql::bookkeeping::{RowKey, StoredRow, TABLES};
+use crate::evolve::TableMapping;
+use crate::sql::bookkeeping::{RowKey, StoredRow, TABLES, joined_mappings};
 
 /// The `defect` value with which the sink marks a target table that was dropped, until a complete
 /// snapshot refills the table.
@@ -552,6 +553,18 @@ pub(super) async fn remove_written(
             .any(|stored| is_named(table, stored))
     });
     Ok(())
+}
+
+/// Describes the wider types that a sink has postponed.
+pub(super) async fn postponed_types(
+    target: &mut Database,
+    sink: &str,
+) -> Result<Vec<String>, CommandError> {
+    let rows = stored_rows(target, sink).await?;
+    let documents = joined_mappings(&rows).into_values();
+    let mappings = documents.filter_map(|json| serde_json::from_str::<TableMapping>(&json).ok());
+    let postponed = mappings.flat_map(|mapping| mapping.postponed());
+    Ok(postponed.map(|it| format!("{it} (a view in the target uses the column)")).collect())
 }
 
 /// Reads a sink's rows of `highwater_tables`.

@@ -33,6 +33,8 @@ pub(crate) struct ShapeColumn {
     pub(crate) column_type: ColumnType,
     /// The id of the source's column, if its description has ids.
     pub(crate) id: Option<String>,
+    /// Whether the target column keeps a narrower type for now, because a view uses it.
+    pub(crate) is_postponed: bool,
 }
 
 /// The columns and key that the target table should have for one version of a source table.
@@ -138,6 +140,7 @@ impl Shape {
             id: ids.get(&name).cloned(),
             name: if settings.keeps_case { name } else { name.to_lowercase() },
             column_type,
+            is_postponed: false,
         };
 
         Ok(Arc::new(Self {
@@ -193,7 +196,12 @@ impl Shape {
         }
         let name = SOURCE_PARTITION.to_owned();
         let column_type = SqlType::Text(Some(128)).into();
-        self.columns.push(ShapeColumn { id: Some(name.clone()), name, column_type });
+        self.columns.push(ShapeColumn {
+            id: Some(name.clone()),
+            name,
+            column_type,
+            is_postponed: false,
+        });
     }
 
     /// Returns a clone whose key omits the [`SOURCE_PARTITION`] column, if the shortened key equals

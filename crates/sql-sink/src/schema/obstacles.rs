@@ -4,6 +4,8 @@
 //! The source accepted the same row or schema change, so the blocking object is removed. A later
 //! comparison of the catalogs recreates the object if the source still has it.
 
+use std::collections::BTreeSet;
+
 use highwater_connector::Retry;
 
 use super::changes::{CreatedObjects, DdlChange, TableEditor};
@@ -394,14 +396,48 @@ pub(super) async fn dependents(
         return Ok(Vec::new());
     }
 
-    let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(&table.name)));
+    let all = all_dependents(store, &dumped, &table.name, columns).await?;
+    Ok(all.into_iter().filter(|it| it.is_own).map(|it| format!("DROP {}", it.name)).collect())
+}
+
+impl CreationStore<'_> {
+    /// Names the views, triggers and policies that depend on a PostgreSQL column, and that Highwater
+    /// has not created.
+    pub(crate) async fn user_dependents(
+        &mut self,
+        table: &TableName,
+        column: &str,
+    ) -> Result<Vec<String>> {
+        let dumped = self.pipeline().await?.dumped;
+        let all = all_dependents(self, &dumped, table, Some(&[column])).await?;
+        Ok(all.into_iter().filter(|it| !it.is_own).map(|it| it.name).collect())
+    }
+}
+
+/// A PostgreSQL object that depends on a table.
+struct Dependent {
+    /// The kind and the name, as they follow `DROP`.
+    name: String,
+    /// Whether Highwater has created the object.
+    is_own: bool,
+}
+
+/// Lists the objects that depend on a table's `columns`, in an order in which they can be dropped.
+/// `dumped` names the objects that Highwater has created from `pg_dump` output.
+async fn all_dependents(
+    store: &mut CreationStore<'_>,
+    dumped: &BTreeSet<String>,
+    table: &TableName,
+    columns: Option<&[&str]>,
+) -> Result<Vec<Dependent>> {
+    let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(table)));
     let columns = columns.map_or(String::new(), |names| {
         let names: Vec<_> = names.iter().map(|name| literal(name)).collect();
         format!("AND refobjsubid IN (SELECT attnum FROM pg_attribute WHERE attrelid = {oid} AND attname IN ({}))", names.join(", "))
     });
 
     // `direct` has the direct dependents, and `views` follows views of views. Each row has the dump's key,
-    // the ledger's id and the DROP statement, the outermost views first.
+    // the ledger's id and the name for DROP, the outermost views first.
     let sql = format!(
         "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
         views(oid, depth) AS (
@@ -418,17 +454,17 @@ pub(super) async fn dependents(
             UNION SELECT 'POLICY', polrelid, polname, 0, classid || ':' || objid
             FROM direct JOIN pg_policy p ON classid = p.tableoid AND objid = p.oid)
         SELECT concat(kind, ' ', nspname, '.', relname, ' ' || name), concat(lower(kind), ' ', address, ' ', name),
-            concat('DROP ', kind, ' ', quote_ident(name) || ' ON ', relation::regclass)
+            concat(kind, ' ', quote_ident(name) || ' ON ', relation::regclass)
         FROM found JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace ORDER BY depth DESC"
     );
 
     // Only the ledger recognizes a trigger or a policy after its table has been renamed.
     let ledger = store.ledger().await?;
-    let drop_if_own = |row: Vec<String>| {
-        <[String; 3]>::try_from(row)
-            .ok()
-            .filter(|[key, id, _]| dumped.contains(key) || ledger.has_id(id))
-            .map(|[.., sql]| sql)
-    };
-    Ok(store.target.query(&sql).await?.into_iter().filter_map(drop_if_own).collect())
+    let mut found = Vec::new();
+    for row in store.target.query(&sql).await? {
+        let Ok([key, id, name]) = <[String; 3]>::try_from(row) else { continue };
+        let is_own = !dumped.is_empty() && (dumped.contains(&key) || ledger.has_id(&id));
+        found.push(Dependent { name, is_own });
+    }
+    Ok(found)
 }

@@ -46,7 +46,7 @@ pub(crate) use stages::{
 };
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, NARROWED, Table, addition, alterations, creation,
-    declared_type, position, redefinition,
+    declared_type, position, redefinition, widenings,
 };
 pub(crate) use value_list::ValueList;
 

@@ -15,7 +15,7 @@ use crate::settings::{CopyLevel, EvolutionMode, Settings};
 use crate::sql::SinkDialect as _;
 use crate::types::{
     ColumnType, Conversions, Destination, Engine, Limit, Origin, SqlType, Unconverted, Unfit,
-    convert, declare, fit, fit_items, is_number, passes_unchanged, reads_back,
+    convert, declare, fit, fit_items, fits_until_widened, is_number, passes_unchanged, reads_back,
 };
 
 const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
@@ -184,7 +184,7 @@ impl Binding {
             let is_unconverted =
                 written.is_some_and(|it| takes_verbatim(engine, &wanted.column_type, it));
             limits.push(limit);
-            is_verbatim.push(is_unconverted && limit.is_none());
+            is_verbatim.push(is_unconverted && limit.is_none() && !wanted.is_postponed);
             columns.push(written.map(|column| (engine.quoted(&column.name), column.clone())));
         }
 
@@ -333,6 +333,10 @@ impl Binding {
                     text.truncate(text.trim_end_matches(' ').len());
                 }
 
+                if columns[at].is_postponed && !fits_until_widened(text, source, target.kind) {
+                    return Err(postponed_error(target));
+                }
+
                 let Column { kind, ref declared, is_nullable, .. } = *target;
                 let engine = settings.engine();
                 let column = Destination { engine, kind, declared, is_nullable, is_key };
@@ -399,6 +403,15 @@ fn takes_verbatim(engine: Engine, source: &ColumnType, target: &Column) -> bool 
 fn lacks_label(column: &Column, text: &str) -> bool {
     let has_labels = column.declared.starts_with("enum(") || column.declared.starts_with("set(");
     has_labels && !column.declared.contains(&literal(text))
+}
+
+/// Returns the error for a value that needs a postponed type. The record is sound, so
+/// `errors.tolerance` must not skip it.
+fn postponed_error(column: &Column) -> SinkError {
+    let what =
+        format!("a value does not fit column {}, whose wider type is postponed", column.name);
+    stop(code::TABLE, what, "drop the views that use the column in the target")
+        .caused_by(Cause::PostponedType { column: column.name.clone() })
 }
 
 fn unconverted_error(column: &Column, cell: &Cell, unconverted: Unconverted) -> SinkError {
@@ -545,10 +558,8 @@ pub(crate) fn alterations(
     table: &Table,
 ) -> Option<String> {
     let engine = settings.engine();
-    let widens = settings.evolution >= EvolutionMode::Widen && shape.is_complete;
     let mut clauses = Vec::new();
     for (at, wanted) in shape.columns.iter().enumerate() {
-        let key_columns = if shape.key.contains(&at) { shape.key.len() } else { 0 };
         let Some(column) = table.column(engine, &wanted.name) else {
             if wanted.column_type.kind != SqlType::Unknown {
                 clauses.push(format!(
@@ -560,13 +571,7 @@ pub(crate) fn alterations(
             continue;
         };
 
-        if !widens {
-            continue;
-        }
-
-        let unique_key = table.keys.iter().find(|key| key.contains(&column.name));
-        let key_columns = unique_key.map_or(key_columns, Vec::len);
-        let wider = wider(engine, column, &wanted.column_type, key_columns);
+        let wider = needed_type(settings, shape, at, table, column);
         clauses.extend(wider.map(|wider| match (engine, engine.quoted(&column.name)) {
             (Engine::Postgres, name) => format!("ALTER COLUMN {name} TYPE {wider}"),
             (Engine::MySql, name) => format!("MODIFY COLUMN {name} {wider}{}", column.detail),
@@ -578,6 +583,42 @@ pub(crate) fn alterations(
     }
 
     Some(format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
+}
+
+/// Returns the name and the new type of each column that [`alterations`] widens.
+pub(crate) fn widenings(
+    settings: &Settings,
+    shape: &Shape,
+    table: &Table,
+) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for (at, wanted) in shape.columns.iter().enumerate() {
+        if let Some(column) = table.column(settings.engine(), &wanted.name)
+            && let Some(wider) = needed_type(settings, shape, at, table, column)
+        {
+            found.push((column.name.clone(), wider));
+        }
+    }
+    found
+}
+
+/// Returns the type to which the target `column` must be widened for record column `at`, if the
+/// settings allow that.
+fn needed_type(
+    settings: &Settings,
+    shape: &Shape,
+    at: usize,
+    table: &Table,
+    column: &Column,
+) -> Option<String> {
+    let wanted = &shape.columns[at];
+    if settings.evolution < EvolutionMode::Widen || !shape.is_complete || wanted.is_postponed {
+        return None;
+    }
+
+    let key_columns = if shape.key.contains(&at) { shape.key.len() } else { 0 };
+    let unique_key = table.keys.iter().find(|key| key.contains(&column.name));
+    wider(settings.engine(), column, &wanted.column_type, unique_key.map_or(key_columns, Vec::len))
 }
 
 /// Returns a wider type for the target `column` that also holds all values of the `source` type.

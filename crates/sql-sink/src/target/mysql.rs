@@ -276,6 +276,7 @@ const fn cause(number: u16) -> Cause {
         1526 => Cause::Check,
         // A table, a routine or a trigger already exists.
         1050 | 1304 | 1359 => Cause::DuplicateObject,
+        1205 => Cause::LockTimeout,
         _ => Cause::Other,
     }
 }

@@ -406,6 +406,7 @@ fn cause(state: &str) -> Cause {
         "42809" => Cause::WrongObjectType,
         // A feature is not supported, or dependent objects still exist.
         "0A000" | "2BP01" => Cause::DependentObjects,
+        "55P03" => Cause::LockTimeout,
         _ => Cause::Other,
     }
 }

@@ -8,6 +8,7 @@ mod limit;
 mod read_back;
 #[cfg(test)]
 mod tests;
+mod widening;
 
 pub(crate) use collation::nearest_collation;
 pub(crate) use convert::{Conversions, Destination, Unconverted, convert, is_zero_date};
@@ -19,6 +20,7 @@ pub(crate) use highwater_connector::Dialect as Origin;
 pub(crate) use highwater_database::Engine;
 pub(crate) use limit::Limit;
 pub(crate) use read_back::reads_back;
+pub(crate) use widening::{can_postpone, fits_until_widened};
 
 /// The text of a column value. Most values are short enough to need no allocation.
 pub(crate) type Text = compact_str::CompactString;

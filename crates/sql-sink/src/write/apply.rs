@@ -8,7 +8,7 @@ use super::cascade::{write_stages, write_with_actions};
 use super::conversion::convert_batch;
 use super::grouping::{PendingGroups, is_movable};
 use super::lookahead::read_states;
-use super::migration::{BindMode, SchemaEditor, bind};
+use super::migration::{BindMode, SchemaEditor, bind, needs_wider_type};
 use super::missed::{note_unordered, note_unread};
 use super::rejection::BadRecords;
 use super::removal::{clear_where, may_truncate};
@@ -19,7 +19,7 @@ use super::status::Counts;
 use super::tables::TargetTables;
 use super::waiting::{ReleasedRows, RowRetry};
 use super::{Entry, EntryFailure, is_cleanup, is_repair, untolerated};
-use crate::error::{Result, SinkError, code};
+use crate::error::{Cause, Result, SinkError, code};
 use crate::record::{Action, Change};
 use crate::target::{Checkpoint, Target};
 use crate::types::Engine;
@@ -240,6 +240,15 @@ impl Applier {
                 .bad_records
                 .reject(&mut self.session, &mut self.tables, entry, error)
                 .await;
+        }
+
+        if let Cause::PostponedType { column } = &error.cause
+            && let Some(binding) = &entry.binding
+        {
+            let Self { session, tables, .. } = self;
+            return Err(
+                needs_wider_type(session, &tables.mappings, &binding.table.name, column).await?
+            );
         }
 
         if error.code == code::TABLE

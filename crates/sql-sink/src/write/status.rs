@@ -6,6 +6,7 @@ use highwater_destination::internal::{
     KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
 };
 
+use crate::evolve::Widening;
 use crate::target::{Defect, Defects, deregistration, dismissal};
 use crate::types::Conversions;
 
@@ -55,6 +56,8 @@ pub(super) struct WriterStatus {
     pub(super) schema_warning: Option<String>,
     /// The warnings about drops that wait for consent.
     pub(super) held_drops: Vec<String>,
+    /// The wider types that wait for a view to go. No value is affected, so they cause no warning.
+    pub(super) postponed_types: Vec<Widening>,
     /// The warnings about connections that are unencrypted after a failed handshake.
     pub(super) tls_warnings: Vec<String>,
 }
@@ -158,6 +161,11 @@ impl WriterStatus {
         let recreated: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
         if !recreated.is_empty() {
             facts.push(("tables_recreated", recreated.join(", ")));
+        }
+
+        let postponed: Vec<_> = self.postponed_types.iter().map(ToString::to_string).collect();
+        if !postponed.is_empty() {
+            facts.push(("types_postponed", postponed.join("; ")));
         }
 
         let warnings = self.warnings();

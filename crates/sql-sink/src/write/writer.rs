@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::{ConnectorError, TopicPartition};
+use highwater_connector::{ConnectorError, Retry, TopicPartition};
 use highwater_destination::{Destination, Reporter, Round, Traffic, Written};
 use tokio::sync::watch;
 
@@ -13,7 +13,7 @@ use super::adopted::{
 use super::apply::Applier;
 use super::direct::{Loaded, is_offer};
 use super::encryption::tls_warnings;
-use super::migration::bind_batch;
+use super::migration::{apply_postponed, bind_batch, postponed_types};
 use super::status::{Counts, WriterStatus};
 use super::tables::ReplacementSearch;
 use super::waiting::{WaitingRows, reject_abandoned_rows};
@@ -150,8 +150,8 @@ impl Writer {
         });
     }
 
-    /// Looks for unencrypted connections, and for target tables that somebody has dropped and
-    /// created again, at most once per `CHECK_INTERVAL`.
+    /// Looks for unencrypted connections, for target tables that somebody has dropped and created
+    /// again, and for postponed types that can be applied, at most once per `CHECK_INTERVAL`.
     async fn check_copies(&mut self) -> Result<()> {
         if self.copies_checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
@@ -160,6 +160,7 @@ impl Writer {
 
         self.check_encryption();
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
+        self.check_postponed_types().await?;
         self.report_held_drops().await?;
         if self.applier.session.target.has_new_defects {
             self.report_defects().await?;
@@ -172,6 +173,24 @@ impl Writer {
         if self.status.borrow().tls_warnings != warnings {
             self.report(|status| status.tls_warnings = warnings);
         }
+    }
+
+    async fn check_postponed_types(&mut self) -> Result<()> {
+        let Applier { session, tables, editor, .. } = &mut self.applier;
+        let mut postponed = postponed_types(&tables.mappings);
+        if !postponed.is_empty() {
+            // A task that has lost its partition must not alter tables.
+            if let Some((partition, checkpoint)) = self.checkpoints.first_key_value() {
+                session.target.confirm(partition, checkpoint).await?;
+            }
+            Box::pin(apply_postponed(session, tables, editor)).await?;
+            postponed = postponed_types(&tables.mappings);
+        }
+
+        if self.status.borrow().postponed_types != postponed {
+            self.report(|status| status.postponed_types = postponed);
+        }
+        Ok(())
     }
 
     async fn report_held_drops(&mut self) -> Result<()> {
@@ -513,7 +532,10 @@ impl Destination for Writer {
             bad_records.remove_obstacles(session, &mut editor.follower, error.into()).await;
 
         // Someone may have changed a table since it was described. A new run describes it again.
-        if error.code == code::TABLE && self.applier.tables.cache.may_be_outdated {
+        if error.code == code::TABLE
+            && error.retry == Retry::Never
+            && self.applier.tables.cache.may_be_outdated
+        {
             error = retry(code::INTERRUPTED, &error.what);
         }
         error.into()

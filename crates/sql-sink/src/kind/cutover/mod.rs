@@ -41,7 +41,7 @@ use highwater_verify::{CopyOptions, CounterGap, Database, Engine, Listed, counte
 use serde_json::Value;
 
 use super::config::{configure_comparison, sink_settings};
-use super::copies::TargetCopies;
+use super::copies::{TargetCopies, postponed_types};
 use super::schema::{LEVEL, SchemaCopySteps};
 use super::verifier::compare_scope;
 use crate::schema::{Omission, Reason, Stage};
@@ -177,6 +177,14 @@ impl CutoverTarget for SqlCutover<'_> {
                 Reason::NeedsFull | Reason::Unsupported => left_out.push(name),
                 Reason::AtCutover => {}
             }
+        }
+
+        // PostgreSQL would round or reject the applications' values in a column that is too narrow.
+        if self.target.engine == Engine::Postgres {
+            let mut target =
+                Database::connect(self.target.address(), "target", self.timeout).await?;
+            let postponed = postponed_types(&mut target, &pipeline.sink.name).await?;
+            rejected.extend(postponed.into_iter().map(|name| Rejected::new(name, true)));
         }
 
         // Within one engine, the comparison of definitions names them.

@@ -132,7 +132,9 @@ impl CellConverter {
 /// Describes a bad value without quoting it, because the reason goes to the server's log.
 fn unfit_reason(error: &SinkError) -> String {
     match &error.cause {
-        Cause::Unfit { column } => format!("a value does not fit column {column}"),
+        Cause::Unfit { column } | Cause::PostponedType { column } => {
+            format!("a value does not fit column {column}")
+        }
         Cause::NotNull => "a NOT NULL column would be NULL".to_owned(),
         _ => "a value does not fit its column".to_owned(),
     }

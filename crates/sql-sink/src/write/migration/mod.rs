@@ -8,7 +8,8 @@
 //! `partitions` and `departure` do so for partitions that join or leave a table, and `prepared` for a
 //! table that has changed before its first record. `copies` renames tables, `drops` removes them,
 //! and `columns`, `steps` and `defaults` alter them. All of these keep their results in the
-//! mappings, and run their statements through the [`SchemaEditor`].
+//! mappings, and run their statements through the [`SchemaEditor`]. `postponed` delays a wider
+//! type while a user's view uses the column.
 
 mod binding;
 mod columns;
@@ -19,6 +20,7 @@ mod drops;
 mod editor;
 mod partitions;
 mod placement;
+mod postponed;
 mod prepared;
 mod steps;
 
@@ -29,6 +31,7 @@ pub(super) use copies::link_existing_table;
 pub(super) use defaults::{converted_default, has_defaults};
 pub(super) use drops::hold_rows;
 pub(super) use editor::SchemaEditor;
+pub(super) use postponed::{apply_postponed, needs_wider_type, postponed_types};
 
 use crate::error::{SinkError, code, retry};
 use crate::evolve::TableMapping;

@@ -4,7 +4,8 @@ use highwater_connector::Retry;
 
 use super::SchemaEditor;
 use super::drops::hold_rows;
-use crate::error::{Result, SinkError, code};
+use super::postponed::postpone_blocked;
+use crate::error::{Cause, Result, SinkError, code};
 use crate::evolve::{EvolutionPlanner, EvolutionStep, TableMapping};
 use crate::write::removal::{check_emptying, empty_table, with_key_removals};
 use crate::write::session::WriteSession;
@@ -26,6 +27,10 @@ impl StepRunner<'_> {
         step: &EvolutionStep,
         mapping: &mut TableMapping,
     ) -> Result<()> {
+        if postpone_blocked(self.session, self.planner, step, mapping).await? {
+            return Ok(());
+        }
+
         let table = self.planner.table;
         let sql = step.sql(self.planner);
 
@@ -135,9 +140,23 @@ impl StepRunner<'_> {
     ///
     /// If foreign keys use the affected columns, the error's remedy is to drop those foreign keys.
     /// Running the statement manually would fail too.
-    async fn refusal(&mut self, step: &EvolutionStep, error: SinkError, sql: &str) -> SinkError {
-        let error = self.editor.not_altered(error, sql);
+    async fn refusal(
+        &mut self,
+        step: &EvolutionStep,
+        mut error: SinkError,
+        sql: &str,
+    ) -> SinkError {
         let table = self.planner.table;
+        // PostgreSQL's message does not name the view.
+        if error.cause == Cause::DependentObjects
+            && let EvolutionStep::Retype { name, .. } | EvolutionStep::Drop { name } = step
+            && let Ok(users) = self.session.schema_store().user_dependents(&table.name, name).await
+            && !users.is_empty()
+        {
+            error.what = format!("{} ({})", error.what, users.join(", "));
+        }
+
+        let error = self.editor.not_altered(error, sql);
         if error.retry == Retry::Backoff || !table.is_linked {
             return error;
         }
