@@ -46,6 +46,21 @@ enum SnapshotStage {
     Outdated,
 }
 
+/// The progress of the read with which a source repeats a direct copy that the sink has missed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Repetition {
+    /// The read has not begun. `since` is in seconds since the Unix epoch.
+    Awaited {
+        since: i64,
+    },
+    Running,
+}
+
+/// The seconds for which a repetition is awaited. None comes if the sink has only read an old offer
+/// again, as after a restore of the target.
+const REPETITION_TIMEOUT_S: i64 = 15 * 60;
+
 /// An event that affects whether a target table is known to match its source table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
@@ -59,6 +74,11 @@ pub(crate) enum CopyEvent {
         has_table: bool,
     },
     SnapshotEnd,
+    /// The offer of a direct copy was gone at the time `now_s`, so changes may precede the table's rows.
+    MissedCopy {
+        has_table: bool,
+        now_s: i64,
+    },
     /// A record was skipped, so a running snapshot is incomplete.
     Skipped,
     MissedChange,
@@ -118,11 +138,24 @@ pub(crate) struct CopyState {
     /// Whether the table lacks the rows of a snapshot that was declined.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_snapshot: bool,
+    /// Set while a missed direct copy is the only reason for `defect`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repetition: Option<Repetition>,
 }
 
 impl CopyState {
     fn after(mut self, event: CopyEvent) -> Self {
+        self.repetition = self.repetition_after(event);
         match event {
+            // Until the rows arrive, the table is like one whose snapshot runs: it gets no constraints,
+            // and an update need not find its row.
+            CopyEvent::MissedCopy { has_table, .. } => {
+                let awaiting = self
+                    .clone()
+                    .after(CopyEvent::MissedChange)
+                    .after(CopyEvent::SnapshotBegin { has_table });
+                self = Self { repetition: self.repetition, ..awaiting };
+            }
             CopyEvent::Written => self.is_written = true,
             CopyEvent::Missing => {
                 self.defect = Some(Defect::Dropped);
@@ -174,6 +207,38 @@ impl CopyState {
             }
         }
         self
+    }
+
+    fn repetition_after(&self, event: CopyEvent) -> Option<Repetition> {
+        match event {
+            CopyEvent::MissedCopy { now_s, .. } => {
+                let has_other_cause = self.defect.is_some() && self.repetition.is_none();
+                (!has_other_cause).then_some(Repetition::Awaited { since: now_s })
+            }
+            CopyEvent::SnapshotBegin { .. } => self.repetition.and(Some(Repetition::Running)),
+            // The repeated read also supplies the row that a change did not find.
+            CopyEvent::Written
+            | CopyEvent::Created
+            | CopyEvent::MissedChange
+            | CopyEvent::Filled
+            | CopyEvent::RowsAccepted => self.repetition,
+            CopyEvent::SnapshotEnd
+            | CopyEvent::Missing
+            | CopyEvent::Skipped
+            | CopyEvent::MissedAction
+            | CopyEvent::Unfilled => None,
+        }
+    }
+
+    /// Returns true if the source is expected to end the defect by itself, so that no repair is needed.
+    pub(crate) const fn is_being_repeated(&self, now_s: i64) -> bool {
+        match self.repetition {
+            Some(Repetition::Awaited { since }) => {
+                now_s.saturating_sub(since) < REPETITION_TIMEOUT_S
+            }
+            Some(Repetition::Running) => true,
+            None => false,
+        }
     }
 
     /// Returns true if a snapshot of the table is running.
@@ -269,6 +334,7 @@ impl Target {
             snapshot: None,
             declines_snapshot: true,
             lacks_snapshot: true,
+            repetition: None,
             ..state
         };
         self.change_state(name, decline).await
@@ -352,6 +418,26 @@ mod tests {
             &[Missing, Created, begin, CopyEvent::MissedAction, SnapshotEnd],
         ] {
             assert_eq!(defect(events), Some(Defect::Dropped), "{events:?}");
+        }
+    }
+
+    #[test]
+    fn a_missed_copy_needs_no_repair_while_the_source_repeats_it() {
+        let state = |events: &[CopyEvent]| {
+            events.iter().copied().fold(CopyState::default(), CopyState::after)
+        };
+        let missed = CopyEvent::MissedCopy { has_table: true, now_s: 0 };
+        let begin = CopyEvent::SnapshotBegin { has_table: true };
+        let late = REPETITION_TIMEOUT_S;
+
+        assert_eq!(state(&[missed]).defect, Some(Defect::MissedChanges));
+        assert!(state(&[missed, MissedChange, missed]).is_being_repeated(1));
+        assert!(state(&[missed, begin]).is_being_repeated(late));
+        assert_eq!(state(&[missed, begin, SnapshotEnd]), CopyState::default());
+
+        assert!(!state(&[missed]).is_being_repeated(late));
+        for events in [&[MissedChange, missed][..], &[missed, begin, Skipped], &[missed, Missing]] {
+            assert!(!state(events).is_being_repeated(1), "{events:?}");
         }
     }
 

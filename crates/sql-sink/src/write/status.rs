@@ -5,6 +5,7 @@ use highwater_connector::remedy::internal::DISCARDS;
 use highwater_destination::internal::{
     KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
 };
+use jiff::Timestamp;
 
 use crate::evolve::Widening;
 use crate::target::{Defect, Defects, deregistration, dismissal};
@@ -104,8 +105,18 @@ impl WriterStatus {
 
         // The remedy below would remove kept rows without showing them.
         let others = self.defects.iter().filter(|(_, state)| state.kept.is_none());
+        let now_s = Timestamp::now().as_second();
+        let (repeated, others): (Vec<_>, Vec<_>) =
+            others.partition(|(_, state)| state.is_being_repeated(now_s));
+        if others.is_empty() {
+            let (table, _) = repeated.first()?;
+            return Some(format!(
+                "the first copy of table {table} was interrupted; the source repeats it, so no action is needed"
+            ));
+        }
+
         // `max_by_key` returns the last of equal items, so the reversal selects the first table by name.
-        let (table, state) = others.rev().max_by_key(|(_, state)| state.defect)?;
+        let (table, state) = others.into_iter().rev().max_by_key(|(_, state)| state.defect)?;
         let cause = match state.defect? {
             Defect::KeptRows => return None,
             Defect::Dropped => "was dropped in the target, and has only the later changes",
@@ -195,5 +206,16 @@ mod tests {
         assert_eq!(facts[0], ("copies_incomplete", "a, b".to_owned()));
         assert_eq!(facts[1], ("tables_recreated", "b".to_owned()));
         assert!(facts[2].1.starts_with("table b was dropped in the target"), "{facts:?}");
+    }
+
+    #[test]
+    fn a_repeated_first_copy_advises_no_repair_and_hides_no_other_defect() {
+        let stored = r#"{"defect":"missed_changes","repetition":"running"}"#;
+        let mut status = WriterStatus::default();
+        status.defects.insert("a".to_owned(), serde_json::from_str(stored).unwrap());
+        assert!(status.warning().unwrap().ends_with("no action is needed"));
+
+        status.defects.entry("b".to_owned()).or_default().defect = Some(Defect::MissedChanges);
+        assert!(status.warning().unwrap().starts_with("table b has changes"));
     }
 }

@@ -162,7 +162,10 @@ impl Writer {
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.check_postponed_types().await?;
         self.report_held_drops().await?;
-        if self.applier.session.target.has_new_defects {
+
+        // Another task or an operator may have ended a defect, and a busy sink has no idle check.
+        let has_defects = !self.status.borrow().defects.is_empty();
+        if has_defects || self.applier.session.target.has_new_defects {
             self.report_defects().await?;
         }
         Ok(())

@@ -144,11 +144,12 @@ impl Applier {
         if let Some(change) = entry.change.take()
             && sequel == Sequel::Missed
         {
-            self.session.target.note(&change.shape, CopyEvent::MissedChange).await?;
-            // Until the rows arrive, the table is like one whose snapshot runs: it gets no constraints,
-            // and an update need not find its row.
             let has_table = self.tables.cache.has(&change.shape.table);
-            self.session.target.note(&change.shape, CopyEvent::SnapshotBegin { has_table }).await?;
+            let now_s = Timestamp::now().as_second();
+            self.session
+                .target
+                .note(&change.shape, CopyEvent::MissedCopy { has_table, now_s })
+                .await?;
         }
         Ok(())
     }
