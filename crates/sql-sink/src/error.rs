@@ -65,6 +65,8 @@ pub(crate) struct SinkError {
     /// The target's own words, which can name a constraint or a column, and can quote values. Empty
     /// for other errors.
     pub(crate) server_message: String,
+    /// The name of the violated index or constraint, if the target reports it.
+    pub(crate) constraint: Option<String>,
 }
 
 impl SinkError {
@@ -76,6 +78,10 @@ impl SinkError {
         Self { server_message, ..self }
     }
 
+    pub(crate) fn with_constraint(self, name: Option<&str>) -> Self {
+        Self { constraint: name.map(str::to_owned), ..self }
+    }
+
     pub(crate) fn with_remedy(mut self, remedy: String) -> Self {
         self.remedy = remedy;
         self
@@ -84,7 +90,12 @@ impl SinkError {
 
 impl From<ConnectorError> for SinkError {
     fn from(report: ConnectorError) -> Self {
-        Self { report: Box::new(report), cause: Cause::Other, server_message: String::new() }
+        Self {
+            report: Box::new(report),
+            cause: Cause::Other,
+            server_message: String::new(),
+            constraint: None,
+        }
     }
 }
 

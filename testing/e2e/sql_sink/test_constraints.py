@@ -21,6 +21,7 @@ class Constrained(SinkTest):
         self.target(SEATS.format(index))
         self.replicate(DEFERRED | (settings or {}), source)
         self.waits()
+        self.wait("the index is named", lambda: "seat" in (self.fact("index_violated") or ""))
 
     def waits(self):
         self.wait("a row waits", lambda: self.fact("rows_waiting") or self.task().get("state") == "FAILED")

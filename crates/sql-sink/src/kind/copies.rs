@@ -597,8 +597,9 @@ async fn read_sink_rows(
 async fn waiting_rows_error(api: &dyn Server, sink: &str) -> Result<CommandError, CommandError> {
     let status = Client::new(api).status(sink).await?;
     let fact = |name: &str| status.tasks.first()?.fact(name);
+    let index = fact("index_violated").map(|name| format!(" ({name})")).unwrap_or_default();
     let cause = match fact("table_waiting") {
-        Some(table) => format!("rows of table {table} violate a unique index"),
+        Some(table) => format!("rows of table {table} violate a unique index{index}"),
         None => fact("warnings").unwrap_or("-").to_owned(),
     };
     let what = format!("the target lacks rows of the source: {cause}");

@@ -10,6 +10,7 @@ mod direct;
 mod foreign_keys;
 mod grants;
 mod lease;
+mod lock_wait;
 mod mappings;
 mod mysql;
 mod mysql_catalog;
@@ -36,6 +37,7 @@ pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
 pub(crate) use self::direct::KeyRestoration;
 pub(crate) use self::grants::ShownGrants;
+pub(crate) use self::lock_wait::LockWait;
 use self::mysql::MySql;
 pub(crate) use self::other_writers::deregistration;
 use self::postgres::Postgres;
@@ -124,6 +126,14 @@ impl Target {
             TargetSession::Postgres(_) => Engine::Postgres,
             TargetSession::MySql(_) => Engine::MySql,
         }
+    }
+
+    /// Calls `observer` when a statement is found to wait for a lock, and with `None` when the wait ends.
+    pub(crate) fn observe_locks(
+        &mut self,
+        observer: impl Fn(Option<LockWait>) + Send + Sync + 'static,
+    ) {
+        self.watchdog.lock_observer = Box::new(observer);
     }
 
     /// Returns true if the connection leads through a PostgreSQL connection pooler.

@@ -305,7 +305,9 @@ pub(super) fn classified(error: ClientError) -> SinkError {
         1064 => statement_error(what(row_data(message))),
         _ => statement_error(what(message)),
     };
-    error.caused_by(cause).with_server_message(server_message)
+    // Error 1062 quotes the value, and then the name of the index.
+    let index = if number == 1062 { server_message.rsplit('\'').nth(1) } else { None };
+    error.caused_by(cause).with_constraint(index).with_server_message(server_message)
 }
 
 #[cfg(test)]

@@ -456,5 +456,8 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
         }
         _ => statement_error(plain),
     };
-    error.caused_by(cause(state)).with_server_message(answer.message().to_owned())
+    error
+        .caused_by(cause(state))
+        .with_constraint(answer.constraint())
+        .with_server_message(answer.message().to_owned())
 }

@@ -10,7 +10,8 @@ use highwater_database::postgres::{LoginError, Session};
 use highwater_database::{Address, mysql, postgres};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::error::{Result, SinkError, code, retry};
+use super::LockWait;
+use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::settings::{Secrets, Settings};
 use crate::sql::literal;
 
@@ -28,10 +29,12 @@ const SECOND_TRY_PAUSE: Duration = Duration::from_mins(15);
 const SLOWEST_UPLOAD: usize = 64 << 10;
 
 /// The result of a probe.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum ProbedActivity {
     /// The session is running a statement, or has just ended one.
     Working,
+    /// The session's statement waits for a lock.
+    Blocked(LockWait),
     /// The session waits for the sink or is gone, or the server does not respond.
     Silent,
     /// The server responds, but has no room for the probe.
@@ -56,6 +59,10 @@ pub(super) struct Watchdog {
     has_second_try: bool,
     probed: Instant,
     has_given_up: bool,
+    /// The lock for which the running request waited at the last probe.
+    lock_wait: Option<LockWait>,
+    /// Receives each change of `lock_wait`.
+    pub(super) lock_observer: Box<dyn Fn(Option<LockWait>) + Send + Sync>,
 }
 
 impl Watchdog {
@@ -69,6 +76,8 @@ impl Watchdog {
             has_second_try: false,
             probed: Instant::now(),
             has_given_up: false,
+            lock_wait: None,
+            lock_observer: Box::new(drop),
         }
     }
 
@@ -83,12 +92,32 @@ impl Watchdog {
         if !self.has_given_up {
             tokio::select! {
                 biased;
-                result = work => return result,
+                result = work => return self.end_request(result),
                 () = self.silence(sent) => {}
             }
         }
         self.has_given_up = true;
         Err(silence_error())
+    }
+
+    /// Ends the report of a lock wait, and names the lock in the error of a wait that has timed out.
+    fn end_request<T>(&mut self, mut result: Result<T>) -> Result<T> {
+        if let Some(wait) = &self.lock_wait
+            && let Err(error) = &mut result
+            && error.cause == Cause::LockTimeout
+        {
+            error.what = format!("the sink has waited too long for {wait}: {}", error.what);
+            error.remedy = format!("end that session's transaction; {}", error.remedy);
+        }
+        self.set_lock_wait(None);
+        result
+    }
+
+    fn set_lock_wait(&mut self, wait: Option<LockWait>) {
+        if self.lock_wait != wait {
+            self.lock_wait.clone_from(&wait);
+            (self.lock_observer)(wait);
+        }
     }
 
     /// Completes when the session has been silent for too long.
@@ -104,7 +133,15 @@ impl Watchdog {
             self.probed = Instant::now();
             let activity = timeout(INTERVAL, Box::pin(self.probe())).await;
             match activity.unwrap_or(ProbedActivity::Silent) {
-                ProbedActivity::Working | ProbedActivity::Unknown => last_sign = Instant::now(),
+                ProbedActivity::Working => {
+                    last_sign = Instant::now();
+                    self.set_lock_wait(None);
+                }
+                ProbedActivity::Blocked(wait) => {
+                    last_sign = Instant::now();
+                    self.set_lock_wait(Some(wait));
+                }
+                ProbedActivity::Unknown => last_sign = Instant::now(),
                 ProbedActivity::Silent if last_sign.elapsed() >= allowed_silence(sent()) => return,
                 ProbedActivity::Silent => {}
                 ProbedActivity::Rejected => {
@@ -155,19 +192,22 @@ fn silence_error() -> SinkError {
     retry(code::CONNECTION, what)
 }
 
-const fn activity_of_count(working_sessions: usize) -> ProbedActivity {
-    if working_sessions == 0 { ProbedActivity::Silent } else { ProbedActivity::Working }
-}
-
 async fn probe_postgres(login: &postgres::Login, owner: &str) -> ProbedActivity {
     let sql = format!(
         "SELECT 1 FROM pg_catalog.pg_stat_activity WHERE application_name = {owner}
          AND (wait_event_type IS DISTINCT FROM 'Client' OR state_change > now() - interval '{} s')",
         INTERVAL.as_secs()
     );
-    let rows = async { Session::open(login).await?.rows(&sql).await.map_err(LoginError::Server) };
-    match rows.await {
-        Ok(rows) => activity_of_count(rows.len()),
+    let activity = async {
+        let session = Session::open(login).await?;
+        if session.rows(&sql).await.map_err(LoginError::Server)?.is_empty() {
+            return Ok(ProbedActivity::Silent);
+        }
+        let wait = LockWait::in_postgres(&session, owner).await;
+        Ok(wait.map_or(ProbedActivity::Working, ProbedActivity::Blocked))
+    };
+    match activity.await {
+        Ok(activity) => activity,
         Err(LoginError::Transport(error)) if error.retry == Retry::Never => {
             ProbedActivity::Rejected
         }
@@ -191,12 +231,17 @@ async fn probe_mysql(login: &mysql::Login, owner: &str) -> ProbedActivity {
     // The session's server may be any of a list, and need no longer be the writable one.
     let mut activity = ProbedActivity::Silent;
     for server in login.servers() {
-        let rows = match server.connect().await {
-            Ok(mut connection) => connection.query(&sql).await.map_err(Into::into),
+        let answer = match server.connect().await {
+            Ok(mut connection) => {
+                connection.query(&sql).await.map(|rows| (connection, rows)).map_err(Into::into)
+            }
             Err(error) => Err(error),
         };
-        match rows {
-            Ok(rows) if !rows.is_empty() => return ProbedActivity::Working,
+        match answer {
+            Ok((mut connection, rows)) if !rows.is_empty() => {
+                let wait = LockWait::in_mysql(&mut connection, owner).await;
+                return wait.map_or(ProbedActivity::Working, ProbedActivity::Blocked);
+            }
             Err(error) if error.retry == Retry::Never => return ProbedActivity::Rejected,
             Err(error) if error.code == mysql::code::CONNECTION_LIMIT => {
                 activity = ProbedActivity::Unknown;

@@ -2,13 +2,15 @@
 
 use highwater_connector::Fact;
 use highwater_connector::remedy::internal::DISCARDS;
+use highwater_destination::Reporter;
 use highwater_destination::internal::{
     KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
 };
 use jiff::Timestamp;
+use tokio::sync::watch;
 
 use crate::evolve::Widening;
-use crate::target::{Defect, Defects, deregistration, dismissal};
+use crate::target::{Defect, Defects, LockWait, deregistration, dismissal};
 use crate::types::Conversions;
 
 /// Counters for the connector's status, such as the rows written and the changes that the source
@@ -45,13 +47,24 @@ impl std::ops::AddAssign for Counts {
     }
 }
 
+/// The rows that await a retry after a unique index violation.
+#[derive(Clone, Debug)]
+pub(super) struct WaitingSummary {
+    pub(super) count: u64,
+    /// The table of one such row.
+    pub(super) table: String,
+    /// The index that rejected the same row, if it is known.
+    pub(super) index: Option<String>,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriterStatus {
     pub(super) counts: Counts,
     pub(super) defects: Defects,
-    /// The number of rows that await a retry after a unique index violation, and the table of one
-    /// such row. Updated at each commit.
-    pub(super) waiting_rows: Option<(u64, String)>,
+    /// Updated at each commit.
+    pub(super) waiting_rows: Option<WaitingSummary>,
+    /// The lock for which the running statement waits.
+    pub(super) lock_wait: Option<LockWait>,
     /// A warning for the status, set while definitions from the source's catalog cannot be applied
     /// to the target.
     pub(super) schema_warning: Option<String>,
@@ -81,6 +94,18 @@ fn kept_rows_warning(table: &str, kept: &KeptRows) -> String {
 }
 
 impl WriterStatus {
+    /// Changes a shared status, and publishes the result.
+    pub(super) fn update(
+        shared: &watch::Sender<Self>,
+        reporter: &Reporter,
+        change: impl FnOnce(&mut Self),
+    ) {
+        shared.send_modify(|status| {
+            change(status);
+            reporter.publish(status.counts.rows, status.facts());
+        });
+    }
+
     fn kept_rows(&self) -> impl Iterator<Item = (&str, &KeptRows)> {
         self.defects.iter().filter_map(|(table, state)| Some((&**table, state.kept.as_ref()?)))
     }
@@ -88,7 +113,11 @@ impl WriterStatus {
     fn warnings(&self) -> Vec<String> {
         let kept = self.kept_rows().take(MAX_KEPT_WARNINGS);
         let kept = kept.map(|(table, kept)| kept_rows_warning(table, kept));
-        kept.chain(self.warning().or_else(|| self.schema_warning.clone()))
+        let lock = self.lock_wait.iter().map(|wait| {
+            format!("the sink waits for {wait}; it continues when that session's transaction ends")
+        });
+        lock.chain(kept)
+            .chain(self.warning().or_else(|| self.schema_warning.clone()))
             .chain(self.held_drops.iter().cloned())
             .chain(self.tls_warnings.iter().cloned())
             .collect()
@@ -96,9 +125,10 @@ impl WriterStatus {
 
     /// Returns the warning about waiting rows, or else the one about the table with the worst defect.
     fn warning(&self) -> Option<String> {
-        if let Some((_, table)) = self.waiting_rows.as_ref() {
+        if let Some(WaitingSummary { table, index, .. }) = &self.waiting_rows {
+            let index = index.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
             return Some(format!(
-                "rows of table {table} violate a unique index, and wait for the changes that follow the snapshot; \
+                "rows of table {table} violate a unique index{index}, and wait for the changes that follow the snapshot; \
                  if the source does not have that index, drop it in the target"
             ));
         }
@@ -153,14 +183,15 @@ impl WriterStatus {
             ("rows_not_found", not_found),
             ("gaps", gaps),
             ("rows_without_foreign_key_checks", unchecked),
-            ("rows_waiting", self.waiting_rows.as_ref().map_or(0, |(count, _)| *count)),
+            ("rows_waiting", self.waiting_rows.as_ref().map_or(0, |waiting| waiting.count)),
         ];
         let counted =
             counters.into_iter().chain(conversions.facts()).filter(|(_, count)| *count > 0);
         let mut facts: Vec<Fact> = counted.map(|(name, count)| (name, count.to_string())).collect();
 
-        if let Some((_, table)) = &self.waiting_rows {
+        if let Some(WaitingSummary { table, index, .. }) = &self.waiting_rows {
             facts.push(("table_waiting", table.clone()));
+            facts.extend(index.clone().map(|name| ("index_violated", name)));
         }
 
         let incomplete: Vec<_> = self.defects.keys().map(String::as_str).collect();

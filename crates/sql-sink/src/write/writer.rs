@@ -18,7 +18,7 @@ use super::status::{Counts, WriterStatus};
 use super::tables::ReplacementSearch;
 use super::waiting::{WaitingRows, reject_abandoned_rows};
 use super::{Entry, EntryFailure, Item, untolerated};
-use crate::error::{Result, code, retry};
+use crate::error::{Cause, Result, code, retry};
 use crate::record::{Action, Shape};
 use crate::target::{Checkpoints, Violation};
 use crate::types::Engine;
@@ -63,6 +63,14 @@ impl Writer {
             applier.rows.waiting = checkpoints.keys().next().cloned().map(WaitingRows::new);
         }
 
+        // The previous writer may have been stopped in the middle of a wait.
+        status.send_modify(|status| status.lock_wait = None);
+        let shared_status = status.clone();
+        let lock_reporter = reporter.clone();
+        applier.session.target.observe_locks(move |wait| {
+            WriterStatus::update(&shared_status, &lock_reporter, |status| status.lock_wait = wait);
+        });
+
         Self {
             applier,
             checkpoints,
@@ -78,10 +86,7 @@ impl Writer {
     }
 
     fn report(&self, change: impl FnOnce(&mut WriterStatus)) {
-        self.status.send_modify(|status| {
-            change(status);
-            self.reporter.publish(status.counts.rows, status.facts());
-        });
+        WriterStatus::update(&self.status, &self.reporter, change);
     }
 
     /// Checks that the target is reachable and still has its checkpoint, and follows what others
@@ -455,7 +460,11 @@ impl Destination for Writer {
             }
 
             self.applier.session.target.execute("ROLLBACK").await?;
-            if error.code == code::INTERRUPTED && attempt < ATTEMPTS {
+            // A lock that has outlasted its timeout belongs in the status, not in a silent retry.
+            if error.code == code::INTERRUPTED
+                && error.cause != Cause::LockTimeout
+                && attempt < ATTEMPTS
+            {
                 tracing::warn!(%error, attempt, "retrying a transaction in the target");
                 attempt += 1;
                 continue;

@@ -25,6 +25,7 @@ pub(super) use schema_change::ReleasedRows;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+use super::status::WaitingSummary;
 use super::{Entry, is_from_snapshot};
 use crate::error::{Result, code, stop};
 use crate::record::{Action, Row, TableName};
@@ -87,6 +88,9 @@ struct WaitingRow {
     /// target's bookkeeping table.
     #[serde(skip)]
     entry: Option<Entry>,
+    /// The index that rejected the row at its last retry.
+    #[serde(skip)]
+    violated_index: Option<String>,
 }
 
 impl WaitingRow {
@@ -113,6 +117,7 @@ impl WaitingRow {
             migrating: None,
             offset: entry.record.offset,
             entry: Some(entry.clone()),
+            violated_index: None,
         }
     }
 
@@ -169,10 +174,14 @@ impl WaitingRows {
         }
     }
 
-    /// Returns the number of postponed rows and the table name of the first one, or `None` if there
-    /// are none.
-    pub(super) fn summary(&self) -> Option<(u64, String)> {
-        Some((self.rows.len() as u64, self.rows.values().next()?.table.to_string()))
+    /// Describes the postponed rows by the first one. Returns `None` if there are none.
+    pub(super) fn summary(&self) -> Option<WaitingSummary> {
+        let first = self.rows.values().next()?;
+        Some(WaitingSummary {
+            count: self.rows.len() as u64,
+            table: first.table.to_string(),
+            index: first.violated_index.clone(),
+        })
     }
 
     pub(super) fn has_rows(&self) -> bool {
@@ -453,7 +462,8 @@ mod tests {
 
         assert!(waiting.discard(&orders));
         assert!(!waiting.discard(&orders));
-        assert_eq!(waiting.summary(), Some((1, "users".to_owned())));
+        let summary = waiting.summary().unwrap();
+        assert_eq!((summary.count, summary.table.as_str()), (1, "users"));
     }
 
     #[test]

@@ -116,7 +116,7 @@ impl RowRetry<'_> {
         if Violation::of(&error) == Some(Violation::Unique)
             && (!is_past_snapshot || self.session.target.copy_state(&id.copy).await?.has_snapshot())
         {
-            self.waiting.add(id.clone(), row);
+            self.waiting.add(id.clone(), WaitingRow { violated_index: error.constraint, ..row });
             self.waiting.is_changed = was_changed;
             return Ok(());
         }
