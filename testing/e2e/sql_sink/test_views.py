@@ -3,6 +3,9 @@
 # suite: part=sql-sink/views full
 
 from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, SinkTest
+from testing.e2e.verify.test_cutover import CutoverTest
+from testing.e2e.verify.engines import Schema
+from testing.support.waiting import wait_until
 
 TABLE = """CREATE TABLE e (id int PRIMARY KEY, name varchar(3), price numeric(4, 2), at timestamp(0), n smallint);
     INSERT INTO e VALUES (1, 'Ada', 1.5, '2020-01-01 10:00', 1)"""
@@ -68,3 +71,18 @@ class Views(SinkTest):
         self.source("ALTER TABLE e ALTER name TYPE varchar(2) USING left(name, 2)")
         self.wait("the task fails", lambda: self.task().get("state") == "FAILED")
         self.assertIn("(VIEW report)", str(self.task()))
+
+
+class Cutover(CutoverTest):
+    def test_a_postponed_type_is_verified_and_refuses_the_cutover(self):
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        source.run(TABLE)
+        self.replicate(source, target, "--until-caught-up --schema full")
+        target.run("CREATE VIEW report AS TABLE e")
+        source.run("ALTER TABLE e ALTER price TYPE numeric(8, 4); INSERT INTO e VALUES (2, 'Bo', 2.25)")
+        self.replicate(source, target, "--until-caught-up --schema full")
+        self.assertIn("numeric(8,4) of column public.e.price", self.command("cutover", source, target, "", 3))
+
+        target.run("DROP VIEW report")
+        wait_until("the type is applied", lambda: target.run(TYPE.format("price")) == "numeric(8,4)")
+        self.command("cutover", source, target)
