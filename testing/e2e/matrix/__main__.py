@@ -1,0 +1,51 @@
+"""Runs cells of the matrix. Prints each failed cell, and then the counts as one line of JSON."""
+
+import argparse
+import json
+import os
+import sys
+from importlib.util import find_spec
+
+from testing.e2e.matrix import runner
+from testing.e2e.matrix.cells import Cell, all_cells, pairwise
+from testing.support.packages import python_with
+from testing.support.sqlserver_database import PACKAGES
+
+
+def main() -> int:
+    cells = all_cells()
+    parser = argparse.ArgumentParser(prog="python3 -m testing.e2e.matrix", description=__doc__)
+    for dimension, names in zip(Cell._fields, zip(*cells, strict=True), strict=True):
+        choices = list(dict.fromkeys(names))
+        parser.add_argument(f"--{dimension}", nargs="+", choices=choices, default=choices, metavar="NAME",
+                            help=f"some of: {', '.join(choices)}")  # fmt: skip
+    parser.add_argument("--pairwise", action="store_true", help="reduce the cells to a selection with the same pairs")
+    parser.add_argument("--list", action="store_true", help="print the cells instead of running them")
+    parser.add_argument("--timeout", type=float, default=runner.TIMEOUT, metavar="SECONDS",
+                        help="how long a wrong state may last without any change")  # fmt: skip
+    options = parser.parse_args()
+
+    cells = [cell for cell in cells if all(name in getattr(options, it) for it, name in cell._asdict().items())]
+    if not cells:
+        parser.error("the matrix has no such cell")
+    if options.pairwise:
+        cells = pairwise(cells)
+    if options.list:
+        print(*cells, sep="\n")
+        return 0
+
+    if any(cell.source == "sqlserver" for cell in cells) and not find_spec("pymssql"):
+        python = python_with([PACKAGES["pymssql"]])
+        os.execv(python, [python, *sys.orig_argv[1:]])
+
+    counts = dict.fromkeys(runner.Outcome, 0)
+    for result in runner.run(cells, options.timeout):
+        counts[result.outcome] += 1
+        if result.outcome is runner.Outcome.FAILED:
+            print(result, flush=True)
+    print(json.dumps(counts))
+    return int(counts[runner.Outcome.FAILED] > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

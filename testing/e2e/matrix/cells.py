@@ -1,0 +1,68 @@
+"""Lists the cells of the matrix, and selects some of them."""
+
+import itertools
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from testing.e2e.matrix.destinations import DESTINATIONS
+from testing.e2e.matrix.events import EVENTS
+from testing.e2e.matrix.rules import RULES
+from testing.e2e.matrix.sources import SOURCES
+
+
+class Cell(NamedTuple):
+    source: str
+    destination: str
+    rule: str
+    event: str
+
+    def __str__(self) -> str:
+        return " ".join(self)
+
+
+def all_cells() -> list[Cell]:
+    """Returns the combinations whose events can be staged, in the order in which they run."""
+    return [
+        Cell(source.name, destination.name, rule.name, event.name)
+        for source, event, destination, rule in itertools.product(SOURCES, EVENTS, DESTINATIONS, RULES)
+        if event.name not in source.lacks and (not event.destinations or destination.name in event.destinations)
+    ]
+
+
+def pairs(cells: Iterable[Cell]) -> set[tuple[str, ...]]:
+    """Returns each destination with its rules and events, and each source with its rules."""
+    return {
+        pair
+        for cell in cells
+        for pair in (
+            ("destination and rule", cell.destination, cell.rule),
+            ("destination and event", cell.destination, cell.event),
+            ("source and rule", cell.source, cell.rule),
+        )
+    }
+
+
+def pairwise(cells: Sequence[Cell]) -> list[Cell]:
+    """Returns a fixed selection that has all `pairs` of the cells.
+
+    The cost of a run depends on the number of times that a source passes through an event, and on the destinations
+    that it has meanwhile. So each event is given to one source, and the sources share the destinations' rules.
+    """
+    sources, destinations, rules, events = (list(dict.fromkeys(names)) for names in zip(*cells, strict=True))
+    routes = {
+        (sources[(row + place) % len(sources)], destination, rule)
+        for (row, destination), (place, rule) in itertools.product(enumerate(destinations), enumerate(rules))
+    }
+    chosen = set()
+    for number, event in enumerate(events):
+        able = list(dict.fromkeys(cell.source for cell in cells if cell.event == event))
+        runners = sources if number == 0 else [able[number % len(able)]]
+        chosen |= {cell for cell in cells if cell.event == event and cell.source in runners and cell[:3] in routes}
+
+    # With more sources than rules, a source lacks some destinations.
+    covered = pairs(chosen)
+    for cell in cells:
+        if not pairs([cell]) <= covered:
+            chosen.add(cell)
+            covered |= pairs([cell])
+    return [cell for cell in cells if cell in chosen]

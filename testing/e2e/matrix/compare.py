@@ -1,0 +1,155 @@
+"""Compares what a destination has with the model, without I/O."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from testing.e2e.matrix.model import Change, Model, Row
+from testing.e2e.matrix.rules import HIDDEN, Rule
+
+# Stands for a value that a record declares as unchanged.
+UNCHANGED = "(unchanged)"
+
+Tables = Mapping[str, Sequence[Row]]
+
+
+class Check(StrEnum):
+    """What a fault violates."""
+
+    DATA = "wrong data"
+    LEAK = "leak"
+    REMEDY = "remedy"
+    CONDITION = "not running"
+    PLAN = "plan"
+    # The test could not cause the event, or could not read the destination.
+    STAGING = "staging"
+
+
+@dataclass(frozen=True)
+class Fault:
+    check: Check
+    detail: str
+
+    def __str__(self) -> str:
+        return f"{self.check}: {self.detail}"
+
+
+@dataclass(frozen=True)
+class RowEvent:
+    """An insert (`c`), update (`u`) or delete (`d`), as a receiver of events sees it."""
+
+    table: str
+    key: str
+    operation: str
+    after: Row | None
+
+
+def leaks(received: str) -> list[Fault]:
+    """Finds the planted values. The fault names their rules and columns, without the numbers that vary."""
+    found = sorted(set(re.findall(rf"{HIDDEN}[-a-z]*", received)))
+    return [Fault(Check.LEAK, f"has values that begin with {', '.join(found)}")] if found else []
+
+
+def table_faults(model: Model, rule: Rule, name: str, found: Tables, keeps_layouts: bool = False) -> Iterator[Fault]:
+    """Compares one table. With `keeps_layouts`, a row may have the columns of any time since its last change."""
+    table = model.tables[name]
+    rows = found.get(rule.target_name(name), [])
+    by_key = {str(row.get("id")): row for row in rows}
+    expected = {str(key): key for key, row in table.rows.items() if rule.selects(name, row)}
+
+    wrong = []
+    for text in sorted(expected.keys() & by_key.keys()):
+        layouts = table.layouts[expected[text]] if keeps_layouts else [table.columns]
+        forms = [rule.shape(name, columns, table.rows[expected[text]]) or {} for columns in layouts]
+        if by_key[text] not in forms:
+            wrong.append(f"{text} {difference(by_key[text], forms[-1])}")
+
+    for what, examples in (
+        ("missing", sorted(expected.keys() - by_key.keys())),
+        ("extra", sorted(by_key.keys() - expected.keys())),
+        ("different", wrong),
+    ):
+        if examples:
+            yield Fault(Check.DATA, f"{name}: {len(examples)} rows are {what}, such as {examples[0]}")
+    if len(by_key) < len(rows):
+        yield Fault(Check.DATA, f"{name}: {len(rows) - len(by_key)} rows repeat a key")
+
+
+def stray_tables(model: Model, rule: Rule, found: Tables) -> Iterator[Fault]:
+    """Finds rows in tables that the source lacks. A dropped table may leave an empty copy."""
+    for name in sorted(found.keys() - set(map(rule.target_name, rule.tables(model)))):
+        if found[name]:
+            yield Fault(Check.DATA, f"{name} is not in the source, and has {len(found[name])} rows")
+
+
+def difference(found: Row, expected: Row) -> str:
+    def only_in(row: Row, other: Row) -> Row:
+        return {name: value and value[:40] for name, value in row.items() if (name, value) not in other.items()}
+
+    return f"with {only_in(found, expected)} instead of {only_in(expected, found)}"
+
+
+@dataclass(frozen=True)
+class Due:
+    """An event that a receiver must get, or may miss. `unchanged` are the columns that it need not repeat."""
+
+    event: RowEvent
+    unchanged: frozenset[str]
+    is_optional: bool
+
+    def is_met_by(self, found: RowEvent) -> bool:
+        if found.operation != self.event.operation:
+            return False
+        after = found.after or {}
+        expected = self.event.after or {}
+        omitted = {name: expected[name] for name in self.unchanged if after.get(name, UNCHANGED) == UNCHANGED}
+        return after | omitted == expected
+
+
+def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
+    """Returns the event of a change. A row that enters a filter is inserted, and one that leaves it is deleted."""
+    before = rule.shape(change.table, change.columns, change.before)
+    after = rule.shape(change.table, change.columns, change.after)
+    if before is None and after is None:
+        return None
+    operation = "d" if after is None else "c" if before is None else "u"
+    unchanged = frozenset(name for name, _ in (before or {}).items() & (after or {}).items())
+    return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
+
+
+def event_faults(expected: Iterable[Due], found: Iterable[RowEvent]) -> list[Fault]:
+    """Compares the events of each row in order. Returns one fault for each table that has wrong ones."""
+    rows: dict[tuple[str, str], tuple[list[Due], list[RowEvent]]] = defaultdict(lambda: ([], []))
+    for each in expected:
+        rows[each.event.table, each.event.key][0].append(each)
+    for event in found:
+        rows[event.table, event.key][1].append(event)
+
+    problems: dict[str, list[str]] = defaultdict(list)
+    for (table, key), (dues, events) in rows.items():
+        if not are_met(dues, events):
+            problems[table].append(f"{key} {event_difference(dues, events)}")
+    return [
+        Fault(Check.DATA, f"{table}: {len(wrong)} rows have wrong events, such as {wrong[0]}")
+        for table, wrong in problems.items()
+    ]
+
+
+def are_met(dues: Sequence[Due], events: Sequence[RowEvent]) -> bool:
+    # Two deletes of a row look alike, so this keeps every number of events that the dues so far can account for.
+    counts = {0}
+    for each in dues:
+        met = {count + 1 for count in counts if count < len(events) and each.is_met_by(events[count])}
+        counts = met | counts if each.is_optional else met
+    return len(events) in counts
+
+
+def event_difference(dues: Sequence[Due], events: Sequence[RowEvent]) -> str:
+    found = [event.operation for event in events]
+    expected = [each.event.operation + "?" * each.is_optional for each in dues]
+    if found != expected:
+        return f"with {' '.join(found) or 'none'} instead of {' '.join(expected) or 'none'}"
+    each, event = next((each, event) for each, event in zip(dues, events, strict=True) if not each.is_met_by(event))
+    return difference(event.after or {}, each.event.after or {})

@@ -1,0 +1,345 @@
+"""The destinations: their keys in the pipeline file, and how each is read and taken down."""
+
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from testing.e2e.iceberg.lake import Lake
+from testing.e2e.kafka_sink.bus import read_topic
+from testing.e2e.matrix import compare, records
+from testing.e2e.matrix.compare import Check, Fault, RowEvent, Tables
+from testing.e2e.matrix.databases import Database
+from testing.e2e.matrix.model import Model, Row
+from testing.e2e.matrix.rules import Rule
+from testing.e2e.matrix.servers import MySql, Postgres, Servers
+from testing.e2e.matrix.workload import CHUNK_ROWS
+from testing.e2e.migrations import compare as sql_reader
+from testing.support import iceberg_readers
+from testing.support.server import Server
+from testing.support.websocket import Closed, Refused, WebSocket
+
+PIPELINE = "shop"
+QUICK_RETRIES = {"errors.retry.delay.max.ms": 1000}
+
+
+@dataclass(frozen=True)
+class Site:
+    """What a target needs to know. `name` is its key in the pipeline file."""
+
+    name: str
+    rule: Rule
+    model: Model
+    servers: Servers
+    highwater: Server
+    database: Database
+
+
+@dataclass(frozen=True)
+class Allowance:
+    """The reasons for which a destination of events may lack changes of the present event."""
+
+    # The source has lost changes. The destination must get a gap record, or warn of the gap.
+    is_log_lost: bool = False
+    has_warned: bool = False
+    # The pipeline has named the limit that the source does not log cascades.
+    are_cascades_unlogged: bool = False
+
+
+class Target(ABC):
+    """One destination of a running pipeline."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.name = site.name
+        self.rule = site.rule
+        self.model = site.model
+        self.servers = site.servers
+        # The text of all that has been read since the last search for hidden values.
+        self.received: list[str] = []
+
+    @abstractmethod
+    def keys(self) -> dict[str, Any]:
+        """Returns the keys in the pipeline file, without those of the rule."""
+
+    @abstractmethod
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        """Reads the destination, and compares these tables with the model."""
+
+    @abstractmethod
+    def set_available(self, is_available: bool) -> None:
+        """Begins or ends an outage. Targets that share a server each get the call."""
+
+    def leaks(self) -> list[Fault]:
+        received, self.received = self.received, []
+        return compare.leaks("\n".join(received))
+
+    def note_start(self) -> None:  # noqa: B027
+        """Is called when a file with this destination has been applied."""
+
+    def end_event(self) -> None:  # noqa: B027
+        """Is called when an event has been judged."""
+
+    def table_faults(self, tables: Iterable[str], found: Tables, keeps_layouts: bool = False) -> list[Fault]:
+        faults = list(compare.stray_tables(self.model, self.rule, found))
+        for name in tables:
+            faults += compare.table_faults(self.model, self.rule, name, found, keeps_layouts)
+        return faults
+
+
+class SqlCopy(Target):
+    def __init__(self, site: Site, engine: str) -> None:
+        super().__init__(site)
+        self.engine = engine
+        self.server: Postgres | MySql = site.servers.postgres if engine == "postgres" else site.servers.mariadb
+        self.database = self.name.replace("-", "_")
+        self.schema = self.database
+        if engine == "postgres":
+            self.schema = f'"{site.database.schema}"'
+        self.server.run(f"CREATE DATABASE {self.database}")
+
+    def keys(self) -> dict[str, Any]:
+        settings = QUICK_RETRIES | {"batch.size": CHUNK_ROWS}
+        return {"url": self.server.url(self.database), "audit": False, "settings": settings}
+
+    def run(self, sql: str) -> str:
+        return self.server.run(sql, self.database)
+
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        contents = sql_reader.read(self.engine, self.schema, self.run)
+        found = {name.lower(): list(map(records.as_text, table.rows)) for name, table in contents.items()}
+        self.received.append(str(found))
+        # The manual lets a database copy have a column that the source excludes, if it is NULL.
+        for name, rows in found.items():
+            for column in self.rule.excluded_names(self.model, name):
+                for row in rows:
+                    if column in row and row[column] is None:
+                        del row[column]
+        return self.table_faults(tables, found)
+
+    def set_available(self, is_available: bool) -> None:
+        if is_available:
+            self.server.gate.release()
+        else:
+            self.server.gate.go_down()
+
+
+class IcebergCopy(Target):
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self.lake = Lake(site.servers.lakes / self.name)
+        # The version of each table that was read last, and its rows.
+        self.known: dict[str, tuple[str, list[Row]]] = {}
+
+    def keys(self) -> dict[str, Any]:
+        source = self.site.database
+        partitions = f"iceberg.table.{source.schema}.{source.spell(self.rule.items)}.partition.by"
+        settings = QUICK_RETRIES | {"iceberg.commit.interval.ms": 2000, partitions: source.spell("zone")}
+        return {"url": self.lake.url(), "settings": settings}
+
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        found = {}
+        for name, folder in self.lake.tables(self.site.database.schema).items():
+            version = (folder / "metadata/version-hint.text").read_text()
+            if name not in self.known or self.known[name][0] != version:
+                self.known[name] = version, list(map(records.as_text, iceberg_readers.rows(folder)))
+                self.received.append(str(self.known[name]))
+            found[name.lower()] = self.known[name][1]
+        return self.table_faults(tables, found)
+
+    def set_available(self, is_available: bool) -> None:
+        # Permissions would not stop root, so a file takes the folder's place.
+        folder, aside = self.lake.folder, self.lake.folder.with_suffix(".aside")
+        if is_available:
+            folder.unlink()
+            aside.rename(folder)
+        else:
+            folder.rename(aside)
+            folder.touch()
+
+
+class KafkaTopics(Target):
+    """Compacted topics, which are replayed by key."""
+
+    def __init__(self, site: Site, record_format: str) -> None:
+        super().__init__(site)
+        self.format = record_format
+        self.bus = site.servers.bus
+
+    def keys(self) -> dict[str, Any]:
+        topics = f"{self.name}.{{table}}"
+        return {"url": f"kafka://{self.bus.kafka}", "topics": topics, "format": self.format, "settings": QUICK_RETRIES}
+
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        found = {}
+        for topic in (it["name"] for it in self.bus.rest("GET", "/highwater/v1/topics")["topics"]):
+            prefix, _, table = topic.partition(".")
+            if prefix == self.name and not table.startswith("highwater-state"):
+                found[table.lower()] = self.replay(topic)
+        return self.table_faults(tables, found, keeps_layouts=True)
+
+    def replay(self, topic: str) -> list[Row]:
+        read = read_topic(self.bus.kafka, topic)
+        self.received.append(str(read))
+        latest = {record["key"]: record["payload"] for record in read}
+        values = [json.loads(value) for value in latest.values() if value]
+        rows = [value["after"] for value in values] if self.format == "debezium" else values
+        return [records.as_text(row) for row in rows if row]
+
+    def set_available(self, is_available: bool) -> None:
+        if not is_available:
+            self.bus.kill()
+        elif self.bus.child.poll() is not None:
+            self.bus.start()
+
+
+class Webhook(Target):
+    mode: str
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self.receiver = site.servers.receiver
+        self.next_request = 0
+        self.ids: set[str] = set()
+
+    def keys(self) -> dict[str, Any]:
+        settings = {"http.batch.max.records": CHUNK_ROWS, "http.retry.max.backoff.ms": 1000}
+        return {"url": f"{self.receiver.origin}/{self.name}", "mode": self.mode, "settings": settings}
+
+    def new_records(self) -> list[records.Record]:
+        """Returns the records that were accepted since the last call, without those whose id is known."""
+        found = []
+        for request in self.receiver.requests[self.next_request :]:
+            if request.status is None:
+                break
+            self.next_request += 1
+            if request.path.split("/")[1] != self.name:
+                continue
+            self.received.append(request.body.decode())
+            for posted in request.records if request.status == 200 else ():
+                if posted["id"] not in self.ids:
+                    self.ids.add(posted["id"])
+                    found.append(records.from_webhook(posted))
+        return found
+
+    def set_available(self, is_available: bool) -> None:
+        self.receiver.respond = lambda _: 200 if is_available else 503
+
+
+class CopyWebhook(Webhook):
+    mode = "copy"
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self.replica = records.Replica(removes_at_end=False)
+
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        for record in self.new_records():
+            self.replica.apply(record)
+        return self.table_faults(tables, self.replica.tables())
+
+
+class EventWebhook(Webhook):
+    mode = "events"
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self.records: list[records.Record] = []
+        # Indexes into the model's changes. Those between the two were committed while the file was being applied.
+        self.first_possible = len(self.model.changes)
+        self.first_due: int | None = None
+
+    def note_start(self) -> None:
+        if self.first_due is None:
+            self.first_due = len(self.model.changes)
+
+    def end_event(self) -> None:
+        self.records.clear()
+        self.first_possible = self.first_due = len(self.model.changes)
+
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        self.records += self.new_records()
+        gaps = {record.table for record in self.records if record.operation == "gap"}
+
+        expected = []
+        for index, change in enumerate(self.model.changes[self.first_possible :], self.first_possible):
+            has_gap = allowance.has_warned or not gaps.isdisjoint({"", self.rule.target_name(change.table)})
+            is_announced = allowance.is_log_lost and has_gap
+            is_unlogged = allowance.are_cascades_unlogged and change.is_cascaded
+            is_early = self.first_due is None or index < self.first_due
+            if change.table in tables and (
+                due := compare.due(self.rule, change, is_announced or is_unlogged or is_early)
+            ):
+                expected.append(due)
+
+        names = set(map(self.rule.target_name, tables))
+        rows = [it for it in self.records if it.table in names and it.operation in records.ROW_OPERATIONS]
+        return compare.event_faults(expected, (RowEvent(it.table, it.key, it.operation, it.after) for it in rows))
+
+
+class Stream(Target):
+    """A client that connects for each comparison, and resumes at its position."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self.replica = records.Replica(removes_at_end=True)
+        self.position = "snapshot"
+
+    def keys(self) -> dict[str, Any]:
+        return {"stream": {}}
+
+    def start_over(self) -> None:
+        self.replica = records.Replica(removes_at_end=True)
+        self.position = "snapshot"
+
+    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
+        try:
+            self.catch_up()
+        except Refused as refusal:
+            # These statuses tell a client that its position is void, so it misses nothing unknowingly.
+            if refusal.status in (409, 410):
+                self.start_over()
+            return [Fault(Check.DATA, f"the stream refuses its client: {refusal}"[:400])]
+        except Closed as end:
+            return [Fault(Check.DATA, f"the stream ends its connection: {end}")]
+
+        faults = self.table_faults(tables, self.replica.tables())
+        if faults and allowance.are_cascades_unlogged:
+            self.start_over()
+        return faults
+
+    def catch_up(self) -> None:
+        path = f"/services/v2/stream/{PIPELINE}-{self.name}?begin={self.position}&heartbeat=60"
+        with closing(WebSocket(f"ws://{self.site.highwater.http}{path}")) as socket:
+            for message in socket.messages():
+                self.received.append(message)
+                for sent in json.loads(message):
+                    self.position = sent.get("pos") or self.position
+                    if sent.get("op_type") == "CAUGHT_UP":
+                        return
+                    if "qual_table" in sent:
+                        self.replica.apply(records.from_stream(sent))
+
+    def set_available(self, is_available: bool) -> None:
+        """Does nothing, because the client is away between comparisons."""
+
+
+@dataclass(frozen=True)
+class Destination:
+    name: str
+    create: Callable[[Site], Target]
+
+
+DESTINATIONS = (
+    Destination("postgres", partial(SqlCopy, engine="postgres")),
+    Destination("mariadb", partial(SqlCopy, engine="mysql")),
+    Destination("iceberg", IcebergCopy),
+    Destination("kafka", partial(KafkaTopics, record_format="debezium")),
+    Destination("kafka-row", partial(KafkaTopics, record_format="row")),
+    Destination("webhook-copy", CopyWebhook),
+    Destination("webhook-events", EventWebhook),
+    Destination("stream", Stream),
+)

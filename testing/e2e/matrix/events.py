@@ -1,0 +1,223 @@
+"""The events. Each works on a new pipeline, and after any of those that are listed before it."""
+
+import hashlib
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from testing.e2e.matrix import model
+from testing.e2e.matrix.compare import Check, Fault
+from testing.e2e.matrix.destinations import PIPELINE, SqlCopy
+from testing.e2e.matrix.judge import MISSED_CHANGES, Judge
+from testing.e2e.matrix.model import Type, Write, column
+from testing.e2e.matrix.pipeline import CommandFailed, Pipeline
+from testing.e2e.matrix.sources import UNLOGGED_CASCADES
+from testing.e2e.matrix.workload import COLUMNS, ITEMS, LAST_RESERVED, PARTS
+from testing.support.waiting import wait_until
+
+# Too long and too random for PostgreSQL to keep it in the row.
+LONG_VALUE = "".join(hashlib.sha256(bytes([number])).hexdigest() for number in range(100))
+# More than the 100 rows that a copy removes by itself after a gap, also under a filter.
+DELETED_IN_GAP = range(PARTS.stop, LAST_RESERVED)
+
+
+def first_copy(pipeline: Pipeline, _: Judge) -> None:
+    pipeline.apply()
+
+
+def add_destinations(pipeline: Pipeline, _: Judge) -> None:
+    pipeline.replace(pipeline.targets)
+    pipeline.apply()
+
+
+def alter(step: Callable[[str], model.Definition], pipeline: Pipeline, _: Judge) -> None:
+    for rule in pipeline.rules:
+        pipeline.define(step(rule.items))
+
+
+def alter_named_column(step: Callable[[str], model.Definition], pipeline: Pipeline, judge: Judge) -> None:
+    """Renames or drops a column that rules name. The rules must hold before the file is brought up to date."""
+    alter(step, pipeline, judge)
+    pipeline.write_all_tables()
+    judge.await_data()
+    pipeline.apply()
+
+
+def widen(pipeline: Pipeline, _: Judge, name: str = "title") -> None:
+    for rule in pipeline.rules:
+        pipeline.define(model.Retype(rule.items, name, Type.WIDE))
+        pipeline.write([Write(rule.items, 51, {name: "w" * model.WIDE_LENGTH})])
+
+
+def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
+    """A view keeps each PostgreSQL copy from widening a column. The other table must continue meanwhile."""
+    copies = [it for it in pipeline.targets.values() if isinstance(it, SqlCopy) and it.engine == "postgres"]
+    for copy in copies:
+        table = copy.rule.target_name(copy.rule.items)
+        spelled = pipeline.database.spell(table) if table == copy.rule.items else table
+        copy.run(f'CREATE VIEW report AS SELECT "{pipeline.database.spell("code")}" FROM {copy.schema}."{spelled}"')
+    widen(pipeline, judge, "code")
+    pipeline.write_all_tables()
+    judge.await_data(lambda rule: [rule.parts])
+    for copy in copies:
+        copy.run("DROP VIEW report")
+    for rule in pipeline.rules:
+        pipeline.write([Write(rule.items, 51, {"code": "0051"})])
+
+
+def add_table(pipeline: Pipeline, _: Judge) -> None:
+    for rule in pipeline.rules:
+        with pipeline.lock:
+            pipeline.define(model.CreateTable(rule.notes, COLUMNS))
+            pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
+
+
+def rebuild(pipeline: Pipeline, _: Judge) -> None:
+    for rule in pipeline.rules:
+        pipeline.define(model.Rebuild(rule.items, above=3))
+
+
+def keep_long_value(pipeline: Pipeline, judge: Judge) -> None:
+    for rule in pipeline.rules:
+        pipeline.define(model.AddColumn(rule.items, column("body", Type.LONG)))
+        # Row 55 enters the filter with its long value unchanged.
+        pipeline.write([Write(rule.items, key, {"body": LONG_VALUE}) for key in (54, 55)])
+        pipeline.write([Write(rule.items, key, pipeline.workload.values(rule, rule.items, True)) for key in (54, 55)])
+
+
+def cancel_snapshots(pipeline: Pipeline, judge: Judge) -> None:
+    """Holds each table's read at a row in its middle, and cancels it there."""
+    gate = pipeline.database.gate
+    for rule in pipeline.rules:
+        pipeline.write([Write(rule.items, 61, {"title": f"<<{rule.name}>>"})])
+    judge.await_data()
+
+    for rule in pipeline.rules:
+        table = f"{pipeline.database.schema}.{rule.items}"
+        gate.hold_at(rule.name)
+        try:
+            pipeline.highwater("snapshot", PIPELINE, table)
+            wait_until("the snapshot reaches the row", lambda: gate.is_holding)
+            pipeline.highwater("snapshot", PIPELINE, "--cancel")
+        finally:
+            gate.release()
+        progress = partial(pipeline.highwater, "snapshot", PIPELINE, table, "--status")
+        wait_until("the snapshot is cancelled", partial(has_words, progress, "cancelled"), judge.timeout, 1, progress)
+
+
+def has_words(output: Callable[[], str], words: str) -> bool:
+    return words in output()
+
+
+def outage(pipeline: Pipeline, judge: Judge) -> None:
+    """Takes all destinations down. Each that the server writes to must be reported."""
+    # A stream has no connector that could notice its client's absence.
+    sinks = {f"{PIPELINE}-{it.name}": slot for slot, it in pipeline.targets.items() if "url" in it.keys()}  # noqa: SIM118
+    unreported = set(sinks)
+
+    def all_are_reported() -> bool:
+        unreported.difference_update(concern.part for concern in judge.concerns())
+        return not unreported
+
+    for target in pipeline.targets.values():
+        target.set_available(False)
+    try:
+        pipeline.write_all_tables()
+        wait_until("the status names every destination", all_are_reported, judge.timeout, 2)
+    except TimeoutError:
+        judge.fail(map(sinks.__getitem__, unreported), [Fault(Check.CONDITION, "the status hides the outage")])
+    finally:
+        for target in pipeline.targets.values():
+            target.set_available(True)
+
+
+def delete_many(pipeline: Pipeline) -> None:
+    with pipeline.lock:
+        for rule in pipeline.rules:
+            pipeline.write([Write(rule.items, key, None) for key in DELETED_IN_GAP])
+
+
+def gap(pipeline: Pipeline, _: Judge) -> None:
+    pipeline.server.kill()
+    delete_many(pipeline)
+    pipeline.database.discard_log()
+    pipeline.start_server()
+
+
+def lose_data_folder(pipeline: Pipeline, judge: Judge) -> None:
+    # The gap has deleted most rows.
+    with pipeline.lock:
+        pipeline.write([it for rule in pipeline.rules for it in pipeline.workload.fill(rule, rule.items, ITEMS)])
+    judge.await_data()
+
+    pipeline.server.kill()
+    shutil.rmtree(Path(pipeline.server.folder, "highwater-data"))
+    delete_many(pipeline)
+    pipeline.start_server()
+    try:
+        pipeline.apply()
+    except CommandFailed as refusal:
+        if "--recover" not in str(refusal):
+            raise
+        pipeline.apply("--recover")
+
+
+def cascade(pipeline: Pipeline, judge: Judge) -> None:
+    for rule in pipeline.rules:
+        with pipeline.lock:
+            pipeline.write(pipeline.workload.fill(rule, rule.items, PARTS))
+            pipeline.define(model.AddCascade(rule.parts, rule.items))
+        # A filter selects item 11, and not item 10.
+        pipeline.write([Write(rule.items, key, None) for key in (10, 11)])
+
+
+@dataclass(frozen=True)
+class Event:
+    name: str
+    run: Callable[[Pipeline, Judge], None]
+    # The only destinations that the event concerns, or none for all.
+    destinations: tuple[str, ...] = ()
+    # Words of the concerns that the event justifies.
+    causes: tuple[str, ...] = ()
+    # Whether the source may be unable to deliver some changes.
+    loses_changes: bool = False
+
+
+INCOMPLETE = "incomplete tables"
+AFTER_A_GAP = ("were lost", "instead of removing", INCOMPLETE, MISSED_CHANGES)
+LOST_POSITION = ("PG_SLOT_LOST", "MYSQL_LOG_PURGED", "SQLSERVER_CHANGES_CLEANED", "CDC-2001", "CDC-2002")
+
+FIRST_COPY = Event("first-copy", first_copy)
+EVENTS = (
+    FIRST_COPY,
+    Event("late-destination", add_destinations),
+    Event("add-column", partial(alter, partial(model.AddColumn, column=column("state", default="new")))),
+    Event(
+        "add-generated-column",
+        partial(alter, partial(model.AddColumn, column=column("echo", repeats="secret"))),
+    ),
+    Event("widen-column", widen),
+    Event("rejected-schema-change", reject_widening, destinations=("postgres",)),
+    Event("retype-column", partial(alter, partial(model.Retype, column="code", type=Type.INTEGER))),
+    Event(
+        "retype-partitioning-column",
+        partial(alter, partial(model.Retype, column="zone", type=Type.INTEGER)),
+        destinations=("iceberg",),
+    ),
+    Event("rename-column", partial(alter_named_column, partial(model.RenameColumn, column="title", name="heading"))),
+    Event("rename-hidden-column", partial(alter_named_column, partial(model.RenameColumn, column="pin", name="tan"))),
+    Event("drop-column", partial(alter_named_column, partial(model.DropColumn, column="spare"))),
+    Event("drop-hidden-column", partial(alter_named_column, partial(model.DropColumn, column="pin"))),
+    Event("add-table", add_table, causes=(MISSED_CHANGES,), loses_changes=True),
+    Event("rebuild-table", rebuild, causes=(MISSED_CHANGES,), loses_changes=True),
+    Event("unchanged-long-value", keep_long_value, causes=("REPLICA IDENTITY", INCOMPLETE)),
+    Event("cancelled-snapshot", cancel_snapshots, causes=("stale", INCOMPLETE)),
+    # A lake's outage looks like a wrong path, which the sink does not retry.
+    Event("outage", outage, causes=("ICEBERG_REJECTED",)),
+    Event("gap", gap, causes=(*LOST_POSITION, *AFTER_A_GAP), loses_changes=True),
+    Event("lost-data-folder", lose_data_folder, causes=AFTER_A_GAP, loses_changes=True),
+    # It is the last event, because its foreign keys stay.
+    Event("cascade", cascade, causes=(UNLOGGED_CASCADES, "foreign key", INCOMPLETE, MISSED_CHANGES)),
+)

@@ -1,0 +1,104 @@
+"""Parses the records of webhooks and streams, and applies them as the manual tells a receiver to."""
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from testing.e2e.matrix.compare import UNCHANGED, Tables
+from testing.e2e.matrix.model import Row
+
+ROW_OPERATIONS = ("r", "c", "u", "d")
+STREAM_OPERATIONS = {"INSERT": "c", "UPDATE": "u", "DELETE": "d", "TRUNCATE": "t"}
+
+
+def as_text(values: Mapping[str, object], unchanged: Iterable[str] = ()) -> Row:
+    """Returns a row with lower-case names and its values as text."""
+    row = {name.lower(): None if value is None else str(value) for name, value in values.items()}
+    return row | {name.lower(): UNCHANGED for name in unchanged}
+
+
+@dataclass(frozen=True)
+class Record:
+    """`operation` is the `op` of a trail's record. A gap may have no table."""
+
+    operation: str
+    table: str
+    key: str = ""
+    after: Row | None = None
+    actions: tuple[Any, ...] = ()
+
+
+def from_webhook(posted: Any) -> Record:
+    value = posted["value"]
+    states = json.loads(posted.get("headers", {}).get("hw.states", "{}"))
+    table = (value.get("source") or {}).get("table") or ""
+    return _record(value["op"], table, value, states.get("unchanged", ()))
+
+
+def from_stream(sent: Any) -> Record:
+    operation = STREAM_OPERATIONS.get(sent["op_type"], sent["op_type"].lower())
+    return _record(operation, sent.get("qual_table", "").rpartition(".")[2], sent, sent.get("unchanged", ()))
+
+
+def _record(operation: str, table: str, body: Any, unchanged: Iterable[str]) -> Record:
+    after = as_text(body["after"], unchanged) if body.get("after") else None
+    key = (after or as_text(body.get("before") or {})).get("id") or ""
+    return Record(operation, table.lower(), key, after, tuple((body.get("schema_change") or {}).get("actions", ())))
+
+
+class Replica:
+    """The tables of a receiver.
+
+    A webhook's receiver empties a table when its snapshot begins. With `removes_at_end`, the rows that a snapshot lacks
+    are removed at its end, as in the client libraries.
+    """
+
+    def __init__(self, removes_at_end: bool) -> None:
+        self.removes_at_end = removes_at_end
+        self.rows: dict[str, dict[str, Row]] = defaultdict(dict)
+        self.unconfirmed: dict[str, set[str]] = defaultdict(set)
+
+    def tables(self) -> Tables:
+        return {name: list(rows.values()) for name, rows in self.rows.items()}
+
+    def apply(self, record: Record) -> None:
+        rows = self.rows[record.table]
+        match record.operation:
+            case "snapshot_begin" if self.removes_at_end:
+                self.unconfirmed[record.table] = set(rows)
+            case "snapshot_begin" | "t":
+                rows.clear()
+            case "snapshot_end":
+                for key in self.unconfirmed.pop(record.table, ()):
+                    rows.pop(key, None)
+            case "ddl":
+                for action in record.actions:
+                    self._alter(record.table, action)
+            case "r" | "c" | "u" | "d":
+                self.unconfirmed[record.table].discard(record.key)
+                old = rows.pop(record.key, {})
+                if record.after:
+                    # An update leaves the values alone that it lacks or declares as unchanged.
+                    kept = old if record.operation == "u" else {}
+                    sent = {name: it for name, it in record.after.items() if it != UNCHANGED or name not in kept}
+                    rows[record.key] = kept | sent
+
+    def _alter(self, table: str, action: Any) -> None:
+        rows = self.rows[table]
+        match action["action"]:
+            case "table_dropped" if not action.get("is_displaced"):
+                rows.clear()
+            case "table_renamed":
+                self.rows[table] = self.rows.pop(action["from"].rpartition(".")[2].lower(), {})
+            case "column_added":
+                for row in rows.values():
+                    row.setdefault(action["name"].lower(), None)
+            case "column_dropped" | "column_removed":
+                for row in rows.values():
+                    row.pop(action["name"].lower(), None)
+            case "column_renamed":
+                for row in rows.values():
+                    if action["from"].lower() in row:
+                        row[action["to"].lower()] = row.pop(action["from"].lower())

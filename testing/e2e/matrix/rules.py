@@ -1,0 +1,127 @@
+"""The rules: what each puts into the pipeline file, and what a destination must then receive.
+
+Each rule has its own tables, whose names start with the rule's name. One source therefore serves all rules, including
+the one that changes the source.
+"""
+
+import hashlib
+import hmac
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from testing.e2e.matrix.model import SHORT_LENGTH, Column, Model, Row
+
+# Every value that must not arrive begins with this text.
+HIDDEN = "HIDDEN"
+MASK_KEY = "the-mask-key-of-the-matrix"
+HASH = "hash"
+SECRETS = ("secret", "pin")
+SELECTED_REGION = "eu"
+
+
+@dataclass(frozen=True)
+class Rule:
+    """Columns are given by id. A rule applies to the two first tables, and not to one that is added later."""
+
+    name: str
+    excluded_in_source: tuple[str, ...] = ()
+    filters: bool = False
+    masks: Mapping[str, str] = field(default_factory=dict)
+    # The only columns that are sent, or none for all.
+    listed: tuple[str, ...] = ()
+    renames: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def items(self) -> str:
+        """The table that the events change."""
+        return f"{self.name}_items"
+
+    @property
+    def parts(self) -> str:
+        """The table whose rows refer to items."""
+        return f"{self.name}_parts"
+
+    @property
+    def notes(self) -> str:
+        """The table that an event adds."""
+        return f"{self.name}_notes"
+
+    def tables(self, model: Model) -> list[str]:
+        return [name for name in (self.items, self.parts, self.notes) if name in model.tables]
+
+    def target_name(self, table: str) -> str:
+        return f"{self.name}_goods" if self.renames and table == self.items else table
+
+    def selects(self, table: str, row: Row) -> bool:
+        return table == self.notes or not self.filters or row["region"] == SELECTED_REGION
+
+    def hides_secrets(self, table: str, row: Row) -> bool:
+        """Returns whether the destination must not get this row's SECRETS."""
+        hides_columns = bool(self.excluded_in_source or self.masks or self.listed)
+        return table != self.notes and (hides_columns or not self.selects(table, row))
+
+    def shape(self, table: str, columns: Iterable[Column], row: Row | None) -> Row | None:
+        """Returns a row as the destination must get it, by column name, or None if it must not get the row."""
+        if row is None or not self.selects(table, row):
+            return None
+        if table == self.notes:
+            return {each.name: row[each.id] for each in columns}
+        sent = filter(self._sends, columns)
+        return {self.renames.get(each.id, each.name): self._masked(each.id, row[each.id]) for each in sent}
+
+    def _sends(self, column: Column) -> bool:
+        if self.listed:
+            return column.id in self.listed
+        return column.id not in self.excluded_in_source and column.repeats not in (
+            *self.excluded_in_source,
+            *self.masks,
+        )
+
+    def _masked(self, column_id: str, value: str | None) -> str | None:
+        if value is None or column_id not in self.masks:
+            return value
+        if self.masks[column_id] != HASH:
+            return self.masks[column_id]
+        return hmac.new(MASK_KEY.encode(), value.encode(), hashlib.sha256).hexdigest()[:SHORT_LENGTH]
+
+    def source_exclusions(self, model: Model) -> list[str]:
+        """Returns the entries of the source's `exclude_columns`, with the present names."""
+        return list(self._named(model, self.excluded_in_source))
+
+    def excluded_names(self, model: Model, table: str) -> list[str]:
+        """Returns the present names of the columns that the source leaves out of a table."""
+        entries = (entry.partition(".") for entry in self.source_exclusions(model))
+        return [column for name, _, column in entries if name == table]
+
+    def keys(self, model: Model) -> dict[str, Any]:
+        """Returns the keys of a destination in the pipeline file, with the present names."""
+        keys: dict[str, Any] = {"tables": [f"{self.name}_*"]}
+        if self.filters:
+            keys["where"] = dict.fromkeys((self.items, self.parts), f"region = '{SELECTED_REGION}'")
+        if self.masks:
+            keys["mask"] = {name: self.masks[it] for name, it in self._named(model, self.masks).items()}
+            keys["mask_key"] = "${env:MASK_KEY}"
+        if self.listed:
+            keys["columns"] = {
+                table: [each.name for each in model.tables[table].columns if each.id in self.listed]
+                for table in (self.items, self.parts)
+            }
+        if self.renames:
+            keys["rename"] = {name: self.renames[it] for name, it in self._named(model, self.renames).items()}
+            keys["rename"][self.items] = self.target_name(self.items)
+        return keys
+
+    def _named(self, model: Model, ids: Iterable[str]) -> dict[str, str]:
+        """Returns those of the ids that still exist, by TABLE.COLUMN."""
+        tables = {name: model.tables[name] for name in (self.items, self.parts)}
+        return {f"{name}.{it.name}": it.id for name, table in tables.items() for it in table.columns if it.id in ids}
+
+
+RULES = (
+    Rule("none"),
+    Rule("exclusion", excluded_in_source=SECRETS),
+    Rule("where", filters=True),
+    Rule("mask", masks={"secret": HASH, "pin": "redacted"}),
+    Rule("columns", listed=("id", "item", "title", "code", "zone", "spare"), renames={"title": "label"}),
+)

@@ -1,0 +1,145 @@
+"""Runs cells: one pipeline for each source passes through the events, and is replaced in part or whole if it fails."""
+
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from enum import StrEnum
+
+from testing.e2e.matrix.cells import Cell
+from testing.e2e.matrix.compare import Check, Fault
+from testing.e2e.matrix.destinations import DESTINATIONS, PIPELINE
+from testing.e2e.matrix.events import EVENTS, FIRST_COPY, Event
+from testing.e2e.matrix.judge import Faults, Judge
+from testing.e2e.matrix.pipeline import CommandFailed, Pipeline, Slot
+from testing.e2e.matrix.rules import RULES
+from testing.e2e.matrix.sources import SOURCES, Source
+
+# In seconds. A cell fails if it is wrong, and nothing has changed for this long.
+TIMEOUT = 90
+# The errors that end an event early: of a command, of a server or its client, and of a wait.
+INTERRUPTIONS = (CommandFailed, RuntimeError, OSError, subprocess.TimeoutExpired)
+
+
+class Outcome(StrEnum):
+    PASSED = "passed"
+    REFUSED = "refused"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True)
+class Result:
+    cell: Cell
+    outcome: Outcome
+    faults: tuple[Fault, ...] = ()
+
+    def __str__(self) -> str:
+        return "\n    ".join([f"{self.outcome} {self.cell}", *map(str, self.faults)])
+
+
+def run(cells: Sequence[Cell], timeout: float = TIMEOUT) -> Iterator[Result]:
+    """Yields a result for each cell, and one for each other cell that fails beside them."""
+    for source in SOURCES:
+        if own := [cell for cell in cells if cell.source == source.name]:
+            yield from SourceRun(source, own, timeout).results()
+
+
+class SourceRun:
+    def __init__(self, source: Source, cells: Sequence[Cell], timeout: float) -> None:
+        self.source = source
+        self.cells = cells
+        self.timeout = timeout
+        self.slots = list(dict.fromkeys((cell.destination, cell.rule) for cell in cells))
+        self.stack = ExitStack()
+        self.pipeline: Pipeline | None = None
+        self.refused: set[Slot] = set()
+        # The slots that the plan has refused without a reason that the source declares.
+        self.rejected: Faults = {}
+        # The slots in which even a new destination is wrong. Replacing them again would only take time.
+        self.wrong_from_start: set[Slot] = set()
+
+    def results(self) -> Iterator[Result]:
+        with self.stack:
+            for event in (it for it in EVENTS if any(cell.event == it.name for cell in self.cells)):
+                faults = self.pass_through(event) | self.rejected
+                for slot in self.slots:
+                    cell = Cell(self.source.name, *slot, event.name)
+                    if slot in faults:
+                        yield Result(cell, Outcome.FAILED, tuple(faults[slot]))
+                    elif cell in self.cells:
+                        yield Result(cell, Outcome.REFUSED if slot in self.refused else Outcome.PASSED)
+
+    def pass_through(self, event: Event) -> Faults:
+        began = time.monotonic()
+        is_new = self.pipeline is None
+        pipeline = self.pipeline = self.pipeline or self.new_pipeline()
+        if not pipeline.targets:
+            return {}
+
+        judge = Judge(pipeline, event.causes, event.loses_changes, self.timeout)
+        try:
+            if is_new and event is not FIRST_COPY:
+                self.fill(pipeline)
+            with pipeline.writes():
+                event.run(pipeline, judge)
+            judge.conclude()
+        except INTERRUPTIONS as error:
+            check = Check.PLAN if isinstance(error, CommandFailed) else Check.STAGING
+            judge.fail(pipeline.targets, [Fault(check, str(error).strip()[-1500:])])
+            self.discard_pipeline()
+        else:
+            if event.name != self.cells[-1].event:
+                self.prepare_next_event(pipeline, judge)
+
+        progress = f"{self.source.name} {event.name}: {time.monotonic() - began:.0f} s, {len(judge.faults)} failed"
+        print(progress, *judge.commands, sep="\n    ran ", file=sys.stderr)
+        return dict(judge.faults)
+
+    def new_pipeline(self) -> Pipeline:
+        """Starts the servers, and leaves out the destinations that the plan refuses."""
+        slots = set(self.slots) - self.refused - self.rejected.keys()
+        routes = [(it, rule) for it in DESTINATIONS for rule in RULES if (it.name, rule.name) in slots]
+        pipeline = Pipeline(self.stack, self.source, routes)
+        if not pipeline.refusal(pipeline.targets.values()):
+            return pipeline
+
+        for slot, target in list(pipeline.targets.items()):
+            if refusal := pipeline.refusal([target]):
+                del pipeline.targets[slot]
+                if (reason := self.source.refusals.get(slot[0])) and reason in refusal:
+                    self.refused.add(slot)
+                else:
+                    self.rejected[slot] = [Fault(Check.PLAN, refusal.strip()[-1500:])]
+        return pipeline
+
+    def fill(self, pipeline: Pipeline) -> None:
+        """Fills the new destinations. A fault that lasts is reported by the next event."""
+        judge = Judge(pipeline, (), False, self.timeout)
+        pipeline.apply()
+        pipeline.write_all_tables()
+        judge.conclude()
+        self.wrong_from_start |= judge.faults.keys()
+
+    def prepare_next_event(self, pipeline: Pipeline, judge: Judge) -> None:
+        """Replaces the failed destinations, or the whole pipeline if the fault is not theirs alone."""
+        for target in pipeline.targets.values():
+            target.end_event()
+        if not judge.faults:
+            return
+
+        try:
+            if judge.has_server_leaked or any(it.part in ("", PIPELINE) for it in judge.concerns()):
+                self.discard_pipeline()
+            elif slots := [slot for slot in judge.faults if slot not in self.wrong_from_start]:
+                pipeline.replace(slots)
+                pipeline.refusal(pipeline.targets.values())
+                self.fill(pipeline)
+        except INTERRUPTIONS as error:
+            print(f"the failed destinations cannot be replaced: {error}", file=sys.stderr)
+            self.discard_pipeline()
+
+    def discard_pipeline(self) -> None:
+        self.stack.close()
+        self.pipeline = None

@@ -1,0 +1,198 @@
+"""The model, the comparison and the selection of cells, without servers."""
+
+# suite: test static
+
+import unittest
+from dataclasses import replace
+
+from testing.e2e.matrix import cells, compare, model
+from testing.e2e.matrix.compare import UNCHANGED, Check, RowEvent
+from testing.e2e.matrix.destinations import DESTINATIONS
+from testing.e2e.matrix.events import EVENTS
+from testing.e2e.matrix.judge import Concern
+from testing.e2e.matrix.model import Model, Type, Write, column
+from testing.e2e.matrix.records import Record, Replica
+from testing.e2e.matrix.rules import HIDDEN, RULES
+from testing.e2e.matrix.sources import SOURCES
+from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS, ITEMS, PARTS, Workload
+
+NONE, EXCLUSION, WHERE, MASK, LISTED = RULES
+
+
+def filled(rule):
+    """Returns a workload whose model has a rule's tables."""
+    workload = Workload(Model())
+    for table, keys in (rule.items, ITEMS), (rule.parts, PARTS):
+        workload.model.define(model.CreateTable(table, COLUMNS))
+        for step in workload.fill(rule, table, keys):
+            workload.model.write(step)
+    return workload
+
+
+def right_rows(tables, rule, name):
+    table = tables.tables[name]
+    return [shaped for row in table.rows.values() if (shaped := rule.shape(name, table.columns, row))]
+
+
+class Steps(unittest.TestCase):
+    def setUp(self):
+        self.model = filled(NONE).model
+        self.items = self.model.tables[NONE.items]
+
+    def test_a_default_reaches_old_and_new_rows(self):
+        self.model.define(model.AddColumn(NONE.items, column("state", default="new")))
+        self.model.write(Write(NONE.items, 999, {"title": "t"}))
+        self.assertEqual({row["state"] for row in self.items.rows.values()}, {"new"})
+
+    def test_a_retyped_column_changes_its_values_without_changes_of_rows(self):
+        count = len(self.model.changes)
+        self.assertEqual(self.items.rows[7]["code"], "007")
+        self.model.define(model.Retype(NONE.items, "code", Type.INTEGER))
+        self.assertEqual(self.items.rows[7]["code"], "7")
+        self.assertEqual(len(self.model.changes), count)
+
+    def test_a_delete_cascades_only_under_a_foreign_key(self):
+        self.model.write(Write(NONE.items, 1, None))
+        self.model.define(model.AddCascade(NONE.parts, NONE.items))
+        self.model.write(Write(NONE.items, 2, None))
+        self.assertEqual(set(PARTS) - self.model.tables[NONE.parts].rows.keys(), {2})
+        self.assertTrue(self.model.changes[-1].is_cascaded)
+
+
+class Rules(unittest.TestCase):
+    def test_hidden_values_are_planted_wherever_a_rule_hides_and_nowhere_else(self):
+        for rule in RULES:
+            workload = filled(rule)
+            for _ in range(30):
+                for step in workload.transaction(rule, rule.items):
+                    workload.model.write(step)
+            changes = workload.model.changes
+            sent = [rule.shape(it.table, it.columns, row) for it in changes for row in (it.before, it.after)]
+            self.assertEqual(HIDDEN in str(changes), rule is not NONE, rule)
+            self.assertEqual(compare.leaks(str(sent)), [], rule)
+
+    def test_every_table_is_larger_than_a_chunk(self):
+        for rule in RULES:
+            self.assertGreater(len(right_rows(filled(rule).model, rule, rule.parts)), CHUNK_ROWS)
+
+    def test_a_rule_follows_a_rename_and_hides_a_generated_copy(self):
+        tables = filled(MASK).model
+        tables.define(model.RenameColumn(MASK.items, "pin", "tan"))
+        tables.define(model.AddColumn(MASK.items, column("echo", repeats="secret")))
+        row = right_rows(tables, MASK, MASK.items)[0]
+        self.assertEqual(row["tan"], "redacted")
+        self.assertNotIn("echo", row)
+        self.assertEqual(MASK.keys(tables)["mask"]["mask_items.tan"], "redacted")
+
+
+class Tables(unittest.TestCase):
+    def setUp(self):
+        self.model = filled(WHERE).model
+        self.rows = right_rows(self.model, WHERE, WHERE.items)
+
+    def faults(self, rows, keeps_layouts=False):
+        found = compare.table_faults(self.model, WHERE, WHERE.items, {WHERE.items: rows}, keeps_layouts)
+        return " ".join(map(str, found))
+
+    def test_each_kind_of_damage_is_found(self):
+        first, *others = self.rows
+        self.assertEqual(self.faults(self.rows), "")
+        self.assertIn("1 rows are missing", self.faults(others))
+        self.assertIn("1 rows are extra", self.faults([*self.rows, self.model.tables[WHERE.items].rows[5]]))
+        self.assertIn("1 rows repeat a key", self.faults([*self.rows, first]))
+        for damage in {"title": "other"}, {"title": None}, {"more": None}:
+            self.assertIn("1 rows are different", self.faults([first | damage, *others]))
+
+    def test_only_an_empty_table_may_be_left_behind(self):
+        self.assertEqual(len(list(compare.stray_tables(self.model, WHERE, {"old": [], "new": self.rows}))), 1)
+
+    def test_a_topic_keeps_old_columns_until_a_row_changes(self):
+        self.model.define(model.RenameColumn(WHERE.items, "title", "heading"))
+        self.assertEqual(self.faults(self.rows, keeps_layouts=True), "")
+        self.assertIn("176 rows are different", self.faults(self.rows))
+        self.model.write(Write(WHERE.items, 1, {}))
+        self.assertIn("1 rows are different", self.faults(self.rows, keeps_layouts=True))
+        self.model.define(model.AddColumn(WHERE.items, column("state", default="new")))
+        self.assertIn("176 rows are different", self.faults(self.rows, keeps_layouts=True))
+
+    def test_a_planted_value_is_found_in_any_text(self):
+        [leak] = compare.leaks(f'{{"before": {{"pin": "{HIDDEN}-mask-p17"}}}}')
+        self.assertIs(leak.check, Check.LEAK)
+
+
+class Events(unittest.TestCase):
+    def setUp(self):
+        tables = filled(WHERE).model
+        tables.changes.clear()
+        for values in {"title": "a"}, {"region": "us"}, {"title": "b"}, {"region": "eu"}:
+            tables.write(Write(WHERE.items, 1, values))
+        self.due = list(filter(None, (compare.due(WHERE, change, False) for change in tables.changes)))
+        self.events = [each.event for each in self.due]
+
+    def test_a_row_leaves_and_enters_a_filter(self):
+        self.assertEqual([each.operation for each in self.events], ["u", "d", "c"])
+        self.assertEqual(compare.event_faults(self.due, self.events), [])
+
+    def test_a_lost_repeated_reordered_or_invented_event_is_found(self):
+        update, delete, insert = self.events
+        invented = RowEvent(WHERE.items, "2", "d", None)
+        for found in [update, insert], [update, *self.events], [delete, update, insert], [*self.events, invented]:
+            self.assertTrue(compare.event_faults(self.due, found), found)
+
+    def test_an_announced_gap_excuses_only_missing_events(self):
+        optional = [replace(each, is_optional=True) for each in self.due]
+        self.assertEqual(compare.event_faults(optional, self.events[2:]), [])
+        self.assertTrue(compare.event_faults(optional, self.events[::-1]))
+
+    def test_an_event_that_is_due_may_equal_an_earlier_optional_one(self):
+        delete = self.due[1]
+        self.assertEqual(compare.event_faults([replace(delete, is_optional=True), delete], [delete.event]), [])
+
+    def test_only_an_unchanged_value_may_be_omitted(self):
+        update = self.events[0]
+        for name, is_wrong in ("code", False), ("title", True):
+            found = replace(update, after=update.after | {name: UNCHANGED})
+            self.assertEqual(bool(compare.event_faults(self.due[:1], [found])), is_wrong)
+
+
+class Receivers(unittest.TestCase):
+    def test_a_snapshot_removes_rows_at_its_begin_or_its_end(self):
+        for removes_at_end in False, True:
+            replica = Replica(removes_at_end)
+            replica.apply(Record("c", "t", "1", {"id": "1"}))
+            replica.apply(Record("snapshot_begin", "t"))
+            self.assertEqual(len(replica.tables()["t"]), int(removes_at_end))
+            replica.apply(Record("r", "t", "2", {"id": "2"}))
+            replica.apply(Record("snapshot_end", "t"))
+            self.assertEqual(replica.tables(), {"t": [{"id": "2"}]})
+
+    def test_an_unchanged_value_is_kept_but_never_invented(self):
+        replica = Replica(removes_at_end=False)
+        replica.apply(Record("c", "t", "1", {"body": "long"}))
+        for key in "1", "2":
+            replica.apply(Record("u", "t", key, {"body": UNCHANGED}))
+        self.assertEqual(replica.tables(), {"t": [{"body": "long"}, {"body": UNCHANGED}]})
+
+
+class Concerns(unittest.TestCase):
+    def test_each_warning_has_the_commands_of_its_own_first_alternative(self):
+        what = "one is stale: highwater pipeline repair shop shows it; or highwater snapshot shop t\n  another"
+        status = {"kind": "warning", "condition": "degraded", "needs_attention": True, "what": what}
+        found = [concern.commands() for concern in Concern.parse(status)]
+        self.assertEqual(found, [[("shell", "highwater pipeline repair shop")], []])
+
+
+class Selection(unittest.TestCase):
+    def test_the_pairwise_selection_has_every_pair_in_a_tenth_of_the_cells(self):
+        every = cells.all_cells()
+        chosen = cells.pairwise(every)
+        self.assertEqual(cells.pairs(chosen), cells.pairs(every))
+        self.assertLess(len(chosen), len(every) / 10)
+
+    def test_every_name_in_the_declarations_exists(self):
+        events, destinations = {it.name for it in EVENTS}, {it.name for it in DESTINATIONS}
+        for source in SOURCES:
+            self.assertLessEqual(source.lacks.keys(), events)
+            self.assertLessEqual(source.refusals.keys(), destinations)
+        for event in EVENTS:
+            self.assertLessEqual(set(event.destinations), destinations)

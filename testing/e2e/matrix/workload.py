@@ -1,0 +1,58 @@
+"""The tables' first rows, and the writes that continue during every event."""
+
+import itertools
+import random
+from collections.abc import Iterable
+
+from testing.e2e.matrix.model import Model, Row, Type, Write, column
+from testing.e2e.matrix.rules import HIDDEN, SECRETS, SELECTED_REGION, Rule
+
+COLUMNS = (
+    column("id", Type.INTEGER),
+    column("item", Type.INTEGER),
+    *map(column, ("region", "title", "code", "zone", "spare", *SECRETS)),
+)
+# The size of a snapshot's chunk and of a sink's batch. Even a filtered table of parts is larger.
+CHUNK_ROWS = 25
+PARTS = range(1, 46)
+ITEMS = range(1, 221)
+# Events choose their rows among the items up to this key, and the continuous writes leave those alone.
+LAST_RESERVED = 200
+
+
+class Workload:
+    def __init__(self, model: Model) -> None:
+        self.model = model
+        self.numbers = itertools.count(1000)
+        self.random = random.Random(1)
+
+    def values(self, rule: Rule, table: str, is_selected: bool) -> Row:
+        """Returns new values for the columns that an update changes."""
+        number = next(self.numbers)
+        row: Row = {"region": SELECTED_REGION if is_selected else "us", "title": f"t{number}"}
+        prefix = f"{HIDDEN}-{rule.name}" if rule.hides_secrets(table, row) else "shown"
+        row |= {name: f"{prefix}-{name[0]}{number}" for name in SECRETS}
+        row["spare"] = None if number % 5 == 0 else f"s{number}"
+        return {each.id: row[each.id] for each in self.model.tables[table].columns if each.id in row}
+
+    def insert(self, rule: Rule, table: str, key: int, is_selected: bool = True) -> Write:
+        row = self.values(rule, table, is_selected) | {"item": str(key if key in PARTS else PARTS[-1])}
+        for name, number in ("code", key), ("zone", key % 2):
+            is_text = self.model.tables[table].column(name).type is not Type.INTEGER
+            row[name] = f"00{number}" if is_text else str(number)
+        return Write(table, key, row)
+
+    def fill(self, rule: Rule, table: str, keys: Iterable[int]) -> list[Write]:
+        """Returns inserts of the missing keys. A filter selects four fifths of them."""
+        return [self.insert(rule, table, key, key % 5 != 0) for key in keys if key not in self.model.tables[table].rows]
+
+    def transaction(self, rule: Rule, table: str) -> list[Write]:
+        """Returns an insert, a delete, and updates that move a row into the filter, out of it, or neither."""
+        first = LAST_RESERVED if table == rule.items else len(PARTS) // 2
+        keys = [key for key in self.model.tables[table].rows if key > first]
+        deleted, *updated = self.random.sample(keys, 3)
+        return [
+            self.insert(rule, table, next(self.numbers)),
+            Write(table, deleted, None),
+            *(Write(table, key, self.values(rule, table, self.random.random() < 0.6)) for key in updated),
+        ]
