@@ -38,7 +38,7 @@ def alter(step: Callable[[str], model.Definition], pipeline: Pipeline, _: Judge)
 
 
 def alter_named_column(step: Callable[[str], model.Definition], pipeline: Pipeline, judge: Judge) -> None:
-    """Renames or drops a column that rules name. The rules must hold before the file is brought up to date."""
+    """Changes a column that concerns the rules. The rules must hold before the file is brought up to date."""
     alter(step, pipeline, judge)
     pipeline.write_all_tables()
     judge.await_data()
@@ -48,7 +48,8 @@ def alter_named_column(step: Callable[[str], model.Definition], pipeline: Pipeli
 def widen(pipeline: Pipeline, _: Judge, name: str = "title") -> None:
     for rule in pipeline.rules:
         pipeline.define(model.Retype(rule.items, name, Type.WIDE))
-        pipeline.write([Write(rule.items, 51, {name: "w" * model.WIDE_LENGTH})])
+        # The value is a number, so that a later event can retype the column.
+        pipeline.write([Write(rule.items, 51, {name: "51".zfill(model.WIDE_LENGTH)})])
 
 
 def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
@@ -63,8 +64,6 @@ def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
     judge.await_data(lambda rule: [rule.parts])
     for copy in copies:
         copy.run("DROP VIEW report")
-    for rule in pipeline.rules:
-        pipeline.write([Write(rule.items, 51, {"code": "0051"})])
 
 
 def add_table(pipeline: Pipeline, _: Judge) -> None:
@@ -142,7 +141,8 @@ def delete_many(pipeline: Pipeline) -> None:
 def gap(pipeline: Pipeline, _: Judge) -> None:
     pipeline.server.kill()
     delete_many(pipeline)
-    pipeline.database.discard_log()
+    with pipeline.lock:
+        pipeline.database.discard_log()
     pipeline.start_server()
 
 
@@ -156,12 +156,18 @@ def lose_data_folder(pipeline: Pipeline, judge: Judge) -> None:
     shutil.rmtree(Path(pipeline.server.folder, "highwater-data"))
     delete_many(pipeline)
     pipeline.start_server()
+    apply_as_advised(pipeline)
+
+
+def apply_as_advised(pipeline: Pipeline, *flags: str) -> None:
+    """Applies the file, and again with each flag of a recovery that a refusal names."""
     try:
-        pipeline.apply()
+        pipeline.apply(*flags)
     except CommandFailed as refusal:
-        if "--recover" not in str(refusal):
+        advised = [it for it in ("--recover", "--reveal-missing") if it in str(refusal) and it not in flags]
+        if not advised:
             raise
-        pipeline.apply("--recover")
+        apply_as_advised(pipeline, *flags, advised[0])
 
 
 def cascade(pipeline: Pipeline, judge: Judge) -> None:
@@ -186,7 +192,7 @@ class Event:
 
 
 INCOMPLETE = "incomplete tables"
-AFTER_A_GAP = ("were lost", "instead of removing", INCOMPLETE, MISSED_CHANGES)
+AFTER_A_GAP = ("were lost", "instead of removing", INCOMPLETE)
 LOST_POSITION = ("PG_SLOT_LOST", "MYSQL_LOG_PURGED", "SQLSERVER_CHANGES_CLEANED", "CDC-2001", "CDC-2002")
 
 FIRST_COPY = Event("first-copy", first_copy)
@@ -196,7 +202,7 @@ EVENTS = (
     Event("add-column", partial(alter, partial(model.AddColumn, column=column("state", default="new")))),
     Event(
         "add-generated-column",
-        partial(alter, partial(model.AddColumn, column=column("echo", repeats="secret"))),
+        partial(alter_named_column, partial(model.AddColumn, column=column("echo", repeats="secret"))),
     ),
     Event("widen-column", widen),
     Event("rejected-schema-change", reject_widening, destinations=("postgres",)),
@@ -210,8 +216,8 @@ EVENTS = (
     Event("rename-hidden-column", partial(alter_named_column, partial(model.RenameColumn, column="pin", name="tan"))),
     Event("drop-column", partial(alter_named_column, partial(model.DropColumn, column="spare"))),
     Event("drop-hidden-column", partial(alter_named_column, partial(model.DropColumn, column="pin"))),
-    Event("add-table", add_table, causes=(MISSED_CHANGES,), loses_changes=True),
-    Event("rebuild-table", rebuild, causes=(MISSED_CHANGES,), loses_changes=True),
+    Event("add-table", add_table, loses_changes=True),
+    Event("rebuild-table", rebuild, loses_changes=True),
     Event("unchanged-long-value", keep_long_value, causes=("REPLICA IDENTITY", INCOMPLETE)),
     Event("cancelled-snapshot", cancel_snapshots, causes=("stale", INCOMPLETE)),
     # A lake's outage looks like a wrong path, which the sink does not retry.

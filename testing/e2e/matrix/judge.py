@@ -26,6 +26,7 @@ NEEDS_CONSENT = re.compile(r"highwater pipeline (apply|recover|repair)\b")
 PROSE_AFTER_COMMAND = re.compile(r"^(highwater (?:pipeline (?:recover|repair)|connector \w+) \S+)(?: [a-z]+)+$")
 # Words of the warning with which a webhook reports a gap to the operator.
 MISSED_CHANGES = "missed changes"
+LAG = "the lag is not shrinking"
 
 Faults = dict[Slot, list[Fault]]
 
@@ -66,7 +67,7 @@ class Judge:
 
     def __init__(self, pipeline: Pipeline, causes: Sequence[str], loses_changes: bool, timeout: float) -> None:
         self.pipeline = pipeline
-        self.causes = causes
+        self.causes = (*causes, MISSED_CHANGES) if loses_changes else causes
         self.loses_changes = loses_changes
         self.timeout = timeout
         self.faults: Faults = defaultdict(list)
@@ -159,7 +160,7 @@ class Judge:
         self.parts_with_gaps |= {it.part for it in concerns if MISSED_CHANGES in it.text}
         if status["condition"] != "running" and not concerns:
             return [Concern("", status["condition"], False, "no concern explains the condition", "")]
-        return concerns
+        return [it for it in concerns if not (self.pipeline.source.has_own_clock and LAG in it.text)]
 
     def is_real(self, concern: Concern) -> bool:
         return any(words in concern.text for words in self.causes)

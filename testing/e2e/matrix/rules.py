@@ -73,10 +73,15 @@ class Rule:
     def _sends(self, column: Column) -> bool:
         if self.listed:
             return column.id in self.listed
-        return column.id not in self.excluded_in_source and column.repeats not in (
-            *self.excluded_in_source,
-            *self.masks,
-        )
+        return column.id not in self.excluded_in_source and not self._repeats_hidden(column)
+
+    def _repeats_hidden(self, column: Column) -> bool:
+        return column.repeats in self.excluded_in_source or column.repeats in self.masks
+
+    def _unsent(self, model: Model) -> list[str]:
+        """Returns TABLE.COLUMN for each column that the destination must not get."""
+        tables = {name: model.tables[name] for name in (self.items, self.parts)}
+        return [f"{name}.{it.name}" for name, table in tables.items() for it in table.columns if not self._sends(it)]
 
     def _masked(self, column_id: str, value: str | None) -> str | None:
         if value is None or column_id not in self.masks:
@@ -87,7 +92,7 @@ class Rule:
 
     def source_exclusions(self, model: Model) -> list[str]:
         """Returns the entries of the source's `exclude_columns`, with the present names."""
-        return list(self._named(model, self.excluded_in_source))
+        return self._unsent(model) if self.excluded_in_source else []
 
     def excluded_names(self, model: Model, table: str) -> list[str]:
         """Returns the present names of the columns that the source leaves out of a table."""
@@ -102,6 +107,8 @@ class Rule:
         if self.masks:
             keys["mask"] = {name: self.masks[it] for name, it in self._named(model, self.masks).items()}
             keys["mask_key"] = "${env:MASK_KEY}"
+            if generated := self._unsent(model):
+                keys["exclude_columns"] = generated
         if self.listed:
             keys["columns"] = {
                 table: [each.name for each in model.tables[table].columns if each.id in self.listed]

@@ -1,8 +1,10 @@
 """Runs cells: one pipeline for each source passes through the events, and is replaced in part or whole if it fails."""
 
+import re
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -46,6 +48,11 @@ def run(cells: Sequence[Cell], timeout: float = TIMEOUT) -> Iterator[Result]:
             yield from SourceRun(source, own, timeout).results()
 
 
+def kinds(faults: Sequence[Fault]) -> set[str]:
+    """Returns the faults without their numbers and examples."""
+    return {re.sub(r"\d+|such as.*", "", str(fault)) for fault in faults}
+
+
 class SourceRun:
     def __init__(self, source: Source, cells: Sequence[Cell], timeout: float) -> None:
         self.source = source
@@ -57,8 +64,8 @@ class SourceRun:
         self.refused: set[Slot] = set()
         # The slots that the plan has refused without a reason that the source declares.
         self.rejected: Faults = {}
-        # The slots in which even a new destination is wrong. Replacing them again would only take time.
-        self.wrong_from_start: set[Slot] = set()
+        # The kinds of fault that even a new destination has. Replacing it for these would only take time.
+        self.lasting: dict[Slot, set[str]] = defaultdict(set)
 
     def results(self) -> Iterator[Result]:
         with self.stack:
@@ -78,7 +85,8 @@ class SourceRun:
         if not pipeline.targets:
             return {}
 
-        judge = Judge(pipeline, event.causes, event.loses_changes, self.timeout)
+        loses_changes = event.loses_changes or event.name in self.source.loses_changes_in
+        judge = Judge(pipeline, event.causes, loses_changes, self.timeout)
         try:
             if is_new and event is not FIRST_COPY:
                 self.fill(pipeline)
@@ -120,7 +128,8 @@ class SourceRun:
         pipeline.apply()
         pipeline.write_all_tables()
         judge.conclude()
-        self.wrong_from_start |= judge.faults.keys()
+        for slot, faults in judge.faults.items():
+            self.lasting[slot] |= kinds(faults)
 
     def prepare_next_event(self, pipeline: Pipeline, judge: Judge) -> None:
         """Replaces the failed destinations, or the whole pipeline if the fault is not theirs alone."""
@@ -132,7 +141,7 @@ class SourceRun:
         try:
             if judge.has_server_leaked or any(it.part in ("", PIPELINE) for it in judge.concerns()):
                 self.discard_pipeline()
-            elif slots := [slot for slot in judge.faults if slot not in self.wrong_from_start]:
+            elif slots := [slot for slot, faults in judge.faults.items() if not kinds(faults) <= self.lasting[slot]]:
                 pipeline.replace(slots)
                 pipeline.refusal(pipeline.targets.values())
                 self.fill(pipeline)

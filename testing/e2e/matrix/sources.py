@@ -17,6 +17,10 @@ class Source:
     lacks: Mapping[str, str] = field(default_factory=dict)
     # The code of the warning that names the cascades that the source does not log.
     cascade_limit: str = ""
+    # The events whose DDL can make earlier changes undecodable. The source then reports a gap.
+    loses_changes_in: tuple[str, ...] = ()
+    # Whether the source's clock is far behind the real one, so that any lag that the pipeline reports is meaningless.
+    has_own_clock: bool = False
     # The destinations that cannot work, each with words of the plan's refusal. Any other refusal is a failure.
     refusals: Mapping[str, str] = field(default_factory=dict)
 
@@ -49,6 +53,16 @@ SOURCES = (
             "cancelled-snapshot": "the simulator has no gate",
             "cascade": "the simulator does not cascade deletes",
         },
+        loses_changes_in=(
+            "add-column",
+            "widen-column",
+            "rejected-schema-change",
+            "rename-column",
+            "rename-hidden-column",
+            "drop-column",
+            "drop-hidden-column",
+        ),
+        has_own_clock=True,
         refusals={"kafka": "debezium"},
     ),
 )

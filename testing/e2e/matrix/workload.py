@@ -39,7 +39,8 @@ class Workload:
         row = self.values(rule, table, is_selected) | {"item": str(key if key in PARTS else PARTS[-1])}
         for name, number in ("code", key), ("zone", key % 2):
             is_text = self.model.tables[table].column(name).type is not Type.INTEGER
-            row[name] = f"00{number}" if is_text else str(number)
+            # SQL Server also converts the unread changes, so the rows that keep changing have no leading zeros.
+            row[name] = f"00{number}" if is_text and key <= LAST_RESERVED else str(number)
         return Write(table, key, row)
 
     def fill(self, rule: Rule, table: str, keys: Iterable[int]) -> list[Write]:
