@@ -68,6 +68,9 @@ pub use change::{
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::columns::dropped::{
+        DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart,
+    };
     pub use crate::direct::cells::{CellReader, InvalidCells, retain_cells};
     pub use crate::direct::fanout::{Demand, DirectSinks, Fanout, Invitation, RowFormat};
     pub use crate::direct::outcome::{DirectOutcome, DirectReport};

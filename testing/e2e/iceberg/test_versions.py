@@ -118,6 +118,13 @@ class Generated(LakeTest):
         self.assertEqual(self.column("t", "kept"), [2, 4])
         wait_until("it is named", lambda: self.fact("generated_columns_omitted", self.name) == "public.t.other")
 
+    def test_the_first_stored_column_arrives_although_it_is_added_later(self):
+        self.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.replicate()
+        self.sql("ALTER TABLE t ADD later int GENERATED ALWAYS AS (id * 2) STORED; INSERT INTO t VALUES (2)")
+        self.replicate()
+        self.assertEqual(self.column("t", "later"), [2, 4])
+
 
 class Long(LakeTest):
     def test_numbers_get_chosen_types_and_are_never_rounded(self):

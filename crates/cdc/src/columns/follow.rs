@@ -15,7 +15,7 @@ use highwater_connector::{
     HiddenColumn, QualifiedColumn, TableDescription, TableIdentity, name_parts,
 };
 
-use super::{ColumnRules, copies};
+use super::{ColumnRules, copies, dropped};
 use crate::schema::{At, SchemaHistory};
 
 /// The name and id of a source table's column, before exclusions and masks are applied.
@@ -121,6 +121,10 @@ impl ColumnRules {
         if let Some(id) = id {
             let earlier = exposed.into_iter().map(|exposed| exposed.name);
             self.record_matches(id, &hidden, earlier);
+        }
+
+        if let Some(own) = &own {
+            dropped::keep_excluded(history, table, own, at, &mut hidden);
         }
 
         let revealed = own.map(|own| revealed(&own, table, &hidden)).unwrap_or_default();

@@ -113,6 +113,49 @@ fn a_rule_follows_renames_until_it_is_removed() {
 }
 
 #[test]
+fn a_dropped_column_stays_excluded_in_a_replay_without_its_rule() {
+    let mut source = Source::with(EXCLUDE, "");
+    let original = || seen("T", "1=id 2=ssn 3=a");
+    assert_eq!(source.observe("s.t", original()), "id ssn a");
+    source.configure(EXCLUDE, "s.t.ssn");
+    assert_eq!(source.observe("s.t", original()), "id a");
+    let before_drop = source.position;
+    assert_eq!(source.observe("s.t", dropping(seen("T", "1=id 3=a"), "2")), "id a");
+
+    source.configure(EXCLUDE, "");
+    assert_eq!(source.observe("s.t", dropping(seen("T", "1=id 3=a 4=ssn"), "2")), "id a ssn");
+    let stored = source.stored.len();
+    source.position = before_drop;
+    assert_eq!(source.describe("s.t", original()), "id a");
+    assert!(source.followed().revealed.is_empty() && source.followed().warnings.is_empty());
+    assert_eq!(source.stored.len(), stored);
+
+    // An operator moves the offset to a time when the column was still delivered.
+    source.position = 102;
+    assert_eq!(source.describe("s.t", original()), "id a");
+}
+
+#[test]
+fn an_exclusion_ends_only_with_a_proved_drop() {
+    let entry = Patterns::new(&["s.t.ssn".to_owned()], false).unwrap();
+    for (later, has_ended) in [
+        (dropping(seen("T", "1=id 2=a"), "3"), true),
+        (dropping(seen("T", "1=id 2=a 4=other"), "3"), true),
+        (dropping(seen("T", "1=id 2=a 4=ssn"), "3"), false),
+        (seen("T", "1=id 2=a 3=renamed"), false),
+        (seen("T", "1=id 2=a 4=suspect"), false),
+        (seen("T", "1=id 2=a"), false),
+        (seen("successor", "1=id 2=a 3=other"), false),
+    ] {
+        let mut source = excluding_ssn();
+        source.observe("s.t", later.clone());
+        let drops = dropped::DescribedDrops::new(&source.stored);
+        assert_eq!(drops.have_ended(&entry), has_ended, "{later:?}");
+    }
+    assert!(!dropped::DescribedDrops::new(&[]).have_ended(&entry));
+}
+
+#[test]
 fn an_optional_column_is_hidden_if_it_is_added_after_a_rename_of_its_table() {
     let pattern = crate::filter::internal::optional_column("s.t", "pin");
     let mut source = Source::with(EXCLUDE, &pattern);

@@ -2,6 +2,7 @@
 //! record key.
 
 mod copies;
+pub(crate) mod dropped;
 mod follow;
 #[cfg(test)]
 mod follow_tests;

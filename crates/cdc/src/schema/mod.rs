@@ -2,6 +2,7 @@
 //! them (rules R4 and R9).
 
 mod declared;
+mod delivered;
 #[doc(hidden)]
 pub mod described_types;
 mod difference;
@@ -49,5 +50,6 @@ pub(crate) use difference::exposed_columns;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::delivered::{is_excluded, may_be_left_out};
     pub use super::handover::{HANDOVER_KEY, PublishedIds};
 }

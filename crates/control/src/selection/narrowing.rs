@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_api::topics::SourceTables;
+use highwater_cdc::internal::WithheldPart;
 use highwater_cdc::rules::shape::{self, ShapeError, TableShape};
 use highwater_connector::{Config, Problem, TableDescription};
 use highwater_destination::selection::{KEYS, Selection, Selector};
@@ -108,6 +109,12 @@ impl Narrowing {
     /// Returns the present names of the columns that the sink hides in a described table.
     pub fn hidden_columns(&self, table: &str) -> Vec<String> {
         self.0.hidden_columns(table).map(str::to_owned).collect()
+    }
+
+    /// Returns the tables and columns that the sink does not receive, in every version.
+    #[doc(hidden)]
+    pub fn withheld(&self) -> BTreeSet<WithheldPart> {
+        self.0.withheld()
     }
 
     pub(crate) fn selects_listed(&self, table: &Listed) -> bool {

@@ -26,10 +26,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
+use highwater_cdc::internal::{DROPPED_EXCLUSIONS, DroppedExclusions};
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::shape::{self, DestinationShape, ShapeError, TableShape};
 use highwater_connector::Importance::Medium;
-use highwater_connector::KeyType::List;
+use highwater_connector::KeyType::{self, List};
 use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys, name_parts, patterns};
 
 pub(crate) use context::NarrowedContext;
@@ -49,7 +50,7 @@ pub const EXCLUDED_COLUMNS: &str = "column.exclude.list";
 /// Replaces a mask key that only the server knows, so that commands can still derive names and columns.
 const STAND_IN_KEY: &str = "no record is hashed with this key";
 
-/// The definitions of the three settings.
+/// The definitions of the settings.
 pub const KEYS: &[ConfigKey] = &keys! {
     /// The trail's tables to write, as regular expressions that match SCHEMA.TABLE. Empty: all.
     /// A table stays selected after a rename.
@@ -60,6 +61,9 @@ pub const KEYS: &[ConfigKey] = &keys! {
     /// The columns to leave out, as regular expressions that match SCHEMA.TABLE.COLUMN. A column
     /// stays excluded after a rename. Key columns cannot be excluded.
     EXCLUDED_COLUMNS: List, Some(""), Medium;
+    /// The ids of dropped tables and columns that stay excluded in older records, as JSON. A
+    /// pipeline sets it when its file no longer has their names.
+    DROPPED_EXCLUSIONS: KeyType::String, Some(""), Medium;
 };
 
 /// A sink's lists of tables and columns, and its shaping rules. The default selects everything.
@@ -69,6 +73,7 @@ pub struct Selection {
     columns: Patterns,
     /// The same columns, in the form that follows renames.
     rules: ColumnRules,
+    dropped: DroppedExclusions,
     shape: DestinationShape,
     is_shaped: bool,
     /// Whether `shape` has [`STAND_IN_KEY`].
@@ -108,6 +113,7 @@ impl Selection {
             tables: NameFilter { include: list(INCLUDED_TABLES)?, exclude: list(EXCLUDED_TABLES)? },
             columns: list(EXCLUDED_COLUMNS)?,
             rules: ColumnRules::read(&columns)?,
+            dropped: DroppedExclusions::read(config)?,
         })
     }
 
@@ -123,7 +129,7 @@ impl Selection {
 
     /// Returns true if a column can be left out.
     pub const fn lists_columns(&self) -> bool {
-        !self.columns.is_empty()
+        !self.columns.is_empty() || !self.dropped.is_empty()
     }
 
     /// Rejects transforms. They run before the task, so their dead letters would have hidden values.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use highwater_cdc::columns::{ColumnName, SourceTable};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::generated::Inputs;
+use highwater_cdc::internal::WithheldPart;
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
@@ -192,8 +193,12 @@ impl Selector {
         let names: Vec<_> = own.iter().cloned().chain(others).collect();
         let columns = all_columns(&table);
         self.note_names(&names, columns.iter().map(|column| column.name.as_str()));
-        let is_selected = self.selection.selects(&names);
+        let is_selected =
+            self.selection.selects(&names) && !self.selection.dropped.has_table(&table);
         let (mut hidden, mut warnings) = self.follow_columns(&table, &names, columns, later);
+        let mut dropped = self.selection.dropped.columns_of(&table);
+        dropped.retain(|column| hidden.iter().all(|other| other.id != column.id));
+        hidden.extend(dropped);
 
         let shape = if is_selected { self.bind(&table, &hidden) } else { None };
         let mut unlisted = Vec::new();
@@ -434,6 +439,26 @@ impl Selector {
             .into_iter()
             .flat_map(|it| &it.hidden)
             .map(|column| column.name.as_str())
+    }
+
+    /// Returns the tables and columns that the sink does not receive, in every version. A name
+    /// stands for a missing id.
+    #[doc(hidden)]
+    pub fn withheld(&self) -> BTreeSet<WithheldPart> {
+        let mut parts = BTreeSet::new();
+        for decision in self.versions.values() {
+            let revision = decision.table.identity.revision;
+            let whole = WithheldPart { table: decision.id().to_owned(), column: None, revision };
+            if decision.is_selected {
+                let ids = decision.hidden.iter().map(|it| it.id.as_ref().unwrap_or(&it.name));
+                parts.extend(
+                    ids.map(|id| WithheldPart { column: Some(id.clone()), ..whole.clone() }),
+                );
+            } else {
+                parts.insert(whole);
+            }
+        }
+        parts
     }
 
     /// Returns a version as the sink sees it, or `None` if the sink does not receive it.

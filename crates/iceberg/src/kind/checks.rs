@@ -22,7 +22,7 @@ const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
 pub(super) const PUBLISH_GENERATED: &str = "publish.generated.columns";
 
 /// The `pg_attribute` condition for a generated column that can be published: a stored one, from PostgreSQL 18 on.
-pub(super) const PUBLISHABLE: &str =
+const PUBLISHABLE: &str =
     "attgenerated = 's' AND current_setting('server_version_num')::int >= 180000";
 /// The condition for `money`, and for a `numeric` with no precision or one above Iceberg's limit of 38. The precision
 /// is the high 16 bits of `atttypmod - 4`.
@@ -32,7 +32,7 @@ const UNBOUNDED: &str = "atttypid = 'money'::regtype OR atttypid = 'numeric'::re
 const DECIMAL_DOMAIN: &str = "atttypid IN (SELECT oid FROM pg_type WHERE typtype = 'd' AND typoutput IN ('numeric_out'::regproc, 'cash_out'::regproc))";
 
 /// Returns the table and the name of each column of a PostgreSQL source that meets a condition.
-pub(super) async fn columns_where(
+async fn columns_where(
     source: &mut Database,
     condition: &str,
 ) -> Result<Vec<(String, String)>, CommandError> {
@@ -46,6 +46,18 @@ pub(super) async fn columns_where(
         Some((qualified_name(schema, table), name_part(column).to_string()))
     };
     Ok(source.rows(&query).await?.iter().filter_map(name).collect())
+}
+
+/// Returns true if a PostgreSQL source must publish stored generated columns. A new publication also
+/// gets the option for later columns, because changing it reads every table again.
+pub(super) async fn needs_generated(
+    source: &mut Database,
+    draft: &Draft,
+) -> Result<bool, CommandError> {
+    if draft.stored_source.is_some() {
+        return Ok(!columns_where(source, PUBLISHABLE).await?.is_empty());
+    }
+    Ok(source.value("SELECT current_setting('server_version_num')::int >= 180000").await? == "t")
 }
 
 /// Warns of PostgreSQL's generated columns, which an Iceberg table cannot compute, and of the numbers

@@ -30,7 +30,7 @@ use rustix::fs::{Access, access};
 use serde_json::{Map, Value};
 
 use super::checks::{
-    PUBLISH_GENERATED, PUBLISHABLE, columns_where, refuse_collisions, refuse_foreign_tables,
+    PUBLISH_GENERATED, needs_generated, refuse_collisions, refuse_foreign_tables,
     refuse_other_cluster, warn_of_columns,
 };
 use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE};
@@ -186,7 +186,7 @@ impl Target for IcebergTarget {
             // A later step reports a failed login, or asks for the password.
             if let Ok(mut session) =
                 Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await
-                && !columns_where(&mut session, PUBLISHABLE).await?.is_empty()
+                && needs_generated(&mut session, draft).await?
             {
                 wanted.push(PUBLISH_GENERATED);
             }

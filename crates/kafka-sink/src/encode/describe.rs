@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::apply::split_type;
 use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
+use highwater_cdc::schema::internal::{is_excluded, may_be_left_out};
 use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
 use highwater_cdc::{Cell, Op};
 use highwater_connector::{Column, Dialect, TableDescription, name_parts};
@@ -28,7 +29,9 @@ pub(super) struct LayoutContext<'a> {
 }
 
 impl LayoutContext<'_> {
-    pub(super) fn layout(&self, description: TableDescription) -> Result<TopicLayout> {
+    pub(super) fn layout(&self, mut description: TableDescription) -> Result<TopicLayout> {
+        description.columns.retain(|column| !is_excluded(&description.identity, column));
+
         let renamed = self.settings.selection.copy_name(&description.table);
         let name = renamed.as_ref().unwrap_or(&description.table);
         let topic = self.settings.template.topic(self.trail, name)?;
@@ -50,6 +53,14 @@ impl LayoutContext<'_> {
             .zip(typed)
             .map(|(it, typed)| self.column(it, typed))
             .collect();
+        // MySQL describes no column that it leaves out, and its updates can lack any value.
+        let mut omittable = Vec::new();
+        for (at, column) in description.columns.iter().enumerate() {
+            if !is_binlog && may_be_left_out(&description.identity, column) {
+                columns[at].is_optional = true;
+                omittable.push(at);
+            }
+        }
         if let Some(state) = self.states.get(&topic) {
             relax_new_fields(&mut columns, &key, &state.content);
         }
@@ -73,6 +84,7 @@ impl LayoutContext<'_> {
             relaxed: schema.relaxed(),
             description,
             key,
+            omittable,
             schema,
             is_binlog,
         })

@@ -23,12 +23,13 @@ pub(crate) struct ChangedRows<'a> {
     pub(super) before: Option<TrailRow<'a>>,
     pub(super) after: Option<TrailRow<'a>>,
     pub(super) is_key_changed: bool,
+    is_partial: bool,
 }
 
 impl ChangedRows<'_> {
     /// Returns true if the new row lacks a value.
-    pub(crate) fn is_partial(&self) -> bool {
-        self.after.iter().flatten().any(apply::Cell::is_missing)
+    pub(crate) const fn is_partial(&self) -> bool {
+        self.is_partial
     }
 }
 
@@ -38,6 +39,8 @@ pub(crate) struct TopicLayout {
     pub(super) description: TableDescription,
     pub(super) names: Vec<String>,
     pub(super) key: Vec<usize>,
+    /// The indexes of the columns that a row lacks only if the source hides them.
+    pub(super) omittable: Vec<usize>,
     pub(super) schema: TableSchema,
     /// The schema for a row that has NULL in a required column, because it predates `SET NOT NULL`.
     pub(super) relaxed: TableSchema,
@@ -61,7 +64,10 @@ impl TopicLayout {
         if !before.iter().chain(&after).all(|row| self.has_valid_key(row)) {
             return Err("its key is missing or invalid".to_owned());
         }
-        Ok(ChangedRows { before, after, is_key_changed })
+
+        let mut cells = after.iter().flatten().enumerate();
+        let is_partial = cells.any(|(at, cell)| cell.is_missing() && !self.omittable.contains(&at));
+        Ok(ChangedRows { before, after, is_key_changed, is_partial })
     }
 
     fn row<'a>(&self, image: &'a RawValue) -> Result<TrailRow<'a>, String> {
@@ -98,7 +104,9 @@ impl TopicLayout {
         row: &'r TrailRow<'_>,
         missing: fn(&ColumnSchema) -> Cell<'static>,
     ) -> Vec<Cell<'r>> {
-        let cells = row.iter().zip(self.schema.columns()).map(|(cell, column)| match cell {
+        let cells = row.iter().zip(self.schema.columns()).enumerate();
+        let cells = cells.map(|(at, (cell, column))| match cell {
+            apply::Cell::Missing if self.omittable.contains(&at) => Cell::Absent,
             apply::Cell::Missing => missing(column),
             apply::Cell::Null => Cell::Null,
             apply::Cell::Text(text) => self.text_cell(text, column),

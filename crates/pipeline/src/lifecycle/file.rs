@@ -15,6 +15,7 @@ use crate::file::PipelineSpec;
 use crate::model::pipeline::ObservedPipelines;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
 use crate::model::{Context, UNCONFIRMED};
+use crate::plan::exclusions::dropped::DroppedNames;
 use crate::plan::identity::FileIdentity;
 use crate::plan::moved_source::after_cutover;
 
@@ -30,10 +31,13 @@ pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<Pipelin
     let spec = after_cutover(context, &spec, &observed);
 
     Box::pin(confirm(context, &spec, &mut observed)).await?;
-    if request.preview {
-        return Box::pin(preview_spec(context, &spec, &observed)).await;
-    }
-    Box::pin(plan_spec(context, &spec, &observed)).await
+    let dropped = Box::pin(DroppedNames::take(context, &spec, &mut observed)).await;
+    let plan = if request.preview {
+        Box::pin(preview_spec(context, &spec, &observed)).await?
+    } else {
+        Box::pin(plan_spec(context, &spec, &observed)).await?
+    };
+    Ok(dropped.add_to(plan, PlanState::Planned))
 }
 
 /// Checks a file, and runs its plan if that needs no consent or has it.
@@ -94,7 +98,8 @@ async fn apply_reserved(
         store_lists(context, &patches).await?;
         observed.named(spec.name())?.record.store(context.platform, spec.name()).await?;
     }
-    Box::pin(apply_spec(context, request, spec, &observed)).await
+    let dropped = Box::pin(DroppedNames::take(context, spec, &mut observed)).await;
+    dropped.apply_before(context, Box::pin(apply_spec(context, request, spec, &observed))).await
 }
 
 /// Reads the stored pipelines, and fails if the file renames one.

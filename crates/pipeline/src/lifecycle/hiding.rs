@@ -3,6 +3,8 @@
 //! The record lists these entries until a plan has confirmed them. A mistyped one is therefore
 //! still an error, and its removal needs no consent.
 
+mod dropped;
+
 use highwater_api::lifecycle::Effect;
 use highwater_connector::definitions::Detail;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;

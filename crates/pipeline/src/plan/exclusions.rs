@@ -1,6 +1,8 @@
 //! Decides which of a file's column exclusions the stored parts lack, without the source's catalog
 //! and whatever else is wrong in the file (rule U11). No I/O but for the resolution of references.
 
+pub(crate) mod dropped;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::filter::Patterns;

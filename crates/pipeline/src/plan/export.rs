@@ -6,6 +6,7 @@
 
 use highwater_api::build;
 use highwater_cdc::defaults;
+use highwater_cdc::internal::DROPPED_EXCLUSIONS;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::{UrlForm, mask_url_passwords, patterns, url_passwords};
 use highwater_control::connector::PASSWORD;
@@ -233,6 +234,9 @@ impl Exporter<'_> {
         if rest.get("topics").map(String::as_str) == self.trail {
             rest.remove("topics");
         }
+
+        // Its ids mean nothing in another trail.
+        rest.remove(DROPPED_EXCLUSIONS);
 
         let mut unshaped = rest.clone();
         let PartSpec { shape, mask_key, .. } = take_shape(&mut unshaped);

@@ -368,8 +368,13 @@ fn format_tables(result: &FinishedComparison) -> String {
     let rows: Vec<_> = result.report.tables.iter().map(row).collect();
     let unchecked = result.report.notes.iter().filter(|note| note.kind == UNCHECKED);
     let unchecked = unchecked.map(|note| format!("\n{UNCHECKED}  {}", safe(&note.what)));
+    let ignored = result.report.tables.iter().filter(|table| !table.ignored_columns.is_empty());
+    let ignored = ignored.map(|ComparedTable { source, ignored_columns, .. }| {
+        format!("\nignored  {}: {}", safe(source), safe(ignored_columns.join(", ")))
+    });
     [columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)]
         .into_iter()
+        .chain(ignored)
         .chain(unchecked)
         .collect()
 }

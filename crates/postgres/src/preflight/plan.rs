@@ -8,6 +8,7 @@ use super::identity::{self, PUBLISH_GENERATED};
 use super::{keys, publication_gone, publication_needed, unpublished};
 use crate::inventory::{Inventory, Member, Publication, Table};
 use crate::name::quoted;
+use crate::pgoutput::ReplicaIdentity;
 use crate::settings::{Autocreate, Settings};
 
 /// The maximum number of tables in one `CREATE PUBLICATION` or `ALTER PUBLICATION` statement.
@@ -154,7 +155,17 @@ impl PublicationPlan {
         if settings.wants_generated && inventory.version >= 180_000 {
             return true;
         }
-        self.added(inventory).into_iter().any(|table| {
+        let added = self.added(inventory);
+
+        // A stored column that is later added under FULL would make the table's UPDATE and DELETE fail.
+        // The option prevents that, and changes no record while there is no such column.
+        let has_full = added.iter().any(|table| table.identity == ReplicaIdentity::Full);
+        let mut columns = added.iter().flat_map(|table| &table.columns);
+        if inventory.version >= 180_000 && has_full && !columns.any(|it| it.is_stored_generated) {
+            return true;
+        }
+
+        added.into_iter().any(|table| {
             identity::has_stored_identity(inventory, table)
                 || keys::has_stored_column(settings, inventory, table)
         })

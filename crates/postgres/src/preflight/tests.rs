@@ -126,6 +126,8 @@ fn generated_columns_of_an_identity_must_be_published() {
         assert_eq!(plan.unwrap(), PublicationPlan::Add(vec![1]));
     }
 
+    assert!(has_option(&[full(1, "a")]), "a later column must not block updates");
+    assert!(!has_option(&[full(1, "a"), generated(table(2, "b"), 2, false)]));
     assert!(
         !has_option(&[generated(table(1, "a"), 2, false)]),
         "records keep their columns unless the option is needed"

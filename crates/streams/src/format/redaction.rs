@@ -7,6 +7,7 @@ use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::internal::typed_column_json_type;
 use highwater_cdc::rules::{Aliases, Masks};
+use highwater_cdc::schema::internal::is_excluded;
 use highwater_connector::{Column, TableDescription};
 
 /// The read permissions (grants) and column masks that apply to a connection. The default value
@@ -51,7 +52,8 @@ impl Redaction {
     }
 
     /// Returns the table description to send to the client. Masked columns get the type `string`,
-    /// because their values are replaced by text such as `****`. Removed columns are left out.
+    /// because their values are replaced by text such as `****`. Removed columns are left out,
+    /// and so are those that the source excludes.
     pub(crate) fn describe(
         &self,
         table: &Arc<TableDescription>,
@@ -70,8 +72,10 @@ impl Redaction {
             }
         }
 
-        let is_removed =
-            |column: &Column| self.masks.removes(Some(&table.table), aliases, &column.name);
+        let is_removed = |column: &Column| {
+            is_excluded(&table.identity, column)
+                || self.masks.removes(Some(&table.table), aliases, &column.name)
+        };
         if table.columns.iter().any(is_removed) {
             Arc::make_mut(&mut shown).columns.retain(|column| !is_removed(column));
         }

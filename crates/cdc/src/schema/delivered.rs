@@ -1,0 +1,24 @@
+//! Tells which of a description's columns its records can have.
+//!
+//! PostgreSQL's source decodes rows by position, so its descriptions also list the columns that it
+//! excludes. A reader that builds fields from a description must leave those out.
+
+use highwater_connector::{Column, HiddenColumn, TableIdentity};
+
+/// Returns true if the source describes a column, but leaves it out of its records.
+pub fn is_excluded(table: &TableIdentity, column: &Column) -> bool {
+    !column.key && hidden_entry(table, column).is_some_and(|hidden| hidden.is_excluded)
+}
+
+/// Returns true if a mask or a truncation names a number or a boolean. The source leaves out such a
+/// column if it is masked, and the description does not say which rule it is.
+pub fn may_be_left_out(table: &TableIdentity, column: &Column) -> bool {
+    !column.key
+        && matches!(column.json_type.as_str(), "number" | "boolean")
+        && hidden_entry(table, column).is_some()
+}
+
+fn hidden_entry<'a>(table: &'a TableIdentity, column: &Column) -> Option<&'a HiddenColumn> {
+    let mut present = table.hidden.iter().filter(|hidden| hidden.position.is_some());
+    present.find(|it| it.id == column.id && (column.id.is_some() || it.name == column.name))
+}

@@ -1,0 +1,124 @@
+//! Removes the names of dropped tables and columns from the stored lists before a file is planned,
+//! so that the plan neither asks for consent nor reads a table again.
+
+use std::time::Duration;
+
+use highwater_api::lifecycle::{Phase, PipelinePlan, PlanState};
+use highwater_control::connector::PASSWORD;
+use highwater_control::selection::internal::versions;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Result, captured_columns, store_lists};
+use crate::file::PipelineSpec;
+use crate::model::Context;
+use crate::model::pipeline::{ObservedPipelines, Pipeline};
+use crate::plan::changes::Changes;
+use crate::plan::exclusions::dropped::{DroppedNames, Removal};
+use crate::plan::exclusions::with_patches;
+use crate::plan::url_references::USER;
+use crate::plan::wanted::Wanted;
+use crate::waiting::catch_up::{barrier, confirmed};
+
+/// The longest wait for the parts to pass a recent drop.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl DroppedNames {
+    /// Finds the dropped names that the file no longer has, and removes them from `observed`.
+    pub(crate) async fn take(
+        context: Context<'_>,
+        spec: &PipelineSpec,
+        observed: &mut ObservedPipelines,
+    ) -> Self {
+        let dropped = Self::find(context, spec, observed).await.unwrap_or_default();
+        if let Some(pipeline) = observed.pipelines.get_mut(spec.name()) {
+            *pipeline = with_patches(pipeline, &dropped.patches);
+        }
+        dropped
+    }
+
+    /// Returns `None` if nothing can be proved. The plan reports any failure.
+    async fn find(
+        context: Context<'_>,
+        spec: &PipelineSpec,
+        observed: &ObservedPipelines,
+    ) -> Option<Self> {
+        let name = spec.name();
+        let pipeline = observed.pipelines.get(name).filter(|it| is_settled(it))?;
+        let wanted = Wanted::of(context, spec, true).ok()?;
+        let changes = Changes::between(context, &wanted, pipeline, observed).ok()?;
+        let mut removals = Removal::all(name, &changes);
+        // The stored login may be outdated, and a failed one can lock the account (rule R8).
+        if removals.is_empty() || has_new_login(&changes) {
+            return None;
+        }
+
+        let existing = Box::pin(captured_columns(context, spec, pipeline)).await?;
+        for removal in &mut removals {
+            removal.retain_absent(&existing);
+        }
+        removals.retain(|removal| !removal.is_empty());
+        if removals.is_empty() {
+            return None;
+        }
+
+        // After the barrier, the descriptions show every drop, and every column that has replaced one.
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        let reached = timeout_at(deadline, barrier(context.api, name)).await.ok()?.ok()?;
+        let versions = versions(context.api, name).await.ok()?;
+
+        let mut dropped = Self::default();
+        for mut removal in removals {
+            // A copy would otherwise miss the last changes of a dropped table.
+            if !removal.is_of_source() && !removal.entries.tables.is_empty() {
+                let waiting = Box::pin(confirmed(context.api, &removal.part, reached.offset));
+                if !matches!(timeout_at(deadline, waiting).await, Ok(Ok(()))) {
+                    removal.entries.tables.clear();
+                }
+            }
+            dropped.add(&removal, &versions);
+        }
+        Some(dropped)
+    }
+
+    /// Stores the shorter lists, and then awaits the `rest` of the change.
+    pub(crate) async fn apply_before(
+        self,
+        context: Context<'_>,
+        rest: impl Future<Output = Result<PipelinePlan>>,
+    ) -> Result<PipelinePlan> {
+        store_lists(context, &self.patches).await?;
+
+        match rest.await {
+            Ok(plan) if plan.state != PlanState::Planned => {
+                Ok(self.add_to(plan, PlanState::Applied))
+            }
+            unapplied => {
+                for step in &self.steps {
+                    context.api.operator().note(&format!("Done first: {}", step.sentence));
+                }
+                unapplied
+            }
+        }
+    }
+
+    /// Puts the steps before those of `plan`. If there are any, the result has `state`.
+    pub(crate) fn add_to(self, mut plan: PipelinePlan, state: PlanState) -> PipelinePlan {
+        if !self.steps.is_empty() {
+            plan.state = state;
+            plan.steps.splice(..0, self.steps);
+        }
+        plan
+    }
+}
+
+fn has_new_login(changes: &Changes<'_>) -> bool {
+    let keys = [USER, PASSWORD].map(|key| changes.form.map_or(key, |form| form.key(key)));
+    changes.source.keys().iter().any(|key| keys.contains(&key.as_str()))
+}
+
+/// Returns true if no other change of the pipeline is under way.
+fn is_settled(Pipeline { name, record, .. }: &Pipeline) -> bool {
+    matches!(record.phase, Phase::Adopted | Phase::Applied)
+        && record.require_known(name).is_ok()
+        && record.require_settled_source(name).is_ok()
+}

@@ -1,0 +1,310 @@
+//! Decides which of the entries that a file removes from a part's lists name only dropped tables
+//! and columns. Their removal reveals nothing, and stops nothing. No I/O.
+//!
+//! Whatever the descriptions do not prove is left to the plan, which asks for consent.
+
+use std::collections::BTreeSet;
+
+use highwater_api::lifecycle::{Effect, PlanStep};
+use highwater_cdc::decode::internal::JournalField;
+use highwater_cdc::filter::internal::ColumnList;
+use highwater_cdc::internal::{
+    DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart,
+};
+use highwater_connector::{Config, TableDescription};
+use highwater_control::kind::{Settings, setting};
+use highwater_control::selection::Narrowing;
+use serde_json::json;
+
+use super::{CapturedColumn, ListPatches, PartName};
+use crate::model::listed;
+use crate::model::pipeline::Kind;
+use crate::model::selection::{Lists, list_keys, missing_from, names_of};
+use crate::plan::changes::{Change, Changes};
+use crate::plan::effects::step;
+use crate::plan::names::compiled;
+
+/// With more dropped tables and columns than this in one copy, a removal needs consent.
+const MAX_DROPPED: usize = 2_000;
+
+/// The entries that a file removes from the lists of the source or of a copy.
+pub(crate) struct Removal {
+    pub(crate) part: String,
+    /// The destination's name in the pipeline, or `None` for the source.
+    destination: Option<String>,
+    stored: Settings,
+    /// The part's keys of the three lists.
+    keys: [&'static str; 3],
+    pub(crate) entries: Lists,
+}
+
+/// The removals that are proved harmless.
+#[derive(Default)]
+pub(crate) struct DroppedNames {
+    pub(crate) patches: ListPatches,
+    pub(crate) steps: Vec<PlanStep>,
+}
+
+impl Removal {
+    /// Returns the removals for which the plan would ask for consent.
+    pub(crate) fn all(name: &str, changes: &Changes<'_>) -> Vec<Self> {
+        let mut all = Vec::new();
+        if let Some(mut source) = Self::of(name, &changes.source, list_keys(changes.form)) {
+            // A source does not describe the tables that it excludes.
+            source.entries.exclude_tables.clear();
+            if changes.form.is_some_and(|form| form.kind().is_queryable()) {
+                source.entries.tables.clear();
+            }
+            all.push(source);
+        }
+
+        // The readers of a stream or a webhook can return to older records, and nothing would hide those.
+        for copy in changes.destinations.iter().filter(|it| it.wanted.kind == Kind::Copy) {
+            let destination = Some(copy.wanted.spec.key.clone());
+            let removal = Self::of(&copy.wanted.part.name, &copy.change, list_keys(None));
+            all.extend(removal.map(|removal| Self { destination, ..removal }));
+        }
+
+        all.retain(|removal| !removal.is_empty());
+        all
+    }
+
+    fn of(part: &str, change: &Change, keys: [&'static str; 3]) -> Option<Self> {
+        let stored = change.before.clone()?;
+        let [mut tables, exclude_tables, mut columns] = keys
+            .map(|key| missing_from(&entries_of(&change.after, key), &entries_of(&stored, key)));
+        // Without a list of tables, the part selects all of them.
+        if entries_of(&change.after, keys[0]).is_empty() {
+            tables.clear();
+        }
+        columns.retain(|entry| ColumnList::parse(entry).is_none());
+
+        let entries = Lists { tables, exclude_tables, columns };
+        Some(Self { part: part.to_owned(), destination: None, stored, keys, entries })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries == Lists::default()
+    }
+
+    pub(crate) const fn is_of_source(&self) -> bool {
+        self.destination.is_none()
+    }
+
+    /// Forgets the entries that match an existing table or column, described or not.
+    pub(crate) fn retain_absent(&mut self, existing: &[CapturedColumn]) {
+        let tables: BTreeSet<_> = existing.iter().flat_map(|column| &column.tables).collect();
+        for list in [&mut self.entries.tables, &mut self.entries.exclude_tables] {
+            list.retain(|entry| {
+                let pattern = compiled(std::slice::from_ref(entry));
+                !tables.iter().any(|table| pattern.matches(table))
+            });
+        }
+
+        self.entries.columns.retain(|entry| {
+            let pattern = compiled(std::slice::from_ref(entry));
+            !existing.iter().any(|CapturedColumn { tables, name }| {
+                tables.iter().any(|table| pattern.matches(&format!("{table}.{name}")))
+            })
+        });
+    }
+
+    /// Returns the part's settings without `entry`, if that changes only what it does with dropped
+    /// tables and columns. `config` has the earlier removals.
+    fn without(
+        &self,
+        config: &Settings,
+        key: &str,
+        entry: &String,
+        versions: &[TableDescription],
+    ) -> Option<Settings> {
+        let mut rest = entries_of(config, key);
+        rest.retain(|other| other != entry);
+        let mut next = config.clone();
+        next.insert(key.to_owned(), rest.join(","));
+        let drops = DescribedDrops::new(versions);
+
+        if key == self.keys[0] {
+            // The tables that the shorter list withholds are those that `entry` has selected.
+            let lost = &self.withheld(&next, versions)? - &self.withheld(config, versions)?;
+            return (!rest.is_empty() && are_dropped(&lost, &drops)).then_some(next);
+        }
+
+        // An exclusion can also name the entries of ServiceNow's journal, which have no description.
+        if versions.iter().any(|version| version.table == JournalField::TABLE) {
+            return None;
+        } else if self.is_of_source() {
+            return drops.have_ended(&compiled(std::slice::from_ref(entry))).then_some(next);
+        }
+
+        let revealed = &self.withheld(config, versions)? - &self.withheld(&next, versions)?;
+        if !are_dropped(&revealed, &drops) {
+            return None;
+        }
+        let stored =
+            Config::default().with(DROPPED_EXCLUSIONS, setting(config, DROPPED_EXCLUSIONS));
+        let mut dropped = DroppedExclusions::read(&stored).ok()?;
+        dropped.extend(revealed);
+        next.insert(DROPPED_EXCLUSIONS.to_owned(), dropped.to_setting());
+        (dropped.len() <= MAX_DROPPED).then_some(next)
+    }
+
+    fn withheld(
+        &self,
+        config: &Settings,
+        versions: &[TableDescription],
+    ) -> Option<BTreeSet<WithheldPart>> {
+        let settings = if self.is_of_source() {
+            Lists { tables: entries_of(config, self.keys[0]), ..Lists::default() }.table_settings()
+        } else {
+            json!(config)
+        };
+        Some(Narrowing::new(&settings, versions).ok()?.withheld())
+    }
+}
+
+impl DroppedNames {
+    /// Adds those of a part's removals that `versions` prove harmless. The source must have
+    /// described every table that exists, and a part that loses a table must have passed its drop.
+    pub(crate) fn add(&mut self, removal: &Removal, versions: &[TableDescription]) {
+        let Lists { tables, exclude_tables, columns } = &removal.entries;
+        let mut config = removal.stored.clone();
+        let mut removed = Vec::new();
+        for (key, entries) in removal.keys.into_iter().zip([tables, exclude_tables, columns]) {
+            for entry in entries {
+                if let Some(next) = removal.without(&config, key, entry, versions) {
+                    config = next;
+                    removed.push(entry.clone());
+                }
+            }
+        }
+        if removed.is_empty() {
+            return;
+        }
+
+        config.retain(|key, value| removal.stored.get(key) != Some(value));
+        let patch = config.into_iter().map(|(key, it)| (key, (!it.is_empty()).then_some(it)));
+        self.patches.insert(PartName::Connector(removal.part.clone()), patch.collect());
+
+        let names = names_of(&removed);
+        let owner = removal.destination.as_deref().unwrap_or("the source");
+        let sentence = format!(
+            "Remove the dropped {} from the lists of {owner}, which restarts.",
+            listed(&names)
+        );
+        self.steps.push(step(Effect::Change, &removal.part, names, sentence));
+    }
+}
+
+fn entries_of(config: &Settings, key: &str) -> Vec<String> {
+    highwater_connector::patterns(setting(config, key))
+}
+
+/// Returns true if there are `parts`, and all were dropped. An entry that has matched nothing may
+/// name something that the source has not described.
+fn are_dropped(parts: &BTreeSet<WithheldPart>, drops: &DescribedDrops<'_>) -> bool {
+    !parts.is_empty() && parts.iter().all(|part| drops.contains(part))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::{Column, TableIdentity};
+
+    use super::*;
+    use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES};
+
+    /// Describes the versions of table `s.NAME`. A column is `ID:NAME`, `-ID` is a dropped one, and
+    /// `-` drops the table.
+    fn history(name: &str, versions: &[&str]) -> Vec<TableDescription> {
+        let describe = |(revision, text): (u32, &&str)| {
+            let words = || text.split(' ');
+            let columns = words().filter_map(|word| word.split_once(':')).map(|(id, name)| {
+                Column { id: Some(id.into()), name: name.into(), ..Column::default() }
+            });
+            let dropped = words().filter_map(|word| word.strip_prefix('-'));
+            TableDescription {
+                table: format!("s.{name}"),
+                version: revision,
+                from_position: revision.to_string(),
+                columns: columns.collect(),
+                identity: TableIdentity {
+                    id: Some(name.into()),
+                    revision,
+                    dropped_columns: dropped.map(str::to_owned).collect(),
+                    is_dropped: words().any(|word| word == "-"),
+                    ..TableIdentity::default()
+                },
+                ..TableDescription::default()
+            }
+        };
+        (1..).zip(versions).map(describe).collect()
+    }
+
+    /// Returns a copy's settings after the harmless part of a change to one list.
+    fn copy_after(key: &str, lists: [&str; 2], versions: &[TableDescription]) -> Settings {
+        let [mut config, after] = lists.map(|list| Settings::from([(key.into(), list.into())]));
+        let change = Change { before: Some(config.clone()), after };
+        let removal = Removal::of("shop-copy", &change, list_keys(None)).unwrap();
+        let mut dropped = DroppedNames::default();
+        dropped.add(&Removal { destination: Some("copy".into()), ..removal }, versions);
+
+        for (key, value) in dropped.patches.into_values().flatten() {
+            config.insert(key, value.unwrap_or_default());
+        }
+        config
+    }
+
+    fn withheld(config: &Settings, versions: &[TableDescription]) -> BTreeSet<WithheldPart> {
+        Narrowing::new(&json!(config), versions).unwrap().withheld()
+    }
+
+    #[test]
+    fn an_exclusion_ends_only_with_a_proved_drop() {
+        for (later, is_removed) in [
+            ("1:id -2", true),
+            ("1:id 2:card -", true),
+            ("1:id 3:other -2", true),
+            ("1:id 2:card", false),
+            ("1:id 2:renamed", false),
+            ("1:id 3:card -2", false),
+            ("1:id 3:suspect", false),
+            ("1:id", false),
+        ] {
+            let versions = history("t", &["1:id 2:card", later]);
+            let config = copy_after(EXCLUDED_COLUMNS, ["s.t.card", ""], &versions);
+            assert_eq!(config[EXCLUDED_COLUMNS].is_empty(), is_removed, "{later}");
+        }
+
+        let versions = history("t", &["1:id 2:a 3:b", "1:id 3:b -2"]);
+        let config = copy_after(EXCLUDED_COLUMNS, ["s.t.a,s.t.b,s.t.unknown", ""], &versions);
+        assert_eq!(config[EXCLUDED_COLUMNS], "s.t.b,s.t.unknown");
+    }
+
+    #[test]
+    fn older_versions_stay_hidden_but_a_later_namesake_does_not() {
+        let versions = history("t", &["1:id 2:pan", "1:id 2:card", "1:id -2", "1:id 3:card -2"]);
+        let earlier = Settings::from([(EXCLUDED_COLUMNS.into(), "s.t.card".into())]);
+        let config = copy_after(EXCLUDED_COLUMNS, ["s.t.card", ""], &versions[..3]);
+        assert_eq!(config[EXCLUDED_COLUMNS], "");
+        assert_eq!(withheld(&config, &versions).len(), 2);
+        assert_eq!(withheld(&config, &versions), withheld(&earlier, &versions[..3]));
+
+        let versions = history("t", &["1:id", "1:id -"]);
+        let config = copy_after(EXCLUDED_TABLES, ["s.t", ""], &versions);
+        assert_eq!(config[EXCLUDED_TABLES], "");
+        assert_eq!(withheld(&config, &versions).len(), 2);
+    }
+
+    #[test]
+    fn a_list_of_tables_loses_only_dropped_ones_and_never_its_last() {
+        let versions = [history("a", &["1:id", "1:id -"]), history("b", &["1:id"])].concat();
+        for (lists, expected) in [
+            (["s.a,s.b", "s.b"], "s.b"),
+            (["s.a,s.b", "s.a"], "s.a,s.b"),
+            (["s.a", "s.b"], "s.a"),
+            (["s.a,s.b", ""], "s.a,s.b"),
+        ] {
+            assert_eq!(copy_after(TABLES, lists, &versions)[TABLES], expected, "{lists:?}");
+        }
+    }
+}

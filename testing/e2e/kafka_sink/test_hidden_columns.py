@@ -1,0 +1,31 @@
+"""Columns that the source hides, in topics and in the metadata of a stream."""
+
+# suite: full
+
+import json
+
+from testing.e2e.kafka_sink.bus import BusTest
+from testing.e2e.pipelines.tail import events_until
+
+
+class HiddenColumns(BusTest):
+    def test_records_lack_the_columns_that_the_source_hides(self):
+        self.start_bus()
+        self.sql("ALTER TABLE customers ADD pin int NOT NULL DEFAULT 7, ADD age int DEFAULT 36, REPLICA IDENTITY FULL")
+        masks = {"column.mask.with.3.chars": "public.customers.pin", "column.truncate.to.1.chars": ".*.age"}
+        rows = self.destination(topics="bus.row_{table}", format="row")
+        destinations = {"bus": self.destination(), "rows": rows, "app": {"stream": {}}}
+        self.write(destinations, tables=["customers"], exclude_columns=["customers.card"], settings=masks)
+        self.apply("--yes")
+        self.has("customers", "1|Ada|36")
+
+        self.sql("UPDATE customers SET name = 'Grace'")
+        for topic in "customers", "row_customers":
+            self.has(topic, "1|Grace|36")
+            self.assertNotRegex(json.dumps(self.records(topic)), "card|pin|unavailable")
+        self.assertIn("ignored  public.customers: card", self.verify())
+        self.assertNotIn("REPLICA IDENTITY", self.highwater("pipeline", "show", "shop"))
+
+        streamed = events_until(self.server, "shop-app", "Grace")
+        self.assertIn("OBJECT_METADATA", streamed)
+        self.assertNotIn("card", streamed)
