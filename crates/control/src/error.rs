@@ -61,6 +61,8 @@ pub struct Details {
     pub remedy: Remedy,
     /// Whether the cause is a list of the source's findings, which a page shows by themselves.
     pub lists_source_findings: bool,
+    /// Whether the only cause is that destinations need old rows, which statements can make the source log.
+    pub lacks_old_rows: bool,
     /// Whether the operation is known to have changed nothing.
     pub is_unchanged: bool,
 }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use highwater_cdc::baseline::Baselines;
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_kafka::KafkaError;
@@ -35,7 +36,12 @@ pub(crate) struct Service {
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,
     pub(crate) secrets: OnceLock<SecretLookup>,
+    pub(crate) filtered_baselines: OnceLock<FilteredBaselines>,
 }
+
+/// Returns the service that finds the snapshots for a stream whose shape has a condition.
+pub(crate) type FilteredBaselines =
+    Box<dyn Fn(DestinationShape) -> Arc<dyn Baselines> + Send + Sync>;
 
 /// Returns the value of a reference such as `${env:NAME}`, or the reason why it has none.
 pub(crate) type SecretLookup = Box<dyn Fn(&str) -> Result<String, String> + Send + Sync>;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use axum::Router;
 use highwater_api::streams::StreamStatus;
+use highwater_cdc::baseline::Baselines;
+use highwater_cdc::rules::shape::DestinationShape;
 use highwater_connector::Finding;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -79,6 +81,16 @@ impl Streams {
         self.service.secrets.get_or_init(|| Box::new(lookup));
     }
 
+    /// Sets the function that supplies the snapshots for a stream with a `where`. Only the first call
+    /// has an effect.
+    #[doc(hidden)]
+    pub fn set_filtered_baselines(
+        &self,
+        baselines: impl Fn(DestinationShape) -> Arc<dyn Baselines> + Send + Sync + 'static,
+    ) {
+        self.service.filtered_baselines.get_or_init(|| Box::new(baselines));
+    }
+
     pub(crate) async fn start_over(
         log: Arc<dyn Log>,
         config: StreamsConfig,
@@ -104,6 +116,7 @@ impl Streams {
             leases,
             schemas,
             secrets: Default::default(),
+            filtered_baselines: Default::default(),
         });
         tokio::spawn(retention::watch(Arc::downgrade(&service)));
         if service.config.is_shared {

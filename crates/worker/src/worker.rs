@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use highwater_cdc::baseline::Baselines;
 use highwater_cdc::encode::ValueModes;
+use highwater_cdc::rules::shape::DestinationShape;
 use highwater_cdc::rules::{OLD_VALUES_REPORT, OldValues};
 use highwater_connector::{ConnectorError, Finding};
 use highwater_kafka::{ErrorCode, KafkaError};
@@ -15,7 +16,7 @@ use tokio::sync::Mutex;
 use crate::config::{WorkerConfig, ownership};
 use crate::doctor::{connectors, kafka};
 use crate::herder::sink_inputs::{EffectiveSettings, SinkInputs, TrailPosition};
-use crate::herder::{Herder, Reconciler, Refusal, TaskHolds, answer_barriers};
+use crate::herder::{FilteredBaselines, Herder, Reconciler, Refusal, TaskHolds, answer_barriers};
 use crate::plugins::{Plugin, Plugins};
 use crate::reporter::keep_reporting;
 use crate::rest;
@@ -114,6 +115,12 @@ impl Worker {
     /// Returns the service with which new consumers start from the current rows.
     pub fn baselines(&self) -> Arc<dyn Baselines> {
         Arc::<Herder>::clone(&self.herder)
+    }
+
+    /// Returns the service that finds the start of a consumer whose `shape` has a condition.
+    #[doc(hidden)]
+    pub fn filtered_baselines(&self, shape: DestinationShape) -> Arc<dyn Baselines> {
+        Arc::new(FilteredBaselines { herder: Arc::clone(&self.herder), shape })
     }
 
     /// Returns the status and totals of every connector, ordered by name.

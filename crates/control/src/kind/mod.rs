@@ -13,6 +13,7 @@ mod draft;
 mod fallback;
 mod form;
 mod location;
+mod needs;
 mod registry;
 mod rehearsal;
 mod relocation;
@@ -46,6 +47,7 @@ pub use form::{Field, Form};
 pub use highwater_api::pipelines::DestinationRequest;
 pub use highwater_api::target::Place;
 pub use location::Location;
+pub use needs::Needs;
 pub use registry::Kinds;
 pub use rehearsal::{Rehearsal, RehearsalTarget, Unconfirmed};
 pub use relocation::Relocation;
@@ -87,6 +89,12 @@ pub trait TargetKind: Send + Sync {
 
     /// Parses a URL that begins with [`Self::scheme`].
     fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError>;
+
+    /// Returns what a sink with the operator's `settings` needs of its source. The default suits a
+    /// sink that keeps a copy of each table.
+    fn needs(&self, settings: &Settings) -> Needs {
+        Needs::of_copy(settings)
+    }
 
     /// Returns the target of a stored sink, so that the server can finish its schema. `draft` has both
     /// connectors' configurations with their secrets resolved. Contacts nothing.

@@ -32,6 +32,17 @@ impl ReportedFinding {
         self.severity.as_deref() == Some("error")
     }
 
+    fn is_warning(&self) -> bool {
+        self.severity.as_deref() == Some("warning")
+    }
+
+    /// Returns the finding as an item of a numbered list.
+    fn item(&self, number: usize) -> String {
+        let item = format!("\n  {number}. {}: {}", or_dash(&self.code), or_dash(&self.what));
+        let fix = self.remedy_before_start();
+        if fix.is_empty() { item } else { format!("{item}\n     fix: {fix}") }
+    }
+
     /// Returns the remedy without its SQL, and without the steps that need a connector.
     fn remedy_before_start(&self) -> String {
         let remedy = or_dash(&self.remedy);
@@ -62,6 +73,25 @@ pub fn prerequisites_of(
     findings: &[Value],
     next: impl Into<Remedy>,
 ) -> Result<(), CommandError> {
+    refuse_errors(role, findings, &[], next.into())
+}
+
+/// Fails as [`prerequisites`] does. The error also lists the warnings, so that a new pipeline is not
+/// degraded after the operator has followed it.
+pub fn prerequisites_and_warnings(
+    findings: &[Value],
+    next: impl Into<Remedy>,
+) -> Result<(), CommandError> {
+    let warnings = findings.iter().map(ReportedFinding::of).filter(ReportedFinding::is_warning);
+    refuse_errors("source", findings, &Vec::from_iter(warnings), next.into())
+}
+
+fn refuse_errors(
+    role: &str,
+    findings: &[Value],
+    warnings: &[ReportedFinding],
+    next: Remedy,
+) -> Result<(), CommandError> {
     let mut errors = Vec::new();
     let mut concerned_keys = Vec::new();
     for json in findings {
@@ -77,15 +107,13 @@ pub fn prerequisites_of(
         1 => format!("the {role} is not ready"),
         count => format!("the {role} is not ready, for {count} reasons"),
     };
-    for (number, finding) in (1..).zip(&errors) {
-        what += &format!("\n  {number}. {}: {}", or_dash(&finding.code), or_dash(&finding.what));
-        let fix = finding.remedy_before_start();
-        if !fix.is_empty() {
-            what += &format!("\n     fix: {fix}");
-        }
+    what.extend((1..).zip(&errors).map(|(number, finding)| finding.item(number)));
+    if !warnings.is_empty() {
+        what += "\n  It also has warnings, which can keep the pipeline degraded:";
+        what.extend((errors.len() + 1..).zip(warnings).map(|(number, it)| it.item(number)));
     }
 
-    let sql = errors.iter().filter_map(|finding| finding.sql.as_deref()).flat_map(str::lines);
+    let sql = errors.iter().chain(warnings).filter_map(|it| it.sql.as_deref()).flat_map(str::lines);
     let sql: Vec<_> = sql.map(str::to_owned).collect();
     let fix = match sql.is_empty() {
         true => "fix the problems",
@@ -126,6 +154,16 @@ mod tests {
             let finding = serde_json::json!({ "do": remedy, "sql": "GRANT A;\nGRANT B;" });
             assert_eq!(before_start(&finding)["do"], expected);
         }
+    }
+
+    #[test]
+    fn a_first_check_lists_the_warnings_after_the_errors() {
+        let findings = [("warning", "W;"), ("note", "N;"), ("error", "E;")]
+            .map(|(severity, sql)| serde_json::json!({ "severity": severity, "sql": sql }));
+
+        let error = prerequisites_and_warnings(&findings, "retry").unwrap_err();
+        assert_eq!(error.details.remedy.sql, ["E;", "W;"]);
+        assert!(prerequisites_and_warnings(&findings[..2], "retry").is_ok());
     }
 
     #[test]

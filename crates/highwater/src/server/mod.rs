@@ -483,6 +483,9 @@ async fn start_streams(
         .await
         .map_err(|error| CommandError::new(Exit::Failed, "STREAMS_START", error.to_string()))?;
 
+    let sources = worker.clone();
+    streams.set_filtered_baselines(move |shape| sources.filtered_baselines(shape));
+
     // A value that resolves to itself is not a reference, and is rejected.
     let secrets = worker.clone();
     streams.set_secret_lookup(move |reference| {

@@ -1,10 +1,13 @@
 //! Stores table definitions, and publishes each new schema version as a table description record
 //! before the first row that uses it (rules R4 and R9).
 
-use highwater_cdc::schema::{SchemaAction, SchemaChange, SchemaHistory};
+use std::sync::Arc;
+
+use highwater_cdc::schema::{At, SchemaAction, SchemaChange, SchemaHistory};
 use highwater_cdc::source::NoRow;
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
+use highwater_connector::{Cascade, Position};
 
 use super::stale::StaleFinding;
 use super::{ComparisonPoint, Known, Tracker};
@@ -123,7 +126,55 @@ impl Tracker {
         let shape = TableShape::new(&cx.settings, &cx.output.history, name, definition, at);
         self.check_hidden_columns(cx, name, &shape, &open.end)?;
         let cascades = self.cascades(cx, name);
-        shape.describe(&cx.settings, &mut cx.output, cascades, at, open.after(open.index))
+        let position = open.after(open.index);
+        self.describe_children(cx, name, &cascades, at, &position)?;
+        shape.describe(&cx.settings, &mut cx.output, cascades, at, position)
+    }
+
+    /// Publishes the first description of each table that the `cascades` of `parent` reach. Returns
+    /// true if it has published any.
+    ///
+    /// A destination applies its rules to a foreign key when it reads the parent's description, and
+    /// needs the child's columns for that. The child's first row can come much later.
+    fn describe_children(
+        &self,
+        cx: &mut Context,
+        parent: &TableName,
+        cascades: &[Cascade],
+        at: At<'_>,
+        position: &Arc<dyn Position>,
+    ) -> Result<bool> {
+        if cascades.is_empty() || cx.shared().is_per_table {
+            return Ok(false);
+        }
+
+        let mut children = Vec::new();
+        for child in self.cascading.iter().filter(|child| *child != parent) {
+            let name = child.to_string();
+            let Some(key) = cascades.iter().find(|key| key.table == name) else { continue };
+            // Any later version can be a schema change, which needs a `ddl` record.
+            let history = &cx.output.history;
+            if history.newest(&name).is_none()
+                && history.by_id(&key.table_id).is_none()
+                && let Some(definition) = cx.state.tables().get(child).and_then(Known::traced)
+            {
+                children.push((child, definition.clone(), self.cascades(cx, child)));
+            }
+        }
+        // A table lists fewer foreign keys than its parents, so it comes before them.
+        children.sort_by_key(|(.., own_cascades)| own_cascades.len());
+
+        let mut has_published = false;
+        for (child, definition, own_cascades) in children {
+            let shape = TableShape::new(&cx.settings, &cx.output.history, child, &definition, at);
+            // A hidden key column is reported at the child's first row.
+            if shape.check().is_ok() {
+                let position = Arc::clone(position);
+                shape.describe(&cx.settings, &mut cx.output, own_cascades, at, position)?;
+                has_published = true;
+            }
+        }
+        Ok(has_published)
     }
 
     /// Returns the schema version for encoding the rows of `event`. First writes a `ddl` record if
@@ -158,10 +209,11 @@ impl Tracker {
         let shape = TableShape::new(&cx.settings, &cx.output.history, name, definition, at);
         show_warnings(cx, name, &shape);
         let cascades = self.cascades(cx, name);
+        let has_new_children = self.describe_children(cx, name, &cascades, at, &position)?;
         let described =
             shape.describe(&cx.settings, &mut cx.output, cascades, at, position.clone())?;
         // The point that was only peeked at is in use now, so it is allocated.
-        if described.is_fresh || described.change.is_some() {
+        if has_new_children || described.is_fresh || described.change.is_some() {
             next_point(cx, location);
         }
 

@@ -93,10 +93,9 @@ impl Capture {
         let name = &plan.name;
         let no_settings = Settings::new();
         let settings = webhook.as_ref().map(WebhookRequest::parsed_settings).transpose()?;
-        let mut readers =
-            vec![TrailReader { kind: Kind::Stream, name, target: None, settings: &no_settings }];
+        let mut readers = vec![TrailReader::new(Kind::Stream, name, None, &no_settings)];
         if let Some(settings) = &settings {
-            readers.push(TrailReader { kind: Kind::Webhook, name, target: None, settings });
+            readers.push(TrailReader::new(Kind::Webhook, name, None, settings));
         }
 
         let defaults = of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &readers);

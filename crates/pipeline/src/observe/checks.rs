@@ -31,6 +31,7 @@ use crate::plan::described;
 use crate::plan::formats::refuse_unreadable;
 use crate::plan::names::{Catalog, Column, confirm};
 use crate::plan::overlap::refuse_overlap;
+use crate::plan::unmet_needs::RowNeed;
 use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
 use crate::source::check_connector;
 use crate::source::plan::{EXCLUDED_TABLES, SourceConfigBuilder};
@@ -113,14 +114,22 @@ impl Checks<'_> {
 
         // This follows the source's check, so that a wrong password fails only one login.
         Box::pin(self.confirm_described(changes)).await?;
+        let unmet = Box::pin(self.unmet_needs(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
-        checked.reshaped = Box::pin(self.confirm_shapes(changes)).await?;
+        // This check would fail at the first of the tables that `unmet` lists.
+        if !unmet.has(RowNeed::Filter) {
+            checked.reshaped = Box::pin(self.confirm_shapes(changes)).await?;
+        }
+        Box::pin(self.add_unmet_needs(&mut obstacles, changes, &unmet)).await;
 
         for destination in &changes.destinations {
             let part = &destination.wanted.part;
             let is_copy = destination.wanted.kind == Kind::Copy;
             // A table that joins must not overwrite rows that somebody else has put into a target.
             if destination.is_empty() && !is_new(destination) && !(is_copy && has_other_tables) {
+                continue;
+            } else if !is_copy && unmet.concerns(&destination.wanted.spec.key) {
+                // The server would reject it for the same reason, and hide the other obstacles.
                 continue;
             } else if !is_copy {
                 match self.check_sink(destination).await {

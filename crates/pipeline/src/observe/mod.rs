@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod checks;
 pub(crate) mod command;
 pub(crate) mod copy;
+mod needs;
 mod obstacles;
 mod publication;
 pub(crate) mod removal;

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::checks::Checks;
 use crate::plan::changes::Changes;
+use crate::plan::unmet_needs::UnmetNeeds;
 use crate::source::replica_identity::{MissingIdentities, may_lack_identity};
 
 /// The failed checks of one file.
@@ -28,13 +29,15 @@ impl FileObstacles {
         self.0.sort_by_key(may_lack_identity);
         let [first, _, ..] = &self.0[..] else { return self.0.pop().map_or(Ok(()), Err) };
 
-        let mut what = format!("{} databases are not ready", self.0.len());
+        let mut what = format!("the pipeline has {} obstacles", self.0.len());
         let mut remedy = "remove each obstacle".to_owned();
         for (number, obstacle) in (1..).zip(&self.0) {
             what += &format!("\n  ({number}) {}", obstacle.what);
             remedy += &format!("\n  ({number}) {}", obstacle.remedy);
         }
-        Err(CommandError::unchanged(first.exit, &first.code, what).remedy(remedy))
+        let mut error = CommandError::unchanged(first.exit, &first.code, what).remedy(remedy);
+        error.details.lacks_old_rows = first.details.lacks_old_rows;
+        Err(error)
     }
 }
 
@@ -53,16 +56,35 @@ impl Checks<'_> {
             return Err(error);
         }
 
-        if let Ok(Some(missing)) = self.missing_identities(changes).await {
+        if let Ok(Some(missing)) = self.missing_identities(changes, &[]).await {
             error = missing.offer(error);
         }
         Ok(FileObstacles(vec![error]))
     }
 
+    /// Adds one obstacle for everything that the destinations need and the source does not log.
+    pub(super) async fn add_unmet_needs(
+        &self,
+        obstacles: &mut FileObstacles,
+        changes: &Changes<'_>,
+        unmet: &UnmetNeeds,
+    ) {
+        let Some(mut error) = unmet.error(self.wanted.spec) else { return };
+
+        if error.details.lacks_old_rows
+            && let Ok(Some(missing)) = self.missing_identities(changes, &unmet.alterable()).await
+        {
+            error = missing.offer(error);
+        }
+        obstacles.0.push(error);
+    }
+
     /// Sets the missing replica identities, if the source's user may. Returns true if it has set any.
     pub(crate) async fn set_identities(&self, changes: &Changes<'_>) -> Result<bool, CommandError> {
         let operator = self.context.api.operator();
-        let Some(missing) = self.missing_identities(changes).await? else { return Ok(false) };
+        let unmet = Box::pin(self.unmet_needs(changes)).await?;
+        let missing = self.missing_identities(changes, &unmet.alterable()).await?;
+        let Some(missing) = missing else { return Ok(false) };
         if !missing.can_be_set() {
             operator.warn(&format!(
                 "only their owner may set the replica identity of {}",
@@ -78,8 +100,9 @@ impl Checks<'_> {
     async fn missing_identities(
         &self,
         changes: &Changes<'_>,
+        need_old_rows: &[String],
     ) -> Result<Option<MissingIdentities>, CommandError> {
         let config = &changes.source.after;
-        MissingIdentities::find(self.endpoint(config)?, &json!(config)).await
+        MissingIdentities::find(self.endpoint(config)?, &json!(config), need_old_rows).await
     }
 }

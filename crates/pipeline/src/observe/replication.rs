@@ -5,7 +5,7 @@ use highwater_connector::FindingCause;
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, ConnectorState};
-use highwater_control::kind::{Draft, Kinds, REJECTED, ReplicateOptions, name_taken};
+use highwater_control::kind::{Draft, Kinds, Needs, REJECTED, ReplicateOptions, name_taken};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy::Remedy;
 use highwater_control::server::Server;
@@ -21,7 +21,7 @@ use crate::model::intent::{DestinationIntent, PartIntent, PipelineIntent};
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
 use crate::model::settings_of;
-use crate::plan::defaults::{TrailReader, keeps_unchanged, of_new_source};
+use crate::plan::defaults::{TrailReader, of_new_source};
 use crate::plan::direct;
 use crate::source::plan::{SourceConfigBuilder, SourceRequest, TABLES};
 use crate::source::replica_identity::{
@@ -34,6 +34,7 @@ pub(crate) struct RequestedCopy {
     pub(crate) request: SourceRequest,
     pub(crate) plan: SourceConfigBuilder,
     pub(crate) copy: CheckedCopy,
+    needs: Needs,
     /// Whether the source, the target and the sink's settings allow a direct copy.
     can_copy_directly: bool,
 }
@@ -62,7 +63,8 @@ impl RequestedCopy {
         let draft = &mut copy.draft;
         let settings = settings_of(&json!(draft.options.sink_settings));
         let is_possible = direct::is_possible(engine, kind);
-        let obstacle = direct::obstacle(&settings);
+        let needs = kind.needs(&settings);
+        let obstacle = needs.direct_copy_obstacle;
         if draft.options.copies_directly == Some(true) {
             if !is_possible {
                 let what = "--copy direct needs PostgreSQL, MySQL or MariaDB as its source, and a \
@@ -83,14 +85,9 @@ impl RequestedCopy {
             draft.named_tables.clone_from(&request.tables);
         }
 
-        let reader = TrailReader {
-            kind: Kind::Copy,
-            name: &draft.sink,
-            target: Some(kind),
-            settings: &settings,
-        };
+        let reader = TrailReader::new(Kind::Copy, &draft.sink, Some(kind), &settings);
         plan.add_defaults(of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &[reader]));
-        Ok(Self { request, plan, copy, can_copy_directly })
+        Ok(Self { request, plan, copy, needs, can_copy_directly })
     }
 
     /// Checks both databases. `is_foreground` tells whether the server runs in this process.
@@ -104,7 +101,7 @@ impl RequestedCopy {
         draft.is_foreground = is_foreground;
         draft.stored_source = client.config(&draft.name).await?;
         draft.stored_sink = client.config(&draft.sink).await?;
-        if !keeps_unchanged(Kind::Copy, &settings_of(&json!(draft.options.sink_settings))) {
+        if self.needs.unchanged_values {
             require_whole_rows(&mut self.plan, draft.stored_source.as_ref());
         }
         self.update_draft()?;
@@ -245,7 +242,7 @@ impl RequestedCopy {
         if draft.options.reverses.is_some() {
             return Ok(None);
         }
-        MissingIdentities::find(draft.source.clone(), &draft.source_config).await
+        MissingIdentities::find(draft.source.clone(), &draft.source_config, &[]).await
     }
 
     async fn with_identity_offer(&self, error: CommandError) -> CommandError {

@@ -1,5 +1,4 @@
-//! Checks the new rules of a file's streams and webhooks against the source's catalog, and that a
-//! webhook which replaces documents gets whole rows.
+//! Checks the new rules of a file's streams and webhooks against the source's catalog.
 //!
 //! The connector runs in this process, because a new pipeline has neither a stored connector nor
 //! table descriptions. Stored rules are not checked: they follow columns that were renamed since.
@@ -7,9 +6,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::rules::internal::{
-    LOB_MODE, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
-};
 use highwater_cdc::rules::{
     CATALOG_REPORT, Masks, Review, Rules, SourceCatalog, SourceColumn, Warning,
 };
@@ -25,8 +21,8 @@ use serde_json::json;
 use super::checks::Checks;
 use crate::model::pipeline::Kind;
 use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS};
-use crate::plan::changes::{Change, Changes, DestinationChange};
-use crate::plan::wanted::{CLASS, WEBHOOK_MODE};
+use crate::plan::changes::{Changes, DestinationChange};
+use crate::plan::wanted::CLASS;
 use crate::waiting::catch_up::barrier;
 
 /// The time that a running source gets to describe its newest columns.
@@ -50,7 +46,7 @@ impl SideTopics for NoTopics {
 
 /// Returns a destination's stored and new rules, if they differ and the new ones test columns.
 /// Invalid ones fail other checks.
-fn new_rules(
+pub(super) fn new_rules(
     DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
 ) -> Option<[Rules; 2]> {
     let [key, _] = if wanted.kind == Kind::Stream { STREAM_KEYS } else { WEBHOOK_KEYS };
@@ -58,22 +54,6 @@ fn new_rules(
     let earlier = change.before.as_ref().and_then(parse).unwrap_or_default();
     let rules = parse(&change.after).filter(|rules| rules.tests_columns() && earlier != *rules)?;
     Some([earlier, rules])
-}
-
-fn replacing_webhook(config: &Settings) -> Option<ReplacingWebhook> {
-    ReplacingWebhook::of(|key| setting(config, key))
-}
-
-/// Returns the source's new settings with its stored choice of tables and values, if that differs.
-/// The stored login may no longer work.
-fn with_stored_selection(source: &Change) -> Option<Settings> {
-    let stored = source.before.as_ref()?;
-    let is_selection_key = |key: &String| key.ends_with("clude.list") || key == LOB_MODE;
-
-    let mut settings = source.after.clone();
-    settings.retain(|key, _| !is_selection_key(key));
-    settings.extend(stored.clone().into_iter().filter(|(key, _)| is_selection_key(key)));
-    (settings != source.after).then_some(settings)
 }
 
 fn catalog_of(listing: &Definitions) -> SourceCatalog {
@@ -97,8 +77,6 @@ fn catalog_of(listing: &Definitions) -> SourceCatalog {
 impl Checks<'_> {
     /// Fails at the first destination with a test that cannot work as written.
     pub(crate) async fn confirm_rules(&self, changes: &Changes<'_>) -> Result<()> {
-        Box::pin(self.confirm_whole_rows(changes)).await?;
-
         let changed: Vec<_> =
             changes.destinations.iter().filter_map(|it| Some((it, new_rules(it)?))).collect();
         if changed.is_empty() {
@@ -107,14 +85,12 @@ impl Checks<'_> {
 
         let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
         let tables = catalog.described();
-        for (DestinationChange { wanted, change, .. }, [earlier, rules]) in changed {
+        for (DestinationChange { wanted, .. }, [earlier, rules]) in changed {
             let key = &wanted.spec.key;
             let part = &wanted.part;
             let review = Review::of(&rules, &Masks::default(), &tables, &catalog);
-            let is_copy = setting(&change.after, WEBHOOK_MODE) == "copy";
-            let of_copy = rules.copy_problem(&catalog).filter(|_| is_copy);
-            let cause = review.rejection(&earlier).map(|what| format!("in {key}, {what}"));
-            if let Some(cause) = cause.or(of_copy.map(|what| format!("{key} {what}"))) {
+            if let Some(what) = review.rejection(&earlier) {
+                let cause = format!("in {key}, {what}");
                 let line = part.lines.get(WEBHOOK_KEYS[0]).unwrap_or(&part.line);
                 return Err(self.wanted.spec.mistake(
                     *line,
@@ -144,52 +120,6 @@ impl Checks<'_> {
             self.context.api.operator().warn(&warning);
         }
         Ok(())
-    }
-
-    /// Fails at the first webhook that would begin to replace documents with partial rows.
-    async fn confirm_whole_rows(&self, changes: &Changes<'_>) -> Result<()> {
-        let stored_selection = with_stored_selection(&changes.source);
-        for DestinationChange { wanted, change, .. } in &changes.destinations {
-            let Some(webhook) = replacing_webhook(&change.after) else { continue };
-            let stored = change.before.as_ref().and_then(replacing_webhook);
-            if stored.as_ref() == Some(&webhook) && stored_selection.is_none() {
-                continue;
-            }
-
-            let catalog = self.omission_catalog(&changes.source.after).await?;
-            let mut partial = webhook.partial_tables(&catalog, &[]);
-            if let Some(stored) = stored.filter(|_| !partial.is_empty()) {
-                let earlier = match &stored_selection {
-                    Some(source) => self.omission_catalog(source).await?,
-                    None => catalog,
-                };
-                partial.remove_stored(&stored.partial_tables(&earlier, &[]));
-            }
-
-            if let Some(what) = partial.problem() {
-                let part = &wanted.part;
-                let line = part.lines.get(ReplacingWebhook::KEY).unwrap_or(&part.line);
-                let cause = format!("{} {what}", wanted.spec.key);
-                return Err(self.wanted.spec.mistake(
-                    *line,
-                    cause,
-                    "change the method or the source",
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the catalog that tells which values the source can omit.
-    async fn omission_catalog(&self, config: &Settings) -> Result<SourceCatalog> {
-        let omits_lobs = omits_unchanged_lobs(setting(config, LOB_MODE));
-        // A listing does not tell what the database logs.
-        if !omits_lobs && self.listing(config)?.is_some() {
-            return Ok(SourceCatalog::default());
-        }
-
-        let catalog = self.rule_catalog(config).await?.unwrap_or_default();
-        Ok(if omits_lobs { catalog_with_omitted_lobs(&catalog.described()) } else { catalog })
     }
 
     /// Returns `None` for a source that can describe its tables only while it runs.

@@ -17,7 +17,7 @@ use highwater_control::text::shell_word;
 use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
-use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, keeps_unchanged, webhook_begin};
+use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, needs_of, webhook_begin};
 use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
@@ -142,7 +142,8 @@ impl<'a> Changes<'a> {
         }
 
         let needs_whole_rows = |it: &DestinationChange<'_>| {
-            !it.change.is_empty() && !keeps_unchanged(it.wanted.kind, &it.wanted.part.keys)
+            !it.change.is_empty()
+                && needs_of(it.wanted.target_kind(context), &it.wanted.part.keys).unchanged_values
         };
         if let Some(form) = form
             && changes.destinations.iter().any(needs_whole_rows)

@@ -3,7 +3,7 @@
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::UrlForm;
-use highwater_control::kind::{Settings, TargetKind, setting};
+use highwater_control::kind::{Needs, Settings, TargetKind, setting};
 use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::text::plain;
 use highwater_verify::Engine;
@@ -18,25 +18,9 @@ pub(crate) const COMPRESSION: &str = "producer.override.compression.type";
 pub(crate) const CODEC: &str = "zstd";
 pub(crate) const READ_ORDER: &str = "snapshot.read.order";
 
-/// The settings with which a copy may keep the rows of a table whose read starts again.
-const KEEPS_ROWS: [&str; 4] =
-    ["write.mode", "insert.mode", "snapshot.delete.enabled", "connector.class"];
-
 /// The common name of the setting with which a source omits the values that an update leaves alone.
 pub(crate) const UNCHANGED_VALUES: &str = "unchanged.values.mode";
 pub(crate) const OMIT: &str = "omit";
-
-/// The settings with which a copy may write an update elsewhere than into the source's row, each
-/// with the value that does not.
-const WRITES_OTHER_ROWS: [(&str, &str); 7] = [
-    ("write.mode", "mirror"),
-    ("insert.mode", "upsert"),
-    ("primary.key.mode", "record_key"),
-    ("primary.key.fields", ""),
-    ("transforms", ""),
-    ("begin", "auto"),
-    ("connector.class", ""),
-];
 
 /// A destination, as far as it affects its source.
 pub(crate) struct TrailReader<'a> {
@@ -44,15 +28,26 @@ pub(crate) struct TrailReader<'a> {
     pub(crate) name: &'a str,
     /// The kind of a copy's target.
     pub(crate) target: Option<&'a dyn TargetKind>,
-    /// The settings that the operator has given.
-    pub(crate) settings: &'a Settings,
+    pub(crate) needs: Needs,
 }
 
-/// Returns true if a destination keeps its own value where an update has none.
-pub(crate) fn keeps_unchanged(kind: Kind, settings: &Settings) -> bool {
-    let is_harmless =
-        |(key, harmless): &(&str, &str)| ["", harmless].contains(&setting(settings, key));
-    kind == Kind::Copy && WRITES_OTHER_ROWS.iter().all(is_harmless)
+impl<'a> TrailReader<'a> {
+    /// Asks a destination for its needs, given the operator's `settings`.
+    pub(crate) fn new(
+        kind: Kind,
+        name: &'a str,
+        target: Option<&'a dyn TargetKind>,
+        settings: &Settings,
+    ) -> Self {
+        Self { kind, name, target, needs: needs_of(target, settings) }
+    }
+}
+
+/// Returns the needs of a copy in this kind of `target`, or else of a stream, a webhook or another sink.
+pub(crate) fn needs_of(target: Option<&dyn TargetKind>, settings: &Settings) -> Needs {
+    let mut needs = target.map_or_else(Needs::of_consumer, |target| target.needs(settings));
+    needs.every_change |= is_for_events(setting(settings, WEBHOOK_MODE));
+    needs
 }
 
 /// Returns the setting with which a stored source sends whole rows again, for a destination that
@@ -86,15 +81,13 @@ pub(crate) fn of_new_source(
     // Only a source that must query such values has its own key for them.
     if let Some(key) = form.map(|it| it.key(UNCHANGED_VALUES)).filter(|it| *it != UNCHANGED_VALUES)
         && !readers.is_empty()
-        && readers.iter().all(|it| keeps_unchanged(it.kind, it.settings))
+        && !readers.iter().any(|it| it.needs.unchanged_values)
     {
         set(key, OMIT);
     }
 
-    // In page order, any other destination would receive the rows of an interrupted table twice.
-    let keeps_rows =
-        |it: &TrailReader<'_>| KEEPS_ROWS.iter().any(|key| it.settings.contains_key(*key));
-    if engine == Some(Engine::Postgres) && has_only_copies && !readers.iter().any(keeps_rows) {
+    // In page order, the rows of an interrupted table are sent twice.
+    if engine == Some(Engine::Postgres) && !readers.iter().any(|it| it.needs.each_row_once) {
         set(READ_ORDER, "auto");
     }
 
@@ -106,16 +99,14 @@ pub(crate) fn of_new_source(
     }
 
     // The other sources deliver every change during a snapshot anyway.
-    if engine.is_some()
-        && readers.iter().any(|it| is_for_events(setting(it.settings, WEBHOOK_MODE)))
-    {
+    if engine.is_some() && readers.iter().any(|it| it.needs.every_change) {
         set(NEED_EVENTS_KEY, "true");
     }
 
     // Any other reader would need a second read of every table.
     let takes_direct_copy = |it: &TrailReader<'_>| {
         it.target.is_some_and(|target| direct::is_possible(engine, target))
-            && direct::obstacle(it.settings).is_none()
+            && it.needs.direct_copy_obstacle.is_none()
     };
     if policy.copies_directly
         && readers.iter().all(takes_direct_copy)

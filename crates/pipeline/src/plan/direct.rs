@@ -2,7 +2,7 @@
 
 use highwater_cdc::direct::{SINK_KEY, sink_names};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Draft, Settings, TargetKind, name_taken, setting};
+use highwater_control::kind::{Draft, TargetKind, name_taken};
 use highwater_verify::Engine;
 use serde_json::Value;
 
@@ -12,34 +12,9 @@ pub(crate) const SUGGESTION: &str = "If nothing else needs the existing rows fro
 /// The kinds of target whose sinks take a direct copy.
 const TARGET_KINDS: [&str; 2] = ["sql", "iceberg"];
 
-/// The settings with which a sink declines every table, or does not read the trail from its start.
-/// Each has the values that do neither.
-const SINK_OBSTACLES: [(&str, &[&str]); 11] = [
-    ("write.mode", &["mirror"]),
-    ("insert.mode", &["upsert"]),
-    ("primary.key.mode", &["record_key"]),
-    ("primary.key.fields", &[]),
-    ("delete.enabled", &["true"]),
-    ("snapshot.delete.enabled", &["true"]),
-    ("transforms", &[]),
-    ("connector.class", &[]),
-    ("begin", &["auto", "earliest"]),
-    ("consumer.override.auto.offset.reset", &["earliest"]),
-    ("consumer.override.group.id", &[]),
-];
-
 /// Returns true if a source of this engine can copy directly to this kind of target.
 pub(crate) fn is_possible(source: Option<Engine>, target: &dyn TargetKind) -> bool {
     source.is_some() && TARGET_KINDS.contains(&target.name())
-}
-
-/// Returns the key among a sink's `settings` that keeps it from taking a direct copy.
-pub(crate) fn obstacle(settings: &Settings) -> Option<&'static str> {
-    let is_obstacle = |(key, harmless): &(&str, &[&str])| {
-        let value = setting(settings, key);
-        !value.is_empty() && !harmless.iter().any(|it| it.eq_ignore_ascii_case(value))
-    };
-    SINK_OBSTACLES.into_iter().find(is_obstacle).map(|(key, _)| key)
 }
 
 /// Returns the value of [`SINK_KEY`] for these sinks, whatever their order is (rule U10). Returns
@@ -79,23 +54,6 @@ mod tests {
         assert_eq!(sink_list(vec!["shop-lake", "shop-db"]).unwrap(), "shop-db,shop-lake");
         for sinks in [vec![], vec!["a,b"], vec!["a", " b"]] {
             assert_eq!(sink_list(sinks), None);
-        }
-    }
-
-    #[test]
-    fn only_a_setting_that_departs_from_a_plain_copy_is_an_obstacle() {
-        for (key, value, is_obstacle) in [
-            ("write.mode", "history", true),
-            ("write.mode", " Mirror", false),
-            ("delete.enabled", "false", true),
-            ("begin", "snapshot", true),
-            ("begin", "earliest", false),
-            ("transforms", "mask", true),
-            ("transforms", "", false),
-            ("batch.size", "10", false),
-        ] {
-            let settings = Settings::from([(key.to_owned(), value.to_owned())]);
-            assert_eq!(obstacle(&settings), is_obstacle.then_some(key), "{key}={value}");
         }
     }
 }

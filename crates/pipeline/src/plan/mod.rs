@@ -11,6 +11,7 @@
 //! | `effects` | what a change reads, reveals and stops |
 //! | `shape` | the same for `where`, `columns`, `mask` and `rename`, and what they would break |
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
+//! | `unmet_needs` | what an operator must change in the source, so that it logs the rows that destinations need |
 //! | `options`, `overwrite` | which choices apply to a copy |
 //! | `intent`, `steps` | the steps of a change, and their order |
 //! | `cutover` | the remaining steps of a cut-over |
@@ -41,5 +42,6 @@ pub(crate) mod removal;
 pub(crate) mod shape;
 pub(crate) mod steps;
 pub(crate) mod table_changes;
+pub(crate) mod unmet_needs;
 pub(crate) mod url_references;
 pub(crate) mod wanted;

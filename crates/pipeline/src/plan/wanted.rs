@@ -9,7 +9,7 @@ use highwater_connector::{RECOVERY_POLICY, UrlForm};
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::TARGET_PASSWORD;
 use highwater_control::error::CommandError;
-use highwater_control::kind::{DestinationRequest, Settings};
+use highwater_control::kind::{DestinationRequest, Settings, TargetKind};
 use highwater_control::login::Login;
 use highwater_control::text::plain;
 use serde_json::{Map, Value, json};
@@ -94,6 +94,13 @@ impl WantedPart {
     }
 }
 
+impl WantedDestination<'_> {
+    /// Returns the kind of a copy's target.
+    pub(crate) fn target_kind<'c>(&self, context: Context<'c>) -> Option<&'c dyn TargetKind> {
+        if self.kind == Kind::Copy { context.kinds.target(&self.url).ok() } else { None }
+    }
+}
+
 impl<'a> Wanted<'a> {
     /// Reads a file. `exists` tells whether the pipeline has a source connector, whose name need
     /// not follow the rule for new ones.
@@ -130,11 +137,8 @@ impl<'a> Wanted<'a> {
 
         let endpoint = reader.spelling.as_ref().and_then(|it| it.endpoint.as_ref());
         let engine = endpoint.map(|it| it.engine);
-        let readers = destinations.iter().map(|it| TrailReader {
-            kind: it.kind,
-            name: &it.part.name,
-            target: if it.kind == Kind::Copy { context.kinds.target(&it.url).ok() } else { None },
-            settings: &it.part.keys,
+        let readers = destinations.iter().map(|it| {
+            TrailReader::new(it.kind, &it.part.name, it.target_kind(context), &it.part.keys)
         });
         let form = reader.spelling.as_ref().map(|it| it.form);
         source.defaults.extend(of_new_source(

@@ -8,6 +8,7 @@ use highwater_control::operator::Operator;
 use highwater_control::remedy;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::internal::EXTENSION_TABLES;
+use highwater_control::server::findings::{prerequisites, prerequisites_and_warnings};
 use highwater_control::text::{or_dash, plain, safe};
 use highwater_database::postgres::code::TLS_HANDSHAKE;
 use serde::Deserialize;
@@ -16,6 +17,9 @@ use serde_json::Value;
 use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, SourceConfigBuilder, TABLES};
 use super::spelling::OPTIONAL_HINT;
 use crate::lenient::{decode_members, or_default};
+
+/// The code of the finding about a polling source's capture of deletes.
+const DELETES: &str = "SOURCE_DELETES";
 
 /// One finding of the server's checks.
 #[derive(Default, Deserialize)]
@@ -42,6 +46,12 @@ struct CheckFinding {
 impl CheckFinding {
     fn of(finding: &Value) -> Self {
         decode_members(finding)
+    }
+
+    /// Returns true for a finding that one of the specific reports shows.
+    fn has_own_report(&self) -> bool {
+        [NOT_CAPTURED, DELETES, TLS_HANDSHAKE].into_iter().any(|code| self.has_code(code))
+            || self.is_about(EXTENSION_TABLES) == Some(true)
     }
 
     fn has_code(&self, code: &str) -> bool {
@@ -127,6 +137,28 @@ impl FindingsReview {
         self.findings.iter().map(CheckFinding::of)
     }
 
+    /// Fails if any finding is an error. Without a `stored` connector, whose status would show the
+    /// warnings, the error lists those too.
+    pub(super) fn require_ready(
+        &self,
+        stored: Option<&Value>,
+        next: Remedy,
+    ) -> Result<(), CommandError> {
+        match stored {
+            Some(_) => prerequisites(&self.findings, next),
+            None => prerequisites_and_warnings(&self.findings, next),
+        }
+    }
+
+    /// Shows the warnings that have no report of their own, because they can degrade a new pipeline.
+    pub(super) fn report_other_warnings(&self, operator: &dyn Operator) {
+        for finding in self.decoded().filter(|it| it.is_warning() && !it.has_own_report()) {
+            let what = safe(or_dash(&finding.what));
+            let remedy = safe(or_dash(&finding.remedy));
+            operator.warn(&format!("{what}; {remedy}"));
+        }
+    }
+
     /// Warns of the selected tables and columns that are not delivered, and returns the sentences
     /// that name them.
     pub(super) fn report_left_out(&self, operator: &dyn Operator) -> Vec<String> {
@@ -151,7 +183,7 @@ impl FindingsReview {
 
     /// Reports whether a source that polls can capture deletes, which depends on its user's rights.
     pub(super) fn report_deletes(&self, operator: &dyn Operator) {
-        for finding in self.decoded().filter(|finding| finding.has_code("SOURCE_DELETES")) {
+        for finding in self.decoded().filter(|finding| finding.has_code(DELETES)) {
             let what = or_dash(&finding.what);
             if finding.is_note() {
                 operator.note(&what);

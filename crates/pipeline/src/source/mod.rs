@@ -24,7 +24,6 @@ use highwater_control::operator::Event;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::server::Server;
 use highwater_control::server::configs;
-use highwater_control::server::findings::prerequisites;
 use highwater_control::server::status::warnings;
 use highwater_control::server::watch::Watch;
 use highwater_control::text::plain;
@@ -98,7 +97,7 @@ pub(crate) async fn checked_config(
         let next = if needs_password { with_password } else { review.next_step(kind) };
         review.report_extension_tables(operator);
         review.report_tls_fallback(operator);
-        prerequisites(&review.findings, next)?;
+        review.require_ready(stored, next)?;
         plan.left_out = review.report_left_out(operator);
         review.report_deletes(operator);
         if plan.excludes_tables && !kind.is_queryable() {
@@ -149,11 +148,14 @@ pub(crate) async fn check_connector(
     if review.has_foreign_position(plan.form.kind()) {
         let advice = ". If the pipeline's data folder was lost, give its file to highwater run or \
                       highwater pipeline apply with --recover";
-        prerequisites(&review.findings, highwater_control::remedy![RETRY, advice])?;
+        review.require_ready(stored, highwater_control::remedy![RETRY, advice])?;
     }
 
-    prerequisites(&review.findings, RETRY)?;
+    review.require_ready(stored, RETRY.into())?;
     review.report_left_out(api.operator());
+    if stored.is_none() {
+        review.report_other_warnings(api.operator());
+    }
     Ok(())
 }
 

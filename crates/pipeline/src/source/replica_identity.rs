@@ -1,7 +1,8 @@
 //! Gives a replica identity to the selected PostgreSQL tables that lack one, with the operator's
-//! consent. Publishing such a table would make the application's updates and deletes fail.
+//! consent. Publishing such a table would make the application's updates and deletes fail. A table
+//! whose old rows a destination needs gets `FULL`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_control::connector::is_set;
@@ -10,7 +11,7 @@ use highwater_control::error::CommandError;
 use highwater_control::operator::Operator;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::internal::selectable_tables;
-use highwater_control::selection::selected;
+use highwater_control::selection::{qualified, selected};
 use highwater_control::text::safe;
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
@@ -41,9 +42,16 @@ const CANDIDATES: &str = "
         AND (k.indisprimary OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v'))
     ORDER BY 1, 2";
 
+/// Lists the tables that do not log their old rows, with the same columns as [`CANDIDATES`].
+const WITHOUT_OLD_ROWS: &str = "
+    SELECT nspname, relname, 'FULL', pg_has_role(relowner, 'USAGE')
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND relreplident <> 'f'";
+
 /// Returns true if a replica identity may remove the first cause of a failed check.
 pub fn may_lack_identity(error: &CommandError) -> bool {
     matches!(&*error.code, "PG_REPLICA_IDENTITY" | "PG_KEY_UNUSABLE" | "PG_TABLE_NOT_PUBLISHED")
+        || error.details.lacks_old_rows
 }
 
 /// Shows the obstacles on a terminal, and asks whether to set the replica identities.
@@ -79,10 +87,12 @@ pub(crate) struct MissingIdentities {
 }
 
 impl MissingIdentities {
-    /// Finds those that a connector with this `config` would publish. Returns `None` if there are none.
+    /// Finds those that a connector with this `config` would publish. `need_old_rows` are the
+    /// qualified names of the tables that need `FULL`. Returns `None` if there are none.
     pub(crate) async fn find(
         source: Option<Endpoint>,
         config: &Value,
+        need_old_rows: &[String],
     ) -> Result<Option<Self>, CommandError> {
         let Some(source) = source.filter(|it| it.engine == Engine::Postgres) else {
             return Ok(None);
@@ -101,18 +111,38 @@ impl MissingIdentities {
         if !is_set(config, "publish.via.partition.root", "true") {
             tables.retain(|table| !table.is_partitioned);
         }
-        let published: BTreeSet<_> = tables.into_iter().map(|table| table.name).collect();
 
-        let mut changes = Vec::new();
-        let rows = database.rows(CANDIDATES).await?.into_iter().flat_map(<[String; 4]>::try_from);
-        for [schema, table, identity, is_owned] in rows {
-            let table = TableName { schema, table };
-            if published.contains(&table) {
-                let name = table.quoted(Engine::Postgres);
-                let statement = format!("ALTER TABLE ONLY {name} REPLICA IDENTITY {identity}");
-                changes.push(IdentityChange { table, statement, is_allowed: is_owned == "t" });
+        let mut published = BTreeSet::new();
+        let mut full = BTreeSet::new();
+        for table in &tables {
+            // Partitions do not inherit the replica identity.
+            let mut names = table.ancestors.iter().chain([&table.name]);
+            if names.any(|name| need_old_rows.contains(&qualified(name))) {
+                full.insert(table.name.clone());
+            }
+            published.insert(table.name.clone());
+        }
+
+        // `FULL` comes second, because it replaces the identity that a key alone would need.
+        let mut changes = BTreeMap::new();
+        for (query, wanted) in [(CANDIDATES, &published), (WITHOUT_OLD_ROWS, &full)] {
+            if wanted.is_empty() {
+                continue;
+            }
+
+            let rows = database.rows(query).await?.into_iter().flat_map(<[String; 4]>::try_from);
+            for [schema, table, identity, is_owned] in rows {
+                let table = TableName { schema, table };
+                if wanted.contains(&table) {
+                    let name = table.quoted(Engine::Postgres);
+                    let statement = format!("ALTER TABLE ONLY {name} REPLICA IDENTITY {identity}");
+                    let is_allowed = is_owned == "t";
+                    changes.insert(table.clone(), IdentityChange { table, statement, is_allowed });
+                }
             }
         }
+
+        let changes = Vec::from_iter(changes.into_values());
         Ok((!changes.is_empty()).then_some(Self { source, changes }))
     }
 

@@ -31,6 +31,11 @@ impl StreamContext {
         self
     }
 
+    /// Returns the stream's shape, if it has a condition.
+    pub(crate) fn filtering_shape(&self) -> Option<&DestinationShape> {
+        self.shaper.as_deref().map(TrailShaper::shape).filter(|shape| shape.spec().has_filters())
+    }
+
     /// Makes a record that cannot be shaped an error instead of a gap, for the author of the rules.
     pub(crate) fn without_gaps(mut self) -> Self {
         self.sends_shape_gaps = false;

@@ -48,8 +48,15 @@ impl Snapshots<'_> {
         let wants = |table: &str| {
             !excluded.contains(table) && sight.is_none_or(|sight| sight.has_some_of(table))
         };
+        let filtered = service.filtered_baselines.get().zip(context.filtering_shape());
+        let filtered = filtered.map(|(baselines_for, shape)| baselines_for(shape.clone()));
+        let baselines = match &filtered {
+            Some(filtered) => &**filtered,
+            None => self.baselines()?,
+        };
+
         loop {
-            let answer = self.baselines()?.start(&context.source.topic, &wants, may_read);
+            let answer = baselines.start(&context.source.topic, &wants, may_read);
             let reason = match search(answer).await? {
                 Answer::Ready(start) => {
                     if start.offset >= service.log.start_offset(&context.source).await? {

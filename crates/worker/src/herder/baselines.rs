@@ -30,6 +30,7 @@ use crate::plugins::no_response_error;
 use crate::storage::{TrailScan, log_error};
 use crate::task::fill::SharedFill;
 use crate::task::hidden_history::{self, HiddenHistory};
+use crate::task::row_needs::UnsuitableRecords;
 use crate::task::sink::has_handed_over;
 use crate::task::{SinkBaselines, table_descriptions};
 
@@ -115,6 +116,21 @@ fn avoid_hidden(
 ) {
     for (table, state) in wanted {
         if index.snapshot(table).is_some_and(|offsets| offsets.start < hidden_before) {
+            rule_out(state, true);
+        }
+    }
+}
+
+/// Rules out the snapshots that do not begin after their table's `unsuitable` records.
+fn avoid_unsuitable(
+    index: &SnapshotIndex,
+    wanted: &mut BTreeMap<String, ReadState>,
+    unsuitable: &UnsuitableRecords,
+) {
+    for (table, state) in wanted {
+        if let Some(last) = unsuitable.get(table)
+            && index.snapshot(table).is_some_and(|offsets| offsets.start <= *last)
+        {
             rule_out(state, true);
         }
     }
@@ -291,20 +307,13 @@ impl Herder {
         self.shared.journal.write(vec![record]).await.map_err(|error| log_error(&error))
     }
 
-    fn waiting_for(&self, source: &TrailSource, work: &str) -> Answer {
-        let name = &source.pipeline.name;
-        let state = self.status(name).map_or("UNASSIGNED", |status| status.state().name());
-        Answer::Waiting(format!("Waiting for connector {name} ({state}) to {work}"))
-    }
-}
-
-#[async_trait]
-impl Baselines for Herder {
-    async fn start(
+    /// Does what [`Baselines::start`] does, and starts each table after its `unsuitable` records.
+    pub(super) async fn find_start(
         &self,
         topic: &str,
         wants: &(dyn for<'t> Fn(&'t str) -> bool + Sync),
         may_read: bool,
+        unsuitable: &UnsuitableRecords,
     ) -> Result<Answer, ConnectorError> {
         let called_at = Instant::now();
         let mut trail = self.trails.get(topic).lock_owned().await;
@@ -341,6 +350,7 @@ impl Baselines for Herder {
         avoid_hidden(&trail.scan.index, &mut wanted, hidden_before);
         if source.report.takes_requests {
             trail.avoid_uncaptured(&mut wanted, wants);
+            avoid_unsuitable(&trail.scan.index, &mut wanted, unsuitable);
         }
 
         let Missing { tables, to_request } =
@@ -374,6 +384,24 @@ impl Baselines for Herder {
             several => format!("{} tables", several.len()),
         };
         Ok(self.waiting_for(&source, &format!("read the current rows of {tables}")))
+    }
+
+    fn waiting_for(&self, source: &TrailSource, work: &str) -> Answer {
+        let name = &source.pipeline.name;
+        let state = self.status(name).map_or("UNASSIGNED", |status| status.state().name());
+        Answer::Waiting(format!("Waiting for connector {name} ({state}) to {work}"))
+    }
+}
+
+#[async_trait]
+impl Baselines for Herder {
+    async fn start(
+        &self,
+        topic: &str,
+        wants: &(dyn for<'t> Fn(&'t str) -> bool + Sync),
+        may_read: bool,
+    ) -> Result<Answer, ConnectorError> {
+        self.find_start(topic, wants, may_read, &UnsuitableRecords::new()).await
     }
 
     async fn resume(&self, topic: &str, until: i64) -> Result<Filter, ConnectorError> {
@@ -456,6 +484,15 @@ impl Baselines for Herder {
 
 #[async_trait]
 impl SinkBaselines for Herder {
+    async fn start_after(
+        &self,
+        topic: &str,
+        may_read: bool,
+        unsuitable: &UnsuitableRecords,
+    ) -> Result<Answer, ConnectorError> {
+        self.find_start(topic, &|_| true, may_read, unsuitable).await
+    }
+
     async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError> {
         let source = Box::pin(self.trail_source(topic)).await?;
         Ok(source.is_some_and(|source| source.report.reads_data))

@@ -13,6 +13,7 @@ mod connector_runner;
 mod dead_letters;
 mod edit_plan;
 mod error;
+mod filtered_baselines;
 mod group;
 pub(crate) mod health;
 mod leftovers;
@@ -34,6 +35,7 @@ pub(crate) use barrier::{BarrierState, TrailEnd, answer_barriers};
 pub(crate) use connector_changes::Put;
 pub(crate) use dead_letters::{LetterOutcome, Resolution};
 pub(crate) use error::{Refusal, ResourceKind};
+pub(crate) use filtered_baselines::FilteredBaselines;
 pub(crate) use health::Health;
 pub(crate) use moves::{Approval, MoveRequest};
 pub(crate) use offset_changes::{OffsetChangeOptions, Wanted};
@@ -119,6 +121,7 @@ pub(crate) struct Herder {
     followers: Mutex<Vec<AbortHandle>>,
     probe: LogProbe,
     trails: baselines::BaselineTrails,
+    record_searches: filtered_baselines::RecordSearches,
 }
 
 /// A snapshot of a connector's stored configuration and task configurations.

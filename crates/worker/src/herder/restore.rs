@@ -106,6 +106,7 @@ pub(crate) async fn restore(
         acting: Default::default(),
         followers: Default::default(),
         trails: Default::default(),
+        record_searches: Default::default(),
         probe: Default::default(),
     })
 }

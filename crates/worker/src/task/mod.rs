@@ -12,6 +12,7 @@ mod overlong;
 mod remedy;
 mod retention_probe;
 mod rotation;
+pub(crate) mod row_needs;
 pub(crate) mod runner;
 mod schema_topic;
 mod shared;

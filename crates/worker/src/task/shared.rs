@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_cdc::baseline::Baselines;
+use highwater_cdc::baseline::{Answer, Baselines};
 use highwater_connector::definitions::Definitions;
 use highwater_connector::internal::{RebuildEdit, RebuildLedger, SourceReads};
 use highwater_connector::{ConnectorError, Generation, RestartHistory, SourceBarrier};
@@ -20,6 +20,7 @@ use super::fencing::{self, Fences};
 use super::fill::SharedFill;
 use super::hidden_history::HiddenHistory;
 use super::retention_probe::RetentionProbe;
+use super::row_needs::UnsuitableRecords;
 use crate::config::WorkerConfig;
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{FreshnessBook, State, Status};
@@ -118,6 +119,14 @@ pub(crate) trait SinkEvidence {
 pub(crate) trait SinkBaselines:
     Baselines + ReaderFacts + SinkEvidence + SourceRequests
 {
+    /// Does what [`Baselines::start`] does for all tables, and starts each after its `unsuitable` records.
+    async fn start_after(
+        &self,
+        topic: &str,
+        may_read: bool,
+        unsuitable: &UnsuitableRecords,
+    ) -> Result<Answer, ConnectorError>;
+
     /// Returns true if a database source writes the trail, and is set to deliver existing rows.
     async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError>;
 

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::{Fill, SharedFill, UNFINISHED};
 use crate::task::hidden_history::HiddenHistory;
+use crate::task::row_needs::{RowNeeds, UnsuitableRecords};
 use crate::task::shared::{Shared, SinkBaselines};
 use crate::telemetry::TaskMetrics;
 
@@ -40,6 +41,8 @@ pub(super) struct StartSearch {
     pub(super) resets_to_earliest: bool,
     /// Whether the sink starts from snapshots even if the trail has lost no record.
     pub(super) needs_snapshots: bool,
+    /// What the sink needs of each record, if that is more than every source provides.
+    pub(super) row_needs: Option<Arc<RowNeeds>>,
     /// The ends that the topic had when the sink first started with `begin=now`.
     pub(super) first_ends: Option<TopicEnds>,
     /// The sentence for the task's status.
@@ -116,7 +119,10 @@ impl StartSearch {
                 let offset = Some(self.end_at_first_start(committed).await?);
                 return Ok(PartitionStart { offset, ..PartitionStart::default() });
             }
-            Some(Begin::Snapshot) => self.wait_for_snapshots(&mut origin).await?,
+            Some(Begin::Snapshot) => {
+                let unsuitable = self.unsuitable_records().await?;
+                self.wait_for_snapshots(&mut origin, &unsuitable).await?
+            }
             Some(Begin::Earliest) if !self.resets_to_earliest => {
                 return Ok(PartitionStart::default());
             }
@@ -128,10 +134,13 @@ impl StartSearch {
                 // The history of a trail that frees records can be of any length.
                 let takes_history =
                     requested == Begin::Earliest && !self.baselines()?.follows_readers(topic);
+                let unsuitable = self.unsuitable_records().await?;
+                let replaces_snapshots =
+                    earliest == 0 && !self.needs_snapshots && unsuitable.is_empty();
                 // Read from the oldest record if that delivers no hidden value, and either the sink takes
                 // whatever history is retained, or the history is complete and can replace snapshots.
                 if !has_hidden
-                    && (takes_history || earliest == 0 && !self.needs_snapshots)
+                    && (takes_history || replaces_snapshots)
                     && !self.misses_direct_copy(committed).await?
                 {
                     return Ok(PartitionStart::default());
@@ -141,7 +150,7 @@ impl StartSearch {
                     let offset = has_hidden.then_some(hidden_before);
                     return self.start_incomplete(trail_id.unwrap_or_default(), offset).await;
                 }
-                self.wait_for_snapshots(&mut origin).await?
+                self.wait_for_snapshots(&mut origin, &unsuitable).await?
             }
         };
         // A new source may have created its schema topic during the wait.
@@ -192,6 +201,18 @@ impl StartSearch {
             ));
             tokio::time::sleep(WAIT_PAUSE).await;
         }
+    }
+
+    /// Finds the records that do not meet the sink's needs, if a baseline can replace them.
+    async fn unsuitable_records(&self) -> Result<UnsuitableRecords, ConnectorError> {
+        let topic = &*self.partition.topic;
+        let Some(needs) = &self.row_needs else { return Ok(UnsuitableRecords::new()) };
+        if !self.baselines()?.offers_rows(topic).await? {
+            return Ok(UnsuitableRecords::new());
+        }
+
+        self.activity.send_replace(format!("Checking the records of topic {topic}"));
+        needs.search(&self.shared.cluster, &self.partition).await
     }
 
     /// Starts with the retained history, whatever it holds.
@@ -356,6 +377,7 @@ impl StartSearch {
     async fn wait_for_snapshots(
         &self,
         origin: &mut Option<FillOrigin>,
+        unsuitable: &UnsuitableRecords,
     ) -> Result<Option<Start>, ConnectorError> {
         let topic = &*self.partition.topic;
         if self.baselines()?.follows_readers(topic)
@@ -367,7 +389,7 @@ impl StartSearch {
         loop {
             let is_crowded = self.shared.is_log_crowded.load(Ordering::Relaxed)
                 && self.baselines()?.follows_readers(topic);
-            match self.baselines()?.start(topic, &|_| true, !is_crowded).await? {
+            match self.baselines()?.start_after(topic, !is_crowded, unsuitable).await? {
                 Answer::Ready(start) => return Ok(Some(start)),
                 Answer::Waiting(_) | Answer::NeedsRead(_) if is_crowded => return Ok(None),
                 Answer::Waiting(activity) => drop(self.activity.send_replace(activity)),

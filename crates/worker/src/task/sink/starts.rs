@@ -22,6 +22,7 @@ use super::start_search::{PartitionStart, StartSearch};
 use crate::status::add_warning;
 use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::UNFINISHED;
+use crate::task::row_needs::RowNeeds;
 use crate::task::shared::Shared;
 use crate::telemetry::TaskMetrics;
 
@@ -42,6 +43,7 @@ pub(super) struct Starts {
     pub(super) configured: Option<Begin>,
     /// The ends that `begin=now` stands for, by topic.
     pub(super) first_ends: BTreeMap<String, TopicEnds>,
+    row_needs: Option<Arc<RowNeeds>>,
     pending: BTreeMap<TopicPartition, PendingSearch>,
     known: BTreeMap<TopicPartition, PartitionStart>,
     /// The newest hidden record of the current batch that ends a transaction.
@@ -49,8 +51,12 @@ pub(super) struct Starts {
 }
 
 impl Starts {
-    pub(super) fn new(configured: Option<Begin>, wants_history: bool) -> Self {
-        Self { configured, wants_history, ..Self::default() }
+    pub(super) fn new(
+        configured: Option<Begin>,
+        wants_history: bool,
+        row_needs: Option<RowNeeds>,
+    ) -> Self {
+        Self { configured, wants_history, row_needs: row_needs.map(Arc::new), ..Self::default() }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -182,6 +188,7 @@ impl RunningSink {
             asks_for_history: self.starts.configured == Some(Begin::Earliest),
             resets_to_earliest: self.starts.wants_history,
             needs_snapshots: self.webhook_mode == Some(WebhookMode::Copy),
+            row_needs: self.starts.row_needs.clone(),
             first_ends: self.starts.first_ends.get(&*partition.topic).cloned(),
             activity: sender,
         };

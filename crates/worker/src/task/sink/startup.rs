@@ -24,6 +24,7 @@ use crate::secrets::redacting_task;
 use crate::status::Status;
 use crate::storage::{Cluster, UsedTopics};
 use crate::task::dead_letters::DeadLetters;
+use crate::task::row_needs::RowNeeds;
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
 
@@ -100,7 +101,11 @@ pub(crate) async fn open(
         partial_rows: PartialRowWatch::new(pipeline),
         generations: Default::default(),
         takes_repairs: takes_repairs(&pipeline.config),
-        starts: Starts::new(sink.begin, matches!(sink.consumer.reset, OffsetReset::Earliest)),
+        starts: Starts::new(
+            sink.begin,
+            matches!(sink.consumer.reset, OffsetReset::Earliest),
+            RowNeeds::of(pipeline),
+        ),
     })
 }
 
