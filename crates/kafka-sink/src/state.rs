@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use highwater_cdc::apply::Applied;
 use highwater_destination::StoredCheckpoint;
-use highwater_destination::internal::KeptRows;
 use highwater_kafka::{OutgoingRecord, ReadRecord};
+use highwater_table_sink::internal::{CopyEvent, CopyState, Defect};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{RemoteTopic, TargetCluster};
@@ -64,18 +64,6 @@ pub(crate) struct OwnedCheckpoint {
     pub(crate) position: StoredCheckpoint,
 }
 
-/// The reason why a topic, replayed by key, may differ from its table.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum TopicDefect {
-    NotAdopted,
-    SkippedChange,
-    PartialRow,
-    UnloggedCascade,
-    /// The topic, its table or the form of its records was replaced. The sink requests a read.
-    Replaced,
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct TopicColumn {
     pub(crate) id: Option<String>,
@@ -121,10 +109,11 @@ pub(crate) struct TopicState {
     /// does not carry over to a recreated topic (R15).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_stale_adoption: bool,
-    /// The offset in each partition at which the running snapshot began.
+    /// The offset in each partition at which the running snapshot began, if it may remove keys.
     pub(crate) snapshot_from: Option<Vec<i64>>,
-    pub(crate) defect: Option<TopicDefect>,
-    pub(crate) kept_rows: Option<KeptRows>,
+    /// The reasons why the topic, replayed by key, may differ from its table.
+    #[serde(flatten)]
+    pub(crate) copy: CopyState,
     /// Whether a row can have two keys that differ only in their schema.
     pub(crate) has_old_keys: bool,
     /// The state topic of another sink whose keys the last snapshot has left in the topic.
@@ -133,12 +122,24 @@ pub(crate) struct TopicState {
 }
 
 impl TopicState {
-    pub(crate) fn note_defect(&mut self, defect: TopicDefect) {
-        self.defect = self.defect.max(Some(defect));
-        // Otherwise the end of a running snapshot would treat the skipped row as deleted.
-        if defect == TopicDefect::SkippedChange {
+    pub(crate) fn apply(&mut self, event: CopyEvent) {
+        self.copy.apply(event);
+        if !self.copy.is_reading() {
             self.snapshot_from = None;
         }
+    }
+
+    fn parse(json: &[u8]) -> serde_json::Result<Self> {
+        let mut state: Self = serde_json::from_slice(json)?;
+        // Releases up to 0.5.0 store only the offsets of a running snapshot, and its lasting defect.
+        if state.snapshot_from.is_some() && !state.copy.is_reading() {
+            let defect = state.copy.defect();
+            state.apply(CopyEvent::SnapshotBegan);
+            if let Some(defect) = defect {
+                state.apply(CopyEvent::Damaged(defect));
+            }
+        }
+        Ok(state)
     }
 
     /// Continues with another version of the table, or with another table of the same name.
@@ -170,7 +171,7 @@ impl TopicState {
         };
         // Without a key, a second read would only repeat the rows.
         if is_replaced && !next.key.is_empty() {
-            self.note_defect(TopicDefect::Replaced);
+            self.apply(CopyEvent::Damaged(Defect::Replaced));
         }
         self.content = next;
     }
@@ -255,7 +256,7 @@ impl SinkState {
         match (from_slice(key)?, value) {
             (StateKey::Checkpoint, value) => self.checkpoint = value.map(from_slice).transpose()?,
             (StateKey::Topic(name), Some(value)) => {
-                drop(self.topics.insert(name, from_slice(value)?))
+                drop(self.topics.insert(name, TopicState::parse(value)?))
             }
             (StateKey::Topic(name), None) => drop(self.topics.remove(&name)),
             (StateKey::Omission(id), Some(value)) => {
@@ -280,6 +281,17 @@ mod tests {
         state
     }
 
+    fn stored_topic() -> &'static str {
+        let mut lines = include_str!("state.fixture").lines();
+        lines.find_map(|line| line.strip_prefix(r#"{"topic":"bus.orders"} "#)).unwrap()
+    }
+
+    fn reading_under_an_earlier_release(defect: &str) -> TopicState {
+        let reading = format!(r#""snapshot_from":[7],"defect":{defect}"#);
+        let json = stored_topic().replace(r#""snapshot_from":null,"defect":null"#, &reading);
+        TopicState::parse(json.as_bytes()).unwrap()
+    }
+
     fn after(edit: impl FnOnce(&mut TopicContent)) -> TopicState {
         let mut state = stored().topics.remove("bus.orders").unwrap();
         let mut content = state.content.clone();
@@ -290,12 +302,30 @@ mod tests {
 
     #[test]
     fn a_skipped_change_abandons_the_running_snapshot() {
-        let mut state = TopicState { snapshot_from: Some(vec![7]), ..TopicState::default() };
-        state.note_defect(TopicDefect::PartialRow);
+        let mut state = reading_under_an_earlier_release("null");
+        state.apply(CopyEvent::Damaged(Defect::PartialRow));
         assert!(state.snapshot_from.is_some());
 
-        state.note_defect(TopicDefect::SkippedChange);
+        state.apply(CopyEvent::Damaged(Defect::SkippedChange));
         assert_eq!(state.snapshot_from, None);
+    }
+
+    #[test]
+    fn a_snapshot_of_an_earlier_release_continues() {
+        for (stored, defect) in [("null", None), (r#""partial_row""#, Some(Defect::PartialRow))] {
+            let mut state = reading_under_an_earlier_release(stored);
+            assert!(state.copy.is_reading());
+            state.apply(CopyEvent::SnapshotEnded(None));
+            assert_eq!(state.copy.defect(), defect);
+        }
+    }
+
+    #[test]
+    fn a_topic_without_a_running_snapshot_keeps_its_stored_form() {
+        let fields = r#""snapshot_from":null,"defect":"not_adopted","kept_rows":{"rows":5,"cause":"extra_rows","pipeline":"shop"},"has_old_keys":false}"#;
+        let json = stored_topic().split(r#""snapshot_from""#).next().unwrap().to_owned() + fields;
+        let state = TopicState::parse(json.as_bytes()).unwrap();
+        assert!(serde_json::to_string(&state).unwrap().ends_with(fields));
     }
 
     #[test]
@@ -307,7 +337,7 @@ mod tests {
     #[test]
     fn only_records_that_cannot_be_continued_need_a_read() {
         let renamed = after(|it| it.columns[1].fields = vec!["remark".to_owned()]);
-        assert_eq!(renamed.defect, None);
+        assert_eq!(renamed.copy.defect(), None);
         assert_eq!(renamed.content.columns[1].fields, ["remark", "note"]);
         assert!(after(|it| it.key_schema.push("bigint".to_owned())).has_old_keys);
 
@@ -317,7 +347,7 @@ mod tests {
             after(|it| it.columns[1].encoding = ValueEncoding::Days),
             after(|it| it.is_envelope = false),
         ] {
-            assert_eq!(replaced.defect, Some(TopicDefect::Replaced));
+            assert_eq!(replaced.copy.defect(), Some(Defect::Replaced));
         }
     }
 }

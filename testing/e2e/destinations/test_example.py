@@ -1,5 +1,7 @@
 """The example destination needs only to be registered to work in every command and in the console."""
 
+# suite: only=damaged full part=destinations/example/repair
+
 import json
 import re
 import tempfile
@@ -43,9 +45,15 @@ class ExampleDestination(unittest.TestCase):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
+    def rows(self, folder, table="t"):
+        return list(json.loads((folder / "tables.json").read_text())["tables"][f"public.{table}"]["rows"].values())
+
     def notes(self, folder):
-        rows = json.loads((folder / "tables.json").read_text())["tables"]["public.t"]["rows"]
-        return [row[1] for row in rows.values()]
+        return [row["note"] for row in self.rows(folder)]
+
+    def catch_up_and_verify(self):
+        self.command("replicate", self.copy, "--until-caught-up")
+        self.assertIn("All tables are equal", self.command("verify", self.copy, "--connector", "shop"))
 
     def submit(self, page, **fields):
         """Posts the page's hidden fields and ticked boxes with `fields`, and returns the next page."""
@@ -63,7 +71,7 @@ class ExampleDestination(unittest.TestCase):
         self.check_status()
         self.start_in_the_console()
         self.assertEqual(list(self.outside.iterdir()), [])
-        self.stop_at_a_schema_change()
+        self.follow_schema_changes()
 
     def replicate_through_a_kill(self):
         self.command("replicate", self.copy, "--until-caught-up")
@@ -107,8 +115,32 @@ class ExampleDestination(unittest.TestCase):
         self.assertEqual(report["state"], "equal", report)
         self.assertEqual(self.notes(self.guided), self.notes(self.copy))
 
-    def stop_at_a_schema_change(self):
-        self.cluster.run("ALTER TABLE t DROP paid; INSERT INTO t VALUES (6, 'late')", "shop")
-        output = self.command("replicate", self.copy, "--until-caught-up", code=1)
-        self.assertIn("schema changes are not supported", output)
-        self.assertNotIn("late", self.notes(self.copy))
+    def follow_schema_changes(self):
+        changes = """ALTER TABLE t DROP paid; ALTER TABLE t RENAME price TO cost; UPDATE t SET id = 7 WHERE id = 3;
+            INSERT INTO t VALUES (6, 'late')"""
+        self.cluster.run(changes, "shop")
+        self.catch_up_and_verify()
+        self.assertEqual({tuple(row) for row in self.rows(self.copy)}, {("cost", "id", "large", "note")})
+
+    def test_a_damaged_copy_is_repaired(self):
+        file = self.copy / "tables.json"
+        self.command("replicate", self.copy, "--until-caught-up")
+        earlier = file.read_text()
+        self.cluster.run("ALTER TABLE t RENAME TO u; DELETE FROM u WHERE id = 1; DROP TABLE unused", "shop")
+        self.catch_up_and_verify()
+        self.assertEqual(self.rows(self.copy), [])
+
+        def has_two_rows():
+            return file.exists() and "public.u\"" in file.read_text() and len(self.rows(self.copy, "u")) == 2
+
+        for lose_data in (lambda: file.write_text(earlier)), file.unlink:
+            lose_data()
+            wait_until("the sink has restored its file", has_two_rows)
+            self.catch_up_and_verify()
+
+        self.server.kill()
+        file.write_text(file.read_text().replace('"first"', '"wrong"', 1))
+        self.server.start()
+        self.command("verify", self.copy, "--connector", "shop", "--recheck", "0s", code=1)
+        self.server.run(["pipeline", "repair", "shop", "--yes", "--recheck=0s"]).check_returncode()
+        self.catch_up_and_verify()

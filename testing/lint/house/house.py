@@ -51,7 +51,8 @@ MAY_USE = {
     "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "verify"},
     "http-sink": {"cdc", "connector", "data", "net"},
     "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "verify"},
-    "kafka-sink": {"cdc", "connector", "control", "data", "destination", "kafka", "verify"},
+    "kafka-sink": {"cdc", "connector", "control", "data", "destination", "kafka", "table-sink", "verify"},
+    "table-sink": {"cdc", "connector", "control", "destination", "verify"},
     "verify": {"cdc", "connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }

@@ -37,7 +37,6 @@ TABLES = """CREATE TABLE payments (id int PRIMARY KEY, note text, amount numeric
     CREATE TABLE visits (id int, note text); ALTER TABLE visits REPLICA IDENTITY FULL;
     INSERT INTO visits VALUES (1, 'old')"""
 LAKE_SETTINGS = {"iceberg.failure.scope": "table", "iceberg.decimal.type": "decimal(38,9)"}
-COMMIT_INTERVAL = "iceberg.commit.interval.ms"
 TARGET_LIMIT = "ALTER TABLE payments ADD CHECK (scale(amount) <= 9)"
 BAD_ROW = """INSERT INTO payments VALUES (3, 'unfit', 10 / 3.0); DELETE FROM payments WHERE id = 2;
     INSERT INTO visits VALUES (2, 'later')"""
@@ -62,8 +61,6 @@ def rebuilds(server: Highwater, sink: str, tables: list[str] | None = None) -> J
 
 def require_remembered_stop(server: Highwater) -> None:
     """Starts the lake paused. It then cannot meet the bad row again, so only its ledger tells of the stop."""
-    # An idle sink forgets the stop at its first check of the target, which waits for this interval.
-    server.rest("PATCH", f"/connectors/{LAKE}/config", {COMMIT_INTERVAL: "3600000"})
     server.rest("PUT", f"/connectors/{LAKE}/pause")
     require_eventually(
         server, LAKE, "incomplete tables", {"payments"}, lambda: listed_tables(facts(server, LAKE), "tables_incomplete")
@@ -74,7 +71,7 @@ def require_remembered_stop(server: Highwater) -> None:
 
 def check_stopped_lake(server: Highwater, lake: LakeCopy) -> Iterator[str]:
     """Requires that the lake continues without the stopped table."""
-    server.resume_connector(LAKE, {COMMIT_INTERVAL: lake.config()[COMMIT_INTERVAL]})
+    server.resume_connector(LAKE)
     require_eventually(server, LAKE, "visits", VISITS, lambda: lake.rows("visits"))
     require_stopped(server, LAKE, {"payments"})
     yield from compare(f"{LAKE}: stopped payments", ["1 old", "2 old"], lake.rows("payments"))

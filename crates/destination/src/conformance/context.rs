@@ -9,7 +9,6 @@ use highwater_connector::{
 };
 use parking_lot::Mutex;
 
-use super::trail::descriptions;
 use crate::Result;
 
 /// The offsets of the records in the dead-letter topic.
@@ -18,6 +17,7 @@ pub(super) type DeadLetters = Arc<Mutex<BTreeSet<i64>>>;
 #[derive(Default)]
 pub(super) struct ScenarioContext {
     pub(super) topic_id: u32,
+    pub(super) descriptions: Vec<TableDescription>,
     /// `None` if bad records are not tolerated.
     pub(super) dead_letters: Option<DeadLetters>,
     /// The dead letters that a crash would lose.
@@ -61,6 +61,6 @@ impl SinkContext for ScenarioContext {
     }
 
     async fn table_descriptions(&self, _topic: &str) -> Result<Vec<TableDescription>> {
-        Ok(descriptions())
+        Ok(self.descriptions.clone())
     }
 }

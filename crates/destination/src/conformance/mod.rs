@@ -8,6 +8,7 @@
 mod context;
 mod crash;
 mod scenarios;
+mod table_rules;
 mod trail;
 mod worker;
 
@@ -19,7 +20,7 @@ use self::worker::Worker;
 use crate::Store;
 
 /// A target under test. The source's tables are `public.t (id integer PRIMARY KEY, note text)` and
-/// `public.bag (note text)`.
+/// `public.bag (note text)`. One scenario renames `t` to `renamed`.
 pub trait Subject {
     /// Removes all tables and checkpoints from the target.
     fn reset(&mut self) -> impl Future<Output = ()>;
@@ -27,8 +28,8 @@ pub trait Subject {
     /// Returns a store for a new task. All tasks must have the same connector name.
     fn store(&self) -> impl Store;
 
-    /// Returns the committed values of `note` in the copy of `t` or `bag`, in any order. A missing
-    /// table has none.
+    /// Returns the committed values of `note` in the copy of a table, in any order. A missing table has
+    /// none.
     fn notes(&mut self, table: &str) -> impl Future<Output = Vec<String>>;
 
     /// Returns true if a table keeps its previous rows, and only those, until a snapshot has ended.
@@ -40,6 +41,13 @@ pub trait Subject {
 /// Runs every scenario once.
 pub async fn run(subject: &mut impl Subject) {
     for scenario in Scenario::ALL {
+        play(subject, *scenario, Countdown::never()).await;
+    }
+}
+
+/// Runs each of [`Scenario::TABLE_RULES`] once.
+pub async fn run_table_rules(subject: &mut impl Subject) {
+    for scenario in Scenario::TABLE_RULES {
         play(subject, *scenario, Countdown::never()).await;
     }
 }

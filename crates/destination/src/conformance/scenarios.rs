@@ -5,11 +5,11 @@ use highwater_connector::{Config, ErrorKind};
 use serde_json::Value::Null;
 use serde_json::{Value, json};
 
-use super::Subject;
 use super::context::DeadLetters;
 use super::trail::Then::{Commit, More};
 use super::trail::{TrailSlot, partition};
 use super::worker::Worker;
+use super::{Subject, table_rules};
 use crate::policy::BATCH_BYTES;
 use crate::selection::{EXCLUDED_TABLES, Selection};
 
@@ -37,10 +37,22 @@ pub enum Scenario {
     Fencing,
     /// An excluded table is not written, and a snapshot fills it once it is selected.
     Selection,
+    /// After each kind of gap, a table is reported as incomplete until a later snapshot has ended.
+    Gaps,
+    /// A snapshot that has skipped a row deletes nothing, and repairs nothing.
+    GapInSnapshot,
+    /// A snapshot without an end deletes nothing, and its rows do not count for the next one.
+    CancelledSnapshot,
+    /// A snapshot that has lost records with its topic deletes nothing, and is reported.
+    InterruptedSnapshot,
+    /// A renamed table is reported until it has been read, and its former copy is emptied.
+    RenamedTable,
+    /// A table that takes another's name is reported until a snapshot has replaced the rows.
+    ReplacedTable,
 }
 
 impl Scenario {
-    /// Every scenario.
+    /// The scenarios that every destination must pass.
     pub const ALL: &[Self] = &[
         Self::RowChanges,
         Self::Snapshot,
@@ -52,6 +64,17 @@ impl Scenario {
         Self::RestoredLog,
         Self::Fencing,
         Self::Selection,
+    ];
+
+    /// The further scenarios for a sink that continues after a gap or a migration, and lists the
+    /// affected tables in the fact `tables_incomplete`. Sinks on `highwater_table_sink` pass them.
+    pub const TABLE_RULES: &[Self] = &[
+        Self::Gaps,
+        Self::GapInSnapshot,
+        Self::CancelledSnapshot,
+        Self::InterruptedSnapshot,
+        Self::RenamedTable,
+        Self::ReplacedTable,
     ];
 
     pub(super) async fn play(self, worker: &mut Worker<'_, impl Subject>) {
@@ -66,11 +89,17 @@ impl Scenario {
             Self::RecreatedTopic => recreated_topic(worker).await,
             Self::RestoredLog => restored_log(worker).await,
             Self::Fencing => fencing(worker).await,
+            Self::Gaps => table_rules::gaps(worker).await,
+            Self::GapInSnapshot => table_rules::gap_in_snapshot(worker).await,
+            Self::CancelledSnapshot => table_rules::cancelled_snapshot(worker).await,
+            Self::InterruptedSnapshot => table_rules::interrupted_snapshot(worker).await,
+            Self::RenamedTable => table_rules::renamed_table(worker).await,
+            Self::ReplacedTable => table_rules::replaced_table(worker).await,
         }
     }
 }
 
-fn row(id: i32, note: &str) -> Value {
+pub(super) fn row(id: i32, note: &str) -> Value {
     json!({ "id": id, "note": note })
 }
 

@@ -13,7 +13,7 @@ pub(super) fn partition() -> TopicPartition {
     TopicPartition::new(TOPIC, 0)
 }
 
-pub(super) fn descriptions() -> Vec<TableDescription> {
+fn first_descriptions() -> Vec<TableDescription> {
     let column = |name: &str, source_type: &str, key: bool| Column {
         name: name.to_owned(),
         id: Some(name.to_owned()),
@@ -71,6 +71,8 @@ pub(super) struct Trail {
     /// The rows of `bag`, which only grows. It has no key, so a repeated change shows.
     bag: Vec<String>,
     versions: Vec<BagVersion>,
+    /// The description of `t` after a migration.
+    migrated: Option<TableDescription>,
 }
 
 impl Trail {
@@ -78,22 +80,48 @@ impl Trail {
         self.slots.len() as i64
     }
 
+    pub(super) fn descriptions(&self) -> Vec<TableDescription> {
+        first_descriptions().into_iter().chain(self.migrated.clone()).collect()
+    }
+
+    /// Gives the following records of `t` another description. Only a new task knows it.
+    pub(super) fn migrate(&mut self, edit: impl FnOnce(&mut TableDescription)) {
+        let mut description = first_descriptions().remove(0);
+        edit(&mut description);
+        self.migrated = Some(description);
+    }
+
     /// Inserts a row into `bag`.
     pub(super) fn add(&mut self, note: &str, then: Then) {
         self.bag.push(note.to_owned());
         let hw = self.next_position(then);
-        self.push("bag", "c", &Value::Null, &json!({ "note": note }), &hw);
+        self.push("bag", r#""op":"c""#, &Value::Null, &json!({ "note": note }), &hw);
     }
 
     /// Changes `t`. `op` is the envelope's operation.
     pub(super) fn change(&mut self, op: &str, before: &Value, after: &Value, then: Then) {
         let hw = self.next_position(then);
-        self.push("t", op, before, after, &hw);
+        self.push_for_t(&format!(r#""op":"{op}""#), before, after, hw);
     }
 
     /// Writes a row or a mark of a snapshot of `t`.
     pub(super) fn snapshot(&mut self, op: &str, row: &Value) {
-        self.push("t", op, &Value::Null, row, &Hw { lane: None, ..self.position() });
+        let hw = Hw { lane: None, ..self.position() };
+        self.push_for_t(&format!(r#""op":"{op}""#), &Value::Null, row, hw);
+    }
+
+    /// Writes an empty snapshot under the first description of `t`, as a source does after a rename.
+    pub(super) fn empty_former_name(&mut self) {
+        let migrated = self.migrated.take();
+        self.snapshot("snapshot_begin", &Value::Null);
+        self.snapshot("snapshot_end", &Value::Null);
+        self.migrated = migrated;
+    }
+
+    /// Writes a gap record of `t`.
+    pub(super) fn gap(&mut self, code: &str) {
+        let hw = self.next_position(Then::Commit);
+        self.push_for_t(&format!(r#""op":"gap","code":"{code}""#), &Value::Null, &Value::Null, hw);
     }
 
     /// Ends the source transaction with a record that the worker withholds from the task.
@@ -159,13 +187,23 @@ impl Trail {
         hw
     }
 
-    fn push(&mut self, table: &str, op: &str, before: &Value, after: &Value, hw: &Hw) {
+    fn push_for_t(&mut self, members: &str, before: &Value, after: &Value, mut hw: Hw) {
+        let mut table = "t".to_owned();
+        if let Some(migrated) = &self.migrated {
+            table = migrated.table.trim_start_matches("public.").to_owned();
+            hw.table_version = Some(migrated.version);
+        }
+        self.push(&table, members, before, after, &hw);
+    }
+
+    /// Appends a record. `members` is the end of its envelope, from `op`.
+    fn push(&mut self, table: &str, members: &str, before: &Value, after: &Value, hw: &Hw) {
         let source = json!({
             "connector": "postgresql", "name": TOPIC, "db": "shop", "schema": "public", "table": table,
         });
         let padding = "\n".repeat(self.padding);
         let value = format!(
-            r#"{{"before":{before},"after":{after},"source":{source},"op":"{op}"}}{padding}"#
+            r#"{{"before":{before},"after":{after},"source":{source},{members}}}{padding}"#
         );
 
         self.clock += 1;

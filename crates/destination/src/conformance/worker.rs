@@ -117,6 +117,17 @@ impl<'a, S: Subject> Worker<'a, S> {
         self.run_until(is_holding).await.expect(&self.label);
     }
 
+    /// Runs until the whole trail is durable, and the fact `tables_incomplete` has this value.
+    pub(super) async fn run_until_incomplete(&mut self, tables: Option<&str>) {
+        let end = self.trail.end();
+        let is_reported = |running: &RunningTask| {
+            let facts = running.task.facts();
+            let fact = facts.iter().find(|(name, _)| *name == "tables_incomplete");
+            running.confirmed == end && fact.map(|(_, text)| text.as_str()) == tables
+        };
+        self.run_until(is_reported).await.expect(&self.label);
+    }
+
     /// Runs until the task fails by itself.
     pub(super) async fn fails_with(&mut self, kind: ErrorKind) {
         let end = self.trail.end();
@@ -182,6 +193,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     async fn start(&mut self) -> Result<()> {
         let context = Arc::new(ScenarioContext {
             topic_id: self.trail.topic_id,
+            descriptions: self.trail.descriptions(),
             dead_letters: self.dead_letters.clone(),
             ..ScenarioContext::default()
         });

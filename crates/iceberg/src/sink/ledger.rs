@@ -40,9 +40,12 @@ pub(crate) struct Ledger {
     /// The time since which a stopped table has kept the ledger at its offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stopped_since_ms: Option<i64>,
-    /// The tables that have stopped since then, and that a new task reports until its first commit.
+    /// The tables that have stopped since then, and that a new task reports until it has passed `stopped_at`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) stopped_tables: BTreeSet<String>,
+    /// The offset of the last record that had been read when one of those tables stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stopped_at: Option<i64>,
     /// The source's commit time of the last applied change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source_time_us: Option<i64>,
@@ -92,6 +95,7 @@ impl Ledger {
     pub(super) fn begin_pass(&mut self) {
         self.pass = Uuid::new_v4().simple().to_string();
         self.last_direct_copy = self.last_direct_copy.map(|_| -1);
+        self.stopped_at = self.stopped_at.map(|_| -1);
         for entry in self.tables.values_mut() {
             if entry.snapshot_from.take().is_some() {
                 entry.note(Defect::Skipped, -1);

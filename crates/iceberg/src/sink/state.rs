@@ -41,6 +41,11 @@ impl StateTable {
             }
         };
         let mut ledger = Ledger::read(&table)?.unwrap_or_default();
+        // Releases up to 0.5.0 do not store the offset of a stop.
+        if !ledger.stopped_tables.is_empty() {
+            ledger.stopped_at.get_or_insert(ledger.next_offset.unwrap_or(0));
+        }
+
         if let Some(lookup) = &settings.cluster {
             let own = lookup().map_err(interrupted)?;
             if let Some(other) = ledger.clusters.last().filter(|other| **other != own) {
@@ -91,9 +96,10 @@ impl StateTable {
 
     /// Keeps the stored ledger at the last round that all tables have, so that the next task reads
     /// from there. Returns the time since which it has been kept there.
-    pub(super) fn freeze(&mut self, table: &str) -> Result<i64> {
+    pub(super) fn freeze(&mut self, table: &str, offset: i64) -> Result<i64> {
         let since = *self.stored.stopped_since_ms.get_or_insert_with(now_ms);
         let is_new = self.stored.stopped_tables.insert(table.to_owned());
+        self.stored.stopped_at = self.stored.stopped_at.max(Some(offset));
         if !std::mem::replace(&mut self.is_frozen, true) || is_new {
             self.store()?;
         }
@@ -111,6 +117,7 @@ impl StateTable {
         if !self.is_frozen {
             for ledger in [&mut self.ledger, &mut self.stored] {
                 ledger.stopped_since_ms = None;
+                ledger.stopped_at = None;
                 ledger.stopped_tables.clear();
             }
         }

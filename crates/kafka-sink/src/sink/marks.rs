@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::decode::ChangeEvent;
 use highwater_connector::LogRecord;
 use highwater_destination::Round;
 use highwater_destination::internal::{Removal, ReplacingRead, review};
 use highwater_kafka::OutgoingRecord;
+use highwater_table_sink::internal::{CopyEvent, Defect, TableEvent};
 use tokio::time::timeout;
 
 use super::publisher::Publisher;
@@ -17,7 +18,7 @@ use super::topics::OpenTopic;
 use crate::author::{AuthorLookup, SINK_HEADER};
 use crate::encode::TopicLayout;
 use crate::error::Result;
-use crate::state::{TopicDefect, TopicState};
+use crate::state::TopicState;
 
 /// The time between two checks of the open transaction's age during a search.
 const SEARCH_TICK: Duration = Duration::from_millis(200);
@@ -30,8 +31,10 @@ impl Publisher {
         layout: Option<Arc<TopicLayout>>,
         round: &mut Round,
     ) -> Result<()> {
-        if event.operation == Operation::Gap && event.qualified_table().is_none() {
-            self.topics.note_skip(None);
+        let kind = TableEvent::of(event);
+        // The table's topic may exist even if the record has no description.
+        if let TableEvent::Gap(gap) = kind {
+            self.topics.note(event.qualified_table(), &CopyEvent::Gap(gap));
         }
 
         // The source empties a renamed table's former name, but a rule can keep the topic the same.
@@ -42,22 +45,23 @@ impl Publisher {
         let has_key = !content.key.is_empty();
 
         // A new table may get its key from the next statement, and the key decides the cleanup policy.
-        let is_needed = !content.is_dropped && (has_key || event.operation != Operation::Ddl);
+        let is_needed = !content.is_dropped && (has_key || kind != TableEvent::SchemaChange);
         if !is_needed && !self.topics.states().contains_key(&*layout.topic) {
             return Ok(());
         }
 
         let topic = self.open(&layout).await?;
-        match event.operation {
-            Operation::SnapshotBegin => self.begin_snapshot(&topic, round).await,
-            Operation::SnapshotEnd => self.end_snapshot(&topic, record, round).await,
-            Operation::Truncate if has_key => self.truncate(&topic, round).await,
-            Operation::Truncate => self.send_change(record, event, &layout).await,
-            Operation::Gap => {
-                self.topics.note_defect(&content.table, TopicDefect::SkippedChange);
+        match kind {
+            TableEvent::SnapshotBegin => self.begin_snapshot(&topic, round).await,
+            TableEvent::SnapshotEnd => self.end_snapshot(&topic, record, round).await,
+            TableEvent::Truncate if has_key => self.truncate(&topic, round).await,
+            TableEvent::Truncate => self.send_change(record, event, &layout).await,
+            // The topic may have been created just now.
+            TableEvent::Gap(gap) => {
+                self.topics.note(Some(&content.table), &CopyEvent::Gap(gap));
                 Ok(())
             }
-            _ => Ok(()),
+            TableEvent::Row | TableEvent::SchemaChange => Ok(()),
         }
     }
 
@@ -90,11 +94,11 @@ impl Publisher {
 
     async fn begin_snapshot(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
         let sweep = self.prepare_sweep(topic, SweepScope::Truncate, round).await?;
-        self.upkeep.note_read(&topic.layout.content.table);
-
         self.topics.edit(&topic.remote.name, |state| {
-            state.defect =
-                (sweep.is_none() && topic.remote.is_compacted).then_some(TopicDefect::NotAdopted);
+            state.apply(CopyEvent::SnapshotBegan);
+            if sweep.is_none() && topic.remote.is_compacted {
+                state.apply(CopyEvent::Damaged(Defect::NotAdopted));
+            }
             state.snapshot_from = sweep.map(|sweep| sweep.ends());
         });
         Ok(())
@@ -107,18 +111,16 @@ impl Publisher {
         round: &mut Round,
     ) -> Result<()> {
         let name = &topic.remote.name;
-        let Some(TopicState { snapshot_from: Some(from), kept_rows, .. }) =
-            self.topics.states().get(name).cloned()
-        else {
-            return Ok(());
-        };
+        let reading = self.topics.states().get(name).filter(|state| state.copy.is_reading());
+        let Some(TopicState { snapshot_from, copy, .. }) = reading.cloned() else { return Ok(()) };
+        self.upkeep.rereads.note_read(&topic.layout.content.table);
 
         let mut kept = None;
         let mut other_state_topic = None;
-        if from.iter().any(|offset| *offset > 0)
+        if let Some(from) = snapshot_from
+            && from.iter().any(|offset| *offset > 0)
             && !topic.layout.content.key.is_empty()
-            && let Some(sweep) =
-                self.prepare_sweep(topic, SweepScope::Before(from.clone()), round).await?
+            && let Some(sweep) = self.prepare_sweep(topic, SweepScope::Before(from), round).await?
         {
             let mut search = sweep.start();
             let mut removal = self.count(&sweep, &mut search, round).await?;
@@ -130,7 +132,7 @@ impl Publisher {
                 }
             }
 
-            removal.has_known_extra_rows |= kept_rows.is_some();
+            removal.has_known_extra_rows |= copy.kept_rows().is_some();
             kept = review(&*self.context, &ReplacingRead::of_mark(mark), &removal).await?;
             if kept.is_none() && removal.rows > 0 {
                 self.write_tombstones(&sweep, round).await?;
@@ -139,8 +141,7 @@ impl Publisher {
         }
 
         self.topics.edit(name, |state| {
-            state.snapshot_from = None;
-            state.kept_rows = kept;
+            state.apply(CopyEvent::SnapshotEnded(kept));
             state.other_state_topic = other_state_topic;
         });
         Ok(())
@@ -148,7 +149,7 @@ impl Publisher {
 
     async fn truncate(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
         let Some(sweep) = self.prepare_sweep(topic, SweepScope::Truncate, round).await? else {
-            self.topics.note_defect(&topic.layout.content.table, TopicDefect::NotAdopted);
+            self.topics.note_defect(Some(&topic.layout.content.table), Defect::NotAdopted);
             return Ok(());
         };
         self.write_tombstones(&sweep, round).await

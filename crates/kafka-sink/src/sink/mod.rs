@@ -20,6 +20,7 @@ use async_trait::async_trait;
 use highwater_connector::{Hw, Problem, SinkContext, SinkRecord, TopicPartition};
 use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
+use highwater_table_sink::internal::{CopyEvent, Defect};
 
 use self::publisher::Publisher;
 use self::topics::TopicSet;
@@ -84,9 +85,13 @@ impl KafkaStore {
         let topic = cluster.ensure(&self.settings.state_topic(trail)).await?;
         let (state, mut transaction) = self.take_over(&cluster, topic).await?;
 
+        let skips_records = offset > state.applied().next_offset;
         let applied = state.applied().moved_to(offset);
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
-        topics.abandon_snapshots();
+        topics.note(None, &CopyEvent::PositionChanged);
+        if skips_records {
+            topics.note_defect(None, Defect::SkippedChange);
+        }
         transaction.commit(topics.take_changes(&transaction.state_topic.name), &applied).await
     }
 }
@@ -127,7 +132,7 @@ impl Store for KafkaStore {
         let copies = state.topics.values().filter_map(|it| it.content.table_id.clone()).collect();
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
         if applied.identify_topic(&**context, trail).await? {
-            topics.abandon_snapshots();
+            topics.note(None, &CopyEvent::PositionChanged);
         }
 
         let publisher = Publisher::new(context, reporter, trail.clone(), topics, transaction);

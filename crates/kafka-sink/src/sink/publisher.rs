@@ -4,17 +4,18 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_cdc::apply::{Descriptions, is_source_envelope};
-use highwater_cdc::decode::{ChangeEvent, stated_format};
+use highwater_cdc::apply::Descriptions;
+use highwater_cdc::decode::ChangeEvent;
 use highwater_connector::remedy::TASK_RETRIES;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
-    TableDescription, TableKey, TopicPartition, schema_topic,
+    TopicPartition,
 };
 use highwater_data::DataError;
 use highwater_destination::internal::rebuilds_of;
 use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Written};
 use highwater_kafka::{OutgoingRecord, partition_of};
+use highwater_table_sink::internal::{Defect, decode_entry, describe};
 
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
@@ -23,7 +24,7 @@ use super::{TrailItem, status};
 use crate::cluster::MAX_MESSAGE_BYTES;
 use crate::encode::{TopicEncoder, TopicLayout};
 use crate::error::{CODES, Result, bad_record, for_task};
-use crate::state::{StateKey, TopicDefect};
+use crate::state::StateKey;
 
 /// The maximum size of a single-record batch, excluding the record's key, value and headers.
 const BATCH_OVERHEAD: usize = 61 + 26;
@@ -58,20 +59,6 @@ fn unreadable(record: &LogRecord, reason: &str) -> ConnectorError {
         format!("the record at offset {} cannot be delivered: {reason}", record.offset),
         SKIP_REMEDY,
     )
-}
-
-fn decode(Entry { record, hw, .. }: &Entry<TrailItem>) -> Result<ChangeEvent<'_>> {
-    let LogRecord { from, offset, key, value, headers, .. } = record;
-    let hw = hw.clone().ok_or_else(|| unreadable(record, "it has no source position"))?;
-    let event = ChangeEvent::decode_with(hw, *offset, key.as_deref(), value.as_deref(), headers)
-        .map_err(|error| unreadable(record, &error.detail))?;
-
-    let has_source_text =
-        is_source_envelope(stated_format(headers), value.as_deref().unwrap_or_default());
-    if event.server() != Some(&from.topic) || event.table_key().is_some() && !has_source_text {
-        return Err(unreadable(record, "it is not a trail's record with the source's own text"));
-    }
-    Ok(event)
 }
 
 fn wire_size(record: &OutgoingRecord) -> usize {
@@ -143,7 +130,7 @@ impl Publisher {
 
     async fn apply(&mut self, entry: &Entry<TrailItem>, round: &mut Round) -> Result<()> {
         let record = &entry.record;
-        let event = decode(entry)?;
+        let event = decode_entry(entry).map_err(|reason| unreadable(record, &reason))?;
         match (entry.item, self.layout(record, &event).await?) {
             (TrailItem::Mark, layout) => {
                 Box::pin(self.apply_mark(record, &event, layout, round)).await
@@ -173,36 +160,14 @@ impl Publisher {
             return Ok(Some(Arc::clone(layout)));
         }
 
-        let Some(description) = Box::pin(self.describe(table, event)).await? else {
-            return Ok(None);
-        };
+        let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
+        let Some(description) = Box::pin(found).await? else { return Ok(None) };
         let version = description.version;
         let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
         let layout = encoder.layout(&record.from.topic, event, description, self.topics.states());
         let layout = Arc::new(layout?);
         self.layouts.insert(table.to_owned(), (version, Arc::clone(&layout)));
         Ok(Some(layout))
-    }
-
-    async fn describe(
-        &mut self,
-        table: &str,
-        event: &ChangeEvent<'_>,
-    ) -> Result<Option<TableDescription>> {
-        let key =
-            TableKey { table: table.to_owned(), version: event.hw.table_version.unwrap_or(0) };
-        let topic = schema_topic(&self.trail.topic);
-        let known = self.descriptions.including(&*self.context, &topic, Some(&key)).await?;
-
-        // A record without a row need not name a version.
-        let mut found = known.get(&key);
-        if found.is_none() && event.table_key().is_none() {
-            let versions =
-                known.values().filter(|it| it.table == table && !it.identity.is_displaced);
-            found = versions.max_by_key(|it| it.version);
-        }
-        // The name of a displaced table, and so its topic, belongs to another table.
-        Ok(found.filter(|it| !it.identity.is_displaced).cloned())
     }
 
     pub(super) async fn open(&mut self, layout: &Arc<TopicLayout>) -> Result<Arc<OpenTopic>> {
@@ -266,11 +231,11 @@ impl Publisher {
 
         // Debezium's consumers expect a placeholder, but compaction then removes the real value.
         if rows.is_partial() && (topic.remote.is_compacted || !layout.content.is_envelope) {
-            self.topics.note_defect(table, TopicDefect::PartialRow);
+            self.topics.note_defect(Some(table), Defect::PartialRow);
         }
         if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
             for child in layout.cascades(&rows) {
-                self.topics.note_defect(child, TopicDefect::UnloggedCascade);
+                self.topics.note_defect(Some(child), Defect::UnloggedCascade);
             }
         }
         Ok(())
@@ -282,8 +247,9 @@ impl Publisher {
         {
             rebuilds_of(&self.reporter).excuse(&entry.record, error)?;
         }
-        let event = decode(entry).ok();
-        self.topics.note_skip(event.as_ref().and_then(ChangeEvent::qualified_table));
+        let event = decode_entry(entry).ok();
+        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        self.topics.note_defect(table, Defect::SkippedChange);
         Ok(())
     }
 
@@ -316,6 +282,9 @@ impl Destination for Publisher {
 
         let length = length_until_mark(batch);
         for (at, entry) in batch[..length].iter().enumerate() {
+            if entry.follows_skip {
+                self.topics.note_defect(None, Defect::SkippedChange);
+            }
             if entry.item != TrailItem::Nothing
                 && let Err(error) = self.apply(entry, round).await
             {
@@ -359,10 +328,10 @@ impl Destination for Publisher {
         Ok(())
     }
 
-    async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+    async fn check(&mut self, round: &mut Round, _traffic: Traffic) -> Result<()> {
         if !round.is_open() && self.upkeep.is_due() {
             self.find_replaced_topics().await?;
-            self.request_reads(traffic).await?;
+            self.request_reads(round).await?;
             self.forget_stale_adoptions();
             if self.topics.has_changes() {
                 round.commit(self).await?;

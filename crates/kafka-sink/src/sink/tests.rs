@@ -89,9 +89,14 @@ async fn the_topics_pass_every_scenario() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_topics_follow_the_table_rules() {
+    conformance::run_table_rules(&mut EmbeddedTopics::start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "runs each scenario dozens of times"]
 async fn the_topics_survive_a_crash_at_every_call() {
-    for scenario in Scenario::ALL {
+    for scenario in Scenario::ALL.iter().chain(Scenario::TABLE_RULES) {
         conformance::crash_at_every_call(&mut EmbeddedTopics::start().await, *scenario).await;
     }
 }

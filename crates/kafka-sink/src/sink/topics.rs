@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_kafka::OutgoingRecord;
+use highwater_table_sink::internal::{CopyEvent, Defect};
 
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::encode::TopicLayout;
 use crate::error::{Result, unusable_topic};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::template::{RENAME_TABLE, collision_key};
-use crate::state::{StateKey, TopicContent, TopicDefect, TopicState};
+use crate::state::{StateKey, TopicContent, TopicState};
 
 /// A topic that this task has prepared for one version of its table.
 pub(super) struct OpenTopic {
@@ -75,28 +76,18 @@ impl TopicSet {
         }
     }
 
-    pub(super) fn note_defect(&mut self, table: &str, defect: TopicDefect) {
-        let is_skip = defect == TopicDefect::SkippedChange;
+    /// Applies an event to the topic of `table`, or else to all topics.
+    pub(super) fn note(&mut self, table: Option<&str>, event: &CopyEvent) {
         self.edit_where(
-            |_, state| state.content.table == table && (is_skip || state.defect < Some(defect)),
-            |state| state.note_defect(defect),
+            |_, it| {
+                table.is_none_or(|name| it.content.table == name) && it.copy.changes_with(event)
+            },
+            |it| it.apply(event.clone()),
         );
     }
 
-    /// Notes a skipped change. Without a table, any topic may lack it.
-    pub(super) fn note_skip(&mut self, table: Option<&str>) {
-        match table {
-            Some(table) => self.note_defect(table, TopicDefect::SkippedChange),
-            None => self.edit_where(|_, _| true, |it| it.note_defect(TopicDefect::SkippedChange)),
-        }
-    }
-
-    /// Keeps the ends of running snapshots from removing keys, because their rows may be skipped.
-    pub(super) fn abandon_snapshots(&mut self) {
-        self.edit_where(
-            |_, state| state.snapshot_from.is_some(),
-            |state| state.snapshot_from = None,
-        );
+    pub(super) fn note_defect(&mut self, table: Option<&str>, defect: Defect) {
+        self.note(table, &CopyEvent::Damaged(defect));
     }
 
     pub(super) fn has_changes(&self) -> bool {
@@ -172,14 +163,17 @@ impl TopicSet {
     fn new_state(&self, name: &str, remote: &RemoteTopic, content: &TopicContent) -> TopicState {
         let earlier = self.states.get(name);
         let had_topic = self.states.values().any(|state| is_same_table(&state.content, content));
-        TopicState {
+        let mut state = TopicState {
             content: content.clone(),
             topic_id: remote.id.clone(),
-            defect: had_topic.then_some(TopicDefect::Replaced),
             has_stale_adoption: earlier
                 .is_some_and(|it| it.owned_until.is_some() || it.has_stale_adoption),
             ..TopicState::default()
+        };
+        if had_topic {
+            state.apply(CopyEvent::Damaged(Defect::Replaced));
         }
+        state
     }
 
     fn reject_collision(&self, layout: &TopicLayout, state_topic: &str) -> Result<()> {

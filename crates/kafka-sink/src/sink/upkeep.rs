@@ -1,29 +1,26 @@
 //! Detects topics that were deleted or replaced, and requests snapshots of their tables.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use highwater_destination::Traffic;
+use highwater_destination::Round;
+use highwater_table_sink::internal::{CopyEvent, Defect, Rereads};
 use tokio::time::Instant;
 
 use super::publisher::Publisher;
 use crate::error::{CODES, Result, cluster_error};
-use crate::state::{TopicDefect, TopicState};
+use crate::state::TopicState;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time after which a snapshot request is repeated, even though the sink has not caught up.
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(30);
-
 pub(super) struct TopicUpkeep {
     due: Instant,
-    /// The time of the last request for each table whose read has not begun.
-    requested: HashMap<String, Instant>,
+    pub(super) rereads: Rereads,
 }
 
 impl Default for TopicUpkeep {
     fn default() -> Self {
-        Self { due: Instant::now() + INTERVAL / 2, requested: HashMap::new() }
+        Self { due: Instant::now() + INTERVAL / 2, rereads: Rereads::default() }
     }
 }
 
@@ -35,10 +32,6 @@ impl TopicUpkeep {
             self.due = Instant::now() + INTERVAL;
         }
         is_due
-    }
-
-    pub(super) fn note_read(&mut self, table: &str) {
-        self.requested.remove(table);
     }
 }
 
@@ -66,12 +59,13 @@ impl Publisher {
 
         let adopted = self.topics.settings.adopted_topics.clone();
         let is_listed = |name: &str| adopted.iter().any(|it| it == name);
-        let needs_read = |name: &str, state: &TopicState| match state.defect {
-            Some(TopicDefect::Replaced) => false,
-            Some(TopicDefect::NotAdopted) if is_listed(name) && !state.has_stale_adoption => true,
+        let needs_read = |name: &str, state: &TopicState| match state.copy.lasting_defect() {
+            Some(Defect::Replaced) => false,
+            Some(Defect::NotAdopted) if is_listed(name) && !state.has_stale_adoption => true,
             _ => !exists(name, &state.topic_id),
         };
-        self.topics.edit_where(needs_read, |state| state.note_defect(TopicDefect::Replaced));
+        self.topics
+            .edit_where(needs_read, |state| state.apply(CopyEvent::Damaged(Defect::Replaced)));
         Ok(())
     }
 
@@ -84,38 +78,25 @@ impl Publisher {
         );
     }
 
-    pub(super) async fn request_reads(&mut self, traffic: Traffic) -> Result<()> {
+    /// Requests reads only for replaced topics, because consumers get every row of a read as a record.
+    pub(super) async fn request_reads(&mut self, round: &Round) -> Result<()> {
         let departed = self.reporter.departed_tables();
-        let replaced =
-            self.topics.states().values().filter(|it| it.defect == Some(TopicDefect::Replaced));
-        let mut tables: BTreeSet<_> = replaced.map(|it| it.content.table.clone()).collect();
-        tables.retain(|table| !departed.contains(table));
-        if tables.is_empty() {
-            return Ok(());
-        }
-
-        let Some(store) = self.context.removal_evidence().and_then(|it| it.rebuild_store()) else {
-            return Ok(());
-        };
-        let Some(reads) = store.source_reads(&self.trail.topic).await? else { return Ok(()) };
-        for table in tables.iter().filter(|table| !reads.busy.contains(*table)) {
-            // No read will come for a table that the source no longer captures.
-            if !reads.idle.contains(table) {
-                self.topics.edit_where(
-                    |_, it| it.content.table == *table && !it.content.is_dropped,
-                    |it| it.content.is_dropped = true,
-                );
-                continue;
-            }
-
-            // Until the sink has caught up, an earlier request's rows may be waiting in the trail.
-            let is_pending =
-                self.upkeep.requested.get(table).is_some_and(|at| at.elapsed() < REQUEST_TIMEOUT);
-            if traffic == Traffic::CaughtUp || !is_pending {
-                self.context.request_repair(&self.trail.topic, table).await?;
-                self.upkeep.requested.insert(table.clone(), Instant::now());
+        let mut wanted = BTreeMap::new();
+        for TopicState { content, copy, .. } in self.topics.states().values() {
+            if copy.defect() == Some(Defect::Replaced) && !departed.contains(&content.table) {
+                wanted.insert(content.table.clone(), Defect::Replaced);
             }
         }
+
+        let applied = round.checkpoints().get(&self.trail);
+        let next_offset = applied.and_then(|it| it.next_offset).unwrap_or(0);
+        let rereads = &mut self.upkeep.rereads;
+        let uncaptured =
+            rereads.request(&*self.context, &self.trail.topic, next_offset, &wanted).await?;
+        self.topics.edit_where(
+            |_, it| uncaptured.contains(&it.content.table) && !it.content.is_dropped,
+            |it| it.content.is_dropped = true,
+        );
         Ok(())
     }
 }

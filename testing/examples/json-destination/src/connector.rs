@@ -5,18 +5,24 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    AllowedPaths, Config, ConfigDef, ConfigKey, ErrorKind, Importance, KeyType, Problem,
-    SinkConnector, SinkTask, TopicPartition, WorkerOptions,
+    AllowedPaths, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Importance, KeyType,
+    Problem, SinkConnector, SinkTask, TopicPartition, WorkerOptions,
 };
 use highwater_destination::ApplyTask;
+use highwater_table_sink::keyed::{KeyedSink, KeyedStore as _, WRITE_MODE};
 
 use crate::file::FILE_NAME;
-use crate::store::{JsonStore, Result, stop};
+use crate::store::{JsonStore, Result};
 
 pub(crate) const CLASS: &str = "example.JsonSinkConnector";
 pub(crate) const FOLDER: &str = "json.folder";
 
 type Offsets = BTreeMap<TopicPartition, Option<i64>>;
+
+fn unusable(what: impl Into<String>) -> ConnectorError {
+    let remedy = "replicate into an empty, allowed folder under a new name";
+    ConnectorError::stop(JsonStore::REJECTED, ErrorKind::Configuration, what, remedy)
+}
 
 pub(crate) struct JsonSink {
     allowed: AllowedPaths,
@@ -26,7 +32,7 @@ pub(crate) struct JsonSink {
 impl JsonSink {
     pub(crate) fn new(allowed: AllowedPaths) -> Self {
         let key = ConfigKey::new(FOLDER, KeyType::Path, None, Importance::High, "The folder.");
-        Self { allowed, definition: ConfigDef::new(vec![key]) }
+        Self { allowed, definition: ConfigDef::new(vec![key, WRITE_MODE]) }
     }
 }
 
@@ -45,21 +51,22 @@ impl SinkConnector for JsonSink {
     }
 
     fn conflicts(&self, _: &Config, worker: WorkerOptions) -> Vec<Problem> {
-        // The reader decodes the original record, so a transform's mask would have no effect.
+        // The sink decodes the original record, so a transform's mask would have no effect.
         let problem = Problem::new("transforms", "are not supported by this sink");
         Vec::from_iter(worker.has_transforms.then_some(problem))
     }
 
     async fn alter_offsets(&self, _: &Config, _: &Offsets) -> Result<()> {
-        Err(stop(ErrorKind::Configuration, "the file's checkpoint cannot be moved"))
+        Err(unusable("the file's checkpoint cannot be moved"))
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>> {
         let path = self.allowed.resolve(&Path::new(config.text(FOLDER)).join(FILE_NAME));
-        let path = path.map_err(|error| stop(ErrorKind::Configuration, error.to_string()))?;
+        let path = path.map_err(|error| unusable(error.to_string()))?;
         if !path.parent().is_some_and(Path::is_dir) {
-            return Err(stop(ErrorKind::Configuration, "the folder does not exist"));
+            return Err(unusable("the folder does not exist"));
         }
-        Ok(Box::new(ApplyTask::new(JsonStore { connector: config.connector().to_owned(), path })))
+        let sink = KeyedSink::new(config.connector(), JsonStore::new(path));
+        Ok(Box::new(ApplyTask::new(sink)))
     }
 }

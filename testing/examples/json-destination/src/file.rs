@@ -1,25 +1,39 @@
-//! The file. One rename commits its tables together with their checkpoint.
+//! The file. One rename commits its tables together with the sink's state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Result, Write as _};
 use std::path::Path;
 
-use highwater_destination::StoredCheckpoint;
+use highwater_table_sink::keyed::{Row, Table};
 use serde::{Deserialize, Serialize};
-
-use crate::table::Table;
 
 pub(crate) const FILE_NAME: &str = "tables.json";
 
+/// The source's text for each column, by name.
+pub(crate) type Document = BTreeMap<String, Option<String>>;
+
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Contents {
-    /// The connector and the partition to which the file belongs.
-    pub(crate) owner: Option<String>,
-    /// The number of claims. Only the task with the latest claim may commit.
-    pub(crate) epoch: u64,
-    pub(crate) checkpoint: StoredCheckpoint,
-    pub(crate) tables: BTreeMap<String, Table>,
+    /// The id of the latest claim. Only its task may commit.
+    pub(crate) claim: String,
+    pub(crate) state: Option<String>,
+    pub(crate) tables: BTreeMap<String, StoredTable>,
+}
+
+/// A table's two sets of keys. A key is stored as a JSON array.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct StoredTable {
+    pub(crate) rows: BTreeMap<String, Document>,
+    pub(crate) unconfirmed: BTreeSet<String>,
+}
+
+pub(crate) fn document_of(table: &Table, row: Row) -> Document {
+    table.columns.iter().map(|column| column.name.clone()).zip(row).collect()
+}
+
+pub(crate) fn row_of(table: &Table, document: &Document) -> Row {
+    table.columns.iter().map(|column| document.get(&column.name).cloned().flatten()).collect()
 }
 
 pub(crate) fn read(path: &Path) -> Result<Contents> {
@@ -30,22 +44,19 @@ pub(crate) fn read(path: &Path) -> Result<Contents> {
 }
 
 /// Stores and returns the result of `edit`, unless that is `None`.
-pub(crate) async fn update(
+pub(crate) fn update(
     path: &Path,
-    edit: impl FnOnce(Contents) -> Option<Contents> + Send + 'static,
+    edit: impl FnOnce(Contents) -> Option<Contents>,
 ) -> Result<Option<Contents>> {
-    let path = path.to_owned();
-    let work = move || {
-        // The rename replaces the file, so the lock must be on its folder.
-        let folder = File::open(path.with_file_name("."))?;
-        folder.lock()?;
-        let Some(contents) = edit(read(&path)?) else { return Ok(None) };
-        let temporary = path.with_extension("new");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec(&contents)?)?;
-        file.sync_all()?;
-        fs::rename(temporary, path)?;
-        folder.sync_all().map(|()| Some(contents))
-    };
-    tokio::task::spawn_blocking(work).await?
+    // The rename replaces the file, so the lock must be on its folder.
+    let folder = File::open(path.with_file_name("."))?;
+    folder.lock()?;
+    let Some(contents) = edit(read(path)?) else { return Ok(None) };
+
+    let temporary = path.with_extension("new");
+    let mut file = File::create(&temporary)?;
+    file.write_all(&serde_json::to_vec(&contents)?)?;
+    file.sync_all()?;
+    fs::rename(temporary, path)?;
+    folder.sync_all().map(|()| Some(contents))
 }

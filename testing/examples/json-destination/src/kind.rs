@@ -1,23 +1,19 @@
 //! The destination's part in `highwater replicate`, `highwater verify` and the console.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_connector::{Column, SinkConnector};
+use highwater_connector::SinkConnector;
 use highwater_control::error::CommandError;
 use highwater_control::host::{Host, Permission};
 use highwater_control::kind::{
-    Defect, Field, Form, Inventory, Location, Place, Settings, Target, TargetKind, Verifier,
-    literal_setting, setting,
+    Field, Form, Location, Place, Settings, Target, TargetKind, Verifier, literal_setting, setting,
 };
 use highwater_control::operator::Operator;
-use highwater_control::selection::qualified;
-use highwater_verify::{Cause, Error, StreamedColumn, StreamedTarget, TableName};
+use highwater_table_sink::keyed::{KeyedCopies, KeyedReader, Row, Table};
 
 use crate::connector::{CLASS, FOLDER, JsonSink};
 use crate::file::{self, FILE_NAME};
-use crate::table::{Row, Table};
 
 type Result<T, E = CommandError> = std::result::Result<T, E>;
 
@@ -57,7 +53,8 @@ impl TargetKind for JsonKind {
         // The server has another working folder than the command.
         let folder = std::path::absolute(given)?;
         let url = format!("{}{}", self.scheme(), folder.display());
-        let location = Location::new(url, CLASS, CommittedFile(folder.join(FILE_NAME)))
+        let copies = KeyedCopies::new(CommittedFile(folder.join(FILE_NAME)));
+        let location = Location::new(url, CLASS, copies)
             .with_setting(FOLDER, folder.display())
             .with_permission(Permission::Folder(folder));
         Ok(Box::new(location))
@@ -65,7 +62,7 @@ impl TargetKind for JsonKind {
 
     fn stored_verifier(&self, _: &str, sink: &Settings, host: &Host) -> Result<Box<dyn Verifier>> {
         let path = Path::new(setting(sink, FOLDER)).join(FILE_NAME);
-        Ok(Box::new(CommittedFile(host.allowed_paths.resolve(&path)?)))
+        Ok(Box::new(KeyedCopies::new(CommittedFile(host.allowed_paths.resolve(&path)?))))
     }
 
     fn place(&self, shown: &Settings) -> Place {
@@ -77,48 +74,17 @@ impl TargetKind for JsonKind {
 #[derive(Clone)]
 struct CommittedFile(PathBuf);
 
-impl CommittedFile {
-    fn table(&self, name: &TableName) -> Result<Option<Table>, Error> {
-        Ok(file::read(&self.0).map_err(unreadable)?.tables.remove(&qualified(name)))
-    }
-}
+impl KeyedReader for CommittedFile {
+    const UNREADABLE: &'static str = "JSON_UNREADABLE";
 
-fn unreadable(cause: impl ToString) -> Error {
-    Error { cause: Cause::Statement, code: "JSON_UNREADABLE", what: cause.to_string() }
-}
-
-impl Inventory for CommittedFile {
-    fn next_offset(&self) -> Result<u64> {
-        Ok(file::read(&self.0)?.checkpoint.next_offset.map_or(0, i64::unsigned_abs))
+    fn state(&self) -> Result<Option<String>, String> {
+        Ok(file::read(&self.0).map_err(|error| error.to_string())?.state)
     }
 
-    fn defects(&self) -> Result<BTreeMap<String, Defect>> {
-        // The sink stops instead of leaving a table incomplete.
-        Ok(BTreeMap::new())
-    }
-}
-
-impl StreamedTarget for CommittedFile {
-    fn name_of(&self, source: &TableName) -> TableName {
-        source.clone()
-    }
-
-    fn columns(&self, source: &TableName) -> Result<Option<Vec<StreamedColumn>>, Error> {
-        let as_text = |Column { name, .. }| StreamedColumn { name, type_name: "text" };
-        Ok(self.table(source)?.map(|table| table.columns.into_iter().map(as_text).collect()))
-    }
-
-    fn scan(
-        &self,
-        source: &TableName,
-        names: &[&str],
-        take: &mut dyn FnMut(Row),
-    ) -> Result<(), Error> {
-        let table = self.table(source)?.ok_or_else(|| unreadable("the table is missing"))?;
-        let position = |name: &&str| table.columns.iter().position(|column| column.name == *name);
-        for row in table.rows.values() {
-            let values = names.iter().map(|name| row.get(position(name)?).cloned());
-            take(values.collect::<Option<_>>().ok_or_else(|| unreadable("a column is missing"))?);
+    fn scan(&self, table: &Table, take: &mut dyn FnMut(Row)) -> Result<(), String> {
+        let mut contents = file::read(&self.0).map_err(|error| error.to_string())?;
+        for document in contents.tables.remove(&table.name).unwrap_or_default().rows.values() {
+            take(file::row_of(table, document));
         }
         Ok(())
     }

@@ -1,11 +1,10 @@
-//! An example destination: `json:FOLDER` keeps all tables and their checkpoint in
+//! An example destination: `json:FOLDER` keeps all tables and the sink's state in
 //! `FOLDER/tables.json`. Every commit rewrites that file, so it suits only small tables.
 
 mod connector;
 mod file;
 mod kind;
 mod store;
-mod table;
 
 pub use kind::JsonKind;
 pub use store::JsonStore;

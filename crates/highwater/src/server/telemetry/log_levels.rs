@@ -43,6 +43,7 @@ const CRATES: &[&str] = &[
     "highwater_sql_sink",
     "highwater_sqlserver",
     "highwater_streams",
+    "highwater_table_sink",
     "highwater_transforms",
     "highwater_verify",
     "highwater_worker",

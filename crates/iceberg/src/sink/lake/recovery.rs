@@ -58,7 +58,7 @@ impl Lake {
             return Ok(());
         }
 
-        let since_ms = self.state.freeze(source)?;
+        let since_ms = self.state.freeze(source, self.position)?;
         // A test can pass although the table fails again, and each restart reads more records.
         let age = Duration::from_millis(now_ms().saturating_sub(since_ms).max(0).cast_unsigned());
         let shortest = if error.retry == Retry::Never { MIN_PAUSE } else { Duration::ZERO };
@@ -71,13 +71,25 @@ impl Lake {
         Ok(())
     }
 
+    /// Returns true if a table has committed records that this task has yet to read.
+    fn is_replaying(&self, next_offset: i64) -> bool {
+        self.mirrors.values().any(|it| it.checkpoint.next_offset > next_offset)
+    }
+
+    /// Returns true if this task has read the records that the tables of an earlier stop lack.
+    pub(super) fn has_passed_stop(&self, next_offset: i64) -> bool {
+        self.state.ledger.stopped_at.is_none_or(|offset| offset < next_offset)
+            && !self.is_replaying(next_offset)
+    }
+
     /// Ends the task if a stopped table can be written again, or if no other table is left.
     pub(in crate::sink) fn test_stopped(
         &mut self,
         next_offset: i64,
         has_caught_up: bool,
     ) -> Result<()> {
-        if has_caught_up {
+        // A paused task counts as caught up too, although it has not retried anything.
+        if has_caught_up && self.has_passed_stop(next_offset) {
             self.state.forget_stop();
         }
         if let Some(stop) = self
@@ -90,7 +102,7 @@ impl Lake {
         }
 
         // A restart during the replay would keep the other tables from ever getting a new record.
-        let is_replaying = self.mirrors.values().any(|it| it.checkpoint.next_offset > next_offset);
+        let is_replaying = self.is_replaying(next_offset);
         for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
             let began = Instant::now();
             let Stop { error, test_at: Some(due), .. } = &self.stopped[&source] else { continue };

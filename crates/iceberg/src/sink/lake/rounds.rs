@@ -110,7 +110,8 @@ impl Lake {
                 mirror.commit(entry, end)
             },
         )?;
-        if self.state.ledger.next_offset != applied.next_offset {
+        if self.state.ledger.next_offset != applied.next_offset && self.has_passed_stop(next_offset)
+        {
             self.state.forget_stop();
             self.state.ledger.stopped_tables.clear();
         }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use highwater_destination::Store;
 use highwater_destination::conformance::{self, Scenario, Subject};
 use highwater_example_destination::JsonStore;
+use highwater_table_sink::keyed::KeyedSink;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -28,27 +29,32 @@ impl Subject for Folder {
     }
 
     fn store(&self) -> impl Store {
-        JsonStore { connector: "copy".to_owned(), path: self.file() }
+        KeyedSink::new("copy", JsonStore::new(self.file()))
     }
 
     async fn notes(&mut self, table: &str) -> Vec<String> {
         let Ok(text) = std::fs::read_to_string(self.file()) else { return Vec::new() };
         let contents: Value = text.parse().unwrap();
         let rows = contents["tables"][format!("public.{table}")]["rows"].as_object();
-        let note = |row: &Value| Some(row.as_array()?.last()?.as_str()?.to_owned());
-        rows.into_iter().flatten().map(|(_, row)| note(row).unwrap()).collect()
+        let notes = rows.into_iter().flatten().map(|(_, row)| row["note"].as_str().unwrap());
+        notes.map(str::to_owned).collect()
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_file_passes_every_scenario() {
     conformance::run(&mut Folder::new()).await;
+    conformance::run_table_rules(&mut Folder::new()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_file_survives_a_crash_at_every_call() {
     // Each run of the large transaction parses several megabytes.
-    for scenario in Scenario::ALL.iter().filter(|it| **it != Scenario::LargeTransaction) {
+    for scenario in Scenario::ALL
+        .iter()
+        .chain(Scenario::TABLE_RULES)
+        .filter(|it| **it != Scenario::LargeTransaction)
+    {
         conformance::crash_at_every_call(&mut Folder::new(), *scenario).await;
     }
 }

@@ -1,0 +1,112 @@
+//! Reads a store for the commands that wait for a sink, verify its copies or repair them.
+
+use std::collections::BTreeMap;
+
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Defect, Inventory};
+use highwater_control::selection::qualified;
+use highwater_verify::{Cause, Error, StreamedColumn, StreamedTarget, TableName};
+
+use super::saved::{CopiedTable, SavedState};
+use super::{Row, Table};
+
+/// Reads what a sink has committed, without claiming the store. Its calls block. An error is a
+/// sentence without any value.
+pub trait KeyedReader {
+    /// The code of its errors.
+    const UNREADABLE: &'static str;
+
+    /// Returns the state that was last committed.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    fn state(&self) -> Result<Option<String>, String>;
+
+    /// Calls `take` with each row of a copy.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    fn scan(&self, table: &Table, take: &mut dyn FnMut(Row)) -> Result<(), String>;
+}
+
+/// The copies in a store, as `Location` and `TargetKind::stored_verifier` need them. Each call reads
+/// the state again, because the sink may have committed since.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct KeyedCopies<R> {
+    reader: R,
+}
+
+impl<R: KeyedReader> KeyedCopies<R> {
+    /// Wraps a reader, without calling it.
+    pub const fn new(reader: R) -> Self {
+        Self { reader }
+    }
+
+    fn unreadable(what: String) -> Error {
+        Error { cause: Cause::Statement, code: R::UNREADABLE, what }
+    }
+
+    fn state(&self) -> Result<SavedState, Error> {
+        let text = self.reader.state().map_err(Self::unreadable)?;
+        let state = text.as_deref().map(SavedState::parse).transpose();
+        Ok(state.map_err(Self::unreadable)?.unwrap_or_default())
+    }
+
+    fn copy_of(&self, source: &TableName) -> Result<Option<Table>, Error> {
+        let source = qualified(source);
+        Ok(self.state()?.tables.into_values().find(|it| it.source == source).map(|it| it.copy))
+    }
+}
+
+impl<R: KeyedReader> Inventory for KeyedCopies<R> {
+    fn next_offset(&self) -> Result<u64, CommandError> {
+        Ok(self.state()?.checkpoint.next_offset.map_or(0, i64::unsigned_abs))
+    }
+
+    fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError> {
+        let mut defects = BTreeMap::new();
+        for CopiedTable { source, state, .. } in self.state()?.tables.into_values() {
+            if state.kept_rows().is_some() {
+                defects.insert(source, Defect::KeptRows);
+            } else if !state.is_complete() {
+                defects.insert(source, Defect::Recorded("is incomplete"));
+            }
+        }
+        Ok(defects)
+    }
+
+    fn omissions(&self) -> Result<Vec<String>, CommandError> {
+        Ok(self.state()?.omissions.into_values().collect())
+    }
+}
+
+impl<R: KeyedReader> StreamedTarget for KeyedCopies<R> {
+    fn name_of(&self, source: &TableName) -> TableName {
+        source.clone()
+    }
+
+    fn columns(&self, source: &TableName) -> Result<Option<Vec<StreamedColumn>>, Error> {
+        let Some(copy) = self.copy_of(source)? else { return Ok(None) };
+        let names = copy.columns.into_iter().map(|column| column.name);
+        Ok(Some(names.map(|name| StreamedColumn { name, type_name: "text" }).collect()))
+    }
+
+    fn scan(
+        &self,
+        source: &TableName,
+        names: &[&str],
+        take: &mut dyn FnMut(Row),
+    ) -> Result<(), Error> {
+        let copy = self.copy_of(source)?.unwrap_or_default();
+        let positions =
+            names.iter().map(|name| copy.columns.iter().position(|it| it.name == *name));
+        let Some(positions) = positions.collect::<Option<Vec<_>>>() else {
+            return Err(Self::unreadable(format!("the copy of {} has changed", qualified(source))));
+        };
+
+        let mut select =
+            |row: Row| take(positions.iter().map(|at| row.get(*at).cloned().flatten()).collect());
+        self.reader.scan(&copy, &mut select).map_err(Self::unreadable)
+    }
+}

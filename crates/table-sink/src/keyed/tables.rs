@@ -1,0 +1,198 @@
+//! Follows the source's tables through creation, migrations, renames and drops.
+
+use std::sync::Arc;
+
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use highwater_connector::{TableDescription, TableKey, schema_topic};
+
+use super::layout::Layout;
+use super::saved::{CopiedTable, Rewrite};
+use super::writer::KeyedWriter;
+use super::{KeyedStore, Row, Space};
+use crate::Result;
+use crate::event::{TableEvent, describe};
+use crate::state::{CopyEvent, Defect};
+
+const REPLACED: CopyEvent = CopyEvent::Damaged(Defect::Replaced);
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    fn copy_name(&self, source: &str) -> String {
+        self.selection.copy_name(source).unwrap_or_else(|| source.to_owned())
+    }
+
+    fn layout_of(&self, description: TableDescription) -> Layout {
+        Layout::new(self.copy_name(&description.table), description)
+    }
+
+    async fn described_layout(&mut self, event: &ChangeEvent<'_>) -> Result<Option<Layout>> {
+        let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
+        Ok(found.await?.filter(|it| !it.columns.is_empty()).map(|it| self.layout_of(it)))
+    }
+
+    /// Returns the layout of a row, which its copy then follows.
+    pub(super) async fn layout_of_row(
+        &mut self,
+        event: &ChangeEvent<'_>,
+    ) -> Result<Option<Arc<Layout>>> {
+        let Some((source, version)) = event.table_key() else { return Ok(None) };
+        if let Some(known) = self.layouts.get(source).filter(|it| it.description.version == version)
+        {
+            return Ok(Some(Arc::clone(known)));
+        }
+
+        let Some(layout) = Box::pin(self.described_layout(event)).await? else { return Ok(None) };
+        Box::pin(self.follow(&layout.copy.name, &layout.description)).await?;
+        let layout = Arc::new(layout);
+        self.layouts.insert(source.to_owned(), Arc::clone(&layout));
+        Ok(Some(layout))
+    }
+
+    /// Returns the name of the copy that a record without a row affects, if there is one.
+    pub(super) async fn copy_of_mark(
+        &mut self,
+        kind: TableEvent,
+        event: &ChangeEvent<'_>,
+    ) -> Result<Option<String>> {
+        let Some(source) = event.qualified_table() else { return Ok(None) };
+        let layout = self.described_layout(event).await?;
+
+        // Such a record can have an outdated description. A snapshot's own version is followed at its
+        // beginning, so that the snapshot repairs whatever that change damages.
+        if let Some(Layout { copy, description, .. }) = &layout {
+            let mut versions = self.state.tables.values().filter(|it| it.has_id_of(description));
+            let is_outdated = versions.any(|it| it.revision > description.identity.revision);
+            let has_copy = self.state.tables.contains_key(&copy.name);
+            if !is_outdated
+                && !description.identity.is_dropped
+                && (!has_copy || kind == TableEvent::SnapshotBegin)
+            {
+                self.follow(&copy.name, description).await?;
+            }
+        } else if matches!(kind, TableEvent::Gap(_)) {
+            self.register_undescribed(source);
+        }
+
+        // The source empties a renamed table's former name, but a rule can keep the copy the same.
+        let mut copies = self.state.tables.iter();
+        Ok(copies.find(|(_, it)| it.source == source).map(|(name, _)| name.clone()))
+    }
+
+    /// Gives a table a state even if it has no description, so that its defect is remembered.
+    pub(super) fn register_undescribed(&mut self, source: &str) {
+        let name = self.copy_name(source);
+        let description = TableDescription { table: source.to_owned(), ..Default::default() };
+        self.state.tables.entry(name).or_insert_with_key(|it| CopiedTable::new(it, &description));
+    }
+
+    /// Makes the copy `name` match a version of its table, and creates it if necessary.
+    pub(super) async fn follow(&mut self, name: &str, next: &TableDescription) -> Result<()> {
+        self.layouts.retain(|_, layout| layout.copy.name != name);
+        // The pending rows have the earlier columns.
+        self.flush().await?;
+        if let Some(table) = self.state.tables.get_mut(name) {
+            let Some(rewrite) = table.follow(next) else { return Ok(()) };
+            return self.rewrite(name, &rewrite).await;
+        }
+
+        let mut table = CopiedTable::new(name, next);
+        // The earlier rows are in a copy of another name.
+        if self.state.tables.values().any(|it| it.has_id_of(next) || it.source == next.table) {
+            table.state.apply(REPLACED);
+        }
+        self.remove_where(|it| it.source == next.table).await?;
+        self.state.tables.insert(name.to_owned(), table);
+        Ok(())
+    }
+
+    /// Writes each row again, with its values under their new names, and without the dropped ones.
+    async fn rewrite(&mut self, name: &str, Rewrite { from, origins }: &Rewrite) -> Result<()> {
+        self.distrust_replay(name).await?;
+        let Some(CopiedTable { copy, .. }) = self.state.tables.get(name) else { return Ok(()) };
+
+        let mut cursor = None;
+        loop {
+            self.reporter.step()?;
+            let page = self.store.list(from, Space::Rows, cursor.as_deref()).await?;
+            let rows = self.store.get(from, &page.keys).await?;
+            let rows = rows.into_iter().map(|row| row.map(|row| rearranged(&row, origins)));
+            self.store.write(copy, Space::Rows, page.keys.into_iter().zip(rows).collect()).await?;
+
+            cursor = page.next;
+            if cursor.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Applies a `ddl` record.
+    pub(super) async fn alter(&mut self, change: &SchemaChange) -> Result<()> {
+        self.note_moved_rows(change);
+        if change.columns.is_empty() {
+            // The rows of such a partition arrive under the name of its root.
+            let id = &change.table_id;
+            return self.remove_where(|it| id.is_some() && it.id == *id).await;
+        }
+
+        let description = self.description_after(change).await?;
+        if change.actions.contains(&SchemaAction::TableDropped) {
+            // The rows of a rebuilt table stay until its replacement has been read.
+            if description.identity.is_rebuilt || change.is_displaced {
+                return Ok(());
+            }
+            return self.remove_copy_of(&change.table, change).await;
+        }
+
+        let Layout { copy, description, .. } = self.layout_of(description);
+        self.follow(&copy.name, &description).await?;
+        for action in &change.actions {
+            if let SchemaAction::TableRenamed { from } = action {
+                self.remove_copy_of(from, change).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records a defect for a partitioned table whose copy has the rows of a partition that has left.
+    fn note_moved_rows(&mut self, change: &SchemaChange) {
+        for action in &change.actions {
+            let root = match action {
+                SchemaAction::PartitionDetached { parents } => parents.last(),
+                SchemaAction::TableDropped => change.parents.last(),
+                _ => None,
+            };
+            if let Some(root) = root {
+                self.state.note(Some(&root.table), &REPLACED);
+            }
+        }
+    }
+
+    /// Returns the table's new description. A source can write it only after the record.
+    async fn description_after(&mut self, change: &SchemaChange) -> Result<TableDescription> {
+        let key = TableKey { table: change.table.clone(), version: change.version };
+        let topic = schema_topic(&self.trail.topic);
+        let known = self.descriptions.including(&*self.context, &topic, Some(&key)).await?;
+        Ok(known.get(&key).cloned().unwrap_or_else(|| change.description()))
+    }
+
+    /// Removes the copy of a name that the table has lost, unless another table has taken it.
+    async fn remove_copy_of(&mut self, source: &str, change: &SchemaChange) -> Result<()> {
+        self.remove_where(|it| it.source == source && (it.id.is_none() || it.id == change.table_id))
+            .await
+    }
+
+    async fn remove_where(&mut self, is_gone: impl Fn(&CopiedTable) -> bool + Send) -> Result<()> {
+        let gone = self.state.tables.values().filter(|it| is_gone(it));
+        let names: Vec<_> = gone.map(|it| it.copy.name.clone()).collect();
+        for name in names {
+            self.empty(&name).await?;
+            self.state.tables.remove(&name);
+            self.layouts.retain(|_, layout| layout.copy.name != name);
+        }
+        Ok(())
+    }
+}
+
+fn rearranged(row: &Row, origins: &[Option<usize>]) -> Row {
+    origins.iter().map(|origin| row.get((*origin)?).cloned().flatten()).collect()
+}

@@ -1,0 +1,316 @@
+//! Applies batches of the trail to a store.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_cdc::apply::Descriptions;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
+    TopicPartition,
+};
+use highwater_destination::internal::rebuilds_of;
+use highwater_destination::selection::Selection;
+use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Written};
+
+use super::layout::{ChangedRows, Layout};
+use super::pending::{PendingRow, PendingWrites};
+use super::saved::SavedState;
+use super::upkeep::Upkeep;
+use super::{KeyedStore, Space};
+use crate::Result;
+use crate::event::{Gap, TableEvent, decode_entry};
+use crate::state::{CopyEvent, Defect};
+use crate::status::CopyStatus;
+
+/// The reason why a record was not applied.
+enum ApplyError {
+    /// The record is bad, for this reason, and has changed no row.
+    BadRecord(String),
+    /// The store or the log has failed, possibly for the changes of many records.
+    Failed(ConnectorError),
+}
+
+impl From<ConnectorError> for ApplyError {
+    fn from(error: ConnectorError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The writer of a store that this task has claimed.
+pub struct KeyedWriter<S> {
+    pub(super) store: S,
+    pub(super) state: SavedState,
+    /// The state that the store has.
+    pub(super) saved: SavedState,
+    pub(super) trail: TopicPartition,
+    pub(super) context: Arc<dyn SinkContext>,
+    pub(super) reporter: Reporter,
+    pub(super) selection: Selection,
+    pub(super) descriptions: Descriptions,
+    /// The layout that each copy is known to follow, by the table's name in the source.
+    pub(super) layouts: HashMap<String, Arc<Layout>>,
+    pub(super) upkeep: Upkeep,
+    pub(super) swept_rows: u64,
+    /// The generation to which the cached descriptions belong.
+    generation: Option<Generation>,
+    /// The changes that the store does not have yet, by the name of their copy.
+    pending: BTreeMap<String, PendingWrites>,
+    /// The id of the trail's topic, which tells its offsets from those of an earlier one.
+    topic_id: String,
+    rows: u64,
+}
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    pub(super) fn new(
+        store: S,
+        state: SavedState,
+        trail: &TopicPartition,
+        context: &Arc<dyn SinkContext>,
+        reporter: Reporter,
+        selection: Selection,
+    ) -> Self {
+        Self {
+            store,
+            topic_id: state.checkpoint.restore().topic_id.unwrap_or_default(),
+            saved: state.clone(),
+            state,
+            trail: trail.clone(),
+            context: Arc::clone(context),
+            reporter,
+            selection,
+            descriptions: Descriptions::default(),
+            layouts: HashMap::new(),
+            upkeep: Upkeep::default(),
+            swept_rows: 0,
+            generation: None,
+            pending: BTreeMap::new(),
+            rows: 0,
+        }
+    }
+
+    async fn apply(&mut self, entry: &Entry<bool>) -> Result<(), ApplyError> {
+        let record = &entry.record;
+        let event = decode_entry(entry).map_err(ApplyError::BadRecord)?;
+        if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
+            self.descriptions = Descriptions::default();
+            self.layouts.clear();
+        }
+
+        let kind = TableEvent::of(&event);
+        if kind != TableEvent::Row {
+            return Box::pin(self.apply_mark(kind, record, &event)).await;
+        }
+
+        let Some(layout) = self.layout_of_row(&event).await? else {
+            return Err(ApplyError::BadRecord("it has no row of a described table".to_owned()));
+        };
+        self.add_change(record, &event, &layout).map_err(|reason| {
+            ApplyError::BadRecord(format!("in {}, {reason}", layout.description.table))
+        })
+    }
+
+    /// Applies a record that has no row.
+    async fn apply_mark(
+        &mut self,
+        kind: TableEvent,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Result<(), ApplyError> {
+        self.flush().await?;
+        if kind == TableEvent::SchemaChange {
+            let Ok(change) = event.schema_change() else {
+                return Err(ApplyError::BadRecord("its schema change is not readable".to_owned()));
+            };
+            // Without a structured change, the next row shows the new columns.
+            if let Some(change) = change {
+                self.alter(&change).await?;
+            }
+            return Ok(());
+        }
+
+        match (kind, self.copy_of_mark(kind, event).await?) {
+            (TableEvent::Gap(gap), _) => {
+                self.state.note(event.qualified_table(), &CopyEvent::Gap(gap));
+            }
+            (TableEvent::Truncate, Some(name)) => self.empty(&name).await?,
+            (TableEvent::SnapshotBegin, Some(name)) => self.begin_snapshot(&name).await?,
+            (TableEvent::SnapshotEnd, Some(name)) => self.end_snapshot(&name, record).await?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Adds a change to the pending writes, or returns the reason why it is bad.
+    fn add_change(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: &Layout,
+    ) -> Result<(), String> {
+        let rows = layout.rows(event)?;
+        // The source has run these actions even if the record turns out to be bad.
+        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
+            for child in layout.cascades(&rows) {
+                self.state.note(Some(child), &CopyEvent::Damaged(Defect::UnloggedCascade));
+            }
+        }
+
+        let ChangedRows { before, after } = rows;
+        if !layout.has_key() && (before.is_some() || event.operation == Operation::Update) {
+            return Err("only inserts can be applied, because it has no key".to_owned());
+        }
+        let old_key = before.map(|row| layout.key_of(&row)).transpose()?;
+        let pending = self.pending.entry(layout.copy.name.clone()).or_default();
+
+        if let Some(after) = after {
+            let key = match layout.has_key() {
+                true => layout.key_of(&after)?,
+                false => vec![format!("{}:{}", self.topic_id, record.offset)],
+            };
+            let row = PendingRow::new(&after);
+            let checked = self.store.check_row(&layout.copy, &row.values);
+            checked
+                .map_err(|reason| format!("{} is rejected: {reason}", layout.subject(&after)))?;
+            pending.put(old_key.filter(|old| *old != key), key, row);
+        } else {
+            pending.delete(old_key.ok_or("it has no row")?);
+        }
+        self.rows += 1;
+        Ok(())
+    }
+
+    /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that.
+    async fn skip(&mut self, entry: &Entry<bool>, reason: &str) -> Result<()> {
+        let what =
+            format!("the record at offset {} cannot be written: {reason}", entry.record.offset);
+        let remedy = "exclude the table, or set errors.tolerance=all to skip the record";
+        let error = ConnectorError::stop(S::REJECTED, ErrorKind::Data, what, remedy);
+        let reported = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await;
+        reported.or_else(|error| rebuilds_of(&self.reporter).excuse(&entry.record, error))?;
+
+        let event = decode_entry(entry).ok();
+        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        if let Some(table) = table {
+            self.register_undescribed(table);
+        }
+        self.state.note(table, &CopyEvent::Damaged(Defect::SkippedChange));
+        Ok(())
+    }
+
+    /// Passes the pending writes to the store.
+    pub(super) async fn flush(&mut self) -> Result<()> {
+        for (name, pending) in std::mem::take(&mut self.pending) {
+            if pending.moves_values() {
+                self.distrust_replay(&name).await?;
+            }
+            let Some(table) = self.state.tables.get_mut(&name) else { continue };
+
+            let origins = pending.origins();
+            let mut stored = HashMap::new();
+            if !origins.is_empty() {
+                let rows = self.store.get(&table.copy, &origins).await?;
+                stored
+                    .extend(origins.into_iter().zip(rows).filter_map(|(it, row)| Some((it, row?))));
+            }
+            let (writes, events) = pending.finish(&stored);
+            events.into_iter().for_each(|event| table.state.apply(event));
+
+            if table.has_unconfirmed_keys() {
+                let confirmed = writes.iter().map(|(key, _)| (key.clone(), None)).collect();
+                self.store.write(&table.copy, Space::Unconfirmed, confirmed).await?;
+            }
+            self.store.write(&table.copy, Space::Rows, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// Precedes a write after which the records since the checkpoint must not be applied again. If the
+    /// task ends before its next commit, the next task finds a defect, and has the table read again.
+    pub(super) async fn distrust_replay(&mut self, name: &str) -> Result<()> {
+        let event = CopyEvent::Gap(Gap::NeedsSnapshot);
+        // The replay of a table that is new since the checkpoint writes every row before it reads it.
+        if !S::IS_ATOMIC
+            && let Some(table) = self.saved.tables.get_mut(name)
+            && table.state.changes_with(&event)
+        {
+            table.state.apply(event);
+            self.store.commit(&self.saved.to_json()).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn save(&mut self) -> Result<()> {
+        self.store.commit(&self.state.to_json()).await?;
+        self.saved.clone_from(&self.state);
+        self.publish_status();
+        Ok(())
+    }
+
+    pub(super) fn publish_status(&self) {
+        let departed = self.reporter.departed_tables();
+        let mut status = CopyStatus::default();
+        for (name, table) in &self.saved.tables {
+            if !table.is_uncaptured && !departed.contains(&table.source) {
+                status.add_defect(&format!("copy {name}"), &table.source, &table.state);
+                status.add_kept_rows(&table.source, &table.state);
+            }
+        }
+        self.reporter.publish(self.rows, status.into_facts(self.swept_rows));
+    }
+}
+
+#[async_trait]
+impl<S: KeyedStore> Destination for KeyedWriter<S> {
+    type Item = bool;
+
+    async fn recover(&mut self) -> Result<()> {
+        // The departed tables are known only after the claim.
+        self.publish_status();
+        Ok(())
+    }
+
+    async fn write(&mut self, batch: &mut Vec<Entry<bool>>, _round: &mut Round) -> Result<Written> {
+        for at in 0..batch.len() {
+            let entry = &batch[at];
+            if entry.follows_skip {
+                self.state.note(None, &CopyEvent::Damaged(Defect::SkippedChange));
+            }
+            if !entry.item {
+                continue;
+            }
+
+            let reason = match self.apply(entry).await {
+                Ok(()) => continue,
+                Err(ApplyError::Failed(error)) => return Err(error),
+                Err(ApplyError::BadRecord(reason)) => reason,
+            };
+            if let Err(error) = self.skip(entry, &reason).await {
+                batch.truncate(at);
+                return self.flush().await.map(|()| Written::Until(error));
+            }
+        }
+        self.flush().await.map(|()| Written::All)
+    }
+
+    async fn commit(&mut self, round: &Round) -> Result<()> {
+        for (id, omission) in round.omissions() {
+            match omission {
+                Some(text) => self.state.omissions.insert(id, text),
+                None => self.state.omissions.remove(&id),
+            };
+        }
+        if let Some(applied) = round.checkpoints().get(&self.trail) {
+            self.state.checkpoint = applied.into();
+        }
+        self.save().await
+    }
+
+    async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+        if !round.is_open() && self.upkeep.is_due() && self.run_upkeep(traffic).await? {
+            round.commit(self).await?;
+        }
+        Ok(())
+    }
+}

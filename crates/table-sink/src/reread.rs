@@ -1,0 +1,180 @@
+//! Asks the source to read tables again for one sink, without overloading it (rule R8).
+//!
+//! A source ignores a request for a table that it is reading, and a read can be cancelled. So a table
+//! is requested whenever the source is idle, and the sink has applied all that the source has read.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use highwater_connector::SinkContext;
+use highwater_connector::internal::SourceReads;
+use tokio::time::Instant;
+
+use crate::Result;
+use crate::state::Defect;
+
+/// The pause between two requests for a table doubles within these limits.
+const FIRST_PAUSE: Duration = Duration::from_secs(15);
+const MAX_PAUSE: Duration = Duration::from_secs(3600);
+
+/// The defect of each table that needs a read, by its name in the source.
+type Wanted = BTreeMap<String, Defect>;
+
+struct LastRequest {
+    at: Instant,
+    pause: Duration,
+    /// Whether a snapshot of the table has ended since.
+    is_served: bool,
+}
+
+/// The source's state, and the tables that needed a read before it was taken.
+struct Sample {
+    reads: SourceReads,
+    wanted: Wanted,
+}
+
+#[derive(Default, PartialEq, Eq, Debug)]
+struct Decision {
+    due: Vec<String>,
+    uncaptured: Vec<String>,
+}
+
+/// One task's requests for snapshots.
+#[derive(Default)]
+pub struct Rereads {
+    sample: Option<Sample>,
+    requests: HashMap<String, LastRequest>,
+}
+
+impl Rereads {
+    /// Notes the end of a table's snapshot.
+    pub fn note_read(&mut self, table: &str) {
+        if let Some(last) = self.requests.get_mut(table) {
+            last.is_served = true;
+        }
+    }
+
+    /// Requests the reads that are due. `wanted` is the state before `next_offset`. Returns the wanted
+    /// tables that the source no longer captures, for which no read will come.
+    ///
+    /// # Errors
+    /// If the log is unreachable.
+    pub async fn request(
+        &mut self,
+        context: &dyn SinkContext,
+        trail: &str,
+        next_offset: i64,
+        wanted: &Wanted,
+    ) -> Result<Vec<String>> {
+        let store = context.removal_evidence().and_then(|worker| worker.rebuild_store());
+        if wanted.is_empty() {
+            self.sample = None;
+        } else if self.sample.is_none()
+            && let Some(store) = store
+        {
+            let reads = store.source_reads(trail).await?;
+            self.sample = reads.map(|reads| Sample { reads, wanted: wanted.clone() });
+        }
+
+        let Decision { due, uncaptured } = self.decide(next_offset, wanted, Instant::now());
+        for table in due {
+            context.request_repair(trail, &table).await?;
+        }
+        Ok(uncaptured)
+    }
+
+    fn decide(&mut self, next_offset: i64, wanted: &Wanted, now: Instant) -> Decision {
+        let mut decision = Decision::default();
+        // Until then, the rows of a finished read may be waiting in the trail.
+        let Some(sample) = self.sample.take_if(|it| it.reads.trail_end <= next_offset) else {
+            return decision;
+        };
+
+        let SourceReads { busy, idle, request_limit, .. } = sample.reads;
+        let room = request_limit.max(1).saturating_sub(busy.len());
+        for (table, defect) in wanted {
+            if !sample.wanted.contains_key(table) || busy.contains(table) {
+                continue;
+            }
+            if !idle.contains(table) {
+                decision.uncaptured.push(table.clone());
+            } else if decision.due.len() < room
+                && let Some(pause) = self.next_pause(table, *defect, now)
+            {
+                self.requests
+                    .insert(table.clone(), LastRequest { at: now, pause, is_served: false });
+                decision.due.push(table.clone());
+            }
+        }
+        decision
+    }
+
+    /// Returns the pause that follows a request now, or `None` if the last pause is not over.
+    fn next_pause(&self, table: &str, defect: Defect, now: Instant) -> Option<Duration> {
+        let Some(last) = self.requests.get(table) else { return Some(FIRST_PAUSE) };
+        let elapsed = now - last.at;
+
+        // Another migration does not indicate that reads fail, or that ordinary writes cause them.
+        let is_new_migration = last.is_served && defect == Defect::Replaced;
+        if is_new_migration || elapsed >= 2 * MAX_PAUSE {
+            return (elapsed >= FIRST_PAUSE).then_some(FIRST_PAUSE);
+        }
+        (elapsed >= last.pause).then(|| MAX_PAUSE.min(last.pause * 2))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wanted(tables: &str, defect: Defect) -> Wanted {
+        tables.split(' ').map(|table| (table.to_owned(), defect)).collect()
+    }
+
+    fn sample(wanted: &Wanted) -> Option<Sample> {
+        let reads = SourceReads {
+            busy: ["busy".to_owned()].into(),
+            idle: ["a", "b", "c"].map(str::to_owned).into(),
+            request_limit: 3,
+            trail_end: 10,
+        };
+        Some(Sample { reads, wanted: wanted.clone() })
+    }
+
+    /// Returns the seconds at which a table that always has `defect` is requested.
+    fn request_times(defect: Defect, is_served: bool) -> Vec<u64> {
+        let wanted = wanted("a", defect);
+        let start = Instant::now();
+        let mut rereads = Rereads::default();
+        let mut times = Vec::new();
+        for second in 0..60 {
+            rereads.sample = sample(&wanted);
+            if !rereads.decide(10, &wanted, start + Duration::from_secs(second)).due.is_empty() {
+                times.push(second);
+            }
+            if is_served {
+                rereads.note_read("a");
+            }
+        }
+        times
+    }
+
+    #[test]
+    fn a_sample_is_used_once_the_sink_has_reached_it() {
+        let sampled = wanted("a b busy c gone", Defect::Replaced);
+        let mut rereads = Rereads { sample: sample(&sampled), ..Rereads::default() };
+        let present = wanted("a b busy c gone new", Defect::Replaced);
+
+        assert_eq!(rereads.decide(9, &present, Instant::now()), Decision::default());
+        let decision = rereads.decide(10, &present, Instant::now());
+        assert_eq!(decision.due, ["a", "b"]);
+        assert_eq!(decision.uncaptured, ["gone"]);
+    }
+
+    #[test]
+    fn the_pause_grows_unless_a_new_migration_follows_a_read() {
+        assert_eq!(request_times(Defect::Replaced, false), [0, 15, 45]);
+        assert_eq!(request_times(Defect::UnloggedCascade, true), [0, 15, 45]);
+        assert_eq!(request_times(Defect::Replaced, true), [0, 15, 30, 45]);
+    }
+}

@@ -1,0 +1,132 @@
+//! Tracks why a copy may differ from its table, and whether a snapshot may remove rows. No I/O.
+//!
+//! A sink commits the state with its checkpoint. Its JSON is a stored format: fields may only be added.
+
+#[cfg(test)]
+mod tests;
+
+use highwater_destination::internal::KeptRows;
+use serde::{Deserialize, Serialize};
+
+use crate::event::Gap;
+
+/// A reason why a copy may differ from its table. Of several, the one that is declared last is kept.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Defect {
+    /// The copy had other programs' rows, so the sink may remove none.
+    NotAdopted,
+    /// The source or the sink has skipped a record.
+    SkippedChange,
+    /// A change lacked values, and the copy could not supply them.
+    PartialRow,
+    /// The source may have run a foreign key action without logging it.
+    UnloggedCascade,
+    /// The copy, its table or the form of its rows was replaced, or the trail relies on a snapshot.
+    Replaced,
+}
+
+/// An event that affects what is known about a copy.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CopyEvent {
+    /// A snapshot's begin mark.
+    SnapshotBegan,
+    /// A snapshot's end mark, with the rows that the guard on removals has kept.
+    SnapshotEnded(Option<KeptRows>),
+    /// A gap record.
+    Gap(Gap),
+    /// The copy has got a defect. A running snapshot may have read the affected rows already.
+    Damaged(Defect),
+    /// An update lacked values, and the copy lacks its row. A running snapshot has yet to read that row.
+    RowNotFound,
+    /// The sink continues at another place, so a running snapshot may lack rows.
+    PositionChanged,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+struct RunningSnapshot {
+    /// The defect that has arisen since the snapshot began, and therefore outlasts it.
+    lasting_defect: Option<Defect>,
+}
+
+/// The state of one table's copy. The default is a complete copy.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CopyState {
+    defect: Option<Defect>,
+    kept_rows: Option<KeptRows>,
+    /// The snapshot of which the copy has received every record so far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    snapshot: Option<RunningSnapshot>,
+}
+
+impl CopyState {
+    /// Moves to the state after `event`.
+    pub fn apply(&mut self, event: CopyEvent) {
+        match event {
+            // The snapshot may be cancelled, so its beginning repairs nothing.
+            CopyEvent::SnapshotBegan => self.snapshot = Some(RunningSnapshot::default()),
+            CopyEvent::SnapshotEnded(kept_rows) => {
+                if let Some(snapshot) = self.snapshot.take() {
+                    self.defect = snapshot.lasting_defect;
+                    self.kept_rows = kept_rows;
+                }
+            }
+            CopyEvent::Gap(Gap::SkippedChange) | CopyEvent::Damaged(Defect::SkippedChange) => {
+                self.note_lost_records(Defect::SkippedChange);
+            }
+            CopyEvent::Gap(Gap::NeedsSnapshot) => self.note_lost_records(Defect::Replaced),
+            CopyEvent::Gap(Gap::MissingDefault) => self.note(Defect::Replaced),
+            CopyEvent::Damaged(defect) => self.note(defect),
+            CopyEvent::RowNotFound => self.defect = self.defect.max(Some(Defect::PartialRow)),
+            CopyEvent::PositionChanged if self.is_reading() => {
+                self.note_lost_records(Defect::SkippedChange);
+            }
+            CopyEvent::PositionChanged => {}
+        }
+    }
+
+    /// Returns true if `event` would change the state, which must then be stored.
+    pub fn changes_with(&self, event: &CopyEvent) -> bool {
+        let mut next = self.clone();
+        next.apply(event.clone());
+        next != *self
+    }
+
+    /// Returns true if a snapshot is running, and its end may remove the rows that it lacks.
+    pub const fn is_reading(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
+    /// Returns true if the copy has exactly the table's rows, as of the sink's position.
+    pub const fn is_complete(&self) -> bool {
+        self.defect.is_none() && self.kept_rows.is_none() && self.snapshot.is_none()
+    }
+
+    /// Returns the reason why the copy may differ now.
+    pub const fn defect(&self) -> Option<Defect> {
+        self.defect
+    }
+
+    /// Returns the defect that will remain even if the running snapshot ends.
+    pub fn lasting_defect(&self) -> Option<Defect> {
+        self.snapshot.map_or(self.defect, |snapshot| snapshot.lasting_defect)
+    }
+
+    /// Returns the rows that the last whole snapshot lacked, and that the copy still has.
+    pub const fn kept_rows(&self) -> Option<&KeptRows> {
+        self.kept_rows.as_ref()
+    }
+
+    fn note(&mut self, defect: Defect) {
+        self.defect = self.defect.max(Some(defect));
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.lasting_defect = snapshot.lasting_defect.max(Some(defect));
+        }
+    }
+
+    /// Abandons the running snapshot too, because its end would treat a lost row as deleted.
+    fn note_lost_records(&mut self, defect: Defect) {
+        self.snapshot = None;
+        self.note(defect);
+    }
+}

@@ -1,0 +1,78 @@
+//! Derives a sink's warnings from the states of its copies, so each ends with its cause. No I/O.
+
+use highwater_connector::Fact;
+use highwater_destination::internal::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
+
+use crate::state::{CopyState, Defect};
+
+const MAX_WARNINGS: usize = 10;
+
+/// The last step of most remedies.
+pub const REQUEST_SNAPSHOT: &str = "request a snapshot of the table";
+
+/// Returns the warning of a copy's defect. `copy` names the copy, as in "topic orders".
+pub fn defect_warning(copy: &str, table: &str, state: &CopyState) -> Option<String> {
+    let (cause, preparation) = match state.defect()? {
+        Defect::NotAdopted => ("it had other programs' rows", "let the sink remove rows, and "),
+        Defect::SkippedChange => ("a change was skipped", "fix the cause, and "),
+        Defect::PartialRow => (
+            "a row was sent without its unchanged values",
+            "make the source log whole rows, as with REPLICA IDENTITY FULL, and ",
+        ),
+        Defect::UnloggedCascade => ("the source ran a foreign key action without logging it", ""),
+        Defect::Replaced => (
+            "the copy, the table, some changes or the form of the rows were replaced",
+            "unless the source reads it again by itself, ",
+        ),
+    };
+    let preparation = match state.lasting_defect() {
+        Some(_) => preparation,
+        None => "a snapshot has begun, and its end repairs that; only if it was cancelled, ",
+    };
+    Some(format!("{copy} may differ from table {table}: {cause}; {preparation}{REQUEST_SNAPSHOT}"))
+}
+
+/// Collects the status of a sink's copies.
+#[derive(Default)]
+pub struct CopyStatus<'a> {
+    warnings: Vec<String>,
+    incomplete: Vec<&'a str>,
+    kept: Vec<(&'a str, &'a KeptRows)>,
+}
+
+impl<'a> CopyStatus<'a> {
+    /// Reports a copy's defect, and lists its table among those that need a snapshot.
+    pub fn add_defect(&mut self, copy: &str, table: &'a str, state: &CopyState) {
+        if let Some(warning) = defect_warning(copy, table, state) {
+            self.warnings.push(warning);
+            self.incomplete.push(table);
+        }
+    }
+
+    /// Reports the rows that the guard on removals has kept in a copy.
+    pub fn add_kept_rows(&mut self, table: &'a str, state: &'a CopyState) {
+        if let Some(rows) = state.kept_rows() {
+            self.warnings.push(format!("{}; {}", rows.report(table), rows.remedy()));
+            self.kept.push((table, rows));
+        }
+    }
+
+    /// Adds a warning of the sink's own.
+    pub fn warn(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
+    /// Returns the facts. `swept_rows` counts the rows that this task's snapshots have removed.
+    pub fn into_facts(mut self, swept_rows: u64) -> Vec<Fact> {
+        self.warnings.truncate(MAX_WARNINGS);
+        let mut facts = kept_rows_facts(self.kept);
+        facts.push(("tables_incomplete", self.incomplete.join(", ")));
+        facts.push(("warnings", self.warnings.join("\n")));
+        facts.retain(|(_, text)| !text.is_empty());
+
+        if swept_rows > 0 {
+            facts.push((SWEPT_ROWS_FACT, swept_rows.to_string()));
+        }
+        facts
+    }
+}

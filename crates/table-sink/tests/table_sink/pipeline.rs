@@ -1,0 +1,263 @@
+//! A trail in memory, and a worker that starts a new task after each failure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::schema::SchemaChange;
+use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
+use highwater_connector::{
+    Column, ConnectorError, Generation, HW_HEADER, Hw, LogRecord, Receipt, RemovalEvidence,
+    RestartHistory, Retry, SinkContext, SinkFailure, SinkRecord, SinkTask as _, TableDescription,
+    TableIdentity, TopicPartition,
+};
+use highwater_destination::ApplyTask;
+use highwater_destination::selection::Selection;
+use highwater_table_sink::keyed::{KeyedSink, Space};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::memory::{Memory, Result};
+
+const TOPIC: &str = "shop";
+
+fn partition() -> TopicPartition {
+    TopicPartition::new(TOPIC, 0)
+}
+
+#[derive(Default)]
+pub(crate) struct Worker {
+    position: Mutex<i64>,
+    descriptions: Mutex<Vec<TableDescription>>,
+    pub(crate) repairs: Mutex<Vec<String>>,
+    pub(crate) has_extra_rows: Mutex<bool>,
+}
+
+#[async_trait]
+impl SinkContext for Worker {
+    fn rewind(&self, _: &TopicPartition, offset: i64) {
+        *self.position.lock() = offset;
+    }
+
+    fn request_commit(&self) {}
+
+    async fn report(&self, _: &SinkRecord, error: ConnectorError) -> Result<()> {
+        Err(error)
+    }
+
+    fn keeps_dead_letters(&self) -> bool {
+        false
+    }
+
+    async fn publish(&self, _: &[Receipt]) -> Result<()> {
+        Ok(())
+    }
+
+    async fn table_descriptions(&self, _: &str) -> Result<Vec<TableDescription>> {
+        Ok(self.descriptions.lock().clone())
+    }
+
+    fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {
+        Some(self)
+    }
+
+    async fn request_repair(&self, _: &str, table: &str) -> Result<()> {
+        self.repairs.lock().push(table.to_owned());
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl RemovalEvidence for Worker {
+    async fn restart_history(&self, _: &str) -> Result<RestartHistory> {
+        Ok(RestartHistory::default())
+    }
+
+    async fn has_extra_rows(&self, _: &str, _: &str) -> Result<bool> {
+        Ok(*self.has_extra_rows.lock())
+    }
+
+    async fn forget_extra_rows(&self, _: &str) -> Result<()> {
+        Ok(())
+    }
+
+    async fn has_connector(&self, _: &str) -> bool {
+        false
+    }
+
+    fn rebuild_store(&self) -> Option<&dyn RebuildStore> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl RebuildStore for Worker {
+    async fn pipeline_of(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    async fn edit_rebuilds(&self, _: RebuildEdit<'_>) -> Result<RebuildLedger> {
+        Ok(RebuildLedger::default())
+    }
+
+    async fn source_reads(&self, _: &str) -> Result<Option<SourceReads>> {
+        let idle = self.descriptions.lock().iter().map(|it| it.table.clone()).collect();
+        Ok(Some(SourceReads { idle, ..SourceReads::default() }))
+    }
+
+    async fn request_reads(&self, _: &str, _: &[String]) -> Result<()> {
+        Ok(())
+    }
+}
+
+pub(crate) struct Pipeline {
+    pub(crate) store: Memory,
+    pub(crate) worker: Arc<Worker>,
+    pub(crate) selection: Selection,
+    /// The table of the following records. At first it is `s.t (id PRIMARY KEY, a, b)`.
+    pub(crate) table: TableDescription,
+    trail: Vec<LogRecord>,
+    task: Option<ApplyTask<KeyedSink<Memory>>>,
+}
+
+impl Pipeline {
+    pub(crate) fn new() -> Self {
+        let columns = ["id", "a", "b"].map(|name| Column {
+            name: name.to_owned(),
+            id: Some(name.to_owned()),
+            source_type: "text".to_owned(),
+            key: name == "id",
+            ..Column::default()
+        });
+        let table = TableDescription {
+            table: "s.t".to_owned(),
+            columns: columns.into(),
+            identity: TableIdentity { id: Some("t".to_owned()), ..TableIdentity::default() },
+            ..TableDescription::default()
+        };
+
+        let mut pipeline = Self {
+            store: Memory::default(),
+            worker: Arc::default(),
+            selection: Selection::default(),
+            table,
+            trail: Vec::new(),
+            task: None,
+        };
+        pipeline.describe(|_| {});
+        pipeline
+    }
+
+    /// Publishes another version of the table, without a record.
+    pub(crate) fn describe(&mut self, edit: impl FnOnce(&mut TableDescription)) {
+        edit(&mut self.table);
+        self.table.version += 1;
+        self.table.identity.revision += 1;
+        self.worker.descriptions.lock().push(self.table.clone());
+    }
+
+    pub(crate) fn migrate(&mut self, edit: impl FnOnce(&mut TableDescription)) {
+        let before = self.table.clone();
+        self.describe(edit);
+        let change = SchemaChange::between(Some(&before), &self.table);
+        self.push(json!({ "before": null, "after": null, "op": "ddl", "schema_change": change }));
+    }
+
+    pub(crate) fn append(&mut self, op: &str, before: &Value, after: &Value) {
+        self.push(json!({ "before": before, "after": after, "op": op }));
+    }
+
+    pub(crate) fn snapshot(&mut self, rows: &[Value]) {
+        self.append("snapshot_begin", &Value::Null, &Value::Null);
+        rows.iter().for_each(|row| self.append("r", &Value::Null, row));
+        self.append("snapshot_end", &Value::Null, &Value::Null);
+    }
+
+    /// Appends a record as a transaction of its own.
+    fn push(&mut self, mut value: Value) {
+        let offset = self.trail.len() as i64;
+        let hw = Hw {
+            generation: Generation::from_bits(1),
+            lane: Some("log".to_owned()),
+            position: format!("{offset:08}"),
+            index: 0,
+            part: 0,
+            commit_time_us: None,
+            table_version: Some(self.table.version),
+            xid: None,
+            count: Some(1),
+            repeats_from_us: None,
+        };
+        let table = self.table.table.trim_start_matches("s.");
+        value["source"] =
+            json!({ "connector": "postgresql", "name": TOPIC, "schema": "s", "table": table });
+
+        self.trail.push(LogRecord {
+            from: partition(),
+            offset,
+            timestamp: offset,
+            key: None,
+            value: Some(value.to_string().into()),
+            headers: vec![(HW_HEADER.to_owned(), hw.encode().into())],
+        });
+    }
+
+    /// Waits until the sink has committed the whole trail.
+    pub(crate) async fn settle(&mut self) {
+        for _ in 0..1_000 {
+            match self.deliver().await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => {
+                    assert_eq!(error.retry, Retry::Backoff, "{error}");
+                    self.task = None;
+                }
+            }
+        }
+        panic!("the sink did not settle");
+    }
+
+    /// Lets the sink do the work of an idle one.
+    pub(crate) async fn idle(&mut self) {
+        self.settle().await;
+        sleep(Duration::from_secs(12)).await;
+        self.settle().await;
+    }
+
+    /// Offers the unread records. Returns true if all are committed.
+    async fn deliver(&mut self) -> Result<bool> {
+        if self.task.is_none() {
+            let sink = KeyedSink::new("copy", self.store.clone());
+            let mut task = ApplyTask::new(sink.with_selection(self.selection.clone()));
+            task.start(Arc::clone(&self.worker) as _).await?;
+            task.open(&[(partition(), 0)].into()).await?;
+            self.task = Some(task);
+        }
+
+        let task = self.task.as_mut().unwrap();
+        let position = *self.worker.position.lock() as usize;
+        let records: Vec<_> = self.trail[position..].iter().cloned().map(SinkRecord::raw).collect();
+        if !records.is_empty() {
+            let count = task.put(&records).await?;
+            *self.worker.position.lock() += count as i64;
+        }
+
+        sleep(Duration::from_millis(10)).await;
+        if let Some(SinkFailure::Failed(error)) = task.trouble() {
+            return Err(error);
+        }
+        let end = [(partition(), self.trail.len() as i64)].into();
+        Ok(self.trail.is_empty() || task.progress(&end).unwrap().confirmed == end)
+    }
+
+    pub(crate) fn rows(&self, copy: &str) -> Vec<Value> {
+        let rows = self.store.contents().spaces.remove(&(copy.to_owned(), Space::Rows));
+        rows.unwrap_or_default().into_values().collect()
+    }
+
+    pub(crate) fn fact(&self, name: &str) -> Option<String> {
+        let facts = self.task.as_ref()?.facts();
+        facts.into_iter().find(|(own, _)| *own == name).map(|(_, text)| text)
+    }
+}
