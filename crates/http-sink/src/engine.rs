@@ -17,6 +17,7 @@ use tracing::Instrument as _;
 use crate::client::{Client, Request, Response};
 use crate::error;
 use crate::message::Message;
+use crate::outage::Outage;
 use crate::queue::{Batch, Queue};
 use crate::response::ResponseOutcome;
 use crate::retry::{Failures, ReceiverHealth, may_concern_record};
@@ -57,6 +58,7 @@ pub(crate) struct EngineState {
     pub(crate) deliveries: BTreeMap<u64, Delivery>,
     serial: u64,
     health: ReceiverHealth,
+    pub(crate) outage: Outage,
     /// The time at which a failed request was last logged.
     last_logged_at: Option<Instant>,
     pub(crate) is_paused: bool,
@@ -121,6 +123,7 @@ impl Engine {
             health: ReceiverHealth::default(),
             is_paused: false,
             not_before: Instant::now(),
+            outage: Outage::default(),
             failure: None,
             delivered: 0,
             rejected: 0,

@@ -4,7 +4,7 @@
 //! `encode` applies rules and masks, `message` turns a record into JSON, and `path` gives its URL.
 //! `queue` decides which messages may be sent, `response` what a status means, and `retry` whether a
 //! failure counts. `client` sends one request, and `engine` retries and splits batches. `manual`
-//! sends replays and the test request.
+//! sends replays and the test request. `outage` decides what counts as progress while requests fail.
 //!
 //! The sink posts only to the URLs that the server's operator allows:
 //!
@@ -30,6 +30,7 @@ mod error;
 pub mod fuzz;
 mod manual;
 mod message;
+mod outage;
 mod path;
 mod queue;
 mod response;

@@ -17,6 +17,7 @@ use crate::client::Client;
 use crate::encode::{EncodeError, Encoder};
 use crate::engine::{Engine, EngineState};
 use crate::error;
+use crate::outage::Requests;
 use crate::settings::{Mode, Settings};
 
 /// The time that requests in flight get to finish when the task stops or loses partitions.
@@ -177,6 +178,10 @@ impl SinkTask for HttpTask {
                 self.topic_ids.get(&record.original.from.topic).map_or("", String::as_str);
             let queued =
                 match self.encoder.encode(record, topic_id, engine.context.side_topics()).await {
+                    Ok(messages) if messages.is_empty() => {
+                        engine.state().outage.note_left_out();
+                        Ok(())
+                    }
                     Ok(messages) => {
                         messages.into_iter().for_each(|message| engine.state().queue.push(message));
                         Ok(())
@@ -210,10 +215,14 @@ impl SinkTask for HttpTask {
     }
 
     fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
-        let queue = &self.engine.as_ref()?.state().queue;
-        let confirmed = queue.durable(accepted);
-        let unconfirmed = Some(queue.len());
-        Some(SinkProgress { confirmed, unconfirmed, ..SinkProgress::default() })
+        let mut state = self.engine.as_ref()?.state();
+        let durable = state.queue.durable(accepted);
+        let requests = Requests {
+            is_failing: state.deliveries.values().any(|delivery| delivery.failing.is_some()),
+            answered: state.delivered as u64 + state.rejected,
+            waiting: state.queue.len(),
+        };
+        Some(state.outage.progress(durable, &requests))
     }
 
     fn trouble(&self) -> Option<SinkFailure> {

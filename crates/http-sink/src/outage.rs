@@ -1,0 +1,86 @@
+//! Keeps the records that need no request from counting as progress while the receiver accepts
+//! nothing (rule U7). No I/O.
+
+use highwater_connector::{SinkOffsets, SinkProgress};
+
+/// The time from a failed request until the receiver accepts or rejects any record.
+#[derive(Default)]
+pub(crate) struct Outage(Option<HeldProgress>);
+
+/// The progress at the start of an outage, and what has been withheld since.
+struct HeldProgress {
+    answered: u64,
+    confirmed: SinkOffsets,
+    left_out: usize,
+}
+
+/// The state of a task's requests.
+pub(crate) struct Requests {
+    /// Whether a request waits for its retry.
+    pub(crate) is_failing: bool,
+    /// The number of messages that were delivered or rejected so far.
+    pub(crate) answered: u64,
+    /// The number of queued messages.
+    pub(crate) waiting: usize,
+}
+
+impl Outage {
+    /// Notes a record that has no message, because the rules or the mode exclude it.
+    pub(crate) const fn note_left_out(&mut self) {
+        if let Some(held) = &mut self.0 {
+            held.left_out += 1;
+        }
+    }
+
+    /// Returns the progress to report. `durable` has the offsets that could be committed.
+    pub(crate) fn progress(&mut self, durable: SinkOffsets, requests: &Requests) -> SinkProgress {
+        let Requests { is_failing, answered, waiting } = *requests;
+        self.0.take_if(|held| !is_failing || held.answered != answered);
+
+        let mut confirmed = durable;
+        let mut unconfirmed = waiting;
+        if let Some(held) = &self.0 {
+            // A partition whose records are all left out must not advance either.
+            for (partition, offset) in &mut confirmed {
+                *offset = held.confirmed.get(partition).map_or(*offset, |it| *it.min(offset));
+            }
+            unconfirmed += held.left_out;
+        } else if is_failing {
+            self.0 = Some(HeldProgress { answered, confirmed: confirmed.clone(), left_out: 0 });
+        }
+        SinkProgress { confirmed, unconfirmed: Some(unconfirmed), ..SinkProgress::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::TopicPartition;
+
+    use super::*;
+
+    /// Leaves a record out, and returns the confirmed offset and the number of unconfirmed records.
+    fn leave_out(
+        outage: &mut Outage,
+        offset: i64,
+        is_failing: bool,
+        answered: u64,
+    ) -> (i64, usize) {
+        let partition = TopicPartition::new("shop", 0);
+        outage.note_left_out();
+        let requests = Requests { is_failing, answered, waiting: 1 };
+        let progress = outage.progress([(partition.clone(), offset)].into(), &requests);
+        (progress.confirmed[&partition], progress.unconfirmed.unwrap())
+    }
+
+    #[test]
+    fn left_out_records_are_confirmed_only_once_the_receiver_answers() {
+        let outage = &mut Outage::default();
+        assert_eq!(leave_out(outage, 1, false, 0), (1, 1));
+        assert_eq!(leave_out(outage, 2, true, 0), (2, 1));
+        assert_eq!(leave_out(outage, 3, true, 0), (2, 2));
+        assert_eq!(leave_out(outage, 4, true, 0), (2, 3));
+        assert_eq!(leave_out(outage, 5, true, 1), (5, 1), "another key was delivered");
+        assert_eq!(leave_out(outage, 6, true, 1), (5, 2));
+        assert_eq!(leave_out(outage, 7, false, 1), (7, 1), "the failing partition was closed");
+    }
+}
