@@ -2,6 +2,8 @@
 
 # suite: full
 
+import subprocess
+
 from testing.e2e.pipelines.shop import ShopTest
 from testing.support.waiting import wait_until
 
@@ -51,3 +53,21 @@ class Webhooks(WarningsTest):
         self.receiver.respond = lambda _: 200
         self.wait_for("running")
         wait_until("nothing is left", lambda: self.overview("shop-hook")["lag_records"] == "0")
+
+    def test_a_table_that_is_published_before_its_first_row_causes_no_warning(self):
+        self.serve()
+        self.write({"hook": {"url": self.receiver.origin, "mode": "events"}})
+        self.apply()
+        command = [f"{self.cluster.programs}/psql", "-XqAt", "-h", "127.0.0.1", "-p", self.cluster.port, "shop", "open"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
+            # The open transaction delays the table's snapshot until the table has a row.
+            start = "CREATE TABLE late (id int PRIMARY KEY); BEGIN; UPDATE orders SET note = 'a'; DELETE FROM late;"
+            print(start, file=writer.stdin, flush=True)
+            wait_until("the table is published", lambda: "public.late is now captured" in self.show(), 60, 0.2)
+            writer.communicate("INSERT INTO late VALUES (1); COMMIT;")
+
+        self.highwater("snapshot", "shop", "public.orders", "--wait")
+        self.sql("INSERT INTO late VALUES (4711)")
+        wait_until("the last change arrives", lambda: '"id":4711' in self.sent(), 60, 0.2, self.sent)
+        wait_until("nothing is left", lambda: self.overview("shop-hook")["lag_records"] == "0", 60)
+        self.assertEqual(self.overview("shop-hook")["warnings"], [])

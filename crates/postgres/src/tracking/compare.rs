@@ -453,7 +453,10 @@ impl Comparer<'_> {
             Some(old) => old.paths.iter().all(|path| !new.paths.contains(path)),
             None => !is_streamed && !self.tracker.precedes_check(table.creation.xid),
         };
-        if was_unpublished {
+        // The probe follows the publication. If it has found the table's first file empty, no write is unpublished.
+        let was_unwritten =
+            self.survey.empty.contains(&table.oid) && table.storage.file == table.oid;
+        if was_unpublished && !was_unwritten {
             self.result.merged.insert(output.name.clone());
         }
         if self.tracker.has_old_rows(&output.name) {
