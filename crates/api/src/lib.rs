@@ -43,6 +43,7 @@ pub mod target;
 mod tests;
 pub mod topics;
 pub mod verify;
+pub mod warnings;
 
 pub use json::{Received, scalar};
 

@@ -198,6 +198,9 @@ pub struct PipelineStatus {
     pub file: Option<String>,
     /// The steps of a file's change that wait for consent.
     pub held: Vec<PlanStep>,
+    /// Its acknowledgements, including those whose warnings have ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub acknowledged: Vec<crate::warnings::Acknowledgement>,
     /// Its last cut-over, or its role as a way back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cutover: Option<crate::cutover::CutoverState>,

@@ -12,6 +12,7 @@ use crate::problem::ErrorObject;
 use crate::scalar::present;
 use crate::snapshots::StaleTable;
 use crate::streams::StreamStatus;
+use crate::warnings::WarningDetails;
 
 /// Everything that the user may describe.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -136,8 +137,11 @@ pub struct ConnectorOverview {
     pub needs_attention: bool,
     /// The error that caused the state.
     pub error: Option<ErrorObject>,
-    /// The tasks' warnings.
+    /// The tasks' warnings, including those that are acknowledged.
     pub warnings: Vec<String>,
+    /// The same warnings, with their codes and subjects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetails>,
     /// The tables that need a snapshot.
     pub stale_tables: Option<Vec<StaleTable>>,
     /// Whether a sink reports that its copy differs from the source.
@@ -299,6 +303,9 @@ pub struct Concern {
     /// The action to take. It can have several lines.
     #[serde(rename = "do")]
     pub remedy: Option<String>,
+    /// The warnings that it stands for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<WarningDetails>,
 }
 
 open_enum! {

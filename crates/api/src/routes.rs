@@ -9,7 +9,7 @@ use crate::backup::CopyJob;
 use crate::scalar::Text;
 use crate::{
     backup, delivery, edits, health, lifecycle, moves, overview, pipeline_edits, pipelines, repair,
-    row_history, snapshots, streams, target, topics, verify,
+    row_history, snapshots, streams, target, topics, verify, warnings,
 };
 
 /// The start of every route's path.
@@ -166,6 +166,13 @@ pub static ROUTES: &[Route] = &[
         .errors(&[409, 422]),
     route::<lifecycle::Steered>("post", "/pipelines/{pipeline}/resume", "Resume a pipeline")
         .errors(&[409, 422]),
+    route::<warnings::AcknowledgementList>(
+        "post",
+        "/pipelines/{pipeline}/acknowledge",
+        "Acknowledge a warning that is intended, or withdraw that",
+    )
+    .body::<warnings::AcknowledgeRequest>()
+    .errors(&[409, 422]),
     route::<pipeline_edits::SelectableTables>(
         "get",
         "/pipelines/{pipeline}/tables",

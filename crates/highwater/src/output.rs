@@ -163,7 +163,19 @@ pub(crate) fn concern_lines(
     lines.extend(concern.code.clone().map(|code| ("code", code)));
     lines.extend(concern.what.clone().map(|what| ("what", what)));
     lines.extend(concern.remedy.iter().flat_map(|remedy| remedy_lines(remedy)));
+    lines.extend(acknowledge_lines(concern));
     lines
+}
+
+/// Returns a row with the command for each of a concern's warnings that can be acknowledged.
+pub(crate) fn acknowledge_lines(concern: &Concern) -> Vec<(&'static str, String)> {
+    let mut commands: Vec<_> = concern.warnings.iter().flat_map(|it| &it.command).collect();
+    // Each line of a long warning has the same command.
+    commands.dedup();
+    commands
+        .into_iter()
+        .map(|command| ("accept", format!("if this is intended: {command}")))
+        .collect()
 }
 
 /// Prints the error on standard error and returns its exit code.

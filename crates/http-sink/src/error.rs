@@ -12,6 +12,12 @@ use crate::settings::{MAX_REJECTIONS, RETRIED, SECRETS, URL};
 
 const KEPT: &str = "all records; the offsets do not advance past one that was not delivered";
 
+/// The code of the warnings that a receiver lacks changes.
+pub(crate) const RECEIVER_DIFFERS: &str = "WEBHOOK_COPY_DIFFERS";
+
+/// The code of the warning that a foreign key action has changed rows without a record.
+pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
+
 const MAX_KEY_CHARS: usize = 200;
 
 pub(crate) fn invalid(Problem { key, message }: Problem) -> ConnectorError {

@@ -295,8 +295,9 @@ impl SinkTask for HttpTask {
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();
         facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));
-        let missed: Vec<_> = self.encoder.missed.warnings.iter().map(String::as_str).collect();
+        let missed: Vec<_> = self.encoder.missed.warnings.keys().map(String::as_str).collect();
         facts.extend((!missed.is_empty()).then(|| ("missed_changes", missed.join("; "))));
+        self.encoder.coded_warnings().iter().for_each(|warning| warning.add_to(&mut facts));
         facts
     }
 }

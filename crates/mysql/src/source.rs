@@ -174,9 +174,10 @@ impl DatabaseSource for MySqlSource {
         readers.close_if_idle();
         tracker.catalog.close_if_idle();
         tracker.update_warnings(cx);
-        monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
+        let mut coded =
+            monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
         let repeated = tracker.repeated_cascades(cx);
-        monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading, &repeated);
+        coded.extend(monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading, &repeated));
         cx.warnings.replace("locked tables", schedule.lock_notice());
         let at = &log.progress.at;
         let age = cx.offset.time.map(|time| (now_us() / 1_000_000 - time).max(0));
@@ -191,6 +192,7 @@ impl DatabaseSource for MySqlSource {
         facts.extend(gtids.map(|gtids| ("gtids", gtids.to_string())));
         facts.extend(monitor.backlog.fact(at).into_iter().chain(monitor.facts()));
         facts.extend(tracker.cascade_fact(cx));
+        coded.iter().for_each(|warning| warning.add_to(&mut facts));
         Status::new(activity, facts)
     }
 

@@ -111,8 +111,8 @@ pub mod internal {
     };
     pub use crate::herder::TaskHolds;
     pub use crate::pipeline_support::{
-        deleted_sink_offset, file_errors, file_problem, hold_tasks, is_folder_read, revisions,
-        start_held, topic_creators,
+        acknowledgements, deleted_sink_offset, file_errors, file_problem, hold_tasks,
+        is_folder_read, revisions, start_held, topic_creators,
     };
     pub use crate::secrets::providers::read_logins_with;
     pub use crate::status::FileProblem;

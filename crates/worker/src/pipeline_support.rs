@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use highwater_api::warnings::Acknowledgement;
 use highwater_connector::internal::MissingFeature;
 use highwater_connector::{Finding, Problem};
 use highwater_kafka::KafkaError;
@@ -128,6 +129,11 @@ pub fn file_problem(worker: &Worker, pipeline: &str) -> Option<FileProblem> {
     let stored = configs.pipelines().get(pipeline).and_then(|record| record.get("unapplied"));
     let stored = stored.and_then(|problem| FileProblem::deserialize(problem).ok());
     stored.or_else(|| problems.into_iter().min_by(|one, other| one.what.cmp(&other.what)))
+}
+
+/// Returns the acknowledged warnings of all pipelines.
+pub fn acknowledgements(worker: &Worker) -> Vec<Acknowledgement> {
+    crate::doctor::acknowledged::of_all_pipelines(&worker.herder)
 }
 
 /// Returns the [revision](Worker::revision) of each connector.

@@ -1,11 +1,18 @@
 """A pipeline is degraded by real obstacles and unaccepted warnings, and by nothing else."""
 
 # suite: full
+# suite: only=test_a_file_acknowledges system
 
+import json
+import re
+import shlex
 import subprocess
 
-from testing.e2e.pipelines.shop import ShopTest
+from testing.e2e.pipelines.shop import PASSWORD, ShopTest
+from testing.support.mysql import Database
 from testing.support.waiting import wait_until
+
+UNPUBLISHED = "PG_TABLE_NOT_PUBLISHED"
 
 
 class WarningsTest(ShopTest):
@@ -71,3 +78,103 @@ class Webhooks(WarningsTest):
         wait_until("the last change arrives", lambda: '"id":4711' in self.sent(), 60, 0.2, self.sent)
         wait_until("nothing is left", lambda: self.overview("shop-hook")["lag_records"] == "0", 60)
         self.assertEqual(self.overview("shop-hook")["warnings"], [])
+
+
+class Acknowledgements(WarningsTest):
+    def acknowledge(self, error_code, subject, *flags, code=0):
+        return self.highwater("pipeline", "acknowledge", "--code", error_code, "--subject", subject, *flags, code=code)
+
+    def run_printed_commands(self):
+        commands = re.findall(r"if this is intended: highwater (.*)", self.show())
+        self.assertTrue(commands, self.show())
+        for command in commands:
+            self.assertIn(command, self.highwater("status"))
+            self.highwater(*shlex.split(command))
+
+    def severities(self, code):
+        findings = self.server.rest("GET", "/highwater/v1/doctor")["findings"]
+        return {finding["severity"] for finding in findings if finding["code"] == code}
+
+    def write_entries(self, *entries):
+        self.file.write_text(json.dumps(json.loads(self.file.read_text()) | {"acknowledge": entries}))
+
+    def start_with_unlogged(self, *tables):
+        self.serve()
+        self.write({}, settings={"slot.watch.interval.ms": "200"})
+        self.apply()
+        self.sql(";".join(f"CREATE UNLOGGED TABLE {table} (id int PRIMARY KEY)" for table in tables))
+        self.wait_for("degraded", f"--subject public.{tables[-1]}")
+
+    def test_a_command_acknowledges_one_subject_until_it_is_withdrawn(self):
+        self.start_with_unlogged("scratch")
+        self.assertIn("If this is intended", self.server.text("/console/pipelines/shop"))
+        self.assertIn("cannot be acknowledged", self.acknowledge("TABLE_STALE", "public.scratch", code=3))
+        self.assertIn("has no warning", self.acknowledge(UNPUBLISHED, "public.*", code=3))
+        self.assertEqual(self.severities(UNPUBLISHED), {"warning"})
+
+        self.run_printed_commands()
+        self.wait_for("running", "public.scratch is not captured")
+        self.assertRegex(self.highwater("status", "--check"), "acknowledged +PG_TABLE_NOT_PUBLISHED")
+        self.assertEqual(self.severities(UNPUBLISHED), {"note"})
+        for page in "pipelines/shop", "connectors/shop":
+            self.assertIn("public.scratch is not captured", self.server.text(f"/console/{page}"))
+        self.assertIn("subject: public.scratch", self.export_has_empty_plan())
+        self.assertIn("No changes", self.apply())
+
+        self.sql("CREATE UNLOGGED TABLE scratch2 (id int PRIMARY KEY)")
+        self.wait_for("degraded", "public.scratch2")
+        self.assertEqual(self.severities(UNPUBLISHED), {"warning"})
+        self.assertIn("is not captured", self.server.text("/console/"))
+        self.sql("DROP TABLE scratch2")
+        self.wait_for("running")
+
+        self.acknowledge(UNPUBLISHED, "public.scratch", "--withdraw")
+        self.assertEqual(self.status()["condition"], "degraded")
+        self.assertIn("is not acknowledged", self.acknowledge(UNPUBLISHED, "public.scratch", "--withdraw", code=3))
+
+    def test_a_file_acknowledges_and_withdraws_its_own_entries(self):
+        self.start_with_unlogged("a", "b")
+        self.acknowledge(UNPUBLISHED, "public.a")
+        self.write_entries({"code": UNPUBLISHED, "subject": "public.b"})
+        self.assertIn("Acknowledge the warning", self.highwater("pipeline", "plan", self.file))
+        self.assertEqual(self.status()["condition"], "degraded")
+        self.apply()
+        self.wait_for("running", "public.b, by the file")
+
+        self.write_entries()
+        self.assertIn("Stop acknowledging", self.apply("--verbose"))
+        self.assertEqual([it["subject"] for it in self.status()["acknowledged"]], ["public.a"])
+        self.assertEqual(self.status()["condition"], "degraded")
+
+    def test_a_webhooks_acknowledgement_survives_a_restart(self):
+        self.serve()
+        self.write({"hook": {"url": self.receiver.origin, "mode": "events"}})
+        self.apply()
+        self.sql("BEGIN; CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1); COMMIT")
+        self.wait_for("degraded", "--code CHANGES_REPLACED")
+        self.run_printed_commands()
+        self.wait_for("running", "may have missed changes of public.late")
+        self.assertIn("destination: hook}", self.export_has_empty_plan())
+
+        self.server.stop()
+        self.serve()
+        self.wait_for("running", "may have missed changes of public.late")
+        self.assertEqual(self.severities("WEBHOOK_COPY_DIFFERS"), {"note"})
+
+    def test_unlogged_cascades_are_acknowledged_for_the_source_and_the_webhook(self):
+        database = Database()
+        self.addCleanup(database.stop)
+        database.start()
+        database.run(f"""CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app;
+            USE shop; CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1);
+            CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE)""")
+        self.serve()
+        url = f"mysql://app@127.0.0.1:{database.port}/shop"
+        self.write({"hook": {"url": self.receiver.origin, "mode": "events"}}, url=url)
+        self.apply()
+        database.run("DELETE FROM shop.parent")
+        self.wait_for("degraded", "--destination shop-hook --code MYSQL_CASCADE_NOT_LOGGED --subject shop.child")
+
+        self.run_printed_commands()
+        self.wait_for("running", "foreign keys change rows of shop.child")
+        self.assertEqual(self.severities("MYSQL_CASCADE_NOT_LOGGED"), {"note"})

@@ -15,6 +15,7 @@
 //! different proof for it.
 
 mod cleanup;
+mod coded_warning;
 pub(crate) mod events;
 mod jobs;
 pub mod keys;
@@ -38,5 +39,11 @@ pub use runtime::{
 };
 pub use settings::{Dialect, SnapshotMode, SourceSettings, name_filter, patch_command};
 pub use status::{Status, Warnings};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::coded_warning::CodedWarning;
+}
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

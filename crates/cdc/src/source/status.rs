@@ -7,6 +7,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::for_stale_tables;
 use highwater_connector::{Fact, StaleTable};
 
+use super::coded_warning::CodedWarning;
 use super::events::{HandledEvent, RecentEvents};
 
 /// The maximum number of warnings shown in a task's status. All warnings are written to the
@@ -153,8 +154,14 @@ impl Status {
         stale_tables: Vec<StaleTable>,
         others: impl Iterator<Item = String>,
     ) -> Self {
-        let stale = stale_tables.iter().take(SHOWN_STALE_TABLES).map(stale_warning);
-        let mut warnings: Vec<String> = stale.chain(others).collect();
+        let mut warnings = Vec::new();
+        for stale in stale_tables.iter().take(SHOWN_STALE_TABLES) {
+            let warning = CodedWarning::new("TABLE_STALE", [&stale.table], stale_warning(stale));
+            warning.add_to(&mut self.facts);
+            warnings.push(warning.text);
+        }
+
+        warnings.extend(others);
         match warnings.len() {
             0 => {}
             1 => self.activity += "; 1 warning",

@@ -184,6 +184,8 @@ fn pipeline_problems(pipeline: &PipelineOverview) -> Option<String> {
             concern.kind == ConcernKind::State && concern.needs_attention && concern.code.is_none();
         if concern.part.is_none() || concern.kind == ConcernKind::Schema || lacks_advice {
             lines.extend(output::concern_lines(concern, Some(sentence)));
+        } else {
+            lines.extend(output::acknowledge_lines(concern));
         }
     }
     section(&format!("pipeline {}", cell(&pipeline_names(pipeline), |name| safe(name))), &lines)
@@ -201,7 +203,12 @@ fn connector_problems(connector: &ConnectorOverview) -> Option<String> {
     lines.extend(stale_summary(stale).map(|tables| ("stale", tables)));
     let letters = dead_letter_summary(name, connector.dead_letters.as_deref());
     lines.extend(letters.map(|text| ("dead letters", text)));
-    lines.extend(connector.warnings.iter().map(|warning| ("warning", warning.clone())));
+    for (index, warning) in connector.warnings.iter().enumerate() {
+        // An older server sends no details.
+        let is_acknowledged =
+            connector.warning_details.get(index).is_some_and(|it| it.acknowledged);
+        lines.push((if is_acknowledged { "acknowledged" } else { "warning" }, warning.clone()));
+    }
     lines.extend(connector.audit.iter().flat_map(audit_lines));
     section(&format!("connector {name}"), &lines)
 }

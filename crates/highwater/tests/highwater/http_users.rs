@@ -100,6 +100,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/pipelines/{pipeline}/file", "admin"),
     ("post", "/highwater/v1/pipelines/{pipeline}/pause", "operate"),
     ("post", "/highwater/v1/pipelines/{pipeline}/resume", "operate"),
+    ("post", "/highwater/v1/pipelines/{pipeline}/acknowledge", "admin"),
     ("post", "/highwater/v1/pipelines/{pipeline}/delete", "admin"),
     ("post", "/highwater/v1/pipelines/{pipeline}/recover", "admin"),
     ("get", "/highwater/v1/connectors/{connector}/verify", "admin"),

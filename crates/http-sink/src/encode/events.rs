@@ -1,13 +1,18 @@
 //! Separates the application's changes from snapshots, and notes the changes that never reached the
 //! topic, for `http.mode=events`. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::schema::MERGED_HEADER;
+use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::LogRecord;
 
 use super::{MAX_WARNINGS, row};
+use crate::error::RECEIVER_DIFFERS;
+
+/// Stands for the warnings beyond the limit, which those that are acknowledged must not hide.
+const MORE_WARNINGS: &str = "the receiver has missed more changes than these warnings name";
 
 /// Returns false for the records of a snapshot.
 pub(super) fn is_event(change: &ChangeEvent<'_>) -> bool {
@@ -22,7 +27,8 @@ pub(super) fn is_event(change: &ChangeEvent<'_>) -> bool {
 /// The warnings about changes that the receiver did not get.
 #[derive(Default)]
 pub(crate) struct MissedChanges {
-    pub(crate) warnings: BTreeSet<String>,
+    /// The warnings, by their texts.
+    pub(crate) warnings: BTreeMap<String, CodedWarning>,
 }
 
 impl MissedChanges {
@@ -49,17 +55,27 @@ impl MissedChanges {
         gap.operation = Operation::Gap;
         if selects(&gap) {
             let table = change.qualified_table().unwrap_or("a table");
-            self.warn(format!(
+            let text = format!(
                 "the receiver may have missed changes of {table} from the time of its first snapshot"
-            ));
+            );
+            self.add(CodedWarning::new(CHANGES_REPLACED, change.qualified_table(), text));
         }
     }
 
-    pub(crate) fn warn(&mut self, warning: String) {
-        if self.warnings.len() < MAX_WARNINGS && !self.warnings.contains(&warning) {
-            tracing::warn!(cause = warning, "the receiver may have missed changes");
-            self.warnings.insert(warning);
+    pub(crate) fn warn(&mut self, text: String) {
+        self.add(CodedWarning::new(RECEIVER_DIFFERS, None::<&str>, text));
+    }
+
+    pub(super) fn add(&mut self, mut warning: CodedWarning) {
+        if self.warnings.len() > MAX_WARNINGS || self.warnings.contains_key(&warning.text) {
+            return;
         }
+
+        tracing::warn!(cause = warning.text, "the receiver may have missed changes");
+        if self.warnings.len() == MAX_WARNINGS {
+            warning = CodedWarning::new(RECEIVER_DIFFERS, None::<&str>, MORE_WARNINGS.to_owned());
+        }
+        self.warnings.insert(warning.text.clone(), warning);
     }
 }
 
@@ -78,5 +94,15 @@ mod tests {
             missed.note(&decode(&change_record(json!({"op": operation}))).unwrap());
             assert_eq!(missed.warnings.len(), count, "{operation}");
         }
+    }
+
+    #[test]
+    fn a_warning_beyond_the_limit_is_not_lost() {
+        let mut missed = MissedChanges::default();
+        for table in 0..MAX_WARNINGS + 5 {
+            missed.add(CodedWarning::new(CHANGES_REPLACED, [table], table.to_string()));
+        }
+        assert_eq!(missed.warnings.len(), MAX_WARNINGS + 1);
+        assert_eq!(missed.warnings[MORE_WARNINGS].code, RECEIVER_DIFFERS);
     }
 }

@@ -26,8 +26,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_cdc::rules::shape::ShapeError;
+use highwater_cdc::rules::shape::{STOPPED, ShapeError};
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns};
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, TopicPartition, name_parts,
@@ -140,12 +141,21 @@ impl Encoder {
     }
 
     pub(crate) fn warnings(&self) -> Vec<&str> {
-        let receiver_warnings = self.drift.warnings.iter().chain(&self.missed.warnings);
-        let all = receiver_warnings
-            .chain(&self.without_ddl)
-            .chain(&self.schemas.warnings)
-            .chain(self.undecided.values());
-        all.take(MAX_WARNINGS).map(String::as_str).collect()
+        // Each list has a limit of its own, so that acknowledged warnings displace no other.
+        let of_receiver = self.drift.warnings.iter().chain(self.missed.warnings.keys());
+        let of_rules =
+            self.without_ddl.iter().chain(&self.schemas.warnings).chain(self.undecided.values());
+        of_receiver.chain(of_rules.take(MAX_WARNINGS)).map(String::as_str).collect()
+    }
+
+    /// Returns those of the warnings and stopped tables that have a code.
+    pub(crate) fn coded_warnings(&self) -> Vec<CodedWarning> {
+        let stops = self.stopped_tables().into_iter();
+        let stops = stops.map(|(table, text)| CodedWarning::new(STOPPED, [table], text));
+        let drift = self.drift.warnings.iter().cloned();
+        let drift =
+            drift.map(|text| CodedWarning::new(error::RECEIVER_DIFFERS, None::<&str>, text));
+        self.missed.warnings.values().cloned().chain(drift).chain(stops).collect()
     }
 
     /// Returns a record's messages: none if it is excluded, and two if a row moves to another key.
@@ -273,7 +283,10 @@ impl Encoder {
     /// Notes that retention has deleted records of a topic before they were sent.
     pub(crate) fn note_lost_records(&mut self, topic: &str) {
         let warning = format!("retention deleted changes from topic {topic} before they were sent");
-        self.note_missed(warning);
+        match self.settings.mode {
+            Some(Mode::Copy) => self.drift.warn(warning),
+            Some(Mode::Events) | None => self.missed.warn(warning),
+        }
     }
 
     /// Reports the migrations that a copy cannot follow.
@@ -324,17 +337,15 @@ impl Encoder {
             };
             (gap.envelope.before, gap.envelope.after) = (None, None);
             if self.settings.rules.show(&gap, self.schemas.newest.get(table)) {
-                self.note_missed(format!(
+                let text = format!(
                     "a foreign key may have changed rows of {table}, which the source does not log"
-                ));
+                );
+                if self.settings.mode == Some(Mode::Copy) {
+                    self.drift.warn(text);
+                } else {
+                    self.missed.add(CodedWarning::new(error::UNLOGGED_CASCADE, [table], text));
+                }
             }
-        }
-    }
-
-    fn note_missed(&mut self, warning: String) {
-        match self.settings.mode {
-            Some(Mode::Copy) => self.drift.warn(warning),
-            Some(Mode::Events) | None => self.missed.warn(warning),
         }
     }
 

@@ -12,6 +12,7 @@ mod unlogged;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::remedy::{AS_ADMINISTRATOR, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, SourceOffset};
 use highwater_database::Engine;
@@ -52,7 +53,7 @@ pub(crate) struct Report {
 impl Report {
     /// Returns the warnings to show in the task's status. The warning about cascading foreign keys
     /// is omitted, because it is reported separately.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<CodedWarning> {
         let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
         let warnings = warnings.filter(|finding| finding.code != code::CASCADE);
         let line = |finding: &Finding| {
@@ -60,7 +61,7 @@ impl Report {
             if finding.code == code::SETTING {
                 line += &format!(". Do: {}", finding.remedy.replace('\n', " "));
             }
-            line
+            CodedWarning::of_finding(finding, line)
         };
         warnings.map(line).collect()
     }

@@ -205,7 +205,8 @@ fn advise(
                 reason,
                 remedy,
             );
-            findings.push(Finding { sql: sql.map(|sql| (sql + ";").into()), ..finding });
+            findings
+                .push(Finding { sql: sql.map(|sql| (sql + ";").into()), ..finding.about(name) });
         }
     };
     let warn = Severity::Warning;
@@ -265,7 +266,8 @@ fn advise(
         if facts.retention_hours.is_none() {
             remedy += "; then grant this user EXECUTE ON PROCEDURE mysql.rds_show_configuration";
         }
-        let finding = warning(code::SETTING, what, purge_risk, remedy);
+        let finding =
+            warning(code::SETTING, what, purge_risk, remedy).about("binlog retention hours");
         findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
     }
 

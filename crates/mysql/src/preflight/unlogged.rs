@@ -2,6 +2,7 @@
 //! tables, and transaction-precise system versioning.
 
 use highwater_cdc::source::Name as _;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::mysql::{Connection, Flavor};
@@ -100,6 +101,7 @@ async fn check_cascades(
             "consumers keep the child rows that a cascade deletes or updates",
             "change the child rows in the application first, or give the consumer's copy the same foreign keys",
         )
+        .about(CodedWarning::subject_of(&report.cascading))
     }));
     Ok(())
 }

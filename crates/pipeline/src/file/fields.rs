@@ -7,9 +7,12 @@ use highwater_control::kind::SchemaLevel;
 use serde_json::{Map, Value};
 
 use super::tree::{YamlContent, YamlNode};
-use super::{DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenShape};
+use super::{
+    DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenShape, acknowledge,
+};
 
-pub(super) const PIPELINE_KEYS: &[&str] = &["$schema", "name", "source", "destinations"];
+pub(super) const PIPELINE_KEYS: &[&str] =
+    &["$schema", "name", "source", "destinations", "acknowledge"];
 pub(super) const SOURCE_KEYS: &[&str] =
     &["url", "password", "tables", "exclude_tables", "exclude_columns", "columns", "settings"];
 /// The keys that a destination has besides those of a source.
@@ -216,7 +219,12 @@ pub(super) fn pipeline(root: YamlNode) -> Result<PipelineSpec> {
         return Err(Mistake::new(extra.line, cause, "split the pipeline"));
     }
     let destinations = listed.into_iter().map(destination).collect::<Result<_>>()?;
-    Ok(PipelineSpec { name, source, destinations, ..PipelineSpec::default() })
+
+    let mut spec = PipelineSpec { name, source, destinations, ..PipelineSpec::default() };
+    if let Some(node) = members.take("acknowledge") {
+        spec.acknowledged = acknowledge::read(node, &spec)?;
+    }
+    Ok(spec)
 }
 
 fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {

@@ -2,8 +2,10 @@
 //!
 //! `tree` parses the text, and `fields` reads the tree into a [`PipelineSpec`]. `reach` finds the
 //! paths, variables and URLs that a file names, `shell_variables` those without a provider, and `write`
-//! formats a file. `shape` has the members that filter, mask and rename.
+//! formats a file. `shape` has the members that filter, mask and rename, and `acknowledge` the
+//! intended warnings.
 
+pub(crate) mod acknowledge;
 mod fields;
 mod reach;
 pub(crate) mod shape;
@@ -15,6 +17,7 @@ mod write;
 
 use std::collections::BTreeMap;
 
+use highwater_api::warnings::Acknowledgement;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::SchemaLevel;
 use highwater_control::text::safe;
@@ -111,6 +114,8 @@ pub struct PipelineSpec {
     pub(crate) name: Text,
     pub(crate) source: PartSpec,
     pub(crate) destinations: Vec<DestinationSpec>,
+    /// The warnings that are intended.
+    pub(crate) acknowledged: Vec<Acknowledgement>,
     /// Whether it was derived from a stored pipeline, so that nobody has seen its lines.
     pub(crate) is_edit: bool,
 }

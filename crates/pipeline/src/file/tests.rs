@@ -112,10 +112,31 @@ fn the_json_schema_has_exactly_the_keys_that_are_read() {
     };
     assert_eq!(keys("/properties"), PIPELINE_KEYS);
     assert_eq!(keys("/properties/source/properties"), SOURCE_KEYS);
+    assert_eq!(keys("/properties/acknowledge/items/properties"), acknowledge::ENTRY_KEYS);
     assert_eq!(
         keys("/properties/destinations/additionalProperties/properties"),
         [SOURCE_KEYS, DESTINATION_KEYS].concat()
     );
+}
+
+#[test]
+fn acknowledgements_are_exported_and_need_a_listed_code_and_a_subject() {
+    let list = "acknowledge:\n  - {code: PG_TABLE_NOT_PUBLISHED, subject: 'public.a b'}\n  \
+                - {code: CHANGES_REPLACED, subject: public.t, destination: billing}\n";
+    let spec = read(&format!("{SHOP}{list}")).unwrap();
+    let parts: Vec<_> = spec.acknowledged.iter().map(|it| it.part.as_str()).collect();
+    assert_eq!(parts, ["shop", "shop-billing"]);
+    assert!(spec.to_yaml().ends_with(list));
+
+    for (old, new, cause) in [
+        ("CHANGES_REPLACED", "TABLE_STALE", "cannot be acknowledged"),
+        (", subject: public.t", "", "has no subject"),
+        ("public.t", "''", "has no subject"),
+        ("billing}", "app}", "no copy, webhook or sink app"),
+    ] {
+        let error = read(&format!("{SHOP}{}", list.replace(old, new))).err().unwrap();
+        assert!(error.what.contains("line 14") && error.what.contains(cause), "{}", error.what);
+    }
 }
 
 const SHAPED: &str = r#"name: shop

@@ -3,7 +3,7 @@
 use highwater_control::text::is_hidden;
 use serde_json::{Value, json};
 
-use super::{DestinationSpec, MASK, PartSpec, PipelineSpec, Text};
+use super::{DestinationSpec, MASK, PartSpec, PipelineSpec, Text, acknowledge};
 
 /// The words that YAML does not read as text.
 const RESERVED: [&str; 7] = ["null", "true", "false", "yes", "no", "on", "off"];
@@ -21,6 +21,8 @@ impl PipelineSpec {
             lines.push(format!("  {}:", scalar(&destination.key)));
             lines.extend(indented(2, part(&destination.part, members(destination))));
         }
+
+        lines.extend(acknowledge::to_lines(self));
 
         if lines.iter().any(|line| line.contains(MASK)) {
             let note =

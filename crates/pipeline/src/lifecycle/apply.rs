@@ -13,6 +13,7 @@ use highwater_control::server::url_flag;
 use highwater_control::text::shell_word;
 use serde_json::json;
 
+use super::acknowledge::{after_applying, plan_changes};
 use crate::execute::executor::{RecordedChange, StepExecutor};
 use crate::execute::removal::require_unmanaged;
 use crate::file::PipelineSpec;
@@ -185,7 +186,9 @@ impl<'a> FileChange<'a> {
     }
 
     fn plan(&self) -> PipelinePlan {
-        let mut plan = planned(&self.pipeline.name, plan_steps(&self.intent).consequences());
+        let mut steps = plan_steps(&self.intent).consequences();
+        steps.extend(plan_changes(self.wanted.spec, &self.pipeline.record.acknowledged));
+        let mut plan = planned(&self.pipeline.name, steps);
         if plan.steps.is_empty() {
             plan.state = PlanState::Unchanged;
         }
@@ -415,6 +418,7 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
     let is_wanted = |name: &String| wanted.destinations.iter().any(|it| it.part.name == *name);
     record.keys.retain(|name, _| *name == wanted.source.name || is_wanted(name));
     record.streams.retain(is_wanted);
+    record.acknowledged = after_applying(wanted.spec, &record.acknowledged);
 
     record.phase = Phase::Applied;
     record.starting.clear();

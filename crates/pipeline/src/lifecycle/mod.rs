@@ -3,6 +3,7 @@
 //! The connectors' configurations are the truth about a pipeline. Its record adds only the
 //! progress of a change, so that each step can be repeated after a crash.
 
+mod acknowledge;
 pub(crate) mod apply;
 mod delete;
 mod edit;
@@ -13,6 +14,7 @@ pub(crate) mod teams;
 #[cfg(test)]
 mod tests;
 
+pub use acknowledge::acknowledge;
 pub use delete::delete;
 pub use edit::{edit, selectable_tables};
 pub use file::{apply, plan};

@@ -45,7 +45,13 @@ pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
 /// Returns a pipeline as a file.
 pub async fn export(context: Context<'_>, name: &str) -> Result<PipelineFile> {
     let observed = ObservedPipelines::read(context).await?;
-    Ok(build!(PipelineFile { text: stored_spec(context, observed.named(name)?)?.to_yaml() }))
+    Ok(build!(PipelineFile { text: exported_spec(context, observed.named(name)?)?.to_yaml() }))
+}
+
+/// Returns [`stored_spec`] with the acknowledgements, which an edit leaves alone.
+pub(super) fn exported_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<PipelineSpec> {
+    let acknowledged = pipeline.record.acknowledged.clone();
+    Ok(PipelineSpec { acknowledged, ..stored_spec(context, pipeline)? })
 }
 
 /// Describes a pipeline as a file would. Fails if its source connector does not exist.
@@ -142,6 +148,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         file: record.file.clone(),
         cutover: record.cutover.clone(),
         held: record.held.clone(),
+        acknowledged: record.acknowledged.clone(),
         source,
         destinations: destinations.collect(),
     })

@@ -11,7 +11,7 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::{Kinds, origin};
 use serde_json::{Value, json};
 
-use super::status::stored_spec;
+use super::status::exported_spec;
 use crate::model::pipeline::{
     Kind, ObservedPipelines, Pipeline, attributes, discover, source_topics,
 };
@@ -41,7 +41,7 @@ pub async fn export_for_team(
 ) -> Result<PipelineFile, CommandError> {
     let observed = ObservedPipelines::read(context).await?;
     let pipeline = observed.named(name)?;
-    let mut spec = stored_spec(context, pipeline)?;
+    let mut spec = exported_spec(context, pipeline)?;
 
     for (destination, member) in spec.destinations.iter_mut().zip(&pipeline.members) {
         if member.kind == Kind::Webhook

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_api::lifecycle::{Phase, PlanStep};
+use highwater_api::warnings::Acknowledgement;
 use highwater_control::error::CommandError;
 use highwater_control::kind::Settings;
 use highwater_control::text::{hex, shell_word};
@@ -79,6 +80,9 @@ pub(crate) struct Record {
     /// The exclusions that were stored before their names were checked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unconfirmed: Vec<Exclusion>,
+    /// The warnings that are intended. The worker reads them too, for the overview and the doctor.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) acknowledged: Vec<Acknowledgement>,
     /// The parts that an unfinished deletion must remove after the source connector is gone.
     pub(crate) removal: Option<Removal>,
     /// The remaining work of a recovery.
@@ -153,6 +157,7 @@ impl Default for Record {
             held: Vec::new(),
             unapplied: None,
             unconfirmed: Vec::new(),
+            acknowledged: Vec::new(),
             removal: None,
             recovery: None,
             recovered_at: Vec::new(),
@@ -262,6 +267,7 @@ mod tests {
             "keys": { "shop": ["a"] }, "known_keys": { "shop": ["a", "b"] }, "starting": ["shop-lake"],
             "reads": ["public\\.a"],
             "approved": [{ "effect": "reveal", "part": "shop", "names": ["a.b"], "sentence": "S" }],
+            "acknowledged": [{ "part": "shop", "code": "X", "subject": "s.t", "in_file": true }],
             "held": [], "removal": { "source": { "name": "shop" }, "topics": ["shop"] },
         });
         assert_eq!(json!(Record::read(&stored)), stored);

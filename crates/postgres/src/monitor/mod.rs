@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use highwater_cdc::internal::{HandledEvent, RecentEvents};
 use highwater_cdc::source::Warnings;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
 use highwater_database::Address;
 use highwater_database::internal::{SessionKeeper, tls_fallback_warning};
@@ -52,7 +53,7 @@ struct MonitorState {
     trouble: Option<ConnectorError>,
     /// The current warnings for the task's status. Each has an error code, the problem and its
     /// remedy.
-    warnings: Vec<String>,
+    warnings: Vec<CodedWarning>,
     /// The reason why the server sends no changes, if it holds them back.
     stall: Option<Finding>,
     /// The error of the last periodic check, if that check failed.
@@ -79,18 +80,19 @@ impl MonitorState {
 
         let mut warnings = Vec::new();
         for finding in findings {
-            let warning_text = warning_text(&finding);
-            if !self.warnings.contains(&warning_text) {
+            let warning = warning_of(&finding);
+            if !self.warnings.contains(&warning) {
                 tracing::warn!(code = %finding.code, remedy = finding.remedy, "{}", finding.what);
             }
-            warnings.push(warning_text);
+            warnings.push(warning);
         }
         self.warnings = warnings;
     }
 }
 
-fn warning_text(finding: &Finding) -> String {
-    format!("{}: {}. Do: {}", finding.code, finding.what, finding.remedy)
+fn warning_of(finding: &Finding) -> CodedWarning {
+    let text = format!("{}: {}. Do: {}", finding.code, finding.what, finding.remedy);
+    CodedWarning::of_finding(finding, text)
 }
 
 /// A handle to a task's periodic background checks of the server. Dropping the handle stops the
@@ -198,18 +200,21 @@ impl Watch {
         self.shared.lock().trouble.clone()
     }
 
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    /// Returns the texts of the checks' warnings, and adds their codes to `facts`.
+    pub(crate) fn warnings(&self, facts: &mut Vec<Fact>) -> Vec<String> {
         let shared = self.shared.lock();
         let failure =
             shared.failure.iter().map(|it| format!("the last check of the tables failed: {it}"));
-        let stall = shared.stall.iter().map(warning_text);
         let fallback = tls_fallback_warning(&self.settings.login, "source");
-        stall
-            .chain(fallback.iter().map(warning_text))
-            .chain(shared.warnings.iter().cloned())
-            .chain(shared.renamed.texts())
-            .chain(failure)
-            .collect()
+        let of_connection = shared.stall.iter().chain(&fallback).map(warning_of);
+
+        let mut texts = Vec::new();
+        for warning in of_connection.chain(shared.warnings.iter().cloned()) {
+            warning.add_to(facts);
+            texts.push(warning.text);
+        }
+        texts.extend(shared.renamed.texts().chain(failure));
+        texts
     }
 
     /// Returns the report of the WAL that the slot retains.

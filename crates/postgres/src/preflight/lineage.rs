@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::filter::work_table_notice;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 
 use crate::error::code;
@@ -131,7 +132,10 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
         let remedy = "nothing, if a rebuild tool created these tables";
         Finding::new(Severity::Note, code::NOT_PUBLISHED, what, reason, remedy)
     }));
+    // If some tables get no warning, none may be acknowledged.
+    let is_complete = children.len() <= 10;
     findings.extend(children.into_iter().take(10).map(|(parent, names)| {
+        let subject = if is_complete { CodedWarning::subject_of(&names) } else { String::new() };
         warning(
             format!(
                 "{} is not captured: it was renamed from or inherits from the excluded table {parent}, \
@@ -141,6 +145,7 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
             "the table may hold rows of the excluded table",
             "to capture it, select the tables with table.include.list and give its exact name",
         )
+        .about(subject)
     }));
     findings.extend(uncaptured_children(settings, inventory).map(|what| {
         let reason = "an include list selects partitions, but not tables that inherit";

@@ -184,6 +184,7 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
             reason,
             format!("on the standby: {steps}"),
         )
+        .about("hot_standby_feedback")
     });
 
     let standby_lag = (settings.failover && !capacity.waits_for_standbys).then(|| {
@@ -192,6 +193,7 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
             "the connector can get ahead of the standby, and must then start over after a promotion",
             "list the standby's physical slot in synchronized_standby_slots; SELECT pg_reload_conf()",
         )
+        .about("synchronized_standby_slots")
     });
     feedback
         .into_iter()

@@ -42,7 +42,10 @@ fn failover(capacity: &Capacity) -> Option<Finding> {
         "set sync_replication_slots = on on the standby, then {}",
         Action::set("slot.failover", "true")
     );
-    Some(Finding::new(Severity::Warning, code::FAILOVER, what, reason, remedy))
+    Some(
+        Finding::new(Severity::Warning, code::FAILOVER, what, reason, remedy)
+            .about("slot.failover"),
+    )
 }
 
 /// Returns warnings about server limits that are low enough to invalidate the slot in a short outage.
@@ -54,7 +57,7 @@ fn retention(capacity: &Capacity) -> Vec<Finding> {
         };
         let reason = "a short outage of the connector invalidates the slot, and all tables must be copied again";
         let what = format!("{name} is only {found}");
-        Finding::new(Severity::Warning, code::RETENTION_SHORT, what, reason, remedy)
+        Finding::new(Severity::Warning, code::RETENTION_SHORT, what, reason, remedy).about(name)
     };
     let size = capacity.slot_limit_mb.filter(|limit| *limit < MIN_MEGABYTES);
     let size =

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Finding, Severity};
 
 use super::identity::{self, IdentityDefect};
@@ -171,4 +172,5 @@ fn warning(settings: &Settings, obstacle: PublishObstacle, tables: &[&Table]) ->
         "changes to the table are not delivered",
         remedy,
     )
+    .about(CodedWarning::subject_of(tables.iter().map(|it| &it.name)))
 }

@@ -76,7 +76,9 @@ impl FileTerms {
         self.reword_object(&mut entry.hold);
 
         let tables = entry.audit.iter_mut().flat_map(|audit| &mut audit.tables);
-        for text in tables.flat_map(|table| &mut table.remedy).chain(&mut entry.warnings) {
+        let warnings =
+            entry.warning_details.iter_mut().map(|it| &mut it.text).chain(&mut entry.warnings);
+        for text in tables.flat_map(|table| &mut table.remedy).chain(warnings) {
             *text = self.remedy(text);
         }
     }

@@ -11,6 +11,7 @@ mod rates;
 mod records;
 mod stream_clients;
 mod stream_lag;
+mod warnings;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -33,6 +34,7 @@ use highwater_api::streams::StreamStatus;
 use highwater_control::cluster::Cluster;
 use highwater_kafka::Bootstrap;
 use highwater_streams::Streams;
+use highwater_worker::internal::acknowledgements;
 use highwater_worker::{ConnectorSummary, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -166,7 +168,7 @@ async fn report(
         Connector::of(entry, &summary.topics, summary.schema_topic.is_some())
     });
     let is_complete = sees_whole_pipelines(session);
-    let pipelines = pipelines::assemble(Parts {
+    let mut pipelines = pipelines::assemble(Parts {
         connectors: steps.collect(),
         streams: streams.iter().map(Stream::of).collect(),
         groups,
@@ -177,6 +179,7 @@ async fn report(
         shows_topic: &|topic| is_shown(Resource::Topic(topic)),
         is_complete,
     });
+    pipelines.iter_mut().for_each(warnings::add_commands);
 
     // Sort all healthy states alike, so that a connector keeps its row as it alternates between
     // moving and idle.
@@ -293,7 +296,7 @@ impl Overview {
             assessed.state == ConnectorHealth::Behind || assessed.state > ConnectorHealth::Paused;
         let reported_bytes = if is_reading { status.task_fact("behind_bytes") } else { None };
 
-        let warnings = status.task_facts("warnings").flat_map(str::lines);
+        let lines = status.task_facts("warnings").flat_map(str::lines);
         let stale: Vec<StaleTable> = status.stale_tables().cloned().collect();
         let dead_letters = connector_part.details.dead_letters.clone();
         let is_incomplete = has_incomplete_copy(&status);
@@ -329,7 +332,7 @@ impl Overview {
             since: assessed.since,
             fresh_until: fresh_until.map(str::to_owned),
             error: assessed.error.map(|error| ErrorObject::of(error.json)),
-            warnings: warnings.map(str::to_owned).chain(loss).collect(),
+            warnings: lines.map(str::to_owned).chain(loss).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),
             audit,
@@ -343,6 +346,11 @@ impl Overview {
             dead_letters,
             dead_letter_topic: connector.dead_letter_topic.clone()
         });
+
+        if !entry.warnings.is_empty() {
+            let all = acknowledgements(&self.worker);
+            entry.warning_details = warnings::details(&entry, &status, &all);
+        }
 
         files.iter().for_each(|file| file.reword(&mut entry));
         entry.needs_attention =

@@ -9,7 +9,7 @@ use highwater_connector::remedy::{Action, RESUME};
 use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
 use tokio::task::JoinSet;
 
-use super::{history, sinks, stale};
+use super::{acknowledged, history, sinks, stale};
 use crate::config::{WithoutEffect, client_overrides, masking};
 use crate::herder::{Herder, Refusal};
 use crate::rest::forward;
@@ -139,7 +139,12 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
         findings =
             merge_findings(findings, herder.check_source(&plan, failed).await.unwrap_or_default());
     }
-    findings.into_iter().map(|finding| finding.of(&name)).collect()
+
+    let all = acknowledged::of_all_pipelines(&herder);
+    findings
+        .into_iter()
+        .map(|finding| acknowledged::apply(&all, &name, finding).of(&name))
+        .collect()
 }
 
 /// Returns the findings that only this server has about a connector's tasks. No I/O.

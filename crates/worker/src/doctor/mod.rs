@@ -2,6 +2,7 @@
 //!
 //! This module may import from every other module of the crate.
 
+pub(crate) mod acknowledged;
 pub(crate) mod connectors;
 mod history;
 pub(crate) mod kafka;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::remedy::internal::DISCARDS;
@@ -9,6 +10,7 @@ use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{Finding, Severity};
 use tokio::time::timeout;
 
+use super::acknowledged;
 use crate::herder::Herder;
 use crate::plan::Plan;
 use crate::storage::Shortfall;
@@ -34,7 +36,7 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let mut meters = (0..).map_while(|task| herder.shared.meters.of(name, task));
     let loss = of_loss(&shortfall).filter(|_| meters.all(|meter| meter.moved.lock().is_empty()));
     let findings = pending.map(of_dead_letters).into_iter().chain(of_receiver(&shortfall));
-    let findings = findings.chain(of_missed_changes(&shortfall)).chain(loss);
+    let findings = findings.chain(of_missed_changes(herder, name, &shortfall)).chain(loss);
     let findings = findings.chain(plan.sink().into_iter().flat_map(|sink| sink.warnings()));
     findings.chain(partial.ok().flatten()).chain(warnings.into_iter().map(of_rule)).collect()
 }
@@ -70,14 +72,20 @@ fn of_loss(Shortfall { facts, lost, .. }: &Shortfall) -> Option<Finding> {
     })
 }
 
-fn of_missed_changes(shortfall: &Shortfall) -> Option<Finding> {
-    Some(Finding::new(
+fn of_missed_changes(herder: &Herder, name: &str, shortfall: &Shortfall) -> Option<Finding> {
+    let finding = Finding::new(
         Severity::Warning,
         "WEBHOOK_COPY_DIFFERS",
         shortfall.facts.get("missed_changes")?.clone(),
         "a webhook for events gets no snapshot in place of missed changes",
         format!("compare the receiver with the source, then clear this warning with: {RESTART}"),
-    ))
+    );
+
+    let all = acknowledged::of_all_pipelines(herder);
+    let is_accepted = shortfall.clauses("missed_changes").iter().all(|(_, coded)| {
+        coded.is_some_and(|it| Acknowledgement::cover(&all, name, &it.code, &it.subjects))
+    });
+    Some(if is_accepted { acknowledged::as_note(finding) } else { finding })
 }
 
 fn of_receiver(shortfall: &Shortfall) -> Option<Finding> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_api::warnings::is_acceptable;
 use highwater_connector::{Finding, SOURCE_BUSY, patterns};
 use serde::Serialize;
 
@@ -30,7 +31,9 @@ impl<'a> KeyedFinding<'a> {
         defined: &[&'a str],
         given: &'a Properties,
     ) -> Self {
-        let subjects: BTreeSet<_> = finding.subject.lines().collect();
+        // The subjects of such a warning are tables or server settings, whatever else has their names.
+        let named_by = if is_acceptable(&finding.code) { "" } else { &finding.subject };
+        let subjects: BTreeSet<_> = named_by.lines().collect();
         let is_subject = |pattern: &String| pattern.lines().all(|line| subjects.contains(line));
         let named = defined.iter().copied().filter(|key| subjects.contains(key));
         let lists = given.iter().filter(|(_, list)| patterns(list).iter().any(is_subject));

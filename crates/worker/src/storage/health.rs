@@ -3,9 +3,10 @@
 //! Without them, a restart would clear an alert whose cause remains. Like the history of moves, each
 //! is the offset of a fictitious connector.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Fact, SourceOffset, SourcePartition};
 use highwater_kafka::{KafkaError, OutgoingRecord};
 use jiff::Timestamp;
@@ -33,6 +34,8 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Shortfall {
     /// The values of the sink's facts about its receiver.
     pub(crate) facts: BTreeMap<&'static str, String>,
+    /// Those of their clauses that have a code and subjects.
+    pub(crate) coded: BTreeSet<CodedWarning>,
     /// The number of deleted offsets that the sink has skipped, by topic.
     pub(crate) lost: BTreeMap<String, i64>,
     /// Whether the sink already had `begin=earliest`. Setting it later accepts the shortfall.
@@ -58,7 +61,28 @@ impl Shortfall {
                 }
             }
         }
+
+        let coded = facts.iter().filter(|(name, _)| *name == CodedWarning::FACT);
+        for warning in coded.flat_map(|(_, lines)| CodedWarning::parse(lines)) {
+            let is_clause =
+                self.facts.values().any(|all| all.split(SEPARATOR).any(|it| it == warning.text));
+            if is_clause && !warning.subjects.is_empty() {
+                is_new |= self.coded.insert(warning);
+            }
+        }
         is_new
+    }
+
+    /// Returns the clauses of a fact, each with its code if it has one. A full fact may have dropped
+    /// a clause, so none of its clauses has a code with which it could be acknowledged.
+    pub(crate) fn clauses(&self, fact: &str) -> Vec<(&str, Option<&CodedWarning>)> {
+        let clauses: Vec<_> =
+            self.facts.get(fact).into_iter().flat_map(|it| it.split(SEPARATOR)).collect();
+        if clauses.len() >= MAX_CLAUSES {
+            return clauses.into_iter().map(|clause| (clause, None)).collect();
+        }
+        let coded = |clause| (clause, self.coded.iter().find(|it| it.text == clause));
+        clauses.into_iter().map(coded).collect()
     }
 
     pub(crate) fn add_lost(&mut self, topic: &str, count: i64) {
@@ -68,7 +92,8 @@ impl Shortfall {
 
     fn add_stored(&mut self, stored: &SourceOffset) {
         let fact = |name| Some((name, stored.text(name)?.to_owned()));
-        self.add_facts(&DIFFERENCES.into_iter().filter_map(fact).collect::<Vec<_>>());
+        let names = DIFFERENCES.into_iter().chain([CodedWarning::FACT]);
+        self.add_facts(&names.filter_map(fact).collect::<Vec<_>>());
         self.was_earliest |= stored.number("earliest") == Some(1);
         for (key, count) in &stored.0 {
             if let Some((topic, count)) = key.strip_prefix(LOST).zip(count.as_i64()) {
@@ -81,6 +106,10 @@ impl Shortfall {
         let mut stored = SourceOffset::default();
         self.facts.iter().for_each(|(name, text)| stored.set(name, text.as_str()));
         self.lost.iter().for_each(|(topic, count)| stored.set(&format!("{LOST}{topic}"), *count));
+        if !self.coded.is_empty() {
+            let lines: Vec<_> = self.coded.iter().flat_map(CodedWarning::to_lines).collect();
+            stored.set(CodedWarning::FACT, lines.join("\n").as_str());
+        }
         if self.was_earliest && !self.is_empty() {
             stored.set("earliest", 1);
         }
@@ -264,6 +293,23 @@ mod tests {
         assert!(shortfall.add_facts(&facts("missed_changes", "b; c")));
         shortfall.add_lost("shop", 2);
         assert_eq!((&*shortfall.facts["missed_changes"], shortfall.lost["shop"]), ("a; b; c", 9));
+    }
+
+    #[test]
+    fn a_code_is_stored_with_its_clause_until_the_fact_is_full() {
+        let warning = CodedWarning::new("X", ["s.t"], "a".to_owned());
+        let mut facts = vec![("missed_changes", "a; b".to_owned())];
+        warning.add_to(&mut facts);
+        let mut first = Shortfall::default();
+        first.add_facts(&facts);
+
+        let mut later = Shortfall::default();
+        later.add_stored(&first.write());
+        assert_eq!(later.clauses("missed_changes"), [("a", Some(&warning)), ("b", None)]);
+        for number in 0..MAX_CLAUSES {
+            later.add_facts(&[("missed_changes", number.to_string())]);
+        }
+        assert_eq!(later.clauses("missed_changes")[0], ("a", None));
     }
 
     #[test]

@@ -110,6 +110,26 @@ pub(crate) enum PipelineCommand {
     Pause(PipelineName),
     /// Resume a paused pipeline.
     Resume(PipelineName),
+    /// Accept a warning that is intended. It stays visible, and no longer degrades the pipeline.
+    ///
+    /// `pipeline show` prints this command for each warning that can be accepted. A leak, or rows that
+    /// are known to be wrong, cannot be.
+    Acknowledge {
+        #[command(flatten)]
+        pipeline: PipelineName,
+        /// The warning's code.
+        #[arg(long)]
+        code: String,
+        /// The table or setting that the warning is about. Repeat it for several.
+        #[arg(long = "subject", value_name = "SUBJECT", required = true)]
+        subjects: Vec<String>,
+        /// The destination that has the warning. [default: the source]
+        #[arg(long, value_name = "NAME")]
+        destination: Option<String>,
+        /// Withdraw the acknowledgement, so that the warning counts again.
+        #[arg(long)]
+        withdraw: bool,
+    },
     /// Compare each copy with the source. Exit code 1 if one differs or could not be compared.
     Verify(ComparedCopies),
     /// Compare each copy, read the rows that differ again for it, and compare it again.

@@ -8,6 +8,7 @@ use highwater_api::lifecycle::{
 };
 use highwater_api::overview::ConcernKind;
 use highwater_api::repair::RepairPlan;
+use highwater_api::warnings::{AcknowledgeRequest, Acknowledgement, AcknowledgementList};
 use highwater_control::error::{CommandError, Exit, OUTPUT_CLOSED};
 use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, post, url_flag};
@@ -101,6 +102,15 @@ async fn perform(
         }
         PipelineCommand::Pause(pipeline) => pause_or_resume(api, pipeline, "pause").await?,
         PipelineCommand::Resume(pipeline) => pause_or_resume(api, pipeline, "resume").await?,
+        PipelineCommand::Acknowledge { pipeline, code, subjects, destination, withdraw } => {
+            let request = build!(AcknowledgeRequest {
+                code: code.clone(),
+                subjects: subjects.clone(),
+                destination: destination.clone(),
+                withdraw: *withdraw,
+            });
+            acknowledge(api, pipeline, &request).await?
+        }
         PipelineCommand::Verify(copies) => {
             let verified = compare(api, copies).await?;
             return print_comparison(format, &verified.json(), &verified);
@@ -294,6 +304,19 @@ async fn pause_or_resume(
     Ok(Report::new(json!(steered), text))
 }
 
+async fn acknowledge(
+    api: &Api,
+    pipeline: &PipelineName,
+    request: &AcknowledgeRequest,
+) -> Result<Report, CommandError> {
+    let path = route(&resolve_name(api, pipeline).await?, "acknowledge");
+    let list: AcknowledgementList = post(api, &path, request).await?;
+
+    let verb = if request.withdraw { "Withdrew the acknowledgement of" } else { "Acknowledged" };
+    let text = format!("{verb} {} about {}.", request.code, request.subjects.join(", "));
+    Ok(Report::new(json!(list), safe(text)))
+}
+
 fn list(list: &PipelineList) -> Report {
     let row = |pipeline: &PipelineStatus| {
         let names: Vec<_> = pipeline.destinations.iter().map(|it| it.name.as_str()).collect();
@@ -331,6 +354,10 @@ pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
             concern.what = None;
         }
         lines.extend(output::concern_lines(&concern, pipeline.sentence.as_deref()));
+    }
+    for Acknowledgement { part, code, subject, in_file, .. } in &pipeline.acknowledged {
+        let origin = if *in_file { ", by the file" } else { "" };
+        lines.push(("acknowledged", format!("{part}: {code} about {subject}{origin}")));
     }
     lines.extend(pipeline.file.iter().map(|file| ("file", safe(file))));
     if let Some(state) = &pipeline.cutover {

@@ -1,4 +1,5 @@
-//! The routes that list, plan, apply, edit, export, pause, resume, recover and delete whole pipelines.
+//! The routes that list, plan, apply, edit, export, pause, resume, recover and delete whole pipelines, and
+//! acknowledge their warnings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,6 +46,7 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
         .route("/highwater/v1/pipelines/{pipeline}/edit", post(edit))
         .route("/highwater/v1/pipelines/{pipeline}/pause", post(pause))
         .route("/highwater/v1/pipelines/{pipeline}/resume", post(resume))
+        .route("/highwater/v1/pipelines/{pipeline}/acknowledge", post(acknowledge))
         .route("/highwater/v1/pipelines/{pipeline}/delete", post(delete))
         .route("/highwater/v1/pipelines/{pipeline}/recover", post(recover))
         .route("/highwater/v1/pipelines/{pipeline}/cutover", post(cutover))
@@ -76,6 +78,13 @@ async fn pause(caller: Caller, Path(name): Path<String>) -> Response {
 
 async fn resume(caller: Caller, Path(name): Path<String>) -> Response {
     respond(perform(caller, async move |context| lifecycle::resume(context, &name).await).await)
+}
+
+async fn acknowledge(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
+    let work = async move |context: Context<'_>| {
+        lifecycle::acknowledge(context, &name, &parsed(&body)?).await
+    };
+    respond(perform(caller, work).await)
 }
 
 async fn plan(caller: Caller, body: Bytes) -> Response {

@@ -8,6 +8,7 @@ use highwater_api::overview::{
 };
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::StreamStatus;
+use highwater_api::warnings::WarningDetails;
 use highwater_connector::remedy::Action;
 
 /// Creates a concern. It needs attention unless the pipeline runs, or was paused on request.
@@ -28,7 +29,11 @@ pub(in crate::overview) fn connector_concerns(entry: &ConnectorOverview) -> Vec<
     let mut concerns = Vec::from_iter(state_concern(&subject, entry));
     concerns.extend(defects(entry).map(|defect| defect.concern(&subject, entry)));
     concerns.extend(entry.hold.as_ref().and_then(|hold| hold_concern(&subject, hold)));
-    concerns.extend(warnings_concern(&subject, &entry.warnings));
+
+    let (acknowledged, open) =
+        entry.warning_details.iter().cloned().partition(|it| it.acknowledged);
+    concerns.extend(warnings_concern(&subject, Condition::Degraded, open));
+    concerns.extend(warnings_concern(&subject, Condition::Running, acknowledged));
     with_part(&entry.name, concerns)
 }
 
@@ -48,7 +53,9 @@ pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
         let found = concern(ConcernKind::State, condition, format!("{subject} {predicate}"));
         concerns.push(with_cause(found, &entry.activity, entry.error.as_ref()));
     }
-    concerns.extend(warnings_concern(&subject, entry.warnings.as_deref().unwrap_or_default()));
+    let warnings =
+        entry.warnings.iter().flatten().map(|text| build!(WarningDetails { text: text.clone() }));
+    concerns.extend(warnings_concern(&subject, Condition::Degraded, warnings.collect()));
     with_part(&entry.name, concerns)
 }
 
@@ -125,17 +132,25 @@ fn hold_concern(subject: &str, hold: &Hold) -> Option<Concern> {
     Some(found)
 }
 
-/// Returns one concern for all warnings. Every warning counts, so that no source can leave out a selected table and
-/// look healthy.
-fn warnings_concern(subject: &str, warnings: &[String]) -> Option<Concern> {
-    let sentence = match warnings.len() {
-        0 => return None,
-        1 => format!("{subject} has a warning"),
-        count => format!("{subject} has {count} warnings"),
+/// Returns one concern for the open warnings, or for the acknowledged ones, whose condition is `Running`. Every open
+/// warning degrades, so that no source can leave out a selected table and look healthy.
+fn warnings_concern(
+    subject: &str,
+    condition: Condition,
+    warnings: Vec<WarningDetails>,
+) -> Option<Concern> {
+    let sentence = match (warnings.len(), &condition) {
+        (0, _) => return None,
+        (1, Condition::Running) => format!("{subject} has an acknowledged warning"),
+        (count, Condition::Running) => format!("{subject} has {count} acknowledged warnings"),
+        (1, _) => format!("{subject} has a warning"),
+        (count, _) => format!("{subject} has {count} warnings"),
     };
 
-    let mut found = concern(ConcernKind::Warning, Condition::Degraded, sentence);
-    found.what = Some(warnings.join("\n  "));
+    let texts: Vec<_> = warnings.iter().map(|it| it.text.as_str()).collect();
+    let mut found = concern(ConcernKind::Warning, condition, sentence);
+    found.what = Some(texts.join("\n  "));
+    found.warnings = warnings;
     Some(found)
 }
 

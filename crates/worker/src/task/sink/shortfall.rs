@@ -33,7 +33,17 @@ impl KeptShortfall {
         for (name, text) in &self.current.facts {
             let own = facts.iter().position(|(own, _)| own == name).map(|at| facts.remove(at).1);
             let own = own.unwrap_or_default();
-            let earlier: Vec<_> = text.split("; ").filter(|it| !own.contains(it)).collect();
+            let mut earlier = Vec::new();
+            for (clause, coded) in self.current.clauses(name) {
+                match coded {
+                    _ if own.contains(clause) => {}
+                    Some(warning) => {
+                        add_warning(facts, clause.to_owned());
+                        warning.add_to(facts);
+                    }
+                    None => earlier.push(clause),
+                }
+            }
             if !earlier.is_empty() {
                 add_warning(facts, earlier.join("; "));
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, Fact, Retry};
 use jiff::Timestamp;
 use tokio::sync::watch;
@@ -108,7 +109,7 @@ fn merge_statuses(readers: &[watch::Receiver<Status>], task: &mut Status) {
             match facts.iter_mut().find(|(known, _)| known == name) {
                 // All readers share this counter.
                 Some((SKIPPED_ROWS, count)) => count.clone_from(value),
-                Some(("warnings", lines)) => lines.extend(["\n", value]),
+                Some(("warnings" | CodedWarning::FACT, lines)) => lines.extend(["\n", value]),
                 Some((_, values)) => values.extend([", ", value]),
                 None => facts.push((name, value.clone())),
             }

@@ -1,0 +1,120 @@
+//! Warnings with their codes and subjects, and the acknowledgements of those that are intended.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The only codes whose warnings can be acknowledged. Each reports a risk, or something that a
+/// reader does not get. None reports a leak, or rows that are known to be wrong.
+pub const ACCEPTABLE_CODES: &[&str] = &[
+    "CHANGES_REPLACED",
+    "MYSQL_CASCADE_NOT_LOGGED",
+    "MYSQL_SERVER_SETTING",
+    "PG_FAILOVER_SETUP",
+    "PG_RETENTION_SHORT",
+    "PG_TABLE_NOT_PUBLISHED",
+];
+
+/// Returns true if a warning with this code can be acknowledged.
+pub fn is_acceptable(code: &str) -> bool {
+    ACCEPTABLE_CODES.contains(&code)
+}
+
+/// One warning of a connector.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct WarningDetails {
+    /// The problem, usually with its remedy.
+    pub text: String,
+    /// The error code. Null if the connector does not report one.
+    pub code: Option<String>,
+    /// The tables or settings that it is about. A warning without them cannot be acknowledged.
+    pub subjects: Vec<String>,
+    /// Whether all its subjects are acknowledged, so that it does not degrade the pipeline.
+    pub acknowledged: bool,
+    /// The command that acknowledges it. Only a pipeline's concerns have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+/// The statement that a warning about one subject is intended. It is also a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Acknowledgement {
+    /// The connector that has the warning.
+    pub part: String,
+    /// The warning's code.
+    pub code: String,
+    /// The table or setting.
+    pub subject: String,
+    /// Whether it came from the pipeline's file, which withdraws it by omitting it.
+    pub in_file: bool,
+}
+
+impl Acknowledgement {
+    /// Returns true if it is about exactly this connector, code and subject.
+    pub fn is_about(&self, part: &str, code: &str, subject: &str) -> bool {
+        self.part == part && self.code == code && self.subject == subject
+    }
+
+    /// Returns true if a connector's warning is acceptable, and `all` cover each of its subjects.
+    pub fn cover(all: &[Self], part: &str, code: &str, subjects: &[impl AsRef<str>]) -> bool {
+        let is_covered = |subject: &str| all.iter().any(|it| it.is_about(part, code, subject));
+        is_acceptable(code)
+            && !subjects.is_empty()
+            && subjects.iter().all(|it| is_covered(it.as_ref()))
+    }
+}
+
+/// A request to acknowledge a current warning, or to withdraw an acknowledgement.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AcknowledgeRequest {
+    /// The warning's code.
+    pub code: String,
+    /// One or more of its subjects.
+    pub subjects: Vec<String>,
+    /// The destination that has the warning, or its connector. The default is the source.
+    pub destination: Option<String>,
+    /// Whether to withdraw the acknowledgements.
+    pub withdraw: bool,
+}
+
+/// All acknowledgements of a pipeline.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AcknowledgementList {
+    /// The acknowledgements, including those whose warnings have ended.
+    pub acknowledged: Vec<Acknowledgement>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_listed_code_with_all_its_subjects_is_covered() {
+        let listed = "PG_TABLE_NOT_PUBLISHED";
+        let all = [listed, "TABLE_STALE"].map(|code| Acknowledgement {
+            part: "shop".to_owned(),
+            code: code.to_owned(),
+            subject: "s.a".to_owned(),
+            in_file: false,
+        });
+
+        for (part, code, subjects, is_covered) in [
+            ("shop", listed, &["s.a"][..], true),
+            ("shop", listed, &["s.a", "s.b"], false),
+            ("shop", listed, &["s.ab"], false),
+            ("shop", listed, &[], false),
+            ("other", listed, &["s.a"], false),
+            ("shop", "PG_RETENTION_SHORT", &["s.a"], false),
+            ("shop", "TABLE_STALE", &["s.a"], false),
+        ] {
+            let found = Acknowledgement::cover(&all, part, code, subjects);
+            assert_eq!(found, is_covered, "{part} {code} {subjects:?}");
+        }
+    }
+}

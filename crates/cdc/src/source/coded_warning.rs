@@ -1,0 +1,105 @@
+//! The codes and subjects of a task's warnings.
+//!
+//! The fact `warnings` has only texts. A second fact repeats each line that has a code, as
+//! tab-separated fields: the code, the subjects and the line. It is not JSON, because escaping would
+//! hide a secret from the worker's redaction.
+
+use highwater_connector::{Fact, Finding};
+
+/// The most subjects of one warning. A warning about more has none.
+const MAX_SUBJECTS: usize = 100;
+
+/// The most lines in the fact. Further warnings have no code.
+const MAX_LINES: usize = 100;
+
+/// A warning with its code and subjects.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct CodedWarning {
+    /// The error code.
+    pub code: String,
+    /// All tables or settings that it is about. Empty unless the list is complete.
+    pub subjects: Vec<String>,
+    /// The text, exactly as the fact `warnings` has it.
+    pub text: String,
+}
+
+impl CodedWarning {
+    /// The name of the fact.
+    pub const FACT: &str = "coded_warnings";
+
+    /// Creates a warning. It has no subject if there are too many, or if the fact cannot hold one.
+    pub fn new(code: &str, subjects: impl IntoIterator<Item: ToString>, text: String) -> Self {
+        let mut subjects: Vec<_> = subjects.into_iter().map(|it| it.to_string()).collect();
+        if subjects.len() > MAX_SUBJECTS || subjects.iter().any(|it| !is_field(it)) {
+            subjects.clear();
+        }
+        Self { code: code.to_owned(), subjects, text }
+    }
+
+    /// Creates the warning for a source's finding, whose subject has one name on each line.
+    pub fn of_finding(finding: &Finding, text: String) -> Self {
+        Self::new(&finding.code, finding.subject.lines(), text)
+    }
+
+    /// Joins names into a finding's subject. It is empty if a name cannot be a subject.
+    pub fn subject_of(names: impl IntoIterator<Item: ToString>) -> String {
+        Self::new("", names, String::new()).subjects.join("\n")
+    }
+
+    /// Adds the code and the subjects to a task's facts. The caller adds the text to `warnings`.
+    pub fn add_to(&self, facts: &mut Vec<Fact>) {
+        for line in self.to_lines() {
+            match facts.iter_mut().find(|(name, _)| *name == Self::FACT) {
+                Some((_, lines)) if lines.lines().count() >= MAX_LINES => return,
+                Some((_, lines)) => lines.extend(["\n", &line]),
+                None => facts.push((Self::FACT, line)),
+            }
+        }
+    }
+
+    /// Returns the fact's line for each line of the text. A line with a tab gets no code.
+    pub fn to_lines(&self) -> impl Iterator<Item = String> {
+        let fields = [std::slice::from_ref(&self.code), &self.subjects].concat().join("\t");
+        let lines = self.text.lines().filter(|line| !line.contains('\t'));
+        lines.map(move |line| format!("{fields}\t{line}"))
+    }
+
+    /// Reads the value of the fact. Each warning has one line of text.
+    pub fn parse(fact: &str) -> impl Iterator<Item = Self> {
+        fact.lines().filter_map(|line| {
+            let mut fields = line.split('\t');
+            let code = fields.next()?;
+            let text = fields.next_back()?;
+            Some(Self::new(code, fields, text.to_owned()))
+        })
+    }
+}
+
+fn is_field(name: &str) -> bool {
+    !name.is_empty() && !name.contains(char::is_control)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sent(subjects: &[&str], text: &str) -> Vec<(Vec<String>, String)> {
+        let mut facts = Vec::new();
+        CodedWarning::new("X", subjects, text.to_owned()).add_to(&mut facts);
+        let parsed = facts.iter().flat_map(|(_, lines)| CodedWarning::parse(lines));
+        parsed.map(|it| (it.subjects, it.text)).collect()
+    }
+
+    #[test]
+    fn each_line_keeps_all_subjects_or_none() {
+        let both = vec!["s.a".to_owned(), "s.b c".to_owned()];
+        let expected = [(both.clone(), "one".to_owned()), (both, "two".to_owned())];
+        assert_eq!(sent(&["s.a", "s.b c"], "one\ntwo"), expected);
+
+        for subjects in [&["s.a", "s.b\ts.c"][..], &["s.a", "s.b\ns.c"], &["s.a"; 101], &[]] {
+            assert_eq!(sent(subjects, "one"), [(Vec::new(), "one".to_owned())]);
+            assert_eq!(CodedWarning::subject_of(subjects), "");
+        }
+        assert_eq!(sent(&["s.a"], "one\ttwo"), []);
+    }
+}

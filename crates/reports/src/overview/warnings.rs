@@ -1,0 +1,104 @@
+//! Gives a connector's warnings their codes and subjects, and finds the acknowledged ones. No I/O.
+
+use highwater_api::build;
+use highwater_api::overview::{ConnectorOverview, PipelineOverview};
+use highwater_api::warnings::{Acknowledgement, WarningDetails, is_acceptable};
+use highwater_cdc::source::internal::CodedWarning;
+use highwater_control::text::shell_word;
+
+use crate::detailed_status::DetailedStatus;
+
+/// Describes each of an entry's warnings, whose texts must still be those of `status`.
+pub(super) fn details(
+    entry: &ConnectorOverview,
+    status: &DetailedStatus,
+    all: &[Acknowledgement],
+) -> Vec<WarningDetails> {
+    let coded: Vec<_> =
+        status.task_facts(CodedWarning::FACT).flat_map(CodedWarning::parse).collect();
+    let is_covered =
+        |it: &&CodedWarning| Acknowledgement::cover(all, &entry.name, &it.code, &it.subjects);
+
+    let mut details = Vec::new();
+    for text in &entry.warnings {
+        // Several warnings can share a line, such as a remedy. One that is not acknowledged decides.
+        let own = coded.iter().filter(|it| it.text == *text).min_by_key(is_covered);
+        details.push(build!(WarningDetails {
+            text: text.clone(),
+            code: own.map(|it| it.code.clone()),
+            subjects: own.map(|it| it.subjects.clone()).unwrap_or_default(),
+            acknowledged: own.as_ref().is_some_and(is_covered),
+        }));
+    }
+    details
+}
+
+/// Adds the command that acknowledges it to each open warning that can be accepted.
+pub(super) fn add_commands(pipeline: &mut PipelineOverview) {
+    let PipelineOverview { name: Some(name), sources, concerns, .. } = pipeline else { return };
+
+    for concern in concerns {
+        let Some(part) = &concern.part else { continue };
+        let place = if sources.iter().any(|source| source.name == *part) {
+            shell_word(part)
+        } else {
+            format!("{} --destination {}", shell_word(name), shell_word(part))
+        };
+        for warning in &mut concern.warnings {
+            warning.command = command(&place, warning);
+        }
+    }
+}
+
+fn command(place: &str, warning: &WarningDetails) -> Option<String> {
+    let code = warning.code.as_ref()?;
+    if warning.acknowledged || warning.subjects.is_empty() || !is_acceptable(code) {
+        return None;
+    }
+
+    let subjects: Vec<_> = warning.subjects.iter().map(|it| shell_word(it)).collect();
+    let subjects = subjects.join(" --subject ");
+    Some(format!("highwater pipeline acknowledge {place} --code {code} --subject {subjects}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_api::overview::{Condition, ConnectorHealth};
+    use serde_json::json;
+
+    use super::*;
+    use crate::overview::pipelines::connector_concerns;
+
+    const CODE: &str = "PG_TABLE_NOT_PUBLISHED";
+
+    /// Returns the concerns of a source whose table `s.a` is acknowledged, as conditions and texts.
+    fn concerns(warnings: &[&str], coded: &str) -> Vec<(Condition, String)> {
+        let task = json!({ "highwater": { "facts": { CodedWarning::FACT: coded } } });
+        let status = DetailedStatus::of(&json!({ "tasks": [task] }));
+        let accepted = build!(Acknowledgement {
+            part: "shop".into(),
+            code: CODE.into(),
+            subject: "s.a".into()
+        });
+        let mut entry = build!(ConnectorOverview {
+            name: "shop".to_owned(),
+            state: ConnectorHealth::Idle,
+            warnings: warnings.iter().map(ToString::to_string).collect(),
+        });
+
+        entry.warning_details = details(&entry, &status, &[accepted]);
+        connector_concerns(&entry).into_iter().map(|it| (it.condition, it.what.unwrap())).collect()
+    }
+
+    #[test]
+    fn only_acknowledged_warnings_stop_degrading() {
+        let running = || (Condition::Running, "A".to_owned());
+        let degraded = |text: &str| (Condition::Degraded, text.to_owned());
+
+        let one = format!("{CODE}\ts.a\tA");
+        assert_eq!(concerns(&["A"], &one), [running()]);
+        assert_eq!(concerns(&["A", "B"], &one), [degraded("B"), running()]);
+        assert_eq!(concerns(&["A"], ""), [degraded("A")], "an older server sends no codes");
+        assert_eq!(concerns(&["A"], &format!("{one}\n{CODE}\ts.b\tA")), [degraded("A")]);
+    }
+}

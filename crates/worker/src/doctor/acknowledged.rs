@@ -1,0 +1,27 @@
+//! Turns the findings about acknowledged warnings into notes.
+
+use highwater_api::warnings::Acknowledgement;
+use highwater_connector::{Finding, Severity};
+use serde::Deserialize as _;
+
+use crate::herder::Herder;
+
+/// Returns the acknowledgements in the pipelines' records.
+pub(crate) fn of_all_pipelines(herder: &Herder) -> Vec<Acknowledgement> {
+    let configs = herder.configs();
+    let lists = configs.pipelines().values().filter_map(|record| record.get("acknowledged"));
+    lists.flat_map(|list| Vec::deserialize(list).unwrap_or_default()).collect()
+}
+
+/// Makes a note of a source's warning if all subjects that the source gave it are acknowledged.
+pub(super) fn apply(all: &[Acknowledgement], connector: &str, finding: Finding) -> Finding {
+    let subjects: Vec<_> = finding.subject.lines().collect();
+    let is_accepted = finding.severity == Severity::Warning
+        && Acknowledgement::cover(all, connector, &finding.code, &subjects);
+    if is_accepted { as_note(finding) } else { finding }
+}
+
+pub(super) fn as_note(finding: Finding) -> Finding {
+    let what = format!("{} (acknowledged)", finding.what);
+    Finding { severity: Severity::Note, what, ..finding }
+}
