@@ -4,7 +4,6 @@
 # suite: part=iceberg/changes-long only=.Long. full
 # suite: part=iceberg/changes-readers only=.Polars. full
 
-import json
 import re
 from pathlib import Path
 
@@ -46,32 +45,9 @@ class Long(LakeTest):
         self.assertEqual(readers.planned_files(self.table("sold"), "area = 'eu'"), 4)
         self.assertEqual(self.fact("warnings"), "")
 
-    def test_retyped_partition_columns_get_a_new_table(self):
-        self.sql(partitioned.TABLE)
-        self.replicate(*partitioned.SETTINGS)
-        swap = """CREATE TABLE next (LIKE sales INCLUDING ALL); ALTER TABLE next ALTER day TYPE timestamp;
-            INSERT INTO next SELECT * FROM sales; DROP TABLE sales; ALTER TABLE next RENAME TO sales"""
-        changes = ["ALTER TABLE sales ALTER at TYPE timestamptz", swap, "ALTER TABLE sales ALTER id TYPE numeric(20)"]
-        for key, change in enumerate(changes):
-            self.sql(f"""BEGIN; DELETE FROM sales WHERE id = {key + 1}; {change};
-                DELETE FROM sales WHERE id = {key + 11}; COMMIT""")
-            self.assert_mirrored()
-        self.assertEqual(len(self.column("sales", "id")), 114)
-        table = self.table("sales")
-        self.assertLess(readers.planned_files(table, "region = 'eu'"), readers.planned_files(table, "true"))
-        self.assertEqual(self.fact("warnings"), "")
-
-    def test_a_tagged_table_is_replaced_only_by_a_rebuild(self):
+    def test_a_retyped_partition_column_needs_a_new_table(self):
         self.sql(f"{partitioned.TABLE}; CREATE TABLE other (id int PRIMARY KEY)")
         self.replicate(*partitioned.SETTINGS)
-        self.stop_sink()
-        folder = self.table("sales") / "metadata"
-        file = folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json"
-        metadata = json.loads(file.read_text())
-        metadata["refs"]["audit"] = {"type": "tag", "snapshot-id": metadata["current-snapshot-id"]}
-        file.write_text(json.dumps(metadata))
-        self.cli(["connector", "resume", self.sink])
-
         self.sql("""BEGIN; DELETE FROM sales WHERE id = 1; ALTER TABLE sales ALTER at TYPE timestamptz;
             DELETE FROM sales WHERE id = 2; COMMIT""")
         self.assertIn(f"pipeline repair {self.name}", self.replicate(code=1))

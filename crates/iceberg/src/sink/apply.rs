@@ -10,7 +10,6 @@ pub(super) mod inquiry;
 mod rebuild;
 mod removal;
 mod rename;
-mod repartition;
 pub(super) mod servicenow;
 
 use std::collections::BTreeMap;
@@ -78,13 +77,9 @@ struct SourceOrigin {
 }
 
 impl Change<'_> {
-    fn source_kind(self) -> Option<String> {
-        let envelope: EnvelopeOrigin = serde_json::from_slice(self.record.value.as_ref()?).ok()?;
-        Some(envelope.source.connector)
-    }
-
     fn dialect(self) -> Option<Dialect> {
-        dialect_of(&self.source_kind()?)
+        let envelope: EnvelopeOrigin = serde_json::from_slice(self.record.value.as_ref()?).ok()?;
+        dialect_of(&envelope.source.connector)
     }
 }
 
@@ -324,9 +319,6 @@ impl Applier {
         layout: Option<&Arc<Layout>>,
     ) -> Result<Option<&mut Mirror>> {
         if let Some(layout) = layout {
-            if self.defer_to_new_table(change, layout)? {
-                return Ok(None);
-            }
             self.check_layout(change, layout)?;
         }
         let Some(mirror) = self.lake.mirrors.get_mut(change.table) else { return Ok(None) };
@@ -391,7 +383,6 @@ impl Applier {
 
     fn begin_snapshot(&mut self, change: Change<'_>) -> Result<()> {
         self.open_for_mark(change)?;
-        self.repartition(change)?;
         let entry = self.lake.state.ledger.entry(change.table);
         entry.snapshot_from = Some(change.record.offset);
         // The snapshot can remove only those rows of another writer that the sink knows.

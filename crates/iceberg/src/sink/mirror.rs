@@ -137,14 +137,10 @@ impl Mirror {
         })
     }
 
-    /// Returns true if the schema is known to match `layout`.
-    pub(super) fn follows(&self, layout: &Arc<Layout>) -> bool {
-        self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout))
-    }
-
     /// Returns true if [`Self::follow_layout`] would remove rows before a snapshot has replaced them.
     pub(super) fn loses_rows_to(&self, layout: &Arc<Layout>) -> bool {
-        if self.follows(layout) || !self.checkpoint.has_rows {
+        let is_followed = self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout));
+        if is_followed || !self.checkpoint.has_rows {
             return false;
         }
 
@@ -160,7 +156,7 @@ impl Mirror {
         generation: Generation,
         offset: i64,
     ) -> Result<bool> {
-        if self.follows(layout) {
+        if self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) {
             return Ok(false);
         }
 

@@ -43,40 +43,31 @@ impl Applier {
     }
 
     fn begin_rebuild(&mut self, mark: Change<'_>) -> Result<()> {
-        let Some(layout) = self.layout_of_mark(mark)? else { return Ok(()) };
+        let description = self.describe(mark, mark.event.hw.table_version)?;
+        let description =
+            description.filter(|it| !it.identity.is_dropped && !it.columns.is_empty());
+        let Some(description) = description else { return Ok(()) };
 
         let mut has_damage = false;
+        let mut has_row_id = false;
         if let Some(mirror) = self.lake.mirrors.get_mut(mark.table) {
             // A table that has committed the mark must keep the rows that followed it.
             if !mirror.admit(mark.record)? {
                 return Ok(());
             }
             has_damage = is_damaged(&mut mirror.writer)?;
+            has_row_id = mark.dialect() == Some(Dialect::Oracle)
+                && mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID);
         }
+
+        let layout = Layout::new(description, mark.dialect(), has_row_id);
         if !has_damage && !self.lake.needs_replacement(mark.table, &layout)? {
             return Ok(());
         }
 
         self.check_replacement(mark)?;
-        self.replace_table(mark, &layout)
-    }
-
-    /// Returns the layout of a snapshot's rows, or `None` if its table has been dropped.
-    pub(super) fn layout_of_mark(&mut self, mark: Change<'_>) -> Result<Option<Layout>> {
-        let description = self.describe(mark, mark.event.hw.table_version)?;
-        let description =
-            description.filter(|it| !it.identity.is_dropped && !it.columns.is_empty());
-
-        let has_row_id = mark.dialect() == Some(Dialect::Oracle)
-            && self.lake.mirrors.get(mark.table).is_some_and(|mirror| {
-                mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID)
-            });
-        Ok(description.map(|it| Layout::new(it, mark.dialect(), has_row_id)))
-    }
-
-    pub(super) fn replace_table(&mut self, mark: Change<'_>, layout: &Layout) -> Result<()> {
         self.layouts.remove(mark.table);
-        self.lake.replace(mark.table, layout)?;
-        self.register(mark, layout)
+        self.lake.replace(mark.table, &layout)?;
+        self.register(mark, &layout)
     }
 }

@@ -35,13 +35,6 @@ impl Applier {
         self.check_emptying(mark.table, &ReplacingRead::of_mark(mark.record))
     }
 
-    /// Returns true if the snapshot that begins at `mark` must not drop its table by itself.
-    pub(super) fn must_keep_rows(&mut self, mark: Change<'_>) -> Result<bool> {
-        // The snapshot may follow a gap, and may lack any of the rows.
-        let absent = AbsentRows { rows: u64::MAX, table_rows: u64::MAX };
-        Ok(self.review(mark.table, &ReplacingRead::of_mark(mark.record), absent)?.is_some())
-    }
-
     fn check_emptying(&mut self, table: &str, read: &ReplacingRead) -> Result<()> {
         // The exact count does not affect the decision, because these snapshots do not follow a gap.
         let absent = AbsentRows { rows: 1, table_rows: 1 };

@@ -110,12 +110,10 @@ impl Applier {
         // After the offset was moved back, the former copy has only the repeated changes.
         let is_repeated =
             mirror.checkpoint.has_rows && mirror.checkpoint.mapping.table_id == ddl.table_id;
-        let schema = mirror.plan(layout).schema;
         if is_repeated
             || entry.snapshot_from.is_some()
             || !ddl.exposed_columns.is_empty()
-            || !former.fits(&plan, &schema.fields)
-            || mirror.check_partitions(&schema).is_err()
+            || !former.fits(&plan, &mirror.plan(layout).schema.fields)
         {
             return Ok(false);
         }

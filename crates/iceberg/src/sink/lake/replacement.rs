@@ -1,25 +1,14 @@
-//! Replaces a table for a rebuild or a retyped partition column, with the design of a first copy.
+//! Replaces a table for a rebuild, if a first copy would get another design than the table has.
 
 use super::Lake;
 use super::creation::Blueprint;
-use crate::format::{MAIN_BRANCH, Schema};
+use crate::format::Schema;
 use crate::maintenance::FileNames;
 use crate::sink::checkpoint::Checkpoint;
 use crate::sink::errors::Result;
 use crate::sink::evolve::Planner;
 use crate::sink::layout::Layout;
 use crate::sink::ledger::LedgerEntry;
-use crate::sink::mirror::Mirror;
-
-/// Returns true if a table was created under the blueprint's settings, and still has their partitions.
-fn has_choice(mirror: &Mirror, wanted: &Blueprint) -> Result<bool> {
-    let metadata = mirror.writer.metadata();
-    // The stored text does not show whether a column is in partition.by or in sort.by.
-    let spec = metadata.spec(metadata.default_spec_id, mirror.writer.schema())?;
-    Ok(mirror.checkpoint.choice.as_ref().map(|(_, text)| text)
-        == wanted.origin.as_ref().map(|(_, text)| text)
-        && (wanted.origin.is_none() || spec.fields.len() == wanted.choice.partition.len()))
-}
 
 impl Lake {
     /// Returns the blueprint of a first copy. The settings for a renamed table or column still apply.
@@ -54,7 +43,12 @@ impl Lake {
         let types =
             |schema: &Schema| Vec::from_iter(schema.fields.iter().map(|it| it.kind.clone()));
 
-        let has_choice = has_choice(mirror, &wanted)?;
+        // The stored text does not show whether a column is in partition.by or in sort.by.
+        let spec = metadata.spec(metadata.default_spec_id, mirror.writer.schema())?;
+        let has_choice = mirror.checkpoint.choice.as_ref().map(|(_, text)| text)
+            == wanted.origin.as_ref().map(|(_, text)| text)
+            && (wanted.origin.is_none() || spec.fields.len() == wanted.choice.partition.len());
+
         let mut properties = self.settings.choices.properties.clone();
         properties.extend(wanted.choice.properties);
 
@@ -63,27 +57,6 @@ impl Lake {
             || properties.iter().any(|(name, value)| metadata.properties.get(name) != Some(value))
             || evolved.loses_key
             || mirror.check_partitions(&evolved.schema).is_err())
-    }
-
-    /// Returns true if a table's partitions cannot follow `layout`, and the sink may replace the table
-    /// by itself: the same settings suit the new columns, and a snapshot restores all that matters.
-    pub(in crate::sink) fn can_repartition(&self, source: &str, layout: &Layout) -> Result<bool> {
-        let Some(mirror) = self.mirrors.get(source) else { return Ok(false) };
-        let checkpoint = &mirror.checkpoint;
-        let metadata = mirror.writer.metadata();
-
-        let is_protected = checkpoint.is_history
-            || !metadata.allows_deletion()
-            || metadata.refs.keys().any(|name| name != MAIN_BRANCH);
-        if is_protected
-            || checkpoint.choice.is_none()
-            || mirror.check_partitions(&mirror.plan(layout).schema).is_ok()
-        {
-            return Ok(false);
-        }
-
-        let wanted = self.first_copy(source, layout, checkpoint);
-        Ok(has_choice(mirror, &wanted)? && self.define(source, wanted).is_ok())
     }
 
     /// Drops a table with its rows, and creates it as a first copy would.
@@ -106,7 +79,7 @@ impl Lake {
         self.state.mark_incomplete(source)?;
         self.discard(source)?;
         self.catalog.create(&name, &new.schema, &new.design, &new.properties)?;
-        tracing::info!(table = source, "the Iceberg table was created again");
+        tracing::info!(table = source, "the Iceberg table was created again for a rebuild");
 
         *self.state.ledger.entry(source) = LedgerEntry::default();
         Ok(())
