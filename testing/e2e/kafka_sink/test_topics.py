@@ -155,6 +155,16 @@ class Topics(BusTest):
         self.has("customers")
         self.verify()
 
+    def test_a_read_that_skips_a_row_is_not_repeated(self):
+        self.start_bus()
+        self.sql(f"INSERT INTO orders VALUES (2, {LONG_TEXT})")
+        self.deliver({"kafka.topic.config.max.message.bytes": 2000, "errors.tolerance": "all"})
+        self.reports("a change was skipped")
+        self.bus.run("highwater topic delete bus.orders --yes").check_returncode()
+        self.has("orders", "1|old order")
+        self.reports("a change was skipped")
+        self.assertEqual(len(self.records("orders")), 1)
+
     def test_shaped_rows_without_transactions(self):
         self.start_bus()
         self.assertIn("public.orders REPLICA IDENTITY FULL", self.deliver(format="row", code=3))

@@ -46,7 +46,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     pub(super) async fn end_snapshot(&mut self, name: &str, mark: &LogRecord) -> Result<()> {
         let Some(table) = self.state.tables.get(name).cloned() else { return Ok(()) };
-        self.upkeep.rereads.note_read(&table.source);
+        if table.state.is_reading() {
+            self.upkeep.rereads.note_read(&table.source);
+        }
 
         let mut kept = None;
         if table.has_unconfirmed_keys()

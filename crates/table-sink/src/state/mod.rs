@@ -16,10 +16,10 @@ use crate::event::Gap;
 pub enum Defect {
     /// The copy had other programs' rows, so the sink may remove none.
     NotAdopted,
-    /// The source or the sink has skipped a record.
-    SkippedChange,
     /// A change lacked values, and the copy could not supply them.
     PartialRow,
+    /// The source or the sink has skipped a record.
+    SkippedChange,
     /// The source may have run a foreign key action without logging it.
     UnloggedCascade,
     /// The copy, its table or the form of its rows was replaced, or the trail relies on a snapshot.
@@ -72,6 +72,8 @@ impl CopyState {
                 }
             }
             CopyEvent::Gap(Gap::SkippedChange) | CopyEvent::Damaged(Defect::SkippedChange) => {
+                // The defect that caused this snapshot must not cause another, which would fail too.
+                self.defect = self.lasting_defect();
                 self.note_lost_records(Defect::SkippedChange);
             }
             CopyEvent::Gap(Gap::NeedsSnapshot) => self.note_lost_records(Defect::Replaced),

@@ -232,3 +232,25 @@ fn a_running_snapshot_supplies_a_row_that_was_not_found() {
     }
     assert!(state.is_complete());
 }
+
+#[test]
+fn a_snapshot_that_skips_a_row_leaves_the_next_one_to_an_operator() {
+    let mut state = CopyState::default();
+    for event in [
+        CopyEvent::Damaged(Defect::Replaced),
+        CopyEvent::SnapshotBegan,
+        CopyEvent::Gap(Gap::SkippedChange),
+        CopyEvent::SnapshotEnded(None),
+    ] {
+        state.apply(event);
+    }
+    assert_eq!(state.defect(), Some(Defect::SkippedChange));
+}
+
+#[test]
+fn a_partial_row_does_not_hide_a_skipped_change() {
+    let mut state = CopyState::default();
+    state.apply(CopyEvent::Gap(Gap::SkippedChange));
+    state.apply(CopyEvent::Damaged(Defect::PartialRow));
+    assert_eq!(state.defect(), Some(Defect::SkippedChange));
+}
