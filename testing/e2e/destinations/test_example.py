@@ -144,3 +144,19 @@ class ExampleDestination(unittest.TestCase):
         self.command("verify", self.copy, "--connector", "shop", "--recheck", "0s", code=1)
         self.server.run(["pipeline", "repair", "shop", "--yes", "--recheck=0s"]).check_returncode()
         self.catch_up_and_verify()
+
+    def test_a_copy_that_a_skip_has_damaged_is_reported(self):
+        self.cluster.run("CREATE TABLE bag (n int); ALTER TABLE bag REPLICA IDENTITY FULL", "shop")
+        self.command("replicate", self.copy, "--until-caught-up")
+        self.cluster.run("INSERT INTO bag VALUES (1), (2); DELETE FROM bag WHERE n = 2", "shop")
+        remedy = "highwater connector patch shop-sink errors.tolerance=all"
+        self.assertIn(remedy, self.command("replicate", self.copy, "--until-caught-up", code=1))
+
+        def is_reported():
+            return "a change was skipped" in str(self.server.rest("GET", "/connectors/shop-sink/status"))
+
+        self.server.run(remedy).check_returncode()
+        wait_until("the status reports the skipped delete", is_reported)
+        self.server.run("highwater snapshot shop public.bag").check_returncode()
+        wait_until("the snapshot has repaired the copy", lambda: not is_reported())
+        self.assertEqual(self.rows(self.copy, "bag"), [{"n": "1"}])

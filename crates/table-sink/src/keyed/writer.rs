@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::apply::Descriptions;
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::remedy::Action;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TopicPartition,
@@ -185,7 +186,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
     async fn skip(&mut self, entry: &Entry<bool>, reason: &str) -> Result<()> {
         let what =
             format!("the record at offset {} cannot be written: {reason}", entry.record.offset);
-        let remedy = "exclude the table, or set errors.tolerance=all to skip the record";
+        let remedy = format!("skip such records: {}", Action::set("errors.tolerance", "all"));
         let error = ConnectorError::stop(S::REJECTED, ErrorKind::Data, what, remedy);
         let reported = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await;
         reported.or_else(|error| rebuilds_of(&self.reporter).excuse(&entry.record, error))?;
