@@ -132,6 +132,15 @@ class Acknowledgements(WarningsTest):
         self.assertEqual(self.status()["condition"], "degraded")
         self.assertIn("is not acknowledged", self.acknowledge(UNPUBLISHED, "public.scratch", "--withdraw", code=3))
 
+    def test_an_acknowledgement_does_not_hide_a_table_that_a_copy_lacks(self):
+        self.serve()
+        self.write({"copy": self.login("copy")}, settings={"slot.watch.interval.ms": "200"})
+        self.apply()
+        self.sql("CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY); INSERT INTO scratch VALUES (1)")
+        self.wait_for("degraded", "--subject public.scratch")
+        self.run_printed_commands()
+        self.wait_for("degraded", "has tables that are not copied")
+
     def test_a_file_acknowledges_and_withdraws_its_own_entries(self):
         self.start_with_unlogged("a", "b")
         self.acknowledge(UNPUBLISHED, "public.a")

@@ -236,6 +236,7 @@ mod tests {
         ("GET", "/highwater/v1/pipelines/p/file", Admin),
         ("POST", "/highwater/v1/pipelines/p/pause", Operate),
         ("POST", "/highwater/v1/pipelines/p/resume", Operate),
+        ("POST", "/highwater/v1/pipelines/p/acknowledge", Admin),
         ("POST", "/highwater/v1/pipelines/p/delete", Admin),
         ("POST", "/highwater/v1/pipelines/p/recover", Admin),
         ("POST", "/highwater/v1/pipelines/plan", Admin),

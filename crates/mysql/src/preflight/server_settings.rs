@@ -205,8 +205,9 @@ fn advise(
                 reason,
                 remedy,
             );
-            findings
-                .push(Finding { sql: sql.map(|sql| (sql + ";").into()), ..finding.about(name) });
+            // A minimal image leaves copies with wrong rows, so nobody may acknowledge it.
+            let finding = if name == "binlog_row_image" { finding } else { finding.about(name) };
+            findings.push(Finding { sql: sql.map(|sql| (sql + ";").into()), ..finding });
         }
     };
     let warn = Severity::Warning;
@@ -284,11 +285,7 @@ fn advise(
 mod tests {
     use super::*;
 
-    fn remedies(
-        hosting: Hosting,
-        retention_hours: Option<u64>,
-        changed: &[(&str, &str)],
-    ) -> String {
+    fn checked(hosting: Hosting, retention_hours: Option<u64>, changed: &[(&str, &str)]) -> Report {
         let good = [
             ("version", "8.0.39"),
             ("log_bin", "ON"),
@@ -307,6 +304,15 @@ mod tests {
             findings: Vec::new(),
         };
         check(&HostingFacts { hosting, is_replica: false, retention_hours }, None, &mut report);
+        report
+    }
+
+    fn remedies(
+        hosting: Hosting,
+        retention_hours: Option<u64>,
+        changed: &[(&str, &str)],
+    ) -> String {
+        let report = checked(hosting, retention_hours, changed);
         report
             .errors
             .iter()
@@ -328,6 +334,14 @@ mod tests {
             aurora.contains("cluster's parameter group") && !aurora.contains("SET "),
             "{aurora}"
         );
+    }
+
+    #[test]
+    fn a_minimal_row_image_has_no_subject_to_acknowledge() {
+        let minimal = [("binlog_row_metadata", "MINIMAL"), ("binlog_row_image", "MINIMAL")];
+        let warnings = checked(Hosting::Rds, Some(24), &minimal).warnings();
+        let subjects: Vec<_> = warnings.iter().map(|it| it.subjects.join(",")).collect();
+        assert_eq!(subjects, ["binlog_row_metadata", ""]);
     }
 
     #[test]
