@@ -24,6 +24,7 @@ OPERATIONS = [
 CLOSED = [
     *(it.replace("shop", "shop-payroll") for it in OPERATIONS),
     *(f"POST {OWN}/pipelines/{it}" for it in ("apply", "shop/delete", "shop/edit", "shop/recover")),
+    f"POST {OWN}/pipelines/shop/acknowledge",
     *(f"POST {OWN}/connectors/shop-copy/{it}" for it in ("repair", "rebuild", "offsets/apply")),
     *(f"GET {OWN}/connectors/shop-hook/{it}" for it in ("dead-letters", "tasks/0/attempts")),
     *(f"GET {OWN}/{it}" for it in ("topics/shop/records", "doctor", "pipelines/shop-payroll/status")),

@@ -188,6 +188,6 @@ pub(super) fn plan_changes(spec: &PipelineSpec, stored: &[Acknowledgement]) -> V
 
 fn plan_step(verb: &str, acknowledgement: &Acknowledgement) -> PlanStep {
     let Acknowledgement { part, code, subject, .. } = acknowledgement;
-    let sentence = format!("{verb} the warning {code} about {subject}.");
+    let sentence = format!("{verb} the warning {code} about {subject} for connector {part}.");
     step(Effect::Change, part, vec![subject.clone()], sentence)
 }
