@@ -15,10 +15,13 @@ class DroppedNames(ShopTest):
         return self.highwater("pipeline", "plan", self.file)
 
     def reads(self):
-        return self.highwater("topic", "read", "shop").count("snapshot_begin")
+        """Counts the snapshots of one table, because the drop of another is written as an empty snapshot."""
+        records = self.highwater("topic", "read", "shop").splitlines()
+        return sum("snapshot_begin" in it and '"table":"customers"' in it for it in records)
 
     def applies_freely(self):
         reads = self.reads()
+        self.assertGreater(reads, 0)
         for printed in self.plan(), self.apply():
             self.assertIn("Remove the dropped", printed)
             self.assertNotRegex(printed, r"(?m)^\s*(! \w+|read) ")
@@ -104,3 +107,22 @@ class DroppedNames(ShopTest):
         self.sql("DROP TABLE orders; ALTER TABLE customers DROP card")
         self.write(self.copy(tables=["customers"]))
         self.applies_freely()
+
+    def test_a_file_that_is_refused_or_held_changes_nothing(self):
+        self.serve()
+        self.write(self.copy(exclude_columns=["customers.card", "salaries.amount"]))
+        self.apply()
+        self.expect("customers", "1|Ada")
+        stored = self.server.rest("GET", "/connectors/shop-copy/config")
+
+        self.sql("ALTER TABLE customers DROP card")
+        for lists in {"tables": ["customers", "mistyped"]}, {}:
+            self.write(self.copy(**lists))
+            printed = self.apply(code=3)
+            self.assertIn("nothing was changed", printed)
+            self.assertEqual(self.server.rest("GET", "/connectors/shop-copy/config"), stored)
+
+        self.assertIn("Remove the dropped public.customers.card", printed)
+        self.apply("--yes")
+        self.expect("salaries", "1|SALARY-1")
+        self.assertIn("dropped.exclusions", self.server.rest("GET", "/connectors/shop-copy/config"))

@@ -20,7 +20,7 @@ pub const DROPPED_EXCLUSIONS: &str = "dropped.exclusions";
 pub struct WithheldPart {
     /// The table's id.
     pub table: String,
-    /// The column's id, or `None` for the whole table.
+    /// The column's id, or its name if it has none. `None` stands for the whole table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column: Option<String>,
     /// The table's revision. In [`DroppedExclusions`], it also stands for all earlier ones.
@@ -85,7 +85,7 @@ impl DroppedExclusions {
         let ids: Vec<_> = self.parts_of(table).filter_map(|part| part.column.as_ref()).collect();
         let columns = table.columns.iter().enumerate();
         columns
-            .filter(|(_, column)| column.id.as_ref().is_some_and(|id| ids.contains(&id)))
+            .filter(|(_, column)| ids.contains(&column.id.as_ref().unwrap_or(&column.name)))
             .map(|(position, column)| HiddenColumn {
                 id: column.id.clone(),
                 name: column.name.clone(),

@@ -197,7 +197,7 @@ impl Selector {
             self.selection.selects(&names) && !self.selection.dropped.has_table(&table);
         let (mut hidden, mut warnings) = self.follow_columns(&table, &names, columns, later);
         let mut dropped = self.selection.dropped.columns_of(&table);
-        dropped.retain(|column| hidden.iter().all(|other| other.id != column.id));
+        dropped.retain(|column| hidden.iter().all(|other| other.name != column.name));
         hidden.extend(dropped);
 
         let shape = if is_selected { self.bind(&table, &hidden) } else { None };

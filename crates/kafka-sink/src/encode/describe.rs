@@ -47,19 +47,24 @@ impl LayoutContext<'_> {
         };
 
         let (typed, key) = DescribedTypes::schemas(&description);
+        // Only PostgreSQL describes the columns that it leaves out. Other sources' updates can lack any value.
+        let mut omittable = Vec::new();
+        if self.format.connector == "postgresql" {
+            for (at, (column, schema)) in description.columns.iter().zip(&typed).enumerate() {
+                if may_be_left_out(&description.identity, column, &schema.logical_type) {
+                    omittable.push(at);
+                }
+            }
+        }
+
         let mut columns: Vec<_> = description
             .columns
             .iter()
             .zip(typed)
             .map(|(it, typed)| self.column(it, typed))
             .collect();
-        // MySQL describes no column that it leaves out, and its updates can lack any value.
-        let mut omittable = Vec::new();
-        for (at, column) in description.columns.iter().enumerate() {
-            if !is_binlog && may_be_left_out(&description.identity, column) {
-                columns[at].is_optional = true;
-                omittable.push(at);
-            }
+        for &at in &omittable {
+            columns[at].is_optional = true;
         }
         if let Some(state) = self.states.get(&topic) {
             relax_new_fields(&mut columns, &key, &state.content);

@@ -114,6 +114,12 @@ impl TopicLayout {
         cells.collect()
     }
 
+    /// Returns true if a converted row has no value for a required column.
+    pub(super) fn lacks_required(&self, row: &[Cell<'_>]) -> bool {
+        let mut cells = row.iter().enumerate();
+        cells.any(|(at, cell)| matches!(cell, Cell::Absent) && !self.omittable.contains(&at))
+    }
+
     fn text_cell<'r>(&self, text: &'r str, column: &ColumnSchema) -> Cell<'r> {
         use LogicalType as T;
 

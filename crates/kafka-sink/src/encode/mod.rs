@@ -250,7 +250,7 @@ impl TopicEncoder {
         // Debezium fills the required columns that an old row lacks. Without a schema in the record,
         // the direct encoder would leave them out.
         let needs_fillers = !layout.content.has_value_schema
-            && matches!(change.op, Op::Delete(old) | Op::Update { before: Some(old), .. } if old.contains(&Cell::Absent));
+            && matches!(change.op, Op::Delete(old) | Op::Update { before: Some(old), .. } if layout.lacks_required(old));
         if self.avro_values.is_none() && !needs_fillers {
             return self.json.value(change, states).map(Some).map_err(unfit);
         }

@@ -8,7 +8,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
 
-use super::apply::{apply_spec, plan_spec, preview_spec};
+use super::apply::{plan_spec, preview_spec};
 use super::hiding::{confirm, hide_first, store_lists};
 use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
@@ -99,7 +99,7 @@ async fn apply_reserved(
         observed.named(spec.name())?.record.store(context.platform, spec.name()).await?;
     }
     let dropped = Box::pin(DroppedNames::take(context, spec, &mut observed)).await;
-    dropped.apply_before(context, Box::pin(apply_spec(context, request, spec, &observed))).await
+    Box::pin(dropped.apply(context, request, spec, &observed)).await
 }
 
 /// Reads the stored pipelines, and fails if the file renames one.

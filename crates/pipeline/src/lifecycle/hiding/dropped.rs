@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use highwater_api::lifecycle::{Phase, PipelinePlan, PlanState};
+use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan, PlanState};
 use highwater_control::connector::PASSWORD;
 use highwater_control::selection::internal::versions;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Result, captured_columns, store_lists};
 use crate::file::PipelineSpec;
+use crate::lifecycle::apply::{apply_spec, plan_spec};
 use crate::model::Context;
 use crate::model::pipeline::{ObservedPipelines, Pipeline};
 use crate::plan::changes::Changes;
@@ -17,6 +18,7 @@ use crate::plan::exclusions::dropped::{DroppedNames, Removal};
 use crate::plan::exclusions::with_patches;
 use crate::plan::url_references::USER;
 use crate::plan::wanted::Wanted;
+use crate::source::replica_identity::may_lack_identity;
 use crate::waiting::catch_up::{barrier, confirmed};
 
 /// The longest wait for the parts to pass a recent drop.
@@ -80,24 +82,40 @@ impl DroppedNames {
         Some(dropped)
     }
 
-    /// Stores the shorter lists, and then awaits the `rest` of the change.
-    pub(crate) async fn apply_before(
+    /// Applies a file, and stores the shorter lists first. `observed` already has them.
+    pub(crate) async fn apply(
         self,
         context: Context<'_>,
-        rest: impl Future<Output = Result<PipelinePlan>>,
+        request: &FileRequest,
+        spec: &PipelineSpec,
+        observed: &ObservedPipelines,
     ) -> Result<PipelinePlan> {
-        store_lists(context, &self.patches).await?;
+        if self.patches.is_empty() {
+            return Box::pin(apply_spec(context, request, spec, observed)).await;
+        }
 
-        match rest.await {
-            Ok(plan) if plan.state != PlanState::Planned => {
-                Ok(self.add_to(plan, PlanState::Applied))
-            }
-            unapplied => {
-                for step in &self.steps {
-                    context.api.operator().note(&format!("Done first: {}", step.sentence));
+        // A file that is refused or held must change nothing.
+        match Box::pin(plan_spec(context, spec, observed)).await {
+            Ok(plan) if lacks_consent(request, &plan) => {
+                if request.unattended {
+                    store_held(context, observed.named(spec.name())?, &plan).await?;
                 }
-                unapplied
+                return Ok(self.add_to(plan, PlanState::Planned));
             }
+            Ok(_) => {}
+            Err(error) if request.set_replica_identity && may_lack_identity(&error) => {}
+            Err(error) => return Err(error),
+        }
+
+        // A copy's target derives its settings from the stored ones, so the checks run again afterwards.
+        store_lists(context, &self.patches).await?;
+        match Box::pin(apply_spec(context, request, spec, observed)).await {
+            Ok(plan) if plan.state == PlanState::Planned => Ok(plan),
+            Ok(plan) => Ok(self.add_to(plan, PlanState::Applied)),
+            Err(error) if error.details.is_unchanged => {
+                Err(error.kept("the stored pipeline, apart from the removal of the dropped names"))
+            }
+            Err(error) => Err(error),
         }
     }
 
@@ -109,6 +127,20 @@ impl DroppedNames {
         }
         plan
     }
+}
+
+fn lacks_consent(request: &FileRequest, plan: &PipelinePlan) -> bool {
+    plan.needs_consent && !request.yes && request.approve.as_ref() != Some(&plan.hash)
+}
+
+/// Stores the steps for which an unattended file waits.
+async fn store_held(context: Context<'_>, pipeline: &Pipeline, plan: &PipelinePlan) -> Result<()> {
+    let mut record = pipeline.record.clone();
+    record.held = plan.steps.iter().filter(|step| step.effect.needs_consent()).cloned().collect();
+    if record == pipeline.record {
+        return Ok(());
+    }
+    record.store(context.platform, &pipeline.name).await
 }
 
 fn has_new_login(changes: &Changes<'_>) -> bool {

@@ -54,6 +54,9 @@ impl Removal {
             source.entries.exclude_tables.clear();
             if changes.form.is_some_and(|form| form.kind().is_queryable()) {
                 source.entries.tables.clear();
+            } else {
+                // The other sources are not known to keep a column excluded when they read older changes again.
+                source.entries.columns.clear();
             }
             all.push(source);
         }
@@ -292,6 +295,17 @@ mod tests {
         let versions = history("t", &["1:id", "1:id -"]);
         let config = copy_after(EXCLUDED_TABLES, ["s.t", ""], &versions);
         assert_eq!(config[EXCLUDED_TABLES], "");
+        assert_eq!(withheld(&config, &versions).len(), 2);
+    }
+
+    #[test]
+    fn a_column_without_an_id_stays_hidden_after_the_drop_of_its_table() {
+        let mut versions = history("t", &["1:id 2:card", "1:id 2:card -"]);
+        for version in &mut versions {
+            version.columns[1].id = None;
+        }
+        let config = copy_after(EXCLUDED_COLUMNS, ["s.t.card", ""], &versions);
+        assert_eq!(config[EXCLUDED_COLUMNS], "");
         assert_eq!(withheld(&config, &versions).len(), 2);
     }
 
