@@ -31,35 +31,41 @@ class DroppedNames(ShopTest):
         self.assertNotIn("dropped", self.export_has_empty_plan())
         wait_until("no warning is left", lambda: "degraded" not in self.server.run(["status"]).stdout)
 
-    def ends_an_exclusion_of_the_source(self, sql, **source):
+    def test_an_exclusion_of_the_source(self):
         self.serve()
-        self.write(self.copy(), exclude_columns=["customers.card"], **source)
+        self.write(self.copy(), exclude_columns=["customers.card"])
         self.apply()
         self.expect("customers", "1|Ada")
 
-        self.write(self.copy(), **source)
-        sql("ALTER TABLE customers RENAME COLUMN card TO pan")
+        self.write(self.copy())
+        self.sql("ALTER TABLE customers RENAME COLUMN card TO pan")
         self.assertIn("! reveal", self.apply(code=3))
-        sql("ALTER TABLE customers DROP COLUMN pan")
+        self.sql("ALTER TABLE customers DROP COLUMN pan")
         self.applies_freely()
 
-        sql("ALTER TABLE customers ADD card text; UPDATE customers SET card = 'new'")
+        self.sql("ALTER TABLE customers ADD card text; UPDATE customers SET card = 'new'")
         self.expect("customers", "1|Ada|new")
         self.assertNotIn("CARD-1", self.highwater("topic", "read", "shop"))
 
-    def test_an_exclusion_of_postgres(self):
-        self.ends_an_exclusion_of_the_source(self.sql)
-
-    def test_an_exclusion_of_mariadb(self):
+    def test_a_source_that_can_be_moved_back_needs_consent(self):
         source = Database()
         self.addCleanup(source.stop)
         source.start()
         source.run(f"""
             CREATE USER reader IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO reader; CREATE DATABASE public;
-            CREATE TABLE public.customers (id int PRIMARY KEY, name text, card text);
-            INSERT INTO public.customers VALUES (1, 'Ada', 'CARD-1')""")
+            CREATE TABLE public.customers (id int PRIMARY KEY, name text, card text, pin text);
+            INSERT INTO public.customers VALUES (1, 'Ada', 'CARD-1', 'PIN-1')""")
         url = f"mysql://reader@127.0.0.1:{source.port}/public"
-        self.ends_an_exclusion_of_the_source(lambda statements: source.run("USE public;" + statements), url=url)
+        self.serve()
+        self.write(self.copy(exclude_columns=["customers.pin"]), url=url, exclude_columns=["customers.card"])
+        self.apply()
+        self.expect("customers", "1|Ada")
+
+        source.run("ALTER TABLE public.customers DROP card, DROP pin")
+        self.write(self.copy(), url=url)
+        printed = self.apply(code=3)
+        for column in "card", "pin":
+            self.assertRegex(printed, rf"! reveal .*customers\.{column}")
 
     def test_a_lagging_copy_never_gets_the_older_values(self):
         self.serve()

@@ -71,7 +71,7 @@ impl DroppedNames {
         let mut dropped = Self::default();
         for mut removal in removals {
             // A copy would otherwise miss the last changes of a dropped table.
-            if !removal.is_of_source() && !removal.entries.tables.is_empty() {
+            if !removal.entries.tables.is_empty() {
                 let waiting = Box::pin(confirmed(context.api, &removal.part, reached.offset));
                 if !matches!(timeout_at(deadline, waiting).await, Ok(Ok(()))) {
                     removal.entries.tables.clear();

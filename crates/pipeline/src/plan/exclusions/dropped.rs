@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, PlanStep};
-use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::internal::ColumnList;
 use highwater_cdc::internal::{
     DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart,
@@ -23,6 +22,7 @@ use crate::model::selection::{Lists, list_keys, missing_from, names_of};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::effects::step;
 use crate::plan::names::compiled;
+use crate::source::plan::TABLES;
 
 /// With more dropped tables and columns than this in one copy, a removal needs consent.
 const MAX_DROPPED: usize = 2_000;
@@ -33,8 +33,6 @@ pub(crate) struct Removal {
     /// The destination's name in the pipeline, or `None` for the source.
     destination: Option<String>,
     stored: Settings,
-    /// The part's keys of the three lists.
-    keys: [&'static str; 3],
     pub(crate) entries: Lists,
 }
 
@@ -49,48 +47,52 @@ impl Removal {
     /// Returns the removals for which the plan would ask for consent.
     pub(crate) fn all(name: &str, changes: &Changes<'_>) -> Vec<Self> {
         let mut all = Vec::new();
-        if let Some(mut source) = Self::of(name, &changes.source, list_keys(changes.form)) {
-            // A source does not describe the tables that it excludes.
+        if let Some(mut source) = Self::of(name, &changes.source) {
+            // A source does not describe the tables that it leaves out.
+            source.entries.tables.clear();
             source.entries.exclude_tables.clear();
-            if changes.form.is_some_and(|form| form.kind().is_queryable()) {
-                source.entries.tables.clear();
-            } else {
-                // The other sources are not known to keep a column excluded when they read older changes again.
-                source.entries.columns.clear();
-            }
             all.push(source);
         }
 
         // The readers of a stream or a webhook can return to older records, and nothing would hide those.
         for copy in changes.destinations.iter().filter(|it| it.wanted.kind == Kind::Copy) {
             let destination = Some(copy.wanted.spec.key.clone());
-            let removal = Self::of(&copy.wanted.part.name, &copy.change, list_keys(None));
+            let removal = Self::of(&copy.wanted.part.name, &copy.change);
             all.extend(removal.map(|removal| Self { destination, ..removal }));
+        }
+
+        // An operator can move another source back in its log. The older values then arrive under new
+        // ids, so only their names keep them hidden.
+        if changes.form.is_none_or(|form| form.schemes().first() != Some(&"postgres")) {
+            for removal in &mut all {
+                removal.entries.exclude_tables.clear();
+                removal.entries.columns.clear();
+            }
         }
 
         all.retain(|removal| !removal.is_empty());
         all
     }
 
-    fn of(part: &str, change: &Change, keys: [&'static str; 3]) -> Option<Self> {
+    fn of(part: &str, change: &Change) -> Option<Self> {
         let stored = change.before.clone()?;
-        let [mut tables, exclude_tables, mut columns] = keys
+        let [mut tables, exclude_tables, mut columns] = list_keys(None)
             .map(|key| missing_from(&entries_of(&change.after, key), &entries_of(&stored, key)));
         // Without a list of tables, the part selects all of them.
-        if entries_of(&change.after, keys[0]).is_empty() {
+        if entries_of(&change.after, TABLES).is_empty() {
             tables.clear();
         }
         columns.retain(|entry| ColumnList::parse(entry).is_none());
 
         let entries = Lists { tables, exclude_tables, columns };
-        Some(Self { part: part.to_owned(), destination: None, stored, keys, entries })
+        Some(Self { part: part.to_owned(), destination: None, stored, entries })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.entries == Lists::default()
     }
 
-    pub(crate) const fn is_of_source(&self) -> bool {
+    const fn is_of_source(&self) -> bool {
         self.destination.is_none()
     }
 
@@ -127,20 +129,17 @@ impl Removal {
         next.insert(key.to_owned(), rest.join(","));
         let drops = DescribedDrops::new(versions);
 
-        if key == self.keys[0] {
+        if key == TABLES {
             // The tables that the shorter list withholds are those that `entry` has selected.
-            let lost = &self.withheld(&next, versions)? - &self.withheld(config, versions)?;
+            let lost = &withheld_by(&next, versions)? - &withheld_by(config, versions)?;
             return (!rest.is_empty() && are_dropped(&lost, &drops)).then_some(next);
         }
 
-        // An exclusion can also name the entries of ServiceNow's journal, which have no description.
-        if versions.iter().any(|version| version.table == JournalField::TABLE) {
-            return None;
-        } else if self.is_of_source() {
+        if self.is_of_source() {
             return drops.have_ended(&compiled(std::slice::from_ref(entry))).then_some(next);
         }
 
-        let revealed = &self.withheld(config, versions)? - &self.withheld(&next, versions)?;
+        let revealed = &withheld_by(config, versions)? - &withheld_by(&next, versions)?;
         if !are_dropped(&revealed, &drops) {
             return None;
         }
@@ -151,19 +150,6 @@ impl Removal {
         next.insert(DROPPED_EXCLUSIONS.to_owned(), dropped.to_setting());
         (dropped.len() <= MAX_DROPPED).then_some(next)
     }
-
-    fn withheld(
-        &self,
-        config: &Settings,
-        versions: &[TableDescription],
-    ) -> Option<BTreeSet<WithheldPart>> {
-        let settings = if self.is_of_source() {
-            Lists { tables: entries_of(config, self.keys[0]), ..Lists::default() }.table_settings()
-        } else {
-            json!(config)
-        };
-        Some(Narrowing::new(&settings, versions).ok()?.withheld())
-    }
 }
 
 impl DroppedNames {
@@ -173,7 +159,7 @@ impl DroppedNames {
         let Lists { tables, exclude_tables, columns } = &removal.entries;
         let mut config = removal.stored.clone();
         let mut removed = Vec::new();
-        for (key, entries) in removal.keys.into_iter().zip([tables, exclude_tables, columns]) {
+        for (key, entries) in list_keys(None).into_iter().zip([tables, exclude_tables, columns]) {
             for entry in entries {
                 if let Some(next) = removal.without(&config, key, entry, versions) {
                     config = next;
@@ -199,6 +185,10 @@ impl DroppedNames {
     }
 }
 
+fn withheld_by(config: &Settings, versions: &[TableDescription]) -> Option<BTreeSet<WithheldPart>> {
+    Some(Narrowing::new(&json!(config), versions).ok()?.withheld())
+}
+
 fn entries_of(config: &Settings, key: &str) -> Vec<String> {
     highwater_connector::patterns(setting(config, key))
 }
@@ -214,7 +204,7 @@ mod tests {
     use highwater_connector::{Column, TableIdentity};
 
     use super::*;
-    use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES};
+    use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES};
 
     /// Describes the versions of table `s.NAME`. A column is `ID:NAME`, `-ID` is a dropped one, and
     /// `-` drops the table.
@@ -247,7 +237,7 @@ mod tests {
     fn copy_after(key: &str, lists: [&str; 2], versions: &[TableDescription]) -> Settings {
         let [mut config, after] = lists.map(|list| Settings::from([(key.into(), list.into())]));
         let change = Change { before: Some(config.clone()), after };
-        let removal = Removal::of("shop-copy", &change, list_keys(None)).unwrap();
+        let removal = Removal::of("shop-copy", &change).unwrap();
         let mut dropped = DroppedNames::default();
         dropped.add(&Removal { destination: Some("copy".into()), ..removal }, versions);
 
