@@ -199,7 +199,8 @@ class Long(Case):
         settings = {"column.mask.with.3.chars": "public.incident.category"}
         for column in "u_token", "number", "category":
             copy = {"url": self.target, "where": {"incident": f"{column} is not null"}}
-            with self.assertRaisesRegex(AssertionError, rf"leaves\s+out\s+or\s+masks\s+the\s+tested\s+column\s+{column}"):
+            refusal = f"leaves out or masks the tested column {column}".replace(" ", r"\s+")
+            with self.assertRaisesRegex(AssertionError, refusal):
                 self.apply({"copy": copy}, exclude_columns=["incident.number"], settings=settings)
 
     def test_the_notes_of_a_masked_field_or_a_filtered_table_are_left_out(self) -> None:
