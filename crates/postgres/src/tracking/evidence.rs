@@ -46,6 +46,8 @@ pub(crate) struct Evidence<'a> {
     /// Whether the table's key is its replica identity and has not changed since the last catalog
     /// check.
     pub(crate) is_key_settled: bool,
+    /// Whether the message may have stored generated columns.
+    pub(crate) publishes_generated: bool,
     pub(crate) has_column_rules: bool,
     pub(crate) at: At<'a>,
 }
@@ -97,12 +99,16 @@ impl Evidence<'_> {
             };
             let renamed = possible.iter().filter(|now| !now.is_dropped && now.name != column.name);
             let later_names = renamed.map(|now| now.name.clone());
-            let computed_from = possible.iter().flat_map(|possible| self.sources(possible));
+            let computed_from = if self.may_have_lost_expression(&column.name, &possible) {
+                self.catalog().iter().filter_map(|input| self.id_of(input)).collect()
+            } else {
+                possible.iter().flat_map(|possible| self.sources(possible)).collect()
+            };
             columns.push(ColumnName {
                 id: Some(id),
                 name: column.name.clone(),
                 may_be,
-                computed_from: computed_from.collect(),
+                computed_from,
                 later_names: later_names.collect(),
             });
         }
@@ -141,8 +147,27 @@ impl Evidence<'_> {
             column.computed_from.contains(&source.number)
                 || stored.is_some_and(|stored| stored.computed_from.contains(&source.number))
         };
-        let sources = self.catalog().iter().filter(is_read);
-        sources.filter_map(|source| Some(column_id(self.root, self.root_number(source)?))).collect()
+        self.catalog().iter().filter(is_read).filter_map(|source| self.id_of(source)).collect()
+    }
+
+    fn id_of(&self, column: &CatalogColumn) -> Option<String> {
+        Some(column_id(self.root, self.root_number(column)?))
+    }
+
+    /// Returns true if the message's column `name` may be a generated one that was dropped before the
+    /// source saw it. The catalog keeps no expression of a dropped column, so it may have read any other.
+    fn may_have_lost_expression(&self, name: &str, possible: &[&CatalogColumn]) -> bool {
+        let was_checked = |column: &CatalogColumn| {
+            self.checked.is_some_and(|state| state.column(column.number).is_some())
+        };
+        self.may_be_generated(name)
+            && possible.iter().any(|it| it.is_dropped && !was_checked(it))
+            && !possible.iter().any(|it| !it.is_dropped && it.name == name)
+    }
+
+    /// Returns false for a key column, because withholding one would stop the task.
+    fn may_be_generated(&self, name: &str) -> bool {
+        self.publishes_generated && !self.is_key(name)
     }
 
     /// Returns, for each column of the message, the indexes of the catalog columns that it may be. Returns
@@ -268,8 +293,18 @@ impl Evidence<'_> {
                 later_names: Vec::new(),
             }
         };
-        let columns: Vec<ColumnName> =
+        let mut columns: Vec<ColumnName> =
             now.iter().map(|it| &it.name).enumerate().map(column).collect();
+
+        // The expressions of a dropped table are gone, so a new column may have read any other.
+        if !self.facts.exists {
+            let all: Vec<String> = columns.iter().filter_map(|it| it.id.clone()).collect();
+            for column in &mut columns[common_prefix..] {
+                if self.may_be_generated(&column.name) {
+                    column.computed_from.clone_from(&all);
+                }
+            }
+        }
 
         let is_unproven = self.facts.is_being_altered || self.facts.exists;
         // A dropped partition takes no column of its root with it.

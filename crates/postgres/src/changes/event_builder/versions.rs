@@ -294,6 +294,7 @@ fn identify<'a>(
         previous,
         is_previous_proved: tracker.table(oid).is_none_or(|state| state.doubt.is_none()),
         is_key_settled,
+        publishes_generated: tracker.header().publication.generated,
         has_column_rules: !delivery.output.settings.options.columns.is_empty(),
         at,
     };
