@@ -59,6 +59,11 @@ pub(crate) fn may_hide_rows(pipeline: &Pipeline) -> bool {
     keys.any(|key| key.starts_with("snow."))
 }
 
+/// Returns true for SQL Server, whose snapshots have only the columns of a capture instance.
+fn has_capture_instances(source: &Connector) -> bool {
+    !source.setting("database.names").is_empty()
+}
+
 /// Returns the reason why a new snapshot would not make a target table equal to its source
 /// table. Returns `None` if a snapshot would repair the table.
 pub(crate) fn obstacle(
@@ -93,6 +98,14 @@ pub(crate) fn obstacle(
         format!(
             "connector {} has schema.evolution=none, so first create what {} lacks",
             sink.name, report.target
+        )
+    } else if has_capture_instances(source) && !report.missing_columns.is_empty() {
+        format!(
+            "the capture instance of {table} may lack {}, and highwater doctor then prints the remedy; \
+             otherwise, to copy the rows again, {DISCARDS}, run highwater snapshot {} {}",
+            report.missing_columns.join(", "),
+            shell_word(&source.name),
+            shell_word(&qualified(table))
         )
     } else if keeps_rows && !lacks_schema && extra > 0 && missing + different == 0 {
         format!(
@@ -165,13 +178,12 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_snapshot_is_offered_only_if_it_repairs_the_table() {
+    fn report_without_differences() -> TableReport {
         let name = TableName { schema: "s".to_owned(), table: "t".to_owned() };
-        let report = TableReport {
+        TableReport {
             source: name.clone(),
-            target: name.clone(),
-            is_missing: true,
+            target: name,
+            is_missing: false,
             missing_columns: Vec::new(),
             ignored_columns: Vec::new(),
             rows: 0,
@@ -180,9 +192,32 @@ mod tests {
             differences: Vec::new(),
             is_abandoned: false,
             error: None,
-        };
+        }
+    }
+
+    fn connector(config: serde_json::Value) -> Connector {
+        Connector::new("shop", config)
+    }
+
+    #[test]
+    fn a_column_that_sql_server_may_not_capture_leads_to_the_doctor() {
+        let missing_columns = vec!["extra".to_owned()];
+        let report = TableReport { missing_columns, ..report_without_differences() };
+
+        let sql_server = connector(json!({ "database.names": "Shop" }));
+        let pipeline = Pipeline::new(sql_server, connector(json!({})));
+        let reason = obstacle(&pipeline, &report, true).unwrap();
+        assert!(reason.contains("may lack extra, and highwater doctor"), "{reason}");
+
+        let other = Pipeline::new(connector(json!({})), connector(json!({})));
+        assert_eq!(obstacle(&other, &report, true), None);
+    }
+
+    #[test]
+    fn a_snapshot_is_offered_only_if_it_repairs_the_table() {
+        let report = TableReport { is_missing: true, ..report_without_differences() };
+        let name = report.source.clone();
         let tables = [Listed { name, is_partitioned: false, ancestors: Vec::new() }];
-        let connector = |config| highwater_control::connector::Connector::new("shop", config);
         for (sink, expected) in [(json!({}), true), (json!({ "schema.evolution": "none" }), false)]
         {
             let pipeline = Pipeline::new(connector(json!({})), connector(sink));

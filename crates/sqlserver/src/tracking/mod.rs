@@ -348,8 +348,11 @@ impl SqlServer {
             drift.reason.into_iter().for_each(|reason| self.respond_to_drift(name, reason));
             if !drift.lost.is_empty() {
                 let columns = drift.lost.join(", ");
-                let reason =
-                    format!("capture instance {} lacks its columns {columns}", instance.name);
+                let reason = format!(
+                    "capture instance {} lacks its columns {columns}, so first create an instance \
+                     that has them",
+                    instance.name
+                );
                 self.leave_stale(name, reason);
             }
             notice.added_columns = drift.added;

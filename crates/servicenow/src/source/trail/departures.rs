@@ -267,7 +267,7 @@ impl Trail {
     }
 
     /// Handles the result of a request, if it has one. A failure becomes a warning. It moves no
-    /// position, so the departures arrive once the request succeeds.
+    /// position, so the departures of the listed IDs arrive once the request succeeds.
     async fn receive(
         &mut self,
         family: &mut Family,
