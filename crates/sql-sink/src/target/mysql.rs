@@ -305,14 +305,27 @@ pub(super) fn classified(error: ClientError) -> SinkError {
         1064 => statement_error(what(row_data(message))),
         _ => statement_error(what(message)),
     };
-    // Error 1062 quotes the value, and then the name of the index.
-    let index = if number == 1062 { server_message.rsplit('\'').nth(1) } else { None };
+    let index = if cause == Cause::Unique { violated_index(&server_message) } else { None };
     error.caused_by(cause).with_constraint(index).with_server_message(server_message)
+}
+
+/// Returns the name of the index in the message of error 1062, which also quotes a row's value. A message
+/// in another form, as from a proxy or in another language, yields no name, so that no value is taken for one.
+fn violated_index(message: &str) -> Option<&str> {
+    let (_, rest) = message.rsplit_once("' for key '")?;
+    rest.strip_suffix('\'').filter(|name| !name.contains('\''))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::requests;
+    use super::{requests, violated_index};
+
+    #[test]
+    fn a_value_is_never_taken_for_the_violated_index() {
+        assert_eq!(violated_index("Duplicate entry 'a'b' for key 't.seat'"), Some("t.seat"));
+        assert_eq!(violated_index("Duplicate entry 'a' for key 'seat': SET name = 'a'"), None);
+        assert_eq!(violated_index("Key 1 already has 'a'"), None);
+    }
 
     #[test]
     fn statements_share_a_request_up_to_its_limit() {

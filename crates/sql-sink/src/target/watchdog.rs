@@ -97,6 +97,7 @@ impl Watchdog {
             }
         }
         self.has_given_up = true;
+        self.set_lock_wait(None);
         Err(silence_error())
     }
 
