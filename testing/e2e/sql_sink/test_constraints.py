@@ -85,6 +85,9 @@ class Behaviour:
         self.let_a_row_wait(FOLLOW, FOLLOWED)
         self.source("ALTER TABLE w RENAME TO v; ALTER TABLE v RENAME id TO code")
         self.has_columns("v", "code", "seat")
+        # MySQL shows the columns before the sink has committed, and a kill at that moment discards the row.
+        stored = "SELECT source_name FROM highwater_tables WHERE target_table LIKE '!%'"
+        self.wait("the row has followed", lambda: '"code"' in (row := self.target(stored)) and "migrating" not in row)
         self.server.kill()
         self.server.start()
         self.source("UPDATE v SET seat = 5 WHERE code = 1")
