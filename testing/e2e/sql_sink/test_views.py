@@ -2,9 +2,12 @@
 
 # suite: part=sql-sink/views full
 
+import re
+
 from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, SinkTest
-from testing.e2e.verify.test_cutover import CutoverTest
 from testing.e2e.verify.engines import Schema
+from testing.e2e.verify.test_cutover import CutoverTest
+from testing.support.postgres import Session
 from testing.support.waiting import wait_until
 
 TABLE = """CREATE TABLE e (id int PRIMARY KEY, name varchar(3), price numeric(4, 2), at timestamp(0), n smallint);
@@ -72,8 +75,70 @@ class Views(SinkTest):
         self.wait("the task fails", lambda: self.task().get("state") == "FAILED")
         self.assertIn("(VIEW report)", str(self.task()))
 
+    def test_a_row_without_a_key_is_found_by_its_wider_value(self):
+        self.source("CREATE TABLE k (price numeric(4, 2)); ALTER TABLE k REPLICA IDENTITY FULL")
+        self.source("INSERT INTO k VALUES (1.5), (2.5)")
+        self.copy_with_view()
+        self.target("CREATE VIEW prices AS TABLE k")
+        self.source("ALTER TABLE k ALTER price TYPE numeric(8, 4)")
+        self.has_no_warning()
 
-class Cutover(CutoverTest):
+        self.source("DELETE FROM k WHERE price = 1.5; UPDATE k SET price = 3")
+        self.shows("TABLE prices", "3.00")
+        self.has_no_warning()
+
+    def test_a_view_that_is_recreated_during_the_change_postpones_it_again(self):
+        self.copy_with_view()
+        self.source("ALTER TABLE e ALTER name TYPE varchar(9)")
+        self.source("UPDATE e SET name = 'Grace'")
+        self.wait("the status names the view", lambda: "but VIEW report" in str(self.task()))
+
+        # The session creates the view as soon as the sink waits for its lock.
+        url = f"postgres://open@127.0.0.1:{self.cluster.port}/{self.copy}"
+        session = Session([f"{self.cluster.programs}/psql", "-XqAt", url], None)
+        self.addCleanup(session.close)
+        session.run("BEGIN; LOCK e IN ACCESS SHARE MODE;")
+        self.target("DROP VIEW report")
+        waiter = "SELECT FROM pg_locks WHERE relation = 'e'::regclass AND NOT granted"
+        session.run(f"DO $$ BEGIN WHILE NOT EXISTS ({waiter}) LOOP PERFORM pg_sleep(0.05); END LOOP; END $$;")
+        session.run("CREATE VIEW report AS TABLE e; COMMIT;")
+        self.shows("SELECT count(*) FROM pg_locks WHERE relation = 'e'::regclass", "0")
+
+        self.target("DROP VIEW report")
+        self.shows("SELECT name FROM e", "Grace")
+
+    def test_no_type_is_applied_after_the_sink_has_stopped_following(self):
+        self.copy_with_view()
+        self.source("ALTER TABLE e ALTER name TYPE varchar(9)")
+        self.wait("the status has the type", lambda: self.fact("types_postponed"))
+
+        self.highwater("connector", "patch", self.name, "schema.evolution=none")
+        self.settle()
+        self.target("DROP VIEW report")
+        self.wait("nothing is postponed", lambda: not self.fact("types_postponed"))
+        self.highwater("connector", "restart", self.name)
+        self.settle()
+        self.assertEqual(self.target(TYPE.format("name")), "character varying(3)")
+
+
+class Pipelines(CutoverTest):
+    def test_a_cascaded_value_that_does_not_fit_waits(self):
+        source, target = Schema.create("mysql"), Schema.create("postgres")
+        source.run("""CREATE TABLE shift (at datetime PRIMARY KEY); CREATE TABLE job (id int PRIMARY KEY, at datetime);
+            INSERT INTO shift VALUES ('2020-01-01 10:00'); INSERT INTO job SELECT 1, at FROM shift""")
+        self.addCleanup(self.paste, "Remove", self.replicate(source, target, "--until-caught-up --schema none"))
+        path = f"SET search_path = {source.name}, public;"
+        target.run(f"{path} CREATE VIEW report AS TABLE job")
+        source.run("""ALTER TABLE shift MODIFY at datetime(3); ALTER TABLE job MODIFY at datetime(3);
+            ALTER TABLE job ADD FOREIGN KEY (at) REFERENCES shift (at) ON UPDATE CASCADE""")
+        self.replicate(source, target, "--until-caught-up --schema none")
+
+        source.run("UPDATE shift SET at = '2020-01-01 11:00:00.250'")
+        status = f"/connectors/{source.name}-sink/status"
+        wait_until("the status names the view", lambda: "job.at, but VIEW" in str(self.server.rest("GET", status)))
+        target.run(f"{path} DROP VIEW report")
+        wait_until("the value arrives", lambda: target.run(f"{path} SELECT at FROM job") == "2020-01-01 11:00:00.25")
+
     def test_a_postponed_type_is_verified_and_refuses_the_cutover(self):
         source, target = Schema.create("postgres"), Schema.create("postgres")
         source.run(TABLE)
@@ -81,8 +146,9 @@ class Cutover(CutoverTest):
         target.run("CREATE VIEW report AS TABLE e")
         source.run("ALTER TABLE e ALTER price TYPE numeric(8, 4); INSERT INTO e VALUES (2, 'Bo', 2.25)")
         self.replicate(source, target, "--until-caught-up --schema full")
-        self.assertIn("numeric(8,4) of column public.e.price", self.command("cutover", source, target, "", 3))
+        printed = self.command("cutover", source, target, "", 3)
+        self.assertIn("rejected type numeric(8,4) of column public.e.price", printed)
 
-        target.run("DROP VIEW report")
-        wait_until("the type is applied", lambda: target.run(TYPE.format("price")) == "numeric(8,4)")
+        [change] = re.findall(r"run (ALTER TABLE .*), and recreate", printed)
+        target.run(f"BEGIN; DROP VIEW report; {change}; CREATE VIEW report AS TABLE e; COMMIT")
         self.command("cutover", source, target)

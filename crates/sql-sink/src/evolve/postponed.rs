@@ -6,8 +6,8 @@ use super::mapping::{MappedColumn, MappedSourceColumn, TableMapping};
 use super::plan::EvolutionPlanner;
 use super::step::EvolutionStep;
 use crate::record::TableName;
-use crate::sql::{SinkDialect as _, Table, widenings};
-use crate::types::{Engine, can_postpone};
+use crate::sql::{Column, SinkDialect as _, Table, widenings};
+use crate::types::{ColumnType, Engine, Origin, can_postpone, fits_until_widened};
 
 /// A change of a PostgreSQL column to a wider type.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,6 +23,21 @@ impl Widening {
     pub(crate) fn is_outstanding(&self, table: &Table) -> bool {
         let column = table.column(Engine::Postgres, &self.column);
         column.is_some_and(|column| column.can_widen && can_postpone(&column.declared, &self.wider))
+    }
+
+    /// Returns true if this is the change of `column`, and `text` cannot be stored without it.
+    pub(crate) fn is_needed_for(&self, column: &Column, text: &str) -> bool {
+        let wider = ColumnType::parse(Origin::Postgres, &self.wider).kind;
+        self.column == column.name && !fits_until_widened(text, wider, column.kind)
+    }
+
+    pub(crate) fn current_type_query(&self) -> String {
+        format!(
+            "SELECT format_type(atttypid, atttypmod) FROM pg_catalog.pg_attribute \
+             WHERE attrelid = to_regclass({}) AND attname = {}",
+            Engine::Postgres.literal(&Engine::Postgres.qualified(&self.table)),
+            Engine::Postgres.literal(&self.column)
+        )
     }
 
     pub(crate) fn sql(&self) -> String {

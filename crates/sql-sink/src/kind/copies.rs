@@ -31,8 +31,9 @@ use super::replaced::{
     CopyContent, any_row, contents, delivers_all_rows, find_rows, has_placeholder_name,
 };
 use super::stored_copies::StoredCopies;
-use crate::evolve::TableMapping;
+use crate::evolve::{TableMapping, Widening};
 use crate::sql::bookkeeping::{RowKey, StoredRow, TABLES, joined_mappings};
+use crate::types::can_postpone;
 
 /// The `defect` value with which the sink marks a target table that was dropped, until a complete
 /// snapshot refills the table.
@@ -555,16 +556,25 @@ pub(super) async fn remove_written(
     Ok(())
 }
 
-/// Describes the wider types that a sink has postponed.
+/// Reads the wider types that a sink has postponed.
 pub(super) async fn postponed_types(
     target: &mut Database,
     sink: &str,
-) -> Result<Vec<String>, CommandError> {
+) -> Result<Vec<Widening>, CommandError> {
     let rows = stored_rows(target, sink).await?;
     let documents = joined_mappings(&rows).into_values();
     let mappings = documents.filter_map(|json| serde_json::from_str::<TableMapping>(&json).ok());
-    let postponed = mappings.flat_map(|mapping| mapping.postponed());
-    Ok(postponed.map(|it| format!("{it} (a view in the target uses the column)")).collect())
+    let stored: Vec<_> = mappings.flat_map(|mapping| mapping.postponed()).collect();
+
+    // The sink may not have noticed yet that somebody has changed a type.
+    let mut postponed = Vec::new();
+    for widening in stored {
+        let current = target.value(&widening.current_type_query()).await?;
+        if current.is_empty() || can_postpone(&current, &widening.wider) {
+            postponed.push(widening);
+        }
+    }
+    Ok(postponed)
 }
 
 /// Reads a sink's rows of `highwater_tables`.

@@ -183,8 +183,14 @@ impl CutoverTarget for SqlCutover<'_> {
         if self.target.engine == Engine::Postgres {
             let mut target =
                 Database::connect(self.target.address(), "target", self.timeout).await?;
-            let postponed = postponed_types(&mut target, &pipeline.sink.name).await?;
-            rejected.extend(postponed.into_iter().map(|name| Rejected::new(name, true)));
+            for widening in postponed_types(&mut target, &pipeline.sink.name).await? {
+                self.warn_once(&format!(
+                    "the {widening} is postponed; in the target, drop the views, triggers and policies \
+                     that use the column, run {}, and recreate them",
+                    widening.sql()
+                ));
+                rejected.push(Rejected::new(widening.to_string(), true));
+            }
         }
 
         // Within one engine, the comparison of definitions names them.

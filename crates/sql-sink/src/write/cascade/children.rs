@@ -70,6 +70,22 @@ impl ChildTable {
         }
         Some(ChildRows { engine: settings.engine(), table: &self.table, columns, is_soft })
     }
+
+    /// Returns the name of a column of `rows` whose new value needs a type that is postponed.
+    pub(super) fn too_narrow_column(
+        &self,
+        rows: &ChildRows<'_>,
+        values: &[Option<String>],
+    ) -> Option<String> {
+        for widening in self.mapping.as_ref()?.postponed() {
+            for (column, value) in rows.columns.iter().zip(values) {
+                if value.as_ref().is_some_and(|text| widening.is_needed_for(column, text)) {
+                    return Some(widening.column);
+                }
+            }
+        }
+        None
+    }
 }
 
 /// Finds the target table for a foreign key's child table. Returns `None` if the target has no copy

@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::record::ParentChange;
 use crate::sql::{ChildRows, Column, KeyValues, MAX_KEYS};
 use crate::write::Entry;
+use crate::write::migration::needs_wider_type;
 use crate::write::rows::must_split;
 use crate::write::session::WriteSession;
 use crate::write::tables::TargetTables;
@@ -97,6 +98,14 @@ impl CascadePlanner<'_> {
             plan.failed.insert(leading.key);
             return Ok(Vec::new());
         };
+
+        // PostgreSQL would round such a value, or cut its trailing spaces.
+        let too_narrow =
+            effects.iter().find_map(|it| child.too_narrow_column(&rows, it.values.as_deref()?));
+        if let Some(column) = too_narrow {
+            let mappings = &self.tables.mappings;
+            return Err(needs_wider_type(self.session, mappings, &child.table.name, &column).await?);
+        }
 
         // Only the search for near matches needs the parent of a deeper level.
         let parent = match cascades.keys.iter().find(|other| is_parent(other, key)) {

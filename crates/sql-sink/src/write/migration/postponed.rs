@@ -10,6 +10,7 @@ use super::SchemaEditor;
 use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::{EvolutionPlanner, EvolutionStep, TableMapping, Widening};
 use crate::record::TableName;
+use crate::settings::EvolutionMode;
 use crate::sql::Table;
 use crate::write::session::WriteSession;
 use crate::write::tables::{MappingStore, TargetTables};
@@ -54,6 +55,8 @@ pub(crate) async fn apply_postponed(
 ) -> Result<()> {
     let waiting = tables.mappings.iter().filter(|mapping| !mapping.postponed().is_empty());
     let ids: Vec<_> = waiting.map(|mapping| mapping.id.clone()).collect();
+    // Under a setting that changes no types, the column is like any other that is too narrow.
+    let may_widen = session.settings.evolution >= EvolutionMode::Widen;
 
     for id in ids {
         let Some(mut mapping) = tables.mappings.read(session, &id).await? else { continue };
@@ -65,8 +68,8 @@ pub(crate) async fn apply_postponed(
 
         for widening in mapping.postponed() {
             // After a crash between the change and its record, the column already has the type.
-            if !widening.is_outstanding(&table) || widen(session, editor, &table, &widening).await?
-            {
+            let is_due = may_widen && widening.is_outstanding(&table);
+            if !is_due || widen(session, editor, &table, &widening).await? {
                 mapping.end_postponement(&widening);
                 tables.mappings.store(session, &mapping).await?;
                 tables.forget_all();
@@ -90,13 +93,19 @@ async fn widen(
     editor.begin(session, false).await?;
     // No record needs the change now, so a long query of the table must not delay the other tables.
     session.target.execute("SET LOCAL lock_timeout = '1s'").await?;
-    match alter_despite_own_objects(session, editor, table, &widening.sql()).await {
-        Ok(()) => editor.end(session, false).await.map(|()| true),
-        Err(error) if error.cause == Cause::LockTimeout => {
-            session.target.execute("ROLLBACK").await.map(|_| false)
-        }
-        Err(error) => Err(error),
+    let Err(error) = alter_despite_own_objects(session, editor, table, &widening.sql()).await
+    else {
+        return editor.end(session, false).await.map(|()| true);
+    };
+    if error.retry == Retry::Backoff && error.cause != Cause::LockTimeout {
+        return Err(error);
     }
+
+    // A view may have been created while the statement waited for its lock.
+    session.target.execute("ROLLBACK").await?;
+    let must_wait =
+        error.cause == Cause::LockTimeout || !blockers(session, widening).await?.is_empty();
+    if must_wait { Ok(false) } else { Err(error) }
 }
 
 async fn alter_despite_own_objects(
