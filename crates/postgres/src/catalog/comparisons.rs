@@ -1,4 +1,7 @@
-//! Queries how the database compares each column's values, for the check of rules.
+//! Queries how the database compares each column's values, and which tables can log their old rows,
+//! for the check of rules.
+
+use std::collections::BTreeSet;
 
 use highwater_cdc::rules::SourceColumn;
 use highwater_connector::{ConnectorError, Dialect};
@@ -41,7 +44,32 @@ const COLUMNS: &str = "
            ON b.domain = a.atttypid
     WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
+/// SQL query for the tables whose updates or deletes any publication sends without some columns.
+/// Generated columns count from release 18 on.
+const PARTLY_PUBLISHED: &str = "
+    WITH changing AS (SELECT * FROM pg_publication WHERE pubupdate OR pubdelete)
+    SELECT prrelid FROM pg_publication_rel JOIN changing p ON p.oid = prpubid WHERE prattrs IS NOT NULL
+    UNION SELECT c.oid FROM changing p, pg_class c JOIN pg_attribute ON attrelid = c.oid
+    WHERE current_setting('server_version_num')::int >= 180000
+        AND to_jsonb(p) ->> 'pubgencols' = 'n' AND attgenerated <> ''
+        AND (puballtables OR (p.oid, c.oid) IN (SELECT prpubid, prrelid FROM pg_publication_rel)
+             OR (p.oid, relnamespace) IN (SELECT pnpubid, pnnspid FROM pg_publication_namespace))";
+
 impl Catalog {
+    /// Returns the OIDs of the tables whose updates would fail under `REPLICA IDENTITY FULL`, because of
+    /// any publication. `version` is the server's `server_version_num`.
+    pub(crate) async fn partly_published(
+        &self,
+        version: i32,
+    ) -> Result<BTreeSet<u32>, ConnectorError> {
+        if version < 150_000 {
+            return Ok(BTreeSet::new());
+        }
+
+        let rows = self.rows("looking up publications' columns", PARTLY_PUBLISHED, &[]).await?;
+        Ok(rows.iter().map(|row| row.get::<_, u32>(0)).collect())
+    }
+
     /// Returns the columns of these tables, each with its table's OID.
     pub(crate) async fn compared_columns(
         &self,

@@ -1,6 +1,8 @@
 //! Reports the tables whose replica identity leaves old values out of updates and deletes, and
 //! the other facts with which rules are checked.
 
+use std::collections::BTreeSet;
+
 use highwater_cdc::rules::{OldValues, SourceCatalog};
 use highwater_connector::ConnectorError;
 use serde_json::{Value, json};
@@ -14,7 +16,8 @@ use crate::settings::Settings;
 pub(crate) async fn report(settings: &Settings) -> Result<Value, ConnectorError> {
     let catalog = Catalog::connect(&settings.login).await?;
     let (inventory, _) = catalog.inventory(settings, None).await?;
-    let tables = inventory.outputs().filter_map(|output| missing_old_values(&inventory, output));
+    let partial = catalog.partly_published(inventory.version).await?;
+    let tables = inventory.outputs().filter_map(|it| missing_old_values(&inventory, it, &partial));
     Ok(json!(tables.collect::<Vec<_>>()))
 }
 
@@ -24,9 +27,10 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
     let (inventory, _) = catalog.inventory(settings, None).await?;
     let oids: Vec<_> = inventory.captured().map(|table| table.oid).collect();
     let mut found = SourceCatalog::default();
+    let partial = catalog.partly_published(inventory.version).await?;
     found
         .old_values
-        .extend(inventory.captured().filter_map(|table| missing_old_values(&inventory, table)));
+        .extend(inventory.captured().filter_map(|it| missing_old_values(&inventory, it, &partial)));
     for (oid, mut column) in catalog.compared_columns(&oids).await? {
         let Some(table) = inventory.tables.get(&oid) else { continue };
         let name = column.described.name.as_str();
@@ -48,7 +52,11 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
 
 /// Returns a report if the table or one of its partitions lacks `REPLICA IDENTITY FULL`. The report has
 /// the SQL that sets it, unless that would make the application's updates fail.
-fn missing_old_values(inventory: &Inventory, output: &Table) -> Option<OldValues> {
+fn missing_old_values(
+    inventory: &Inventory,
+    output: &Table,
+    partly_published: &BTreeSet<u32>,
+) -> Option<OldValues> {
     let mut tables = vec![output];
     if output.partitioned {
         // Partitions do not inherit the replica identity.
@@ -59,9 +67,12 @@ fn missing_old_values(inventory: &Inventory, output: &Table) -> Option<OldValues
 
     tables.retain(|table| table.identity != ReplicaIdentity::Full);
     // Under FULL, a column list makes updates fail. From release 18, so does a generated column
-    // that is not published.
+    // that is not published. Another subscriber's publication has the same effect.
+    let mut affected = tables.iter().flat_map(|table| inventory.lineage(table));
+    let is_restricted = affected.any(|table| partly_published.contains(&table.oid));
     let has_list = output.published.as_ref().is_some_and(|published| published.columns.is_some());
     let is_safe = !has_list
+        && !is_restricted
         && (inventory.version < 180_000
             || output.columns.iter().all(|column| inventory.publishes(output, column)));
     let alter = |table: &&Table| format!("ALTER TABLE {} REPLICA IDENTITY FULL", table.name.sql());
