@@ -31,7 +31,6 @@ use crate::plan::described;
 use crate::plan::formats::refuse_unreadable;
 use crate::plan::names::{Catalog, Column, confirm};
 use crate::plan::overlap::refuse_overlap;
-use crate::plan::unmet_needs::RowNeed;
 use crate::plan::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
 use crate::source::check_connector;
 use crate::source::plan::{EXCLUDED_TABLES, SourceConfigBuilder};
@@ -116,10 +115,7 @@ impl Checks<'_> {
         Box::pin(self.confirm_described(changes)).await?;
         let unmet = Box::pin(self.unmet_needs(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
-        // This check would fail at the first of the tables that `unmet` lists.
-        if !unmet.has(RowNeed::Filter) {
-            checked.reshaped = Box::pin(self.confirm_shapes(changes)).await?;
-        }
+        checked.reshaped = Box::pin(self.confirm_shapes(changes, &unmet)).await?;
         Box::pin(self.add_unmet_needs(&mut obstacles, changes, &unmet)).await;
 
         for destination in &changes.destinations {

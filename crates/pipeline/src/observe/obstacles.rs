@@ -75,6 +75,9 @@ impl Checks<'_> {
             && let Ok(Some(missing)) = self.missing_identities(changes, &unmet.alterable()).await
         {
             error = missing.offer(error);
+        } else {
+            // Another engine has no replica identities to offer.
+            error.details.lacks_old_rows = false;
         }
         obstacles.0.push(error);
     }

@@ -78,7 +78,7 @@ impl Provision {
         match self {
             Self::Setting(setting) => format!("set {setting} in the source"),
             Self::Statement(_) => "run this SQL in the source database".to_owned(),
-            Self::Impossible => "publish all columns".to_owned(),
+            Self::Impossible => "publish all columns in every publication".to_owned(),
         }
     }
 }
@@ -114,10 +114,6 @@ impl UnmetNeeds {
         let provisions = tables.iter().map(|it| (it.table.clone(), Provision::of(source, it)));
         let provisions = provisions.collect();
         self.0.push(NeedEntry { destination: destination.to_owned(), line, need, provisions });
-    }
-
-    pub(crate) fn has(&self, need: RowNeed) -> bool {
-        self.0.iter().any(|entry| entry.need == need)
     }
 
     /// Returns true if the destination with this key in the file has an unmet need.

@@ -144,10 +144,17 @@ impl FindingsReview {
         stored: Option<&Value>,
         next: Remedy,
     ) -> Result<(), CommandError> {
-        match stored {
-            Some(_) => prerequisites(&self.findings, next),
-            None => prerequisites_and_warnings(&self.findings, next),
+        if stored.is_some() {
+            return prerequisites(&self.findings, next);
         }
+
+        // The SQL of a table that is left out would capture it, which the operator may not want.
+        let mut listed = self.findings.clone();
+        listed.retain(|json| {
+            let finding = CheckFinding::of(json);
+            !(finding.is_warning() && finding.has_own_report())
+        });
+        prerequisites_and_warnings(&listed, next)
     }
 
     /// Shows the warnings that have no report of their own, because they can degrade a new pipeline.

@@ -108,9 +108,7 @@ impl MissingIdentities {
         // An excluded partition is published with its parent.
         tables
             .retain(|it| it.ancestors.iter().chain([&it.name]).any(|name| captured.contains(name)));
-        if !is_set(config, "publish.via.partition.root", "true") {
-            tables.retain(|table| !table.is_partitioned);
-        }
+        let publishes_roots = is_set(config, "publish.via.partition.root", "true");
 
         let mut published = BTreeSet::new();
         let mut full = BTreeSet::new();
@@ -120,7 +118,9 @@ impl MissingIdentities {
             if names.any(|name| need_old_rows.contains(&qualified(name))) {
                 full.insert(table.name.clone());
             }
-            published.insert(table.name.clone());
+            if publishes_roots || !table.is_partitioned {
+                published.insert(table.name.clone());
+            }
         }
 
         // `FULL` comes second, because it replaces the identity that a key alone would need.

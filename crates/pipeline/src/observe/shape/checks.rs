@@ -29,6 +29,7 @@ use crate::plan::shape::constraints::{ConstrainedColumn, MaskConflict};
 use crate::plan::shape::effects::ShapeDifference;
 use crate::plan::shape::settings::{has_other_mask_key, stored_mask_key, stored_shape};
 use crate::plan::shape::source_columns::{listed_columns, remove_lists, unlisted_patterns};
+use crate::plan::unmet_needs::UnmetNeeds;
 use crate::plan::wanted::resolved_secret;
 use crate::source::plan::tables_of;
 use crate::waiting::catch_up::barrier;
@@ -64,10 +65,12 @@ fn is_stored_rule(error: &ShapeError, before: &ShapeSpec, after: &ShapeSpec) -> 
 }
 
 impl Checks<'_> {
-    /// Fails at the first rule that cannot work. Returns the tables that each sink must get again.
+    /// Fails at the first rule that cannot work, even after the statements for the `unmet` needs.
+    /// Returns the tables that each sink must get again.
     pub(crate) async fn confirm_shapes(
         &self,
         changes: &Changes<'_>,
+        unmet: &UnmetNeeds,
     ) -> Result<BTreeMap<String, Vec<String>>> {
         Box::pin(self.confirm_source_columns(&changes.source)).await?;
 
@@ -86,11 +89,15 @@ impl Checks<'_> {
         for destination in due {
             let DestinationChange { wanted, change, .. } = destination;
             let view = self.view(&tables, destination)?;
+            let mut findings = view.shape.check(&tables.catalog);
+            if unmet.concerns(&wanted.spec.key) {
+                findings.retain(|finding| finding.sql.is_none());
+            }
             self.confirm_findings(
                 &wanted.spec.part,
                 &earlier_shape(change),
                 &view.shape,
-                &tables.catalog,
+                findings,
             )?;
             self.warn_of_withheld(&wanted.spec.key, &view);
             self.confirm_constraints(destination, changes, &view)?;
@@ -121,7 +128,12 @@ impl Checks<'_> {
         // These are the names that the patterns match, which can have a default schema.
         let shape = DestinationShape::new(listed_columns(&wanted, tables_of), None);
         let shape = shape.map_err(|error| self.shape_mistake(part, &error))?;
-        self.confirm_findings(part, &listed_columns(&stored, tables_of), &shape, &catalog)
+        self.confirm_findings(
+            part,
+            &listed_columns(&stored, tables_of),
+            &shape,
+            shape.check(&catalog),
+        )
     }
 
     async fn shape_catalog(&self, source: &Settings) -> Result<SourceCatalog> {
@@ -214,9 +226,9 @@ impl Checks<'_> {
         part: &PartSpec,
         before: &ShapeSpec,
         shape: &DestinationShape,
-        catalog: &SourceCatalog,
+        findings: Vec<ShapeFinding>,
     ) -> Result<()> {
-        for ShapeFinding { error, is_warning, .. } in shape.check(catalog) {
+        for ShapeFinding { error, is_warning, .. } in findings {
             let mistake = self.shape_mistake(part, &error);
             // Only an error in a new rule is fatal. A stored rule's error is a warning, and its warning is dropped.
             match (is_stored_rule(&error, before, shape.spec()), is_warning) {
