@@ -4,6 +4,7 @@
 
 import json
 import re
+from typing import Any
 
 from testing.e2e.shaped_copies.copies import Rules, ShapedCopies
 from testing.e2e.shaped_copies.replica import Replica
@@ -11,6 +12,8 @@ from testing.support.waiting import wait_until
 
 IDENTITIES = "SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relreplident = 'f'"
 REPLACING = {"http.body": "row", "http.method": "PUT", "http.url.path": "/{table}/{key}"}
+# The first rows pass through the trail, so that a later destination could start from them.
+THROUGH_TRAIL = {"snapshot.direct.sink": ""}
 
 
 class Needs(ShapedCopies):
@@ -20,10 +23,10 @@ class Needs(ShapedCopies):
             CREATE TABLE pay_rest PARTITION OF pay DEFAULT""")
         self.serve()
         where = {"orders": "note = 'a'", "pay": "n = 1", "untouched": "id = 1"}
-        search = {"url": self.receiver.origin, "mode": "copy", "settings": REPLACING, "tables": ["salaries"]}
+        search = self.search("salaries")
         app = {"stream": {}, "where": {"customers": "name = 'Ada'"}}
         self.write({"staging": self.login("copy") | {"where": where}, "app": app, "search": search})
-        expected = "customers log orders pay_rest salaries"
+        expected = "customers log orders pay pay_rest salaries"
 
         printed = self.apply("--yes", code=3)
         named = re.findall(r"ALTER TABLE \S*?(\w+)\"? REPLICA IDENTITY FULL", printed)
@@ -42,14 +45,54 @@ class Needs(ShapedCopies):
         self.assertEqual(self.sql(IDENTITIES), "orders")
         self.expect("orders", "1|old order")
 
+    def test_the_flag_alters_nothing_for_a_file_with_another_mistake(self) -> None:
+        self.serve()
+        rules = {"where": {"orders": "note is not null"}, "columns": {"customers": ["id", "surname"]}}
+        self.write({"staging": self.login("copy") | rules})
+
+        done = self.server.run(["pipeline", "apply", self.file, "--yes", "--set-replica-identity"])
+        self.assertIn("surname", done.stderr)
+        self.assertEqual(self.sql(IDENTITIES), "")
+
+    def test_no_identity_is_advised_that_another_publication_forbids(self) -> None:
+        self.sql("CREATE PUBLICATION others FOR TABLE customers (id, name)")
+        self.serve()
+        self.write({"staging": self.login("copy") | {"where": {"customers": "name is not null"}}})
+
+        printed = self.apply("--yes", "--set-replica-identity", code=3)
+        self.assertIn("publish all columns", printed)
+        self.assertNotIn("REPLICA IDENTITY", printed)
+        self.assertEqual(self.sql(IDENTITIES), "")
+
+        self.sql("ALTER PUBLICATION others SET TABLE customers")
+        self.apply("--yes", "--set-replica-identity")
+        self.sql("UPDATE customers SET name = 'Bea'")
+        self.expect("customers", "1|Bea|CARD-1")
+
+    def test_a_new_webhook_starts_after_the_partial_changes_of_the_backlog(self) -> None:
+        self.sql("""ALTER TABLE customers ALTER card SET STORAGE EXTERNAL;
+            UPDATE customers SET card = repeat('long', 900)""")
+        self.serve()
+        destinations: dict[str, Any] = {"first": self.login("other")}
+        self.write(destinations, settings=THROUGH_TRAIL)
+        self.apply("--yes")
+        self.expect("customers", "1|Ada|" + "long" * 900, "other")
+        self.server.stop()
+
+        self.sql("INSERT INTO orders SELECT generate_series(2, 30000); DELETE FROM orders")
+        self.sql("UPDATE customers SET name = 'Bea'; ALTER TABLE customers REPLICA IDENTITY FULL")
+        destinations["search"] = self.search("customers")
+        self.write(destinations, settings=THROUGH_TRAIL)
+        self.serve()
+        self.apply("--yes")
+        self.assertEqual(self.first_document(), {"id": 1, "name": "Bea", "card": "long" * 900})
+
     def test_later_destinations_start_after_the_partial_changes(self) -> None:
         self.sql("""ALTER TABLE customers ALTER card SET STORAGE EXTERNAL;
             UPDATE customers SET card = repeat('long', 900)""")
         self.serve()
         destinations = {"first": self.login("other")}
-        # The first rows pass through the trail, so that a later destination could start from them.
-        through_trail = {"snapshot.direct.sink": ""}
-        self.write(destinations, settings=through_trail)
+        self.write(destinations, settings=THROUGH_TRAIL)
         self.apply("--yes")
         self.expect("orders", "1|old order", "other")
         self.sql("UPDATE customers SET name = 'Bea'; UPDATE orders SET note = 'changed'")
@@ -58,25 +101,31 @@ class Needs(ShapedCopies):
         self.sql("ALTER TABLE customers REPLICA IDENTITY FULL")
         where = {"where": {"customers": "name is not null"}}
         destinations["staging"] = self.login("copy") | where
-        self.write(destinations, settings=through_trail)
+        self.write(destinations, settings=THROUGH_TRAIL)
         self.apply("--yes")
         self.expect("customers", "1|Bea|" + "long" * 900)
         self.assertNotIn("SHAPE_NOT_APPLICABLE", self.status())
 
         self.add_partial_change("Cy")
         destinations["app"] = {"stream": {}} | where
-        self.write(destinations, settings=through_trail)
+        self.write(destinations, settings=THROUGH_TRAIL)
         self.apply("--yes")
         stream = f"ws://{self.server.http}/services/v2/stream/shop-app?begin=snapshot"
         row = {"id": 1, "name": "Cy", "card": "long" * 900}
         self.assertEqual(Replica(set()).read(stream, row).tables["customers"], [row])
 
         self.add_partial_change("Di")
-        search = {"url": self.receiver.origin, "mode": "copy", "settings": REPLACING, "tables": ["customers"]}
-        self.write(destinations | {"search": search}, settings=through_trail)
+        search = self.search("customers")
+        self.write(destinations | {"search": search}, settings=THROUGH_TRAIL)
         self.apply("--yes")
-        first = wait_until("a document arrives", lambda: [it for it in self.receiver.requests if it.method == "PUT"])[0]
-        self.assertEqual(json.loads(first.body), row | {"name": "Di"})
+        self.assertEqual(self.first_document(), row | {"name": "Di"})
+
+    def search(self, table: str) -> dict[str, Any]:
+        return {"url": self.receiver.origin, "mode": "copy", "settings": REPLACING, "tables": [table]}
+
+    def first_document(self) -> Any:
+        puts = wait_until("a document arrives", lambda: [it for it in self.receiver.requests if it.method == "PUT"], 90)
+        return json.loads(puts[0].body)
 
     def add_partial_change(self, name: str) -> None:
         self.sql(f"""ALTER TABLE customers REPLICA IDENTITY DEFAULT; UPDATE customers SET name = '{name}';

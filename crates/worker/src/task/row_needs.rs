@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
+use highwater_cdc::filter::NameFilter;
 use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_cdc::rules::shape::{DestinationShape, TableShape, TrailShaper};
 use highwater_cdc::rules::{Aliases, Lineage, Rules};
 use highwater_connector::{
-    ConnectorError, LogRecord, TableDescription, TableKey, TopicPartition, schema_topic,
+    ConnectorError, LogRecord, TableDescription, TableKey, TopicPartition, name_parts, patterns,
+    schema_topic,
 };
 use highwater_kafka::ReadRecord;
 
@@ -31,12 +33,17 @@ pub(crate) struct RowNeeds {
     rules: Rules,
     /// Whether the sink replaces a row with each update.
     whole_rows: bool,
+    /// The sink's lists of tables.
+    tables: NameFilter,
 }
 
 impl RowNeeds {
     /// Returns `None` for a sink that can start from any record.
     pub(crate) fn of(SinkPipeline { connector, config, .. }: &SinkPipeline) -> Option<Self> {
+        let [include, exclude] =
+            ["table.include.list", "table.exclude.list"].map(|key| patterns(config.text(key)));
         let mut needs = Self {
+            tables: NameFilter::new(&include, &exclude, false).unwrap_or_default(),
             shape: DestinationShape::read(config).unwrap_or_default(),
             rules: Rules::default(),
             whole_rows: ReplacingWebhook::of(|key| config.text(key)).is_some()
@@ -56,6 +63,19 @@ impl RowNeeds {
     /// Returns the needs of a stream with these rules.
     pub(crate) fn of_shape(shape: DestinationShape) -> Self {
         Self { shape, ..Self::default() }
+    }
+
+    /// Returns false if the sink certainly does not receive a table, under any of its names.
+    fn may_receive(&self, table: &str, aliases: &Aliases) -> bool {
+        let mut names = aliases.tables.iter().map(String::as_str).chain([table]);
+        self.rules.selects_table(table, Some(aliases)) && names.any(|name| self.lists(name))
+    }
+
+    /// Returns true if the lists accept a qualified name, with or without its database.
+    fn lists(&self, name: &str) -> bool {
+        let parts = name_parts(name);
+        let short = &parts[parts.len().saturating_sub(2)..];
+        self.tables.accepts(&parts.join(".")) || self.tables.accepts(&short.join("."))
     }
 
     /// Reads the retained trail up to its present end.
@@ -106,10 +126,13 @@ impl<'a> RecordSearch<'a> {
         // A version that was described after the search began is too new to matter.
         let key = TableKey { table: table.to_owned(), version };
         let Some(description) = self.lineage.description(&key) else { return };
-        if self.needs.whole_rows && lacks_new_values(&event)
-            || self.fails_filter(record, &event, &description)
-            || self.fails_rules(&event, &key)
-        {
+        let needs = self.needs;
+        let is_unsuitable = self.fails_filter(record, &event, &description)
+            || needs.whole_rows && lacks_new_values(&event)
+            || needs.rules.filters_values()
+                && needs.rules.undecided(&event, self.aliases_of(&key)).is_some();
+        // The source must not read a table again for a sink that ignores it.
+        if is_unsuitable && needs.may_receive(table, self.aliases_of(&key)) {
             self.found.insert(key.table, *offset);
         }
     }
@@ -131,14 +154,9 @@ impl<'a> RecordSearch<'a> {
         }
     }
 
-    fn fails_rules(&mut self, event: &ChangeEvent<'_>, key: &TableKey) -> bool {
-        if !self.needs.rules.filters_values() {
-            return false;
-        }
-
-        let aliases = self.aliases.entry(key.clone());
-        let aliases = aliases.or_insert_with(|| self.lineage.aliases(key).unwrap_or_default());
-        self.needs.rules.undecided(event, aliases).is_some()
+    fn aliases_of(&mut self, key: &TableKey) -> &Aliases {
+        let lineage = &self.lineage;
+        self.aliases.entry(key.clone()).or_insert_with(|| lineage.aliases(key).unwrap_or_default())
     }
 }
 
@@ -168,4 +186,24 @@ fn lacks_tested_old_values(
     let mut columns =
         description.columns.iter().filter(|it| !it.key && tested.contains(&&*it.name));
     columns.any(|column| old.as_ref().is_none_or(|row| row.value(&column.name).is_none()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_counts_if_any_of_its_names_is_listed() {
+        let tables = NameFilter::new(&patterns("s.listed"), &[], false).unwrap();
+        let needs = RowNeeds { tables, ..RowNeeds::default() };
+        let mut aliases = Aliases::default();
+
+        assert!(needs.may_receive("s.listed", &aliases));
+        assert!(needs.may_receive("db.s.listed", &aliases));
+        assert!(!needs.may_receive("s.other", &aliases));
+        assert!(RowNeeds::default().may_receive("s.other", &aliases));
+
+        aliases.tables.insert("s.listed".to_owned());
+        assert!(needs.may_receive("s.other", &aliases));
+    }
 }

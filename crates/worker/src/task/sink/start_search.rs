@@ -23,6 +23,9 @@ use crate::telemetry::TaskMetrics;
 
 const WAIT_PAUSE: Duration = Duration::from_millis(250);
 
+/// The longest time for which a new sink waits for its source's backlog, before it checks the records.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The search for one partition.
 pub(super) struct StartSearch {
     pub(super) shared: Arc<Shared>,
@@ -119,6 +122,9 @@ impl StartSearch {
                 let offset = Some(self.end_at_first_start(committed).await?);
                 return Ok(PartitionStart { offset, ..PartitionStart::default() });
             }
+            Some(Begin::Snapshot) if trail_id.is_none() => {
+                self.wait_for_snapshots(&mut origin, &UnsuitableRecords::new()).await?
+            }
             Some(Begin::Snapshot) => {
                 let unsuitable = self.unsuitable_records().await?;
                 self.wait_for_snapshots(&mut origin, &unsuitable).await?
@@ -134,7 +140,13 @@ impl StartSearch {
                 // The history of a trail that frees records can be of any length.
                 let takes_history =
                     requested == Begin::Earliest && !self.baselines()?.follows_readers(topic);
-                let unsuitable = self.unsuitable_records().await?;
+                // Without a baseline to replace them, even unsuitable records are the best start.
+                let unsuitable =
+                    if self.row_needs.is_some() && self.baselines()?.offers_rows(topic).await? {
+                        self.unsuitable_records().await?
+                    } else {
+                        UnsuitableRecords::new()
+                    };
                 let replaces_snapshots =
                     earliest == 0 && !self.needs_snapshots && unsuitable.is_empty();
                 // Read from the oldest record if that delivers no hidden value, and either the sink takes
@@ -203,13 +215,21 @@ impl StartSearch {
         }
     }
 
-    /// Finds the records that do not meet the sink's needs, if a baseline can replace them.
+    /// Finds the records that do not meet the sink's needs.
     async fn unsuitable_records(&self) -> Result<UnsuitableRecords, ConnectorError> {
         let topic = &*self.partition.topic;
         let Some(needs) = &self.row_needs else { return Ok(UnsuitableRecords::new()) };
-        if !self.baselines()?.offers_rows(topic).await? {
-            return Ok(UnsuitableRecords::new());
+
+        // The source's backlog can have more such records. A barrier would also wait for a running
+        // snapshot, which may in turn wait for this sink.
+        let source = self.baselines()?;
+        if source.source_reads(topic).await?.is_some_and(|reads| reads.busy.is_empty()) {
+            self.activity
+                .send_replace(format!("Waiting for the source of topic {topic} to catch up"));
+            let sink = self.group.strip_prefix("connect-").unwrap_or(&self.group);
+            drop(tokio::time::timeout(BACKLOG_TIMEOUT, source.source_barrier(sink, topic)).await);
         }
+        drop(source);
 
         self.activity.send_replace(format!("Checking the records of topic {topic}"));
         needs.search(&self.shared.cluster, &self.partition).await
