@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_api::warnings::is_acceptable;
-use highwater_connector::{Finding, SOURCE_BUSY, patterns};
+use highwater_connector::{Finding, SOURCE_BUSY, Severity, patterns};
 use serde::Serialize;
 
 use crate::plugins::Properties;
@@ -32,7 +32,8 @@ impl<'a> KeyedFinding<'a> {
         given: &'a Properties,
     ) -> Self {
         // The subjects of such a warning are tables or server settings, whatever else has their names.
-        let named_by = if is_acceptable(&finding.code) { "" } else { &finding.subject };
+        let is_coded = finding.severity == Severity::Warning && is_acceptable(&finding.code);
+        let named_by = if is_coded { "" } else { &finding.subject };
         let subjects: BTreeSet<_> = named_by.lines().collect();
         let is_subject = |pattern: &String| pattern.lines().all(|line| subjects.contains(line));
         let named = defined.iter().copied().filter(|key| subjects.contains(key));
@@ -45,7 +46,6 @@ impl<'a> KeyedFinding<'a> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_connector::Severity;
     use serde_json::{Value, json};
 
     use super::*;
