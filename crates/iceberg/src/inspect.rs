@@ -172,8 +172,11 @@ impl Inspector {
         let table = self.catalog.peek(&name)?.ok_or_else(changed)?;
         let table_columns = describe(&table)?.columns;
         let fields = &table.metadata.schema().fields;
-        let positions =
-            columns.iter().map(|name| table_columns.iter().position(|column| column.name == *name));
+        let described: Vec<_> =
+            (0..fields.len()).filter(|at| !fields[*at].is_placeholder()).collect();
+        let positions = columns.iter().map(|name| {
+            table_columns.iter().position(|column| column.name == *name).map(|at| described[at])
+        });
         let positions: Vec<_> = positions.collect::<Option<_>>().ok_or_else(changed)?;
         for row in scan(self.catalog.storage(), &table.metadata)? {
             let row = row?;
@@ -185,7 +188,8 @@ impl Inspector {
 
 fn describe(table: &LoadedTable) -> Result<InspectedTable> {
     let origin = Origin::of(table)?;
-    let columns = table.metadata.schema().fields.iter().map(|field| {
+    let fields = table.metadata.schema().fields.iter().filter(|field| !field.is_placeholder());
+    let columns = fields.map(|field| {
         // The sink may lower a name, and appends a number to one that differs from another only in case.
         let stem = field.name.rsplit_once('_').map_or("", |(stem, _)| stem);
         let is_mapped = |name: &&String| {

@@ -10,4 +10,7 @@ SETTINGS = [
 ]
 CHANGES = """UPDATE sales SET region = 'eu', at = at + interval '2 days' WHERE id < 5;
     UPDATE sales SET id = 500, day = NULL WHERE id = 9; DELETE FROM sales WHERE id IN (20, 21)"""
+# The first two make the source read the table again. The sink converts the values of the key itself.
+RETYPES = ["at TYPE timestamptz", "region TYPE int USING length(region)", "id TYPE numeric(20)"]
+RETYPED_FILTERS = ["region = 3", "region IS NULL", "day >= '2024-02-01'", "at < '1970-01-01T00:00:00+00:00'", "id = 50"]
 FILTERS = ["region = 'ü/s'", "region IS NULL", "day >= '2024-02-01'", "at < '1970-01-01T00:00:00'", "id = 500"]

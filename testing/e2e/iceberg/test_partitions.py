@@ -45,13 +45,43 @@ class Long(LakeTest):
         self.assertEqual(readers.planned_files(self.table("sold"), "area = 'eu'"), 4)
         self.assertEqual(self.fact("warnings"), "")
 
-    def test_a_retyped_partition_column_needs_a_new_table(self):
+    def test_partitions_follow_retyped_columns_despite_kills(self):
+        self.sql(partitioned.TABLE)
+        self.replicate(*partitioned.SETTINGS, "--sink-set=iceberg.table.public.sales.sort.by=at")
+        table = self.table("sales")
+        first, first_rows = readers.describe(table)["snapshots"][-1], readers.rows(table)
+        for key, change in enumerate(partitioned.RETYPES):
+            self.sql(f"""BEGIN; DELETE FROM sales WHERE id = {key + 1}; ALTER TABLE sales ALTER {change};
+                DELETE FROM sales WHERE id = {key + 11}; COMMIT""")
+            self.server.kill()
+            self.server.start()
+            self.assert_mirrored()
+
+        self.sql("ALTER TABLE sales ADD note text; UPDATE sales SET region = 7, note = 'moved' WHERE id % 9 = 0")
+        self.assert_mirrored()
+        self.verify()
+        for where in partitioned.RETYPED_FILTERS:
+            expected = self.sql(f"SELECT id FROM sales WHERE {where} ORDER BY 1").split()
+            self.assertEqual(self.column("sales", "id", where), list(map(int, expected)), where)
+            self.assertLess(readers.planned_files(table, where), readers.planned_files(table, "true"), where)
+        self.assertEqual(list(readers.rows(table)[0]), ["id", "at", "day", "region", "n", "note"])
+        self.assertCountEqual(readers.rows_at(table, first), first_rows)
+        self.assertEqual(self.fact("warnings"), "")
+
+        self.sql("ALTER TABLE sales RENAME TO sold")
+        self.assert_mirrored()
+        self.assertEqual(len(readers.describe(self.table("sold"))["columns"]), 6)
+        self.sql("ALTER TABLE sold RENAME TO sales")
+        self.assert_mirrored()
+
+    def test_a_type_that_does_not_suit_the_partitions_needs_a_new_table(self):
         self.sql(f"{partitioned.TABLE}; CREATE TABLE other (id int PRIMARY KEY)")
         self.replicate(*partitioned.SETTINGS)
-        self.sql("""BEGIN; DELETE FROM sales WHERE id = 1; ALTER TABLE sales ALTER at TYPE timestamptz;
+        self.sql("""BEGIN; DELETE FROM sales WHERE id = 1; ALTER TABLE sales ALTER at TYPE text;
             DELETE FROM sales WHERE id = 2; COMMIT""")
         self.assertIn(f"pipeline repair {self.name}", self.replicate(code=1))
         self.assertEqual(len(self.column("sales", "id")), 120)
+        self.cli(["connector", "set", self.sink, "iceberg.table.public.sales.partition.by=region"])
         self.cli(["pipeline", "repair", self.name, "--yes", "--recheck=0s"])
         self.assert_mirrored()
 

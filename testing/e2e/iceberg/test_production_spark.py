@@ -27,6 +27,14 @@ def spark():
     return session
 
 
+def assert_finds(test, table, filters):
+    """Compares the rows that Spark finds for each filter with those of the source's table `sales`."""
+    for where in ["true", *filters]:
+        found = spark().sql(f"SELECT id FROM {table} WHERE {where}")
+        expected = test.sql(f"SELECT id FROM sales WHERE {where}").split()
+        test.assertCountEqual([str(row["id"]) for row in found], expected, where)
+
+
 class Folder(ProductionTest):
     def prepare_target(self):
         self.url = f"iceberg:{root()}/allowed/folder"
@@ -58,6 +66,20 @@ class Folder(ProductionTest):
         for number, (kind, _, literal) in enumerate(columns):
             found = spark().sql(f"SELECT id FROM folder.{self.name}.types WHERE `c {number}` = {literal}")
             self.assertEqual(found, [{"id": 1}], kind)
+
+    def test_spark_reads_a_table_whose_partition_columns_were_retyped(self):
+        self.sql(partitioned.TABLE)
+        self.replicate(*partitioned.SETTINGS)
+        table = f"folder.{self.name}.sales"
+        (first,) = spark().sql(f"SELECT snapshot_id FROM {table}.refs")
+        for change in partitioned.RETYPES:
+            self.sql(f"ALTER TABLE sales ALTER {change}; DELETE FROM sales WHERE id = (SELECT min(id) FROM sales)")
+            self.replicate()
+        assert_finds(self, table, partitioned.RETYPED_FILTERS)
+        earlier = spark().sql(f"SELECT id FROM {table} VERSION AS OF {first['snapshot_id']} WHERE region = 'eu'")
+        self.assertEqual(len(earlier), 40)
+        for view in ("partitions", "all_files", "all_entries"):
+            self.assertTrue(spark().sql(f"SELECT * FROM {table}.{view}"), view)
 
 
 class Maintenance(CatalogTest):
@@ -129,10 +151,7 @@ class Maintenance(CatalogTest):
     def test_a_partitioned_table_is_read_and_compacted(self):
         def check():
             self.replicate()
-            for where in ["true", *partitioned.FILTERS]:
-                found = spark().sql(f"SELECT id FROM rest.{self.name}.sales WHERE {where}")
-                expected = self.sql(f"SELECT id FROM sales WHERE {where}").split()
-                self.assertCountEqual([str(row["id"]) for row in found], expected, where)
+            assert_finds(self, f"rest.{self.name}.sales", partitioned.FILTERS)
 
         self.sql(partitioned.TABLE)
         self.replicate(*partitioned.SETTINGS)
@@ -146,6 +165,24 @@ class Maintenance(CatalogTest):
             self.sql(f"ALTER TABLE sales {change}")
             self.replicate()
         check()
+
+    def test_a_catalog_follows_a_retyped_column_unless_it_is_its_own_partition(self):
+        self.sql(partitioned.TABLE)
+        self.replicate(*partitioned.SETTINGS)
+        table = f"rest.{self.name}.sales"
+        self.sql("ALTER TABLE sales ALTER at TYPE timestamptz, ALTER id TYPE numeric(20)")
+        self.replicate()
+        self.compact_partitions("sales")
+        self.sql("DELETE FROM sales WHERE id % 7 = 0")
+        self.replicate()
+        assert_finds(self, table, partitioned.FILTERS)
+
+        self.sql("ALTER TABLE sales ALTER region TYPE int USING length(region)")
+        self.assertIn(f"pipeline repair {self.name}", self.replicate(code=1))
+        assert_finds(self, table, ["id = 50"])
+        self.cli(["pipeline", "repair", self.name, "--yes", "--recheck=0s"])
+        self.replicate()
+        assert_finds(self, table, partitioned.RETYPED_FILTERS)
 
     def test_erasure_removes_the_files_of_a_compaction(self):
         # Without statistics, the manifests do not show that Spark's files have the dropped column.

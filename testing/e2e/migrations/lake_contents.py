@@ -19,6 +19,7 @@ def text(value: object, family: str) -> str | None:
 
 
 def contents(types: dict[str, str], rows: list[readers.Row], key: set[str]) -> Contents:
+    types = {column: kind for column, kind in types.items() if not column.startswith(readers.PLACEHOLDER)}
     columns = {column: FAMILIES.get(kind) or kind.partition("(")[0] for column, kind in types.items()}
     texts = [{column: text(row[column], kind) for column, kind in columns.items()} for row in rows]
     return Contents(types, columns, key, texts)

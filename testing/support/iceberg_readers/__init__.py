@@ -18,6 +18,7 @@ from testing.support.packages import python_with
 
 PYICEBERG = ("pyiceberg==0.12.0", "pyarrow==22.0.0")
 PACKAGES = {"pyiceberg": PYICEBERG, "polars": (*PYICEBERG, "polars==2.2.0"), "clickhouse": ("chdb==4.5.1",)}
+PLACEHOLDER = "_hw_unused_"
 
 Row = dict[str, Any]
 
@@ -56,11 +57,17 @@ def started(name: str) -> Reader:
     return Reader(name)
 
 
+def without_placeholders(row: Row) -> Row:
+    """Leaves out the fields that retyped partition columns have left behind, unless they have a value."""
+    return {name: value for name, value in row.items() if value is not None or not name.startswith(PLACEHOLDER)}
+
+
 def rows(
     table: str | Path, reader: str = "pyiceberg", where: str = "", properties: Mapping[str, str] | None = None
 ) -> list[Row]:
     """Returns the current rows in any order. `where` is a simple SQL condition, such as `id >= 5`."""
-    return list(started(reader).call(reader, table=str(table), where=where, properties=dict(properties or {})))
+    found = started(reader).call(reader, table=str(table), where=where, properties=dict(properties or {}))
+    return list(map(without_placeholders, found))
 
 
 def describe(table: str | Path, properties: Mapping[str, str] | None = None) -> dict[str, Any]:

@@ -232,6 +232,10 @@ impl Catalog for FileCatalog {
         matches!(Location::parse(&self.warehouse), Ok(Location::S3 { .. }))
     }
 
+    fn renames_partition_fields(&self) -> bool {
+        true
+    }
+
     fn trim(&self, name: &TableName) -> Result<()> {
         let _lock = self.lock()?;
         let hint = if_found(self.storage.read(&self.hint_file(name)))?.unwrap_or_default();

@@ -77,6 +77,12 @@ pub(crate) trait Catalog: Send + Sync {
         false
     }
 
+    /// Returns true if the commit of a partition spec also renames the fields of earlier specs whose
+    /// names columns have taken. The REST protocol cannot express that.
+    fn renames_partition_fields(&self) -> bool {
+        false
+    }
+
     /// Deletes a table's earlier metadata files, which frees space without writing anything.
     fn trim(&self, _name: &TableName) -> Result<()> {
         Ok(())

@@ -9,7 +9,8 @@ use super::Value;
 use super::bounds::encode;
 use crate::error::{Error, Result};
 use crate::format::{
-    Partition, PartitionField, PartitionValue, Schema, SortField, TableMetadata, Transform, Type,
+    Partition, PartitionField, PartitionSpec, PartitionValue, Schema, SortField, TableMetadata,
+    Transform, Type,
 };
 
 const HOUR_MICROS: i64 = 3_600_000_000;
@@ -39,11 +40,14 @@ pub(crate) struct Arrangement {
 }
 
 impl Arrangement {
-    /// Resolves the table's default spec and order against `schema`. A sort order that cannot be followed is ignored,
+    /// Resolves `spec` and the table's order against `schema`. A sort order that cannot be followed is ignored,
     /// which the specification allows.
-    pub(crate) fn new(metadata: &TableMetadata, schema: &Schema) -> Result<Self> {
+    pub(crate) fn new(
+        metadata: &TableMetadata,
+        schema: &Schema,
+        spec: &PartitionSpec,
+    ) -> Result<Self> {
         let position = |id| schema.fields.iter().position(|field| field.id == id);
-        let spec = metadata.spec(metadata.default_spec_id, schema)?;
         let partition_column = |field: &PartitionField| {
             let column = position(field.source_id).ok_or_else(|| {
                 Error::Invalid(format!("partition field {} has no column", field.name))

@@ -2,6 +2,7 @@
 
 mod avro;
 mod datum;
+mod evolution;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod manifest;
@@ -15,6 +16,7 @@ mod sort;
 mod tests;
 mod update;
 
+pub(crate) use evolution::{NewSpec, Successors};
 pub(crate) use manifest::{
     Content, DELETE_FILE_PATH_ID, DELETE_POS_ID, DataFile, ManifestEntry, NewManifest, Status,
     decode_manifest, encode_manifest,
@@ -24,7 +26,7 @@ pub(crate) use manifest_list::{
 };
 pub(crate) use metadata::{PREVIOUS_VERSIONS, TableMetadata};
 pub(crate) use partition::{
-    FIRST_PARTITION_ID, Partition, PartitionField, PartitionValue, Transform,
+    FIRST_PARTITION_ID, Partition, PartitionField, PartitionSpec, PartitionValue, Transform,
 };
 pub(crate) use schema::{Field, Schema, Type};
 pub(crate) use snapshot::{MAIN_BRANCH, Properties, Snapshot, SnapshotRef, now_ms};

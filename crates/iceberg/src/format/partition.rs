@@ -115,23 +115,36 @@ pub(crate) struct Partition {
 impl TableMetadata {
     /// Returns a partition spec with the types that it has under `schema`.
     pub(crate) fn spec(&self, id: i32, schema: &Schema) -> Result<PartitionSpec> {
-        let bind = || {
-            let spec = self.partition_specs.iter().find(|spec| spec["spec-id"] == id)?;
-            let fields = Vec::<PartitionField>::deserialize(&spec["fields"]).ok()?;
-            let kind = |field: &PartitionField| {
-                // The source column of an old spec may have been dropped, so earlier schemas are searched too.
-                let mut schemas = [schema].into_iter().chain(self.schemas.iter().rev());
-                field.transform.result(&schemas.find_map(|it| it.field(field.source_id))?.kind)
-            };
-            let kinds = fields.iter().map(kind).collect::<Option<_>>()?;
-            Some(PartitionSpec { id, fields, kinds })
-        };
-        bind().ok_or_else(|| {
-            Error::Invalid(format!(
-                "the table at {} has a partition transform or type that the sink does not support",
-                self.location
-            ))
-        })
+        let stored = self.partition_specs.iter().find(|spec| spec["spec-id"] == id);
+        let fields = stored.and_then(|spec| Vec::deserialize(&spec["fields"]).ok());
+        self.bind_spec(id, fields.ok_or_else(|| self.unsupported_spec())?, schema)
+    }
+
+    /// Finds the types that the fields of a spec have under `schema`.
+    pub(crate) fn bind_spec(
+        &self,
+        id: i32,
+        mut fields: Vec<PartitionField>,
+        schema: &Schema,
+    ) -> Result<PartitionSpec> {
+        let mut kinds = Vec::new();
+        for field in &mut fields {
+            // A manifest repeats its spec and its schema, and they must agree there too.
+            field.yield_name(schema);
+            // The source column of an old spec may have been dropped, so earlier schemas are searched too.
+            let mut schemas = [schema].into_iter().chain(self.schemas.iter().rev());
+            let source = schemas.find_map(|it| it.field(field.source_id));
+            let kind = source.and_then(|source| field.transform.result(&source.kind));
+            kinds.push(kind.ok_or_else(|| self.unsupported_spec())?);
+        }
+        Ok(PartitionSpec { id, fields, kinds })
+    }
+
+    fn unsupported_spec(&self) -> Error {
+        Error::Invalid(format!(
+            "the table at {} has a partition transform or type that the sink does not support",
+            self.location
+        ))
     }
 }
 

@@ -83,7 +83,8 @@ impl TableMetadata {
         let present = self.sort_order().fields;
         let successor = |field: &SortField| {
             let old = self.schema().field(field.source_id).filter(|_| field.is_identity());
-            let new = schema.field(field.source_id).or_else(|| schema.field_named(&old?.name))?;
+            let kept = schema.field(field.source_id).filter(|it| !it.is_placeholder());
+            let new = kept.or_else(|| schema.field_named(&old?.name))?;
             Some(SortField { source_id: new.id, ..field.clone() })
         };
         let fields: Vec<_> = present.iter().filter_map(successor).collect();

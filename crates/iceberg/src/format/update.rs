@@ -5,10 +5,10 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use super::SortOrder;
 use super::metadata::{PREVIOUS_VERSIONS, TableMetadata};
 use super::schema::Schema;
 use super::snapshot::{MAIN_BRANCH, Properties, Snapshot, now_ms};
+use super::{NewSpec, SortOrder};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Requirement {
@@ -16,6 +16,8 @@ pub(crate) enum Requirement {
     MainSnapshot(Option<i64>),
     CurrentSchemaId(i32),
     LastColumnId(i32),
+    DefaultSpecId(i32),
+    LastPartitionId(i32),
 }
 
 impl Requirement {
@@ -31,6 +33,12 @@ impl Requirement {
             Self::LastColumnId(id) => {
                 json!({"type": "assert-last-assigned-field-id", "last-assigned-field-id": id})
             }
+            Self::DefaultSpecId(id) => {
+                json!({"type": "assert-default-spec-id", "default-spec-id": id})
+            }
+            Self::LastPartitionId(id) => {
+                json!({"type": "assert-last-assigned-partition-id", "last-assigned-partition-id": id})
+            }
         }
     }
 }
@@ -39,6 +47,8 @@ impl Requirement {
 pub(crate) enum Update {
     /// Adds a schema and makes it current.
     SetSchema(Schema),
+    /// Adds a partition spec and makes it the default.
+    SetSpec(NewSpec),
     /// Adds a snapshot and moves the main branch to it.
     AddSnapshot(Snapshot),
     RemoveSnapshots(Vec<i64>),
@@ -65,6 +75,11 @@ impl Update {
                     json!({"action": "set-current-schema", "schema-id": -1}),
                 ]
             }
+            // The manifests already have the id, so the commit must fail if the catalog chooses another.
+            Self::SetSpec(spec) => vec![
+                json!({"action": "add-spec", "spec": spec.to_json()}),
+                json!({"action": "set-default-spec", "spec-id": spec.id}),
+            ],
             Self::AddSnapshot(snapshot) => {
                 let mut move_main = json!(base.main_branch_at(snapshot.snapshot_id));
                 move_main["action"] = json!("set-snapshot-ref");
@@ -108,7 +123,9 @@ impl TableMetadata {
 
     /// Returns whether a commit can be applied to this version without a conflict.
     pub(crate) fn accepts(&self, requirements: &[Requirement], updates: &[Update]) -> bool {
-        let satisfied = self.requirements_of_version();
+        let mut satisfied = self.requirements_of_version();
+        satisfied.push(Requirement::DefaultSpecId(self.default_spec_id));
+        satisfied.push(Requirement::LastPartitionId(self.last_partition_id()));
         let applies = |update: &Update| match update {
             // A commit to another branch also takes a sequence number.
             Update::AddSnapshot(snapshot) => snapshot.sequence_number > self.last_sequence_number,
@@ -119,6 +136,7 @@ impl TableMetadata {
             Update::RemoveRef(name, id) => {
                 self.refs.get(name).is_some_and(|head| head.snapshot_id == *id)
             }
+            Update::SetSpec(spec) => self.accepts_spec(spec),
             _ => true,
         };
         requirements.iter().all(|requirement| satisfied.contains(requirement))
@@ -135,6 +153,7 @@ impl TableMetadata {
         for update in updates {
             match update {
                 Update::SetSchema(schema) => self.set_schema(schema),
+                Update::SetSpec(spec) => self.set_spec(spec),
                 Update::AddSnapshot(snapshot) => self.add_snapshot(snapshot),
                 Update::RemoveSnapshots(ids) => {
                     self.remove_snapshots(&ids.iter().copied().collect())

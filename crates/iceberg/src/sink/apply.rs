@@ -277,7 +277,7 @@ impl Applier {
         // recreate it with the old type. That copy has to be dropped again.
         if let Some(mirror) =
             self.lake.mirrors.get(change.table).filter(|mirror| mirror.is_disposable)
-            && mirror.check_partitions(&mirror.plan(layout).schema).is_err()
+            && mirror.check_partitions(&mirror.plan(layout).schema, None).is_err()
         {
             self.lake.discard(change.table)?;
             self.lake.state.ledger.entry(change.table).note(Defect::Lost, change.record.offset);

@@ -97,14 +97,14 @@ pub(super) fn rows_at_risk(source: &str, reason: &str, rebuilds: &Rebuilds) -> C
     stop(INVALID, what, remedy)
 }
 
-/// Returns the error for a partition column that loses its field, after which many readers could
-/// not open the table.
+/// Returns the error for a partition column whose change would leave a table that many readers
+/// cannot open.
 pub(super) fn partition_lost(source: &str, field: &str, rebuilds: &Rebuilds) -> ConnectorError {
     let what = format!(
-        "the copy of {source} is partitioned by {field}, whose column was dropped, excluded or retyped, or whose name another column has taken"
+        "the copy of {source} is partitioned by {field}, whose column was dropped, excluded or retyped in a way that the partitions cannot follow, or whose name another column has taken"
     );
     let remedy = format!(
-        "make {} name only columns that are still copied; then {}",
+        "make {} name only columns that are still copied, in a way that suits their types; then {}",
         table_key(source, "partition.by"),
         replacement(source, rebuilds)
     );

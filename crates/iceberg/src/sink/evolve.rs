@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::value::{convert, iceberg_type, is_convertible};
-use crate::format::{Field, Schema, Type};
+use crate::format::{Field, Schema, Successors, Type};
 use crate::settings::{Choices, Settings};
 use crate::table::Conversion;
 
@@ -107,6 +107,8 @@ pub(super) struct Plan {
     pub(super) key: Vec<i32>,
     pub(super) mapping: Mapping,
     pub(super) conversions: Vec<Conversion>,
+    /// Empty for a history table, whose replaced fields keep their values.
+    pub(super) successors: Successors,
     /// Whether the existing rows lack values that the source has.
     pub(super) loses_values: bool,
     /// Whether the existing rows lack a column of the key, so that no change could find them.
@@ -172,6 +174,7 @@ impl<'a> Planner<'a> {
                 ..Mapping::default()
             },
             conversions: Vec::new(),
+            successors: Successors::new(),
             loses_values: false,
             loses_key: false,
         };
@@ -290,6 +293,10 @@ impl<'a> Planner<'a> {
         field.name =
             if self.lowers_names { column.name.to_lowercase() } else { column.name.clone() };
         field.required &= may_require;
+        if let Some(replaced) = old.and_then(|old| self.replaced_field(old, &field)) {
+            plan.successors.insert(replaced, field.id);
+        }
+
         let first_id = old
             .filter(|_| self.is_same_table())
             .and_then(|old| old.former_id.as_ref().or(old.id.as_ref()));
@@ -304,6 +311,17 @@ impl<'a> Planner<'a> {
         });
         plan.key.extend(is_key.then_some(field.id));
         plan.schema.fields.push(field);
+    }
+
+    /// Returns the id of the field that a column gives up for `new`.
+    fn replaced_field(&self, old: &MappedColumn, new: &Field) -> Option<i32> {
+        if self.is_history || old.field == new.id {
+            return None;
+        }
+        let mapped = self.fields.iter().find(|it| it.id == old.field);
+        // After a lost draft, the table still has the field from before the mapped one.
+        let mut unmapped = self.fields.iter().filter(|it| !self.mapping.has_field(it.id));
+        mapped.or_else(|| unmapped.find(|it| it.name == new.name)).map(|field| field.id)
     }
 
     /// Appends the columns that describe a change, and then those that the source no longer has.

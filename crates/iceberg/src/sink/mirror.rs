@@ -19,7 +19,7 @@ use super::publication::{Publication, Standing};
 use super::status::Counts;
 use super::value::{Unfit, parse};
 use crate::data::{Row, Value};
-use crate::format::{Schema, now_ms};
+use crate::format::{NewSpec, Schema, now_ms};
 use crate::settings::{STRING_COLUMNS, Settings, TRUNCATE_TIMES, UNFIT_VALUES, column_key};
 use crate::table::{COMPLETE, TableWriter};
 
@@ -122,17 +122,9 @@ impl Mirror {
             .plan()
     }
 
-    /// Fails if `schema` lacks a field by which the table is partitioned.
-    pub(super) fn check_partitions(&self, schema: &Schema) -> Result<()> {
-        let metadata = self.writer.metadata();
-        let present = self.writer.schema();
-        let spec = metadata.spec(metadata.default_spec_id, present)?;
-        // Java also rejects a partition field that has the name of another column.
-        let lost = spec.fields.iter().find(|field| {
-            schema.field(field.source_id).is_none()
-                || schema.field_named(&field.name).is_some_and(|other| other.id != field.source_id)
-        });
-        lost.map_or(Ok(()), |field| {
+    /// Fails if the table cannot have `schema` with its present partitions, or with those of `spec`.
+    pub(super) fn check_partitions(&self, schema: &Schema, spec: Option<&NewSpec>) -> Result<()> {
+        self.writer.unfit_partition(schema, spec)?.map_or(Ok(()), |field| {
             Err(partition_lost(&self.checkpoint.source, &field.name, &self.rebuilds))
         })
     }
@@ -160,8 +152,9 @@ impl Mirror {
             return Ok(false);
         }
 
-        let plan = self.plan(layout);
-        self.check_partitions(&plan.schema)?;
+        let mut plan = self.plan(layout);
+        let spec = self.writer.plan_spec(&mut plan.schema, &plan.successors)?;
+        self.check_partitions(&plan.schema, spec.as_ref())?;
         let Checkpoint { mapping, is_history, has_rows, .. } = &self.checkpoint;
         // After an offset reset, a source gives new ids to tables that have not changed.
         let is_replaced = mapping.table_id.is_some()
@@ -177,7 +170,10 @@ impl Mirror {
             self.truncate()?;
         }
 
-        self.writer.alter(plan.schema, plan.key, &plan.conversions)?;
+        match spec {
+            Some(spec) => self.writer.repartition(plan.schema, plan.key, plan.conversions, spec)?,
+            None => self.writer.alter(plan.schema, plan.key, &plan.conversions)?,
+        }
         self.checkpoint.mapping = plan.mapping;
         self.checkpoint.generation = Some(generation);
         self.layout = Some(Arc::clone(layout));
@@ -210,8 +206,10 @@ impl Mirror {
     pub(super) fn drop_unmapped(&mut self) -> Result<()> {
         let mut schema = self.writer.schema().clone();
         let key = self.writer.key().to_vec();
-        schema.fields.retain(|it| self.checkpoint.mapping.has_field(it.id) || key.contains(&it.id));
-        self.check_partitions(&schema)?;
+        schema.fields.retain(|it| {
+            self.checkpoint.mapping.has_field(it.id) || key.contains(&it.id) || it.is_placeholder()
+        });
+        self.check_partitions(&schema, None)?;
         self.layout = None;
         Ok(self.writer.alter(schema, key, &[])?)
     }
@@ -348,6 +346,10 @@ impl Mirror {
                     return Err(ConnectorError { remedy, ..bad_record(what) });
                 }
             });
+        }
+        // Placeholders follow the source's columns. A history table appends its own columns first.
+        if !self.checkpoint.is_history {
+            row.resize(fields.len(), Value::Null);
         }
         Ok(row)
     }

@@ -6,7 +6,7 @@ use super::rebase::{MovedRows, rebase};
 use super::state::{DRAFT_VERSION, PROPERTY, VERSION, WriterState, descends_from, fenced};
 use crate::catalog::{Commit, LoadedTable};
 use crate::error::{Error, Result};
-use crate::format::{Content, Properties, Snapshot, Update, now_ms};
+use crate::format::{Content, NewSpec, Properties, Snapshot, Update, now_ms};
 use crate::maintenance::ancestry;
 
 /// The table property that tells readers whether the table has all rows. Each snapshot's summary
@@ -108,6 +108,7 @@ impl TableWriter {
         let snapshot = staged.snapshot.clone();
         if !is_draft {
             staged.adopt(&mut self.contents.files);
+            self.contents.new_spec = None;
             self.moved_rows = MovedRows::ByIdentity;
         }
 
@@ -138,7 +139,8 @@ impl TableWriter {
         }
         schema.schema_id = base.schema_id_for(schema);
         let order = base.sort_order_for(schema).map(Update::SetSortOrder);
-        [Update::SetSchema(schema.clone())].into_iter().chain(order).collect()
+        let spec = self.contents.new_spec.clone().map(Update::SetSpec);
+        [Update::SetSchema(schema.clone())].into_iter().chain(spec).chain(order).collect()
     }
 
     fn next_state(&mut self, snapshot: &Snapshot, is_draft: bool) -> Result<WriterState> {
@@ -205,7 +207,9 @@ impl TableWriter {
     /// A request without an answer can still arrive. So the same request is repeated until the table
     /// moves, and its requirements let at most one copy apply.
     fn send(&mut self, updates: &[Update]) -> Result<LoadedTable> {
-        let requirements = self.table.metadata.requirements_of_version();
+        let version = self.table.metadata.requirements_of_version();
+        let mut requirements = version.clone();
+        requirements.extend(self.contents.new_spec.iter().flat_map(NewSpec::requirements));
         let mut failure = self.outside_change_error("had repeated commit conflicts");
         for _ in 0..MAX_SENDS {
             match self.catalog.commit(&self.table, &requirements, updates)? {
@@ -214,7 +218,7 @@ impl TableWriter {
                 Commit::Unknown(error) => failure = error,
             }
             let current = self.load()?;
-            if current.metadata.requirements_of_version() != requirements
+            if current.metadata.requirements_of_version() != version
                 || current.metadata.last_sequence_number != self.table.metadata.last_sequence_number
             {
                 return Ok(current);
@@ -251,6 +255,7 @@ impl TableWriter {
         if current.metadata.schema() != base.schema()
             || current.metadata.last_column_id != base.last_column_id
             || current.metadata.location != base.location
+            || self.contents.new_spec.as_ref().is_some_and(|it| !current.metadata.accepts_spec(it))
         {
             return Err(self.outside_change_error("was altered by another engine"));
         }

@@ -5,7 +5,7 @@ use super::files::{Files, Location, TrackedFile};
 use super::partial::PartialIndex;
 use crate::data::{Arrangement, DataWriter, Row, Value, row_bytes};
 use crate::error::Result;
-use crate::format::{DataFile, Partition, Schema, TableMetadata};
+use crate::format::{DataFile, NewSpec, Partition, PartitionSpec, Schema, TableMetadata};
 use crate::index::{Identity, IndexEntry, Merge, Runs};
 use crate::maintenance::{FileNames, max_file_rows};
 use crate::storage::Storage;
@@ -24,6 +24,8 @@ pub(super) struct Contents {
     pub(super) options: TableOptions,
     pub(super) names: FileNames,
     pub(super) schema: Schema,
+    /// The spec that is committed together with `schema`, if it needs a new one.
+    pub(super) new_spec: Option<NewSpec>,
     pub(super) identity: Identity,
     pub(super) files: Files,
     /// Has an entry for every live row, and for some deleted ones. Built by the first lookup.
@@ -49,15 +51,21 @@ impl Contents {
         names: &FileNames,
         metadata: &TableMetadata,
         schema: Schema,
+        new_spec: Option<NewSpec>,
         key: &[i32],
     ) -> Result<Self> {
+        let spec = match &new_spec {
+            Some(new) => metadata.bind_spec(new.id, new.fields.clone(), &schema)?,
+            None => metadata.spec(metadata.default_spec_id, &schema)?,
+        };
         Ok(Self {
             storage: storage.clone(),
             options: options.clone(),
             names: names.clone(),
             identity: Identity::new(&schema, key)?,
-            arrangement: Arrangement::new(metadata, &schema)?,
+            arrangement: Arrangement::new(metadata, &schema, &spec)?,
             schema,
+            new_spec,
             files: Files::default(),
             index: None,
             partial_index: None,
@@ -69,10 +77,23 @@ impl Contents {
         })
     }
 
+    /// Returns a committed spec, or the new one.
+    pub(super) fn spec(&self, metadata: &TableMetadata, id: i32) -> Result<PartitionSpec> {
+        match &self.new_spec {
+            Some(new) if new.id == id => metadata.bind_spec(id, new.fields.clone(), &self.schema),
+            _ => metadata.spec(id, &self.schema),
+        }
+    }
+
+    /// Returns the spec of new files.
+    pub(super) fn default_spec(&self, metadata: &TableMetadata) -> Result<PartitionSpec> {
+        self.spec(metadata, self.new_spec.as_ref().map_or(metadata.default_spec_id, |new| new.id))
+    }
+
     /// Adopts the partition spec, the sort order and the folders of a table's new version.
     pub(super) fn follow_settings(&mut self, metadata: &TableMetadata) -> Result<()> {
         self.names = FileNames::new(metadata, self.names.epoch);
-        let arrangement = Arrangement::new(metadata, &self.schema)?;
+        let arrangement = Arrangement::new(metadata, &self.schema, &self.default_spec(metadata)?)?;
         if arrangement != self.arrangement {
             self.close_output()?;
             self.arrangement = arrangement;

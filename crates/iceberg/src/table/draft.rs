@@ -12,12 +12,14 @@ use super::contents::Contents;
 use super::files::TrackedFile;
 use super::rebase::{MovedRows, rebase};
 use crate::error::{Error, Result};
-use crate::format::{DataFile, Partition, Schema};
+use crate::format::{DataFile, NewSpec, Partition, Schema};
 
 /// A stored format: JSON, compressed with Zstandard.
 #[derive(Serialize, Deserialize)]
 struct Draft {
     schema: Schema,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    new_spec: Option<NewSpec>,
     key: Vec<i32>,
     /// The table's highest field id, above which the draft has chosen its own.
     last_column_id: i32,
@@ -91,6 +93,7 @@ impl TableWriter {
     pub(super) fn write_draft(&self) -> Result<String> {
         let draft = Draft {
             schema: self.schema().clone(),
+            new_spec: self.contents.new_spec.clone(),
             key: self.key.clone(),
             last_column_id: self.metadata().last_column_id,
             moved_rows: self.moved_rows,
@@ -124,9 +127,19 @@ impl TableWriter {
         if draft.last_column_id != metadata.last_column_id {
             return Err(Error::Invalid("another engine has added a column".to_owned()));
         }
+        if draft.new_spec.as_ref().is_some_and(|spec| !metadata.accepts_spec(spec)) {
+            return Err(Error::Invalid("another engine has changed the partitions".to_owned()));
+        }
 
-        let mut contents =
-            Contents::new(storage, options, names, metadata, draft.schema, &draft.key)?;
+        let mut contents = Contents::new(
+            storage,
+            options,
+            names,
+            metadata,
+            draft.schema,
+            draft.new_spec,
+            &draft.key,
+        )?;
         for file in draft.files {
             contents.files.add(file.restore()?);
         }

@@ -185,7 +185,7 @@ impl Staged {
             let header = NewManifest {
                 path: &path,
                 schema: &contents.schema,
-                spec: &metadata.spec(spec_id(&entries[0]), &contents.schema)?,
+                spec: &contents.spec(metadata, spec_id(&entries[0]))?,
                 content,
                 snapshot_id,
                 sequence_number,

@@ -14,6 +14,7 @@ mod options;
 mod partial;
 mod rebase;
 mod referring;
+mod repartition;
 mod rewrite;
 mod saved_index;
 mod scan;

@@ -111,23 +111,41 @@ impl Contents {
         }
 
         for (partition, ids) in groups {
-            if let Some(partition) = partition.as_ref().filter(|_| order.is_some()) {
-                ids.chunks(MERGE_WIDTH)
-                    .try_for_each(|ids| self.merge(ids, partition, conversions))?;
-                continue;
+            match partition {
+                None => self.rearrange(&ids, conversions)?,
+                Some(partition) if order.is_some() => ids
+                    .chunks(MERGE_WIDTH)
+                    .try_for_each(|ids| self.merge(ids, &partition, conversions))?,
+                Some(partition) => self.concatenate(&ids, &partition, conversions)?,
             }
-            for id in ids {
-                let Some(mut input) = self.take_rows(id, conversions)? else { continue };
-                while let Some(row) = input.next_row()? {
-                    match &partition {
-                        Some(partition) => self.write(row, partition)?,
-                        None => self.append(row)?,
-                    }
-                }
-            }
-            self.write_arranged()?;
         }
         self.close_output()
+    }
+
+    /// Moves the live rows of some files to the partitions that their values now select.
+    pub(super) fn rearrange(&mut self, ids: &[u32], conversions: &[Conversion]) -> Result<()> {
+        for id in ids {
+            let Some(mut input) = self.take_rows(*id, conversions)? else { continue };
+            while let Some(row) = input.next_row()? {
+                self.append(row)?;
+            }
+        }
+        self.write_arranged()
+    }
+
+    fn concatenate(
+        &mut self,
+        ids: &[u32],
+        partition: &Partition,
+        conversions: &[Conversion],
+    ) -> Result<()> {
+        for id in ids {
+            let Some(mut input) = self.take_rows(*id, conversions)? else { continue };
+            while let Some(row) = input.next_row()? {
+                self.write(row, partition)?;
+            }
+        }
+        Ok(())
     }
 
     fn merge(

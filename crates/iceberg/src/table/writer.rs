@@ -67,6 +67,7 @@ impl TableWriter {
                 &names,
                 metadata,
                 schema,
+                None,
                 &state.key,
             )?,
             key: state.key.clone(),

@@ -9,6 +9,7 @@ use highwater_cdc::decode::Operation;
 use highwater_cdc::schema::SchemaChange;
 
 use super::{Applier, Change, Layout, Result};
+use crate::data::Value;
 use crate::error::Error;
 use crate::format::{Field, Type};
 use crate::sink::evolve::{Mapping, Plan, Planner};
@@ -122,11 +123,17 @@ impl Applier {
         mirror.follow_layout(layout, change.event.hw.generation, offset)?;
         mirror.checkpoint.mapping.withheld = plan.mapping.withheld;
         mirror.checkpoint.has_rows = true;
+        // The table may have placeholders after the source's columns.
+        let width = mirror.writer.schema().fields.len();
         for (count, row) in former.rows.with_fields(plan.schema.fields).enumerate() {
             match row {
                 // The files of a displaced table may have expired since.
                 Err(Error::NotFound(_) | Error::Invalid(_)) => return Ok(false),
-                row => mirror.writer.insert(row?)?,
+                Err(error) => return Err(error.into()),
+                Ok(mut row) => {
+                    row.resize(width, Value::Null);
+                    mirror.writer.insert(row)?;
+                }
             }
             if count % STEP_ROWS == 0 {
                 self.reporter.step()?;

@@ -99,7 +99,7 @@ impl Lake {
     fn inherited_choice(&self, former: &Mirror, plan: &Plan) -> Result<TableChoice> {
         let metadata = former.writer.metadata();
         let name = |id| Some(plan.schema.field(id)?.name.clone());
-        let partition = metadata.spec(metadata.default_spec_id, metadata.schema())?.fields;
+        let partition = former.writer.partition_fields()?;
         let sort = metadata.sort_order().fields.into_iter().take_while(SortField::is_identity);
         let chosen = former
             .checkpoint

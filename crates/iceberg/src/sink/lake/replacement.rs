@@ -2,13 +2,17 @@
 
 use super::Lake;
 use super::creation::Blueprint;
-use crate::format::Schema;
+use crate::format::{Schema, Type};
 use crate::maintenance::FileNames;
 use crate::sink::checkpoint::Checkpoint;
 use crate::sink::errors::Result;
 use crate::sink::evolve::Planner;
 use crate::sink::layout::Layout;
 use crate::sink::ledger::LedgerEntry;
+
+fn column_types(schema: &Schema) -> Vec<&Type> {
+    schema.fields.iter().filter(|it| !it.is_placeholder()).map(|it| &it.kind).collect()
+}
 
 impl Lake {
     /// Returns the blueprint of a first copy. The settings for a renamed table or column still apply.
@@ -40,8 +44,6 @@ impl Lake {
         // A table gets its next schema with a row, so an empty table would keep the present one.
         let schema =
             if mirror.writer.has_rows() { &evolved.schema } else { mirror.writer.schema() };
-        let types =
-            |schema: &Schema| Vec::from_iter(schema.fields.iter().map(|it| it.kind.clone()));
 
         // The stored text does not show whether a column is in partition.by or in sort.by.
         let spec = metadata.spec(metadata.default_spec_id, mirror.writer.schema())?;
@@ -53,10 +55,10 @@ impl Lake {
         properties.extend(wanted.choice.properties);
 
         Ok(!has_choice
-            || types(schema) != types(&wanted.plan.schema)
+            || column_types(schema) != column_types(&wanted.plan.schema)
             || properties.iter().any(|(name, value)| metadata.properties.get(name) != Some(value))
             || evolved.loses_key
-            || mirror.check_partitions(&evolved.schema).is_err())
+            || mirror.check_partitions(&evolved.schema, None).is_err())
     }
 
     /// Drops a table with its rows, and creates it as a first copy would.

@@ -5,4 +5,5 @@ mod lake;
 mod maintenance;
 mod model;
 mod readers;
+mod repartition;
 mod rows;

@@ -1,0 +1,93 @@
+//! Changes a table's partition spec together with its schema and all of its files.
+
+use super::rebase::MovedRows;
+use super::{Conversion, TableWriter};
+use crate::data::Value;
+use crate::error::Result;
+use crate::format::{Field, NewSpec, PartitionField, Schema, Successors};
+
+impl TableWriter {
+    /// Returns the fields by which new rows are partitioned, including an uncommitted change.
+    pub(crate) fn partition_fields(&self) -> Result<Vec<PartitionField>> {
+        Ok(self.contents.default_spec(self.metadata())?.fields)
+    }
+
+    /// Adds the placeholders to the table's next schema. Returns the spec that the schema needs, if a
+    /// partition column is replaced.
+    pub(crate) fn plan_spec(
+        &self,
+        schema: &mut Schema,
+        successors: &Successors,
+    ) -> Result<Option<NewSpec>> {
+        let spec = self.metadata().spec_after(&self.partition_fields()?, schema, successors);
+        let mut placeholders = self.metadata().placeholders(self.schema(), successors);
+        // Only the rewrite for a new spec empties a field.
+        placeholders.retain(|it| spec.is_some() || !successors.contains_key(&it.id));
+        placeholders.retain(|it| schema.field(it.id).is_none());
+        // Without its placeholder, the field counts as lost.
+        placeholders.retain(|it| schema.field_named(&it.name).is_none());
+        schema.fields.extend(placeholders);
+        Ok(spec)
+    }
+
+    /// Returns a partition field that would make the table unreadable with `schema` and `spec`.
+    pub(crate) fn unfit_partition(
+        &self,
+        schema: &Schema,
+        spec: Option<&NewSpec>,
+    ) -> Result<Option<PartitionField>> {
+        let present = self.partition_fields()?;
+        let next = spec.map_or(&present, |spec| &spec.fields);
+        for (old, new) in present.iter().zip(next) {
+            let source = schema.field(new.source_id);
+            if source.is_none_or(|it| new.transform.result(&it.kind).is_none())
+                || new.has_name_conflict(schema)
+            {
+                return Ok(Some(old.clone()));
+            }
+        }
+
+        // The earlier specs must stay valid too. Only the commit of a spec renames their fields.
+        let may_rename = self.catalog.renames_partition_fields()
+            && (spec.is_some() || self.contents.new_spec.is_some());
+        for mut field in self.metadata().all_partition_fields() {
+            let source = schema.field(field.source_id);
+            if source.is_none() && present.contains(&field) {
+                return Ok(Some(field));
+            }
+            if may_rename {
+                field.yield_name(schema);
+            }
+            if source.is_some_and(Field::is_placeholder) && field.has_name_conflict(schema) {
+                return Ok(Some(field));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Works like [`Self::alter`], and moves every row to its partition under `spec`. No file of an
+    /// earlier spec remains, so later deletes never cross specs, and placeholders keep no value.
+    pub(crate) fn repartition(
+        &mut self,
+        schema: Schema,
+        key: Vec<i32>,
+        mut conversions: Vec<Conversion>,
+        spec: NewSpec,
+    ) -> Result<()> {
+        self.flush()?;
+        self.contents.new_spec = Some(spec);
+        self.alter(schema, key, &[])?;
+
+        conversions.extend(self.schema().fields.iter().filter(|it| it.is_placeholder()).map(
+            |field| Conversion {
+                from: field.clone(),
+                to: field.id,
+                convert: Box::new(|_| Value::Null),
+            },
+        ));
+        self.moved_rows = MovedRows::All;
+        let ids = self.contents.files.ids();
+        self.contents.rearrange(&ids, &conversions).map_err(|error| self.classify_error(error))?;
+        self.flush()
+    }
+}
