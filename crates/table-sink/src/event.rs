@@ -38,6 +38,13 @@ pub enum Gap {
     MissingDefault,
 }
 
+impl Gap {
+    /// Returns true if a gap stands for the rows of a direct copy. No snapshot has to follow it.
+    pub fn is_direct_copy(event: &ChangeEvent<'_>) -> bool {
+        event.envelope.code.as_deref() == Some(DirectSinks::GAP_CODE)
+    }
+}
+
 impl TableEvent {
     /// Classifies a decoded record. An unknown gap counts as a skipped change.
     pub fn of(event: &ChangeEvent<'_>) -> Self {

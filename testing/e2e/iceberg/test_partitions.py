@@ -81,7 +81,7 @@ class Long(LakeTest):
             DELETE FROM sales WHERE id = 2; COMMIT""")
         self.assertIn(f"pipeline repair {self.name}", self.replicate(code=1))
         self.assertEqual(len(self.column("sales", "id")), 120)
-        self.cli(["connector", "set", self.sink, "iceberg.table.public.sales.partition.by=region"])
+        self.cli(["connector", "patch", self.sink, "iceberg.table.public.sales.partition.by=region"])
         self.cli(["pipeline", "repair", self.name, "--yes", "--recheck=0s"])
         self.assert_mirrored()
 

@@ -50,7 +50,7 @@ MAY_USE = {
     "destination": {"cdc", "connector"},
     "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "verify"},
     "http-sink": {"cdc", "connector", "data", "net"},
-    "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "verify"},
+    "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "table-sink", "verify"},
     "kafka-sink": {"cdc", "connector", "control", "data", "destination", "kafka", "table-sink", "verify"},
     "table-sink": {"cdc", "connector", "control", "destination", "verify"},
     "verify": {"cdc", "connector", "database"},

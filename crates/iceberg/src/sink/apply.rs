@@ -17,14 +17,13 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::{Descriptions, dialect_of, row_id};
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::defaults;
-use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
     ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TableDescription, TableKey, schema_topic,
 };
 use highwater_destination::Reporter;
 use highwater_destination::internal::offer_id;
+use highwater_table_sink::internal::{Gap, TableEvent};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 
@@ -118,9 +117,10 @@ impl Applier {
         }
 
         self.lake.position = record.offset;
+        let meaning = TableEvent::of(event);
         if let Some(change) = change {
             // The empty snapshot of a former name must not empty the table that has kept the rows.
-            if matches!(event.operation, Operation::SnapshotBegin | Operation::SnapshotEnd)
+            if matches!(meaning, TableEvent::SnapshotBegin | TableEvent::SnapshotEnd)
                 && self.lake.has_passed_on(change.table)
             {
                 return Ok(());
@@ -128,31 +128,40 @@ impl Applier {
             self.follow_rebuild(change)?;
         }
 
-        let code = event.envelope.code.as_deref();
-        match (event.operation, change) {
+        match (meaning, change) {
+            (TableEvent::Gap(gap), _) => self.follow_gap(gap, record, event, change),
+            (TableEvent::SchemaChange, None) => Ok(()),
+            (_, None) => Err(bad_record("it names no table")),
+            (TableEvent::SchemaChange, Some(change)) => self.alter(change),
+            (TableEvent::Truncate, Some(change)) => self.truncate(change),
+            (TableEvent::SnapshotBegin, Some(change)) => self.begin_snapshot(change),
+            (TableEvent::SnapshotEnd, Some(change)) => self.end_snapshot(change),
+            (TableEvent::Row, Some(change)) => self.write(change),
+        }
+    }
+
+    fn follow_gap(
+        &mut self,
+        gap: Gap,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        change: Option<Change<'_>>,
+    ) -> Result<()> {
+        match (gap, change) {
+            // `copy_directly` acts on the record.
+            (_, Some(_)) if offer_id(record).is_some() => Ok(()),
             // The snapshot that follows includes the effect of the replaced changes.
-            (Operation::Gap, _) if code == Some(CHANGES_REPLACED) => {
+            (Gap::NeedsSnapshot, _) if !Gap::is_direct_copy(event) => {
                 change.map_or(Ok(()), |change| self.hold_until_checked(change))
             }
-            (Operation::Gap, Some(change))
-                if code == Some(defaults::CODE) && !self.lake.settings.is_history =>
-            {
+            (Gap::MissingDefault, Some(change)) if !self.lake.settings.is_history => {
                 self.note_unfilled(change)
             }
-            // `copy_directly` acts on the record.
-            (Operation::Gap, Some(_)) if offer_id(record).is_some() => Ok(()),
-            (Operation::Gap, _) => {
+            _ => {
                 self.lake.counts.gaps += 1;
                 self.note_skipped(record, event.qualified_table());
                 Ok(())
             }
-            (Operation::Ddl, None) => Ok(()),
-            (_, None) => Err(bad_record("it names no table")),
-            (Operation::Ddl, Some(change)) => self.alter(change),
-            (Operation::Truncate, Some(change)) => self.truncate(change),
-            (Operation::SnapshotBegin, Some(change)) => self.begin_snapshot(change),
-            (Operation::SnapshotEnd, Some(change)) => self.end_snapshot(change),
-            (_, Some(change)) => self.write(change),
         }
     }
 

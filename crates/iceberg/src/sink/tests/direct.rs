@@ -179,6 +179,16 @@ async fn a_missed_copy_is_incomplete_until_its_snapshot() {
 }
 
 #[tokio::test]
+async fn a_copy_that_names_no_offer_is_incomplete() {
+    let mut pipeline = TestPipeline::start(|_| {}).await;
+    pipeline.end_first_snapshot();
+    pipeline.append("t", "gap", &json!(null));
+    pipeline.append("t", "c", &json!({ "id": 2, "note": "b" }));
+    pipeline.settle().await;
+    assert_eq!(pipeline.fact("tables_incomplete").unwrap(), "public.t");
+}
+
+#[tokio::test]
 async fn another_offer_follows_an_interrupted_source() {
     let mut pipeline = TestPipeline::start(|_| {}).await;
     let transfer = pipeline.offer("bag").await;
