@@ -27,6 +27,10 @@ class Rebuild(ShopTest):
     def lake(self, settings: dict[str, str]) -> dict[str, Any]:
         return {"url": f"iceberg:{self.folder}/lake", "settings": {"iceberg.commit.interval.ms": "200"} | settings}
 
+    def copy(self) -> dict[str, Any]:
+        """Returns a database whose whole sink stops at a rejected row."""
+        return self.login("copy") | {"settings": {"table.isolation.enabled": "false"}}
+
     def start(self, **destinations: Any) -> None:
         self.write(destinations)
         self.apply("--yes")
@@ -49,7 +53,7 @@ class Rebuild(ShopTest):
         return json.loads((folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json").read_text())
 
     def test_a_corrected_row_no_longer_stops_its_table(self) -> None:
-        self.start(copy=self.login("copy"), lake=self.lake({DECIMAL: "decimal(38,9)"}))
+        self.start(copy=self.copy(), lake=self.lake({DECIMAL: "decimal(38,9)"}))
         self.sql("CREATE VIEW report AS SELECT * FROM payments", "copy")
         table = self.metadata()["table-uuid"]
         self.sql(UNFIT)
@@ -68,7 +72,7 @@ class Rebuild(ShopTest):
 
     def test_a_row_that_still_does_not_fit_stops_the_table_again(self) -> None:
         lake = self.lake({DECIMAL: "decimal(38,9)", "iceberg.failure.scope": "task"})
-        self.start(copy=self.login("copy"), lake=lake)
+        self.start(copy=self.copy(), lake=lake)
         self.sql(UNFIT)
         self.assertIn("cannot be written", self.repair("--yes", code=1))
 
@@ -78,7 +82,7 @@ class Rebuild(ShopTest):
 
     def test_a_second_stopped_table_and_a_child_row(self) -> None:
         self.sql("CREATE TABLE fees (id int PRIMARY KEY, payment int REFERENCES payments)")
-        self.start(copy=self.login("copy") | {"schema": "full"}, other=self.login("other"))
+        self.start(copy=self.copy() | {"schema": "full"}, other=self.login("other"))
         self.sql("ALTER TABLE orders ADD CONSTRAINT own CHECK (note <> 'later')", "copy")
         self.sql("INSERT INTO payments VALUES (9, 9)", "other")
         self.sql(f"{UNFIT}; INSERT INTO fees VALUES (1, 2); {CORRECTION}; UPDATE orders SET note = 'fine'")
@@ -88,7 +92,7 @@ class Rebuild(ShopTest):
         self.expect("payments", f"{CORRECTED}\n9|9", "other")
 
     def test_a_request_outlives_the_server(self) -> None:
-        self.start(copy=self.login("copy"), lake=self.lake({DECIMAL: "decimal(38,9)"}))
+        self.start(copy=self.copy(), lake=self.lake({DECIMAL: "decimal(38,9)"}))
         self.sql(f"{UNFIT}; {CORRECTION}")
         self.verify(code=1)
 
@@ -154,7 +158,7 @@ class Rebuild(ShopTest):
         self.assertIn("decimal", self.metadata()["schemas"][-1]["fields"][1]["type"])
 
     def test_a_copy_that_keeps_deleted_rows_is_not_rebuilt(self) -> None:
-        self.start(copy=self.login("copy") | {"settings": {"delete.enabled": "false"}})
+        self.start(copy=self.copy() | {"settings": {"delete.enabled": "false"}})
         self.sql(f"DELETE FROM payments; {UNFIT}; {CORRECTION}")
 
         self.assertIn("skip deletes", self.repair("--yes", code=3))

@@ -48,7 +48,7 @@ MAY_USE = {
     "oracle-driver": {"connector", "net", "oracle"},
     "database": {"connector", "net"},
     "destination": {"cdc", "connector"},
-    "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "verify"},
+    "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "table-sink", "verify"},
     "http-sink": {"cdc", "connector", "data", "net"},
     "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "table-sink", "verify"},
     "kafka-sink": {"cdc", "connector", "control", "data", "destination", "kafka", "table-sink", "verify"},

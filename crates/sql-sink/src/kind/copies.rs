@@ -30,7 +30,7 @@ use super::overwrite::refuse_resumption;
 use super::replaced::{
     CopyContent, any_row, contents, delivers_all_rows, find_rows, has_placeholder_name,
 };
-use super::stored_copies::StoredCopies;
+use super::stored_copies::{StoredCopies, StoredCopyState};
 use crate::evolve::{TableMapping, Widening};
 use crate::sql::bookkeeping::{RowKey, StoredRow, TABLES, joined_mappings};
 use crate::types::can_postpone;
@@ -48,6 +48,9 @@ const KEPT_ROWS: &str = "kept_rows";
 
 /// The defect of a table that lacks rows or values which an earlier selection left out.
 const NEWLY_SELECTED: &str = "newly_selected";
+
+/// The defect of a table that an error has stopped while the others continue.
+const STOPPED: &str = "stopped";
 
 /// Time allowed for a running sink to notice that its checkpoint is missing from the target
 /// database.
@@ -92,6 +95,7 @@ impl ExpectedCopy {
         let problem = match self.defect.as_deref() {
             Some(UNFILLED) => "lacks values that a migration set",
             Some(NEWLY_SELECTED) => "lacks rows or values that are newly selected",
+            Some(STOPPED) => "is stopped by an error in the target",
             _ if self.is_stale() => {
                 "is stale, because some changes could not be applied completely"
             }
@@ -100,6 +104,10 @@ impl ExpectedCopy {
         };
         format!("the copy of {} {problem}", self.table)
     }
+}
+
+fn reported_defect(state: &StoredCopyState) -> Option<String> {
+    if state.stop.is_some() { Some(STOPPED.to_owned()) } else { state.defect.clone() }
 }
 
 /// Checks that a pipeline's target database has all expected tables, and requests snapshots to
@@ -186,6 +194,7 @@ impl<'a> TargetCopies<'a> {
         } else {
             first_table.problem()
         };
+        let is_stopped = !is_lost && first_table.defect.as_deref() == Some(STOPPED);
         let stale = tables.iter().filter(|table| table.is_stale());
         let stale: Vec<_> = stale.map(|table| shell_word(&table.table)).collect();
 
@@ -204,6 +213,8 @@ impl<'a> TargetCopies<'a> {
                     "only a backup has the rows that the source deleted. For the others, empty the copy if it \
                      has no key, and {remedy} --wait; then run the DELETE in the warning of highwater connector show {sink}"
                 );
+            } else if is_stopped {
+                remedy = format!("fix the cause that highwater connector show {sink} names");
             } else if self.has_refilled && !stale.is_empty() {
                 remedy =
                     format!("if a connector skips bad records, fix their cause; then {remedy}");
@@ -347,8 +358,7 @@ impl<'a> TargetCopies<'a> {
             // A partition has a state of its own, even if it shares its root's copy.
             let own_name = full_name(&listed.name);
             let partition_state = states.state(|source| source == own_name);
-            let defect =
-                state.into_iter().chain(partition_state).find_map(|state| state.defect.clone());
+            let defect = state.into_iter().chain(partition_state).find_map(reported_defect);
             let is_written =
                 copies_of(name).next().is_some() || state.is_some_and(|it| it.is_written);
             if let Some(copy) = found.flatten()
@@ -519,7 +529,7 @@ async fn written_tables(
             presence = CopyPresence::Missing;
         }
 
-        let defect = states.state(is_own).and_then(|state| state.defect.clone());
+        let defect = states.state(is_own).and_then(reported_defect);
         expected.push(ExpectedCopy { table, presence, is_written, defect });
     }
 

@@ -13,14 +13,15 @@ use serde_json::Value;
 
 use super::checks::MYSQL_USER;
 use super::hidden_triggers::ShownGrants;
+use crate::settings::ISOLATION;
 
 pub(super) const CHECKS_KEY: &str = "foreign.key.checks";
 pub(super) const SUSPEND_KEY: &str = "foreign.key.suspend.enabled";
 
 /// Settings that `highwater replicate` gives every new sink. They are not the sink's defaults, so
 /// that existing sinks keep their behaviour.
-pub(super) const NEW_SINK: [(&str, &str); 2] =
-    [("convert.char.padding", "trim"), ("unique.checks.deferred", "true")];
+pub(super) const NEW_SINK: [(&str, &str); 3] =
+    [("convert.char.padding", "trim"), ("unique.checks.deferred", "true"), (ISOLATION, "true")];
 
 /// Maximum number of object names listed in one message. The suggested SQL still covers all
 /// objects.

@@ -4,6 +4,7 @@
 
 use highwater_verify::TableName;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::sql::Marker;
 use crate::sql::bookkeeping::{RowKey, StoredRow, joined_mappings};
@@ -15,6 +16,8 @@ pub(super) struct StoredCopyState {
     pub(super) defect: Option<String>,
     #[serde(default)]
     pub(super) is_written: bool,
+    /// Present if an error has stopped the table.
+    pub(super) stop: Option<IgnoredAny>,
 }
 
 /// A part of the sink's mapping of a source table to its copy.

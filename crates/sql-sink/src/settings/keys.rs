@@ -190,6 +190,10 @@ fn table_keys() -> Vec<ConfigKey> {
         /// up with a snapshot. Requires write.mode=mirror, insert.mode=upsert and one partition per
         /// task.
         "unique.checks.deferred": Boolean, Some("false"), Low;
+        /// Whether a row that the target rejects stops only its table, which is read again when the
+        /// cause is gone. Requires a trail, schema.evolution=follow, and settings that keep an exact
+        /// copy.
+        "table.isolation.enabled": Boolean, Some("false"), Low;
         /// Whether the target's foreign key actions and triggers may change other tables when a
         /// snapshot, a truncate or a key change removes rows. If false, the sink disables the
         /// actions and triggers for the removal, or stops if it cannot.

@@ -21,6 +21,7 @@ pub(crate) use self::role_map::{ROLE_MAP, RoleMap};
 use crate::types::Engine;
 
 pub(crate) const ADOPTION: &str = "schema.adopt.enabled";
+pub(crate) const ISOLATION: &str = "table.isolation.enabled";
 pub(crate) const DROP_CONSENT: &str = "schema.drop.consent";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -152,6 +153,8 @@ pub(crate) struct Settings {
     /// The value of `unique.checks.deferred`: whether a row that violates a unique index is retried
     /// after later changes instead of failing at once.
     pub(crate) defers_unique_checks: bool,
+    /// The value of `table.isolation.enabled`; see [`Self::isolates_tables`].
+    wants_isolation: bool,
     pub(crate) rules: Rules,
     /// Whether the target's foreign key actions and triggers may run when the sink itself removes rows.
     pub(crate) cleanup_cascades: bool,
@@ -232,6 +235,7 @@ impl Settings {
             suspends_foreign_keys: config.flag("foreign.key.checks")
                 && config.flag("foreign.key.suspend.enabled"),
             defers_unique_checks: config.flag("unique.checks.deferred"),
+            wants_isolation: config.flag(ISOLATION),
             rules: Rules::read(|key| config.given(key)),
             cleanup_cascades: config.flag("cleanup.cascade.enabled"),
             checks_source: config.flag("source.check.enabled"),
@@ -296,6 +300,17 @@ impl Settings {
     /// then may a schema change remove values from the target.
     pub(crate) fn is_exact_copy(&self) -> bool {
         self.sweeps && self.write_mode == WriteMode::Mirror
+    }
+
+    /// Returns true if a rejected row may stop only its table. A new read must then restore all that
+    /// the table has missed, and remove nothing that the settings keep.
+    pub(crate) fn isolates_tables(&self) -> bool {
+        self.wants_isolation
+            && self.is_exact_copy()
+            && self.truncates
+            && self.insert_mode == InsertMode::Upsert
+            && self.evolution == EvolutionMode::Follow
+            && !self.adopts_tables
     }
 
     /// Returns true if the sink gives existing rows the default that a `ddl` record carries.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use highwater_destination::internal::KeptRows;
 use serde::{Deserialize, Serialize};
 
-use super::Target;
+use super::{TableStop, Target};
 use crate::error::Result;
 use crate::record::{MergedPartition, Shape, TableName};
 use crate::sql::bookkeeping::{RowGroup, RowKey, StoredRow, TABLES};
@@ -141,6 +141,9 @@ pub(crate) struct CopyState {
     /// Set while a missed direct copy is the only reason for `defect`.
     #[serde(skip_serializing_if = "Option::is_none")]
     repetition: Option<Repetition>,
+    /// Set while the table waits for a read because an error has stopped it. `defect` is then set too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stop: Option<TableStop>,
 }
 
 impl CopyState {
@@ -154,7 +157,7 @@ impl CopyState {
                     .clone()
                     .after(CopyEvent::MissedChange)
                     .after(CopyEvent::SnapshotBegin { has_table });
-                self = Self { repetition: self.repetition, ..awaiting };
+                self = Self { repetition: self.repetition, stop: self.stop, ..awaiting };
             }
             CopyEvent::Written => self.is_written = true,
             CopyEvent::Missing => {
@@ -166,6 +169,9 @@ impl CopyState {
             CopyEvent::Created => self.snapshot = self.snapshot.and(Some(SnapshotStage::Running)),
             CopyEvent::SnapshotBegin { has_table } => {
                 self.declines_snapshot = false;
+                if let Some(stop) = &mut self.stop {
+                    stop.is_resumed = true;
+                }
                 self.snapshot = Some(if has_table {
                     SnapshotStage::Running
                 } else {
@@ -174,6 +180,7 @@ impl CopyState {
             }
             CopyEvent::SnapshotEnd => {
                 self.declines_snapshot = false;
+                self.stop.take_if(|stop| stop.is_resumed);
                 // An incomplete snapshot has no stage, so it clears no defect.
                 if let Some(ended) = self.snapshot.take() {
                     self.lacks_snapshot = false;
@@ -206,7 +213,15 @@ impl CopyState {
                 self.defect = self.defect.filter(|defect| *defect != Defect::Unfilled).or(kept);
             }
         }
+
+        if self.stop.is_some() {
+            self.defect = self.defect.max(Some(Defect::MissedChanges));
+        }
         self
+    }
+
+    fn with_stop(self, stop: TableStop) -> Self {
+        Self { stop: Some(stop), ..self }.after(CopyEvent::Skipped)
     }
 
     fn repetition_after(&self, event: CopyEvent) -> Option<Repetition> {
@@ -328,6 +343,28 @@ impl Target {
         self.change_state(name, keep).await
     }
 
+    /// Records that the sink leaves out a table's rows until a read of it begins.
+    pub(crate) async fn note_stop(&mut self, name: CopyName, stop: TableStop) -> Result<()> {
+        self.change_state(name, |state| state.with_stop(stop)).await
+    }
+
+    /// Removes the stop of a table for which no read will come. The table remains incomplete.
+    pub(crate) async fn end_stop(&mut self, table: &str) -> Result<()> {
+        let Some(old) = self.defects().await?.remove(table) else { return Ok(()) };
+        self.replace_state(table, &old, &CopyState { stop: None, ..old.clone() }).await
+    }
+
+    /// Removes the offsets from all stops, because they mean nothing in a recreated trail.
+    pub(crate) async fn forget_stop_offsets(&mut self) -> Result<()> {
+        for (table, old) in self.defects().await? {
+            let mut new = old.clone();
+            let Some(stop) = &mut new.stop else { continue };
+            stop.offset = None;
+            self.replace_state(&table, &old, &new).await?;
+        }
+        Ok(())
+    }
+
     /// Records that the rows of the snapshot which has just begun are not written.
     pub(crate) async fn decline_snapshot(&mut self, name: CopyName) -> Result<()> {
         let decline = |state| CopyState {
@@ -388,7 +425,8 @@ impl Target {
     }
 
     async fn replace_state(&mut self, table: &str, old: &CopyState, new: &CopyState) -> Result<()> {
-        self.has_new_defects |= old.defect != new.defect || old.kept != new.kept;
+        self.has_new_defects |=
+            old.defect != new.defect || old.kept != new.kept || old.stop != new.stop;
         let key = RowKey::State(table.to_owned());
         if !new.needs_row() {
             return self.write_row(&key, None, vec![self.row_deletion(&key).into()]).await;
@@ -438,6 +476,23 @@ mod tests {
         assert!(!state(&[missed]).is_being_repeated(late));
         for events in [&[MissedChange, missed][..], &[missed, begin, Skipped], &[missed, Missing]] {
             assert!(!state(events).is_being_repeated(1), "{events:?}");
+        }
+    }
+
+    #[test]
+    fn a_stopped_table_is_incomplete_until_a_later_snapshot_ends() {
+        let begin = CopyEvent::SnapshotBegin { has_table: true };
+        let missed = CopyEvent::MissedCopy { has_table: true, now_s: 0 };
+        let stopped = CopyState::default().after(begin).with_stop(TableStop::default());
+        let state =
+            |events: &[CopyEvent]| events.iter().copied().fold(stopped.clone(), CopyState::after);
+
+        assert_eq!(state(&[begin, SnapshotEnd]), CopyState::default());
+        assert_eq!(state(&[begin, Skipped, SnapshotEnd]).defect, Some(Defect::MissedChanges));
+        for events in
+            [&[SnapshotEnd][..], &[missed, SnapshotEnd], &[CopyEvent::Unfilled, CopyEvent::Filled]]
+        {
+            assert_eq!(state(events), stopped, "{events:?}");
         }
     }
 

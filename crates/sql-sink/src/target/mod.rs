@@ -20,6 +20,7 @@ mod postgres;
 mod postgres_catalog;
 mod prefetch;
 mod source_check;
+mod table_stop;
 mod watchdog;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,7 +35,7 @@ pub(crate) use self::checkpoint::{
 };
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
-pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
+pub(crate) use self::copy_state::{CopyEvent, CopyName, CopyState, Defect, Defects, dismissal};
 pub(crate) use self::direct::KeyRestoration;
 pub(crate) use self::grants::ShownGrants;
 pub(crate) use self::lock_wait::LockWait;
@@ -44,6 +45,7 @@ use self::postgres::Postgres;
 pub(crate) use self::prefetch::PrefetchRequest;
 use self::prefetch::Prefetched;
 pub(crate) use self::source_check::{SourceLikeness, writes_to_source};
+pub(crate) use self::table_stop::TableStop;
 use self::watchdog::Watchdog;
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::record::TableName;

@@ -16,6 +16,7 @@ use super::rows::{ChangeOrder, RowWriter};
 use super::session::WriteSession;
 use super::snapshots::{apply_mark, is_declined};
 use super::status::Counts;
+use super::stops::RejectedRow;
 use super::tables::TargetTables;
 use super::waiting::{ReleasedRows, RowRetry};
 use super::{Entry, EntryFailure, is_cleanup, is_repair, untolerated};
@@ -31,6 +32,10 @@ pub(super) struct Applier {
     pub(super) editor: SchemaEditor,
     pub(super) rows: RowWriter,
     pub(super) bad_records: BadRecords,
+    /// Whether the task's partitions and its target allow a table to stop alone.
+    pub(super) may_stop_tables: bool,
+    /// The row that has ended the writer, if its table could stop alone.
+    pub(super) rejected_row: Option<RejectedRow>,
     /// The additional sessions of the last direct copy.
     pub(super) spare_sessions: SpareConnections<Target>,
     /// Whether the last transaction that began has committed.
@@ -45,6 +50,8 @@ impl Applier {
             editor: SchemaEditor::default(),
             rows: RowWriter::default(),
             bad_records: BadRecords::default(),
+            may_stop_tables: false,
+            rejected_row: None,
             spare_sessions: SpareConnections::default(),
             is_committed: true,
         }
@@ -163,7 +170,11 @@ impl Applier {
             if error.retry == Retry::Never && groups.split(batch, range) {
                 continue;
             }
-            self.skip_or_fail(&entries[0], error).await.map_err(EntryFailure::at(start))?;
+            let rejected_row = RejectedRow::of(&entries[0], &error);
+            if let Err(error) = self.skip_or_fail(&entries[0], error).await {
+                self.rejected_row = rejected_row;
+                return Err(EntryFailure { at: start, error });
+            }
         }
         Ok(())
     }

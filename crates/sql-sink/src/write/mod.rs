@@ -12,6 +12,7 @@
 //! | `WaitingRows` | `waiting` | the rows that violate a unique index for now |
 //! | `BadRecords` | `rejection` | the definitions to remove after a rejected record |
 //! | `HeldDrops` | `adopted` | the drops that had consent and failed |
+//! | `CatchUp` | `stops` | the tables that an error has stopped, and their rejected rows |
 //!
 //! `cascade` replays unlogged foreign key actions, and `snapshots` applies a snapshot's marks.
 //! `removal` guards the rows that no source change deletes.
@@ -36,6 +37,7 @@ mod rows;
 mod session;
 mod snapshots;
 mod status;
+mod stops;
 mod store;
 mod tables;
 #[cfg(test)]

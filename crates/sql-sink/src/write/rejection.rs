@@ -146,7 +146,7 @@ impl BadRecords {
 }
 
 /// Names a record by its offset, and by its table and key if they are known.
-fn describe_record(entry: &Entry) -> String {
+pub(super) fn describe_record(entry: &Entry) -> String {
     let location = format!("the record at offset {} of {}", entry.record.offset, entry.record.from);
     let Some(Change { shape, action, .. }) = &entry.change else { return location };
 

@@ -11,6 +11,7 @@ use super::migration::has_defaults;
 use super::removal::{clear_where, measure_removal, report_kept};
 use super::rows::RowWriter;
 use super::session::WriteSession;
+use super::stops::catch_up_read;
 use super::tables::TargetTables;
 use super::waiting::has_second_unique_index;
 use super::{Entry, untolerated};
@@ -18,7 +19,7 @@ use crate::error::Result;
 use crate::record::{Action, Change, Shape, source_table};
 use crate::settings::{Settings, WriteMode};
 use crate::sql::{Binding, SnapshotKeys};
-use crate::target::{Cleanup, CopyEvent};
+use crate::target::{Cleanup, CopyEvent, CopyState};
 
 /// Applies a control record.
 pub(super) async fn apply_mark(
@@ -29,16 +30,15 @@ pub(super) async fn apply_mark(
 ) -> Result<()> {
     let Some(Change { shape, action, .. }) = &entry.change else { return Ok(()) };
 
-    let mut has_kept_rows = false;
+    let mut earlier = CopyState::default();
     let event = match action {
         Action::SnapshotBegin => {
             let has_table = entry.binding.is_some() || tables.cache.has(&shape.table);
             CopyEvent::SnapshotBegin { has_table }
         }
         Action::SnapshotEnd => {
-            // The event clears this part of the state, so it is read first.
-            let state = session.target.copy_state(&shape.copy_name().table).await?;
-            has_kept_rows = state.kept.is_some();
+            // The event clears parts of the state, so it is read first.
+            earlier = session.target.copy_state(&shape.copy_name().table).await?;
             CopyEvent::SnapshotEnd
         }
         _ => {
@@ -63,7 +63,7 @@ pub(super) async fn apply_mark(
     mark.rows.loads.end(binding);
     if let Some(keys) = mark.tables.snapshots.keys_if_running(mark.session, binding).await? {
         if *action == Action::SnapshotEnd && sweeps {
-            mark.sweep(&keys, has_kept_rows).await?;
+            mark.sweep(&keys, &earlier).await?;
         }
         mark.tables.snapshots.void(mark.session, &keys).await?;
     }
@@ -88,6 +88,13 @@ pub(super) fn tracked_keys(settings: &Settings, binding: &Binding) -> Option<Sna
         return None;
     }
     SnapshotKeys::of(settings.engine(), &settings.connector, binding)
+}
+
+fn replacing_read(mark: &Entry, state: &CopyState) -> ReplacingRead {
+    match state.stop {
+        Some(_) => catch_up_read(&mark.record),
+        None => ReplacingRead::of_mark(&mark.record),
+    }
 }
 
 /// A control record whose target table exists.
@@ -123,9 +130,9 @@ impl SnapshotMark<'_> {
         Ok(())
     }
 
-    /// Deletes the rows that the snapshot did not deliver, unless they must stay. `has_kept_rows` is
-    /// true if an earlier snapshot has left such rows.
-    async fn sweep(&mut self, keys: &SnapshotKeys, has_kept_rows: bool) -> Result<()> {
+    /// Deletes the rows that the snapshot did not deliver, unless they must stay. `state` is the
+    /// table's state before the mark.
+    async fn sweep(&mut self, keys: &SnapshotKeys, state: &CopyState) -> Result<()> {
         let binding = self.binding;
         if !self.session.finds_row(&keys.any()).await? {
             return Ok(());
@@ -135,9 +142,9 @@ impl SnapshotMark<'_> {
         let session = &mut *self.session;
         let mut removal =
             measure_removal(session, binding, scope.as_deref(), &keys.is_unseen()).await?;
-        removal.has_known_extra_rows = has_kept_rows;
+        removal.has_known_extra_rows = state.kept.is_some();
 
-        let read = ReplacingRead::of_mark(&self.entry.record);
+        let read = replacing_read(self.entry, state);
         if let Some(kept) = review(&*session.context, &read, &removal).await? {
             return report_kept(session, &binding.shape, kept).await;
         }
@@ -159,9 +166,10 @@ impl SnapshotMark<'_> {
         let scope = self.scope().await?;
         let session = &mut *self.session;
         let mut removal = measure_removal(session, binding, scope.as_deref(), "TRUE").await?;
-        removal.has_known_extra_rows = session.target.copy_state(&name.table).await?.kept.is_some();
+        let state = session.target.copy_state(&name.table).await?;
+        removal.has_known_extra_rows = state.kept.is_some();
 
-        let read = ReplacingRead::of_mark(&self.entry.record);
+        let read = replacing_read(self.entry, &state);
         if let Some(kept) = review(&*session.context, &read, &removal).await? {
             report_kept(session, &binding.shape, kept).await?;
             return session.target.decline_snapshot(name).await;

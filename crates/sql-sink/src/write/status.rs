@@ -1,5 +1,7 @@
 //! The counters and warnings that the database writer reports to its sink task.
 
+use std::collections::BTreeMap;
+
 use highwater_connector::Fact;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_destination::Reporter;
@@ -10,7 +12,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use crate::evolve::Widening;
-use crate::target::{Defect, Defects, LockWait, deregistration, dismissal};
+use crate::target::{Defect, Defects, LockWait, TableStop, deregistration, dismissal};
 use crate::types::Conversions;
 
 /// Counters for the connector's status, such as the rows written and the changes that the source
@@ -61,6 +63,8 @@ pub(super) struct WaitingSummary {
 pub(super) struct WriterStatus {
     pub(super) counts: Counts,
     pub(super) defects: Defects,
+    /// The cause that still stops each table, with its remedy, by the table's id.
+    pub(super) stop_causes: BTreeMap<String, String>,
     /// Updated at each commit.
     pub(super) waiting_rows: Option<WaitingSummary>,
     /// The lock for which the running statement waits.
@@ -76,8 +80,8 @@ pub(super) struct WriterStatus {
     pub(super) tls_warnings: Vec<String>,
 }
 
-/// The number of tables with kept rows that get a warning each.
-const MAX_KEPT_WARNINGS: usize = 10;
+/// The number of tables that get a warning each about kept rows, or about a stop.
+const MAX_TABLE_WARNINGS: usize = 10;
 
 fn kept_rows_warning(table: &str, kept: &KeptRows) -> String {
     let remedy = match kept.other_writer() {
@@ -110,13 +114,34 @@ impl WriterStatus {
         self.defects.iter().filter_map(|(table, state)| Some((&**table, state.kept.as_ref()?)))
     }
 
+    fn stops(&self) -> impl Iterator<Item = (&str, &TableStop)> {
+        self.defects.iter().filter_map(|(table, state)| Some((&**table, state.stop.as_ref()?)))
+    }
+
+    fn stop_warning(&self, table: &str, stop: &TableStop) -> String {
+        match self.stop_causes.get(&stop.table_id) {
+            _ if stop.is_resumed => format!(
+                "table {table} was stopped by an error, and is being read again; no action is needed"
+            ),
+            Some(cause) => format!(
+                "table {table} is stopped while the others continue, and is read again when this cause is gone: {cause}"
+            ),
+            None => format!(
+                "table {table} was stopped by an error; the sink looks for the cause, and otherwise asks the source to read the table again"
+            ),
+        }
+    }
+
     fn warnings(&self) -> Vec<String> {
-        let kept = self.kept_rows().take(MAX_KEPT_WARNINGS);
+        let stops = self.stops().take(MAX_TABLE_WARNINGS);
+        let stops = stops.map(|(table, stop)| self.stop_warning(table, stop));
+        let kept = self.kept_rows().take(MAX_TABLE_WARNINGS);
         let kept = kept.map(|(table, kept)| kept_rows_warning(table, kept));
         let lock = self.lock_wait.iter().map(|wait| {
             format!("the sink waits for {wait}; it continues when that session's transaction ends")
         });
-        lock.chain(kept)
+        lock.chain(stops)
+            .chain(kept)
             .chain(self.warning().or_else(|| self.schema_warning.clone()))
             .chain(self.held_drops.iter().cloned())
             .chain(self.tls_warnings.iter().cloned())
@@ -133,8 +158,8 @@ impl WriterStatus {
             ));
         }
 
-        // The remedy below would remove kept rows without showing them.
-        let others = self.defects.iter().filter(|(_, state)| state.kept.is_none());
+        // The remedy below would remove kept rows without showing them, and a stop has its own.
+        let others = self.defects.iter().filter(|(_, it)| it.kept.is_none() && it.stop.is_none());
         let now_s = Timestamp::now().as_second();
         let (repeated, others): (Vec<_>, Vec<_>) =
             others.partition(|(_, state)| state.is_being_repeated(now_s));
@@ -197,6 +222,11 @@ impl WriterStatus {
         let incomplete: Vec<_> = self.defects.keys().map(String::as_str).collect();
         if !incomplete.is_empty() {
             facts.push(("copies_incomplete", incomplete.join(", ")));
+        }
+
+        let stopped: Vec<_> = self.stops().map(|(table, _)| table).collect();
+        if !stopped.is_empty() {
+            facts.push(("tables_stopped", stopped.join(", ")));
         }
 
         let dropped = self.defects.iter().filter(|(_, it)| it.defect == Some(Defect::Dropped));

@@ -132,6 +132,7 @@ impl Store for SqlStore {
             checkpoint.applied = identified.applied;
             if identified.is_recreated {
                 target.void_snapshots().await?;
+                target.forget_stop_offsets().await?;
                 recreated.push(partition.clone());
             }
             checkpoints.insert(partition.clone(), checkpoint);
@@ -153,6 +154,8 @@ impl Store for SqlStore {
             context: Arc::clone(context),
             rebuilds: rebuilds_of(&reporter),
         });
+        // A target that was cut over takes its last changes, and never a new read.
+        applier.may_stop_tables = checkpoints.len() == 1 && end_offset.is_none();
         applier.editor.follower.trail = partitions.first().map(|first| FollowedTrail {
             context: Arc::clone(context),
             topic: first.topic.to_string(),

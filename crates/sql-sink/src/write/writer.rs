@@ -15,6 +15,7 @@ use super::direct::{Loaded, is_offer};
 use super::encryption::tls_warnings;
 use super::migration::{apply_postponed, bind_batch, postponed_types};
 use super::status::{Counts, WriterStatus};
+use super::stops::{CatchUp, stop_table};
 use super::tables::ReplacementSearch;
 use super::waiting::{WaitingRows, reject_abandoned_rows};
 use super::{Entry, EntryFailure, Item, untolerated};
@@ -48,6 +49,7 @@ pub(crate) struct Writer {
     /// The last time at which the writer worked on a direct copy.
     offered_at: Option<Instant>,
     held_drops: HeldDrops,
+    catch_up: CatchUp,
     status: watch::Sender<WriterStatus>,
     reporter: Reporter,
 }
@@ -80,6 +82,7 @@ impl Writer {
             loaded: None,
             offered_at: None,
             held_drops: HeldDrops::default(),
+            catch_up: CatchUp::default(),
             status,
             reporter,
         }
@@ -156,7 +159,8 @@ impl Writer {
     }
 
     /// Looks for unencrypted connections, for target tables that somebody has dropped and created
-    /// again, and for postponed types that can be applied, at most once per `CHECK_INTERVAL`.
+    /// again, for postponed types that can be applied, and for stopped tables that can catch up, at
+    /// most once per `CHECK_INTERVAL`.
     async fn check_copies(&mut self) -> Result<()> {
         if self.copies_checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
@@ -166,6 +170,7 @@ impl Writer {
         self.check_encryption();
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.check_postponed_types().await?;
+        self.check_stopped_tables().await?;
         self.report_held_drops().await?;
 
         // Another task or an operator may have ended a defect, and a busy sink has no idle check.
@@ -197,6 +202,24 @@ impl Writer {
 
         if self.status.borrow().postponed_types != postponed {
             self.report(|status| status.postponed_types = postponed);
+        }
+        Ok(())
+    }
+
+    async fn check_stopped_tables(&mut self) -> Result<()> {
+        let has_stops = self.status.borrow().defects.values().any(|state| state.stop.is_some());
+        let Some((trail, checkpoint)) = self.checkpoints.first_key_value() else { return Ok(()) };
+
+        if has_stops || self.catch_up.has_stopped_tables() {
+            // A task that has lost its partition must not request reads.
+            self.applier.session.target.confirm(trail, checkpoint).await?;
+            let next_offset = checkpoint.applied.next_offset.unwrap_or(0);
+            let check = self.catch_up.check(&mut self.applier, &self.reporter, trail, next_offset);
+            Box::pin(check).await?;
+        }
+
+        if self.status.borrow().stop_causes != *self.catch_up.causes() {
+            self.report(|status| status.stop_causes.clone_from(self.catch_up.causes()));
         }
         Ok(())
     }
@@ -381,6 +404,7 @@ impl Destination for Writer {
         }
 
         self.check_copies().await?;
+        Box::pin(self.catch_up.load(&mut self.applier)).await?;
         let Applier { session, tables, editor, .. } = &mut self.applier;
         Box::pin(self.held_drops.run_consented(session, tables, editor)).await?;
         self.report_held_drops().await?;
@@ -397,6 +421,11 @@ impl Destination for Writer {
 
         self.notice_narrowing().await?;
         self.report_rows(Counts::default());
+
+        // The cause of a new stop belongs in the status as soon as its record has been read again.
+        if self.catch_up.has_stopped_tables() {
+            self.copies_checked_at = None;
+        }
         Ok(())
     }
 
@@ -406,13 +435,16 @@ impl Destination for Writer {
         batch: &mut [Entry],
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
+        self.catch_up.leave_out(batch);
         let end = batch.iter().position(is_offer).unwrap_or(batch.len());
         if end > 0 || batch.is_empty() {
             return self.prepare_tables(&mut batch[..end], round).await;
         }
 
         // A task with several partitions counts as being in a transaction, so that it declines the offer.
-        let is_open = round.is_open() || self.checkpoints.len() > 1;
+        // So does a stopped table, which only a snapshot's mark resumes.
+        let is_open =
+            round.is_open() || self.checkpoints.len() > 1 || self.catch_up.is_stopped(&batch[0]);
         if let Some(offer) = self.applier.take_offer(&mut batch[0], is_open).await? {
             self.offered_at = Some(Instant::now());
             self.prepare_tables(&mut batch[..1], round).await?;
@@ -549,6 +581,11 @@ impl Destination for Writer {
             && self.applier.tables.cache.may_be_outdated
         {
             error = retry(code::INTERRUPTED, &error.what);
+        }
+
+        let error = Box::pin(stop_table(&mut self.applier, error)).await;
+        if error.code == code::INTERRUPTED {
+            self.catch_up.hand_over(&self.applier.session.settings.connector);
         }
         error.into()
     }

@@ -1,0 +1,247 @@
+//! Follows each stopped table until a new read has replaced its rows.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use highwater_cdc::internal::ReadReason;
+use highwater_connector::{LogRecord, TopicPartition};
+use highwater_destination::Reporter;
+use highwater_destination::internal::ReplacingRead;
+use highwater_table_sink::internal::{Defect, Rereads};
+use jiff::Timestamp;
+use tokio::time::timeout;
+
+use super::filter::{StoppedTable, leave_out};
+use super::probe::remaining_cause;
+use crate::error::Result;
+use crate::evolve::TableMapping;
+use crate::record::source_table;
+use crate::target::{CopyEvent, TableStop};
+use crate::write::Entry;
+use crate::write::apply::Applier;
+
+/// The time after which a request for a read is given up until the next check.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time for which the probes of an interrupted writer wait for its successor.
+const HANDOVER_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// The stopped tables of interrupted writers, by connector. Each stop restarts the task, so two tables
+/// would otherwise take each other's probes away, and be read in turns while both causes last.
+static HANDOVERS: Mutex<BTreeMap<String, (Instant, Vec<StoppedTable>)>> =
+    Mutex::new(BTreeMap::new());
+
+/// One writer's stopped tables.
+#[derive(Default)]
+pub(crate) struct CatchUp {
+    stopped: Vec<StoppedTable>,
+    /// The cause that the last probe of each table has found, by the table's id.
+    causes: BTreeMap<String, String>,
+    rereads: Rereads,
+}
+
+impl CatchUp {
+    /// Reads the stored stops. Call this before the first batch.
+    pub(crate) async fn load(&mut self, applier: &mut Applier) -> Result<()> {
+        let mut earlier = take_handover(&applier.session.settings.connector);
+
+        for (name, state) in applier.session.target.defects().await? {
+            let Some(stop) = state.stop.filter(|stop| !stop.is_resumed) else { continue };
+            let Some(mapping) = stopped_mapping(applier, &name, &stop).await? else { continue };
+
+            let is_same =
+                |it: &&mut StoppedTable| it.id == stop.table_id && it.offset == stop.offset;
+            let probe = earlier.iter_mut().find(is_same).and_then(|table| table.probe.take());
+            let TableMapping { id, table: name, .. } = mapping;
+            self.stopped.push(StoppedTable { id, name, offset: stop.offset, probe });
+        }
+        Ok(())
+    }
+
+    /// Passes the probes to the next writer of `connector` in this process.
+    pub(crate) fn hand_over(&mut self, connector: &str) {
+        if !self.stopped.is_empty() {
+            let handover = (Instant::now(), std::mem::take(&mut self.stopped));
+            let mut all = HANDOVERS.lock().unwrap_or_else(PoisonError::into_inner);
+            all.insert(connector.to_owned(), handover);
+        }
+    }
+
+    pub(crate) fn leave_out(&mut self, batch: &mut [Entry]) {
+        leave_out(&mut self.stopped, batch);
+    }
+
+    /// Returns true if the entry belongs to a table whose rows are left out.
+    pub(crate) fn is_stopped(&self, entry: &Entry) -> bool {
+        let change = entry.change.as_ref();
+        change.is_some_and(|change| self.stopped.iter().any(|table| table.owns(change)))
+    }
+
+    /// Returns true if the writer is leaving out rows.
+    pub(crate) const fn has_stopped_tables(&self) -> bool {
+        !self.stopped.is_empty()
+    }
+
+    pub(crate) const fn causes(&self) -> &BTreeMap<String, String> {
+        &self.causes
+    }
+
+    /// Probes the stopped tables, and requests a read of those whose cause is gone. The records before
+    /// `next_offset` must be committed, and no transaction may be open.
+    pub(crate) async fn check(
+        &mut self,
+        applier: &mut Applier,
+        reporter: &Reporter,
+        trail: &TopicPartition,
+        next_offset: i64,
+    ) -> Result<()> {
+        let now_s = Timestamp::now().as_second();
+        let departed = reporter.departed_tables();
+        let mut ids = Vec::new();
+        // The name of each wanted table's copy, by its name in the source.
+        let mut copies = BTreeMap::new();
+
+        for (name, state) in applier.session.target.defects().await? {
+            let Some(stop) = state.stop else { continue };
+            let mapping = stopped_mapping(applier, &name, &stop).await?;
+            let source = mapping.as_ref().and_then(source_name);
+            let (Some(mapping), Some(source)) =
+                (mapping, source.filter(|it| !departed.contains(it)))
+            else {
+                applier.session.target.end_stop(&name).await?;
+                continue;
+            };
+
+            let is_replayed = stop.offset >= Some(next_offset);
+            if !is_replayed
+                && self.is_cause_gone(applier, &mapping, next_offset).await?
+                && stop.may_read(now_s)
+            {
+                copies.insert(source, name);
+            }
+            ids.push(mapping.id);
+        }
+
+        self.keep_only(applier, &ids).await?;
+        self.request_reads(applier, trail, next_offset, &copies).await
+    }
+
+    async fn is_cause_gone(
+        &mut self,
+        applier: &mut Applier,
+        mapping: &TableMapping,
+        next_offset: i64,
+    ) -> Result<bool> {
+        let Some(table) = self.stopped.iter_mut().find(|table| table.id == mapping.id) else {
+            return Ok(true);
+        };
+        table.name.clone_from(&mapping.table);
+        // A schema change that precedes the probe's record may not have been applied yet.
+        if table.probe.as_ref().is_some_and(|probe| probe.record.offset >= next_offset) {
+            return Ok(false);
+        }
+
+        if let Some(cause) = remaining_cause(applier, table).await? {
+            self.causes.insert(table.id.clone(), cause);
+            return Ok(false);
+        }
+        self.causes.remove(&table.id);
+        Ok(true)
+    }
+
+    /// Resumes the tables that no longer have a stored stop, as after an operator has deleted it.
+    async fn keep_only(&mut self, applier: &mut Applier, ids: &[String]) -> Result<()> {
+        let Applier { session, tables, .. } = applier;
+        for table in self.stopped.iter().filter(|table| !ids.contains(&table.id)) {
+            if let Some(mapping) = tables.mappings.read(session, &table.id).await?
+                && !mapping.is_dropped
+            {
+                tables.mappings.note_copy(session, &mapping, CopyEvent::MissedChange).await?;
+            }
+        }
+
+        self.stopped.retain(|table| ids.contains(&table.id));
+        self.causes.retain(|id, _| self.stopped.iter().any(|table| table.id == *id));
+        Ok(())
+    }
+
+    async fn request_reads(
+        &mut self,
+        applier: &mut Applier,
+        trail: &TopicPartition,
+        next_offset: i64,
+        copies: &BTreeMap<String, String>,
+    ) -> Result<()> {
+        let session = &mut applier.session;
+        let wanted = copies.keys().map(|table| (table.clone(), Defect::SkippedChange)).collect();
+        let request = self.rereads.request(&*session.context, &trail.topic, next_offset, &wanted);
+
+        // A source that does not answer must not hold up the other tables.
+        let Ok(Ok(uncaptured)) = timeout(REQUEST_TIMEOUT, request).await else { return Ok(()) };
+        for name in uncaptured.iter().filter_map(|table| copies.get(table)) {
+            session.target.end_stop(name).await?;
+        }
+        Ok(())
+    }
+}
+
+fn take_handover(connector: &str) -> Vec<StoppedTable> {
+    let mut all = HANDOVERS.lock().unwrap_or_else(PoisonError::into_inner);
+    all.retain(|_, (at, _)| at.elapsed() < HANDOVER_TIMEOUT);
+    all.remove(connector).map(|(_, tables)| tables).unwrap_or_default()
+}
+
+/// Returns the mapping of the stopped copy `name`, or `None` if the stop no longer applies to it.
+async fn stopped_mapping(
+    applier: &mut Applier,
+    name: &str,
+    stop: &TableStop,
+) -> Result<Option<TableMapping>> {
+    let Applier { session, tables, .. } = applier;
+    if !session.settings.isolates_tables() {
+        return Ok(None);
+    }
+
+    let mapping = tables.mappings.read(session, &stop.table_id).await?;
+    Ok(mapping.filter(|it| it.has_own_table() && it.table.to_string() == name))
+}
+
+fn source_name(mapping: &TableMapping) -> Option<String> {
+    mapping.origin.as_ref().map(|(_, table)| source_table(table).to_string())
+}
+
+/// Describes the read of a stopped table that `mark` belongs to, for the guard on removals.
+///
+/// The sink has left out all marks since the stop, so it cannot know whether the source's history has
+/// changed. Its own read therefore counts as one after a gap, which removes few rows without consent.
+pub(crate) fn catch_up_read(mark: &LogRecord) -> ReplacingRead {
+    ReplacingRead::of_mark(&as_read_after_gap(mark))
+}
+
+fn as_read_after_gap(mark: &LogRecord) -> LogRecord {
+    let mut mark = mark.clone();
+    if ReadReason::of_mark(&mark.headers) == ReadReason::Change {
+        mark.headers.insert(0, ("hw.read".to_owned(), Bytes::from_static(b"gap")));
+    }
+    mark
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::write::test_support::partition;
+
+    #[test]
+    fn only_an_operators_read_has_consent_to_remove_many_rows() {
+        for (stated, expected) in
+            [("change", ReadReason::Gap), ("requested", ReadReason::Requested)]
+        {
+            let mut mark = Entry::boundary(partition(), 1).record;
+            mark.headers.push(("hw.read".to_owned(), Bytes::from_static(stated.as_bytes())));
+
+            assert_eq!(ReadReason::of_mark(&as_read_after_gap(&mark).headers), expected);
+        }
+    }
+}

@@ -1,0 +1,195 @@
+"""A row that the target rejects stops only its table, which catches up when the cause is gone."""
+
+# suite: part=sql-sink/stopped-table only=Postgres.test_a_check
+# suite: part=sql-sink/stopped-tables full
+
+from testing.e2e.pipelines.shop import ShopTest
+from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, SinkTest
+from testing.e2e.verify.engines import Schema
+from testing.e2e.verify.test_cutover import CutoverTest
+from testing.support.waiting import wait_until
+
+ISOLATING = FOLLOW | {"table.isolation.enabled": "true"}
+TABLE = "CREATE TABLE {0} (id int PRIMARY KEY, n smallint); INSERT INTO {0} VALUES (1, 1), (2, 2)"
+CHECK = "ALTER TABLE {0} ADD CONSTRAINT small_{0} CHECK (n < 100)"
+
+
+class Postgres(SinkTest):
+    def begin(self, *tables, settings=ISOLATING):
+        for table in tables:
+            self.source(TABLE.format(table))
+        self.replicate(settings, FOLLOWED)
+        self.settle()
+        for table in tables:
+            self.target(CHECK.format(table))
+
+    def warns(self, text):
+        self.wait(f"a warning has {text!r}", lambda: text in (self.fact("warnings") or ""))
+
+    def catches_up(self, *tables):
+        self.wait("no table is incomplete", lambda: self.fact("rows_written") and not self.fact("copies_incomplete"))
+        self.has_no_warning()
+        for table in tables:
+            self.shows(f"SELECT * FROM {table}", *self.source(f"TABLE {table}").splitlines())
+
+    def reads(self):
+        return self.shell(f"kcat -C -e -q -b {self.server.kafka} -t {self.topic}").count("snapshot_begin")
+
+    def test_a_check_stops_one_table_until_it_is_dropped(self):
+        self.begin("e")
+        self.source("INSERT INTO t VALUES (50, 'same transaction'); INSERT INTO e VALUES (3, 3), (4, 400)")
+        self.warns("small_e")
+        self.source("DELETE FROM e WHERE id = 1; UPDATE e SET n = 20 WHERE id = 2")
+        self.settle()
+        self.assertIn("same transaction", self.delivered())
+        self.shows("SELECT * FROM e", "1|1", "2|2")
+        self.assertRegex(self.fact("tables_stopped"), r"^(\w+\.)?e$")
+
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.catches_up("e")
+
+    def test_two_tables_are_not_read_while_their_causes_last(self):
+        self.begin("e", "f")
+        reads = self.reads()
+        self.assertTrue(reads)
+        for table in "ef":
+            self.source(f"INSERT INTO {table} VALUES (3, 300)")
+            self.warns(f"small_{table}")
+        self.warns("small_e")
+
+        self.source("UPDATE e SET n = 3 WHERE id = 3")
+        self.shows("SELECT n FROM e", "1", "2", "3")
+        self.warns("small_f")
+        self.assertEqual(self.reads(), reads + 1)
+
+        self.source("DELETE FROM f WHERE id > 1")
+        self.catches_up("e", "f")
+
+    def test_a_kill_keeps_the_stop_and_finds_the_cause_again(self):
+        self.begin("e")
+        self.source("INSERT INTO e VALUES (3, 300); DELETE FROM e WHERE id = 1")
+        self.warns("small_e")
+        self.settle()
+
+        self.server.kill()
+        self.source("INSERT INTO e VALUES (4, 4)")
+        self.server.start()
+        self.settle()
+        self.warns("small_e")
+
+        self.server.kill()
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.server.start()
+        self.settle()
+        self.catches_up("e")
+
+    def test_a_large_transaction_keeps_its_other_rows(self):
+        self.begin("e", settings=ISOLATING | {"batch.size": "10"})
+        rows = "INSERT INTO t SELECT i, 'bulk' FROM generate_series({0}, {0} + 99) i"
+        self.source(f"{rows.format(100)}; INSERT INTO e VALUES (3, 300); {rows.format(200)}")
+        self.shows("SELECT count(*) FROM t WHERE note = 'bulk'", "200")
+        self.warns("small_e")
+
+    def test_a_stopped_table_follows_its_migrations(self):
+        self.begin("e", "f")
+        self.source("INSERT INTO e VALUES (3, 300); INSERT INTO f VALUES (3, 300)")
+        self.warns("small_e")
+        self.warns("small_f")
+
+        self.source("DROP TABLE f; TRUNCATE e; ALTER TABLE e RENAME TO g; ALTER TABLE g ADD m int")
+        self.source("INSERT INTO g VALUES (5, 5, 5)")
+        self.catches_up("g")
+        self.has_tables("t", "g")
+
+    def test_many_outdated_rows_need_consent(self):
+        self.begin("e")
+        self.source("INSERT INTO e SELECT i, 1 FROM generate_series(10, 209) i")
+        self.source("INSERT INTO e VALUES (3, 300); DELETE FROM e WHERE id >= 10")
+        self.warns("small_e")
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.warns("keeps 200 rows")
+
+        self.highwater("snapshot", f"{self.name}-source", "public.e", "--wait")
+        self.catches_up("e")
+
+    def test_a_sink_without_the_setting_fails(self):
+        self.begin("e", settings=FOLLOW)
+        self.source("INSERT INTO e VALUES (3, 300)")
+        self.wait("the task fails", lambda: self.task().get("state") == "FAILED")
+
+    def test_a_table_with_a_foreign_key_stops_the_sink(self):
+        self.begin("e", "f")
+        self.target("ALTER TABLE f ADD FOREIGN KEY (id) REFERENCES e (id)")
+        self.highwater("connector", "restart", self.name)
+        self.settle()
+        self.source("INSERT INTO e VALUES (3, 300)")
+        self.wait("the task fails", lambda: self.task().get("state") == "FAILED")
+
+
+class MariaDb(Postgres):
+    is_mysql = True
+
+
+class PostgresCauses(SinkTest):
+    def stops_and_catches_up(self, obstacle, change, cause, remedy):
+        self.source(TABLE.format("e"))
+        self.replicate(ISOLATING, FOLLOWED)
+        self.settle()
+        self.target(obstacle)
+        self.source(change)
+        self.wait("the warning has the cause", lambda: cause in (self.fact("warnings") or ""))
+        self.settle()
+
+        self.target(remedy)
+        self.shows("SELECT n FROM e", *self.source("SELECT n FROM e").splitlines())
+        self.has_no_warning()
+
+    def test_a_value_that_waits_for_a_view(self):
+        change = "ALTER TABLE e ALTER n TYPE int; UPDATE e SET n = 40000"
+        self.stops_and_catches_up("CREATE VIEW report AS TABLE e", change, "but VIEW report", "DROP VIEW report")
+
+    def test_a_revoked_privilege(self):
+        change = "INSERT INTO e VALUES (3, 3)"
+        self.stops_and_catches_up("REVOKE ALL ON e FROM sink", change, "permission denied", "GRANT ALL ON e TO sink")
+
+
+class Pipelines(ShopTest):
+    def says(self, text):
+        def status():
+            return self.server.run(["status"]).stdout
+
+        wait_until(f"the status has {text!r}", lambda: text in status(), 60, 0.2, status)
+
+    def test_a_new_pipeline_is_degraded_until_its_table_has_caught_up(self):
+        self.serve()
+        self.write({"copy": self.login("copy")})
+        self.apply("--yes")
+        self.highwater("pipeline", "verify", "--recheck=0s")
+        self.export_has_empty_plan()
+
+        self.sql("ALTER TABLE orders ADD CONSTRAINT own CHECK (note <> 'bad')", "copy")
+        self.sql("INSERT INTO orders VALUES (2, 'bad'); UPDATE salaries SET amount = 'raised'")
+        self.expect("salaries", "1|raised")
+        self.says('violates check constraint "own"')
+        self.says("state  degraded")
+
+        self.sql("ALTER TABLE orders DROP CONSTRAINT own", "copy")
+        self.highwater("connector", "restart", "shop-copy")
+        self.expect("orders", "1|old order\n2|bad")
+        self.says("running ")
+
+
+class Commands(CutoverTest):
+    def test_a_stopped_table_is_neither_caught_up_nor_cut_over(self):
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        source.run(f"{TABLE.format('e')}; {TABLE.format('f')}")
+        self.replicate(source, target, "--until-caught-up")
+        target.run(CHECK.format("e"))
+        source.run("INSERT INTO e VALUES (3, 300)")
+
+        self.assertIn("stopped by an error", self.command("replicate", source, target, "--until-caught-up", 1))
+        self.assertIn("stopped by an error", self.command("cutover", source, target, "", 1))
+
+        target.run("ALTER TABLE e DROP CONSTRAINT small_e")
+        self.command("cutover", source, target)
+        self.assertEqual(target.run("SELECT max(n) FROM e"), "300")
