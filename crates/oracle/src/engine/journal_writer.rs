@@ -117,7 +117,7 @@ impl<O: RecordOutput> Engine<O> {
         let stored = &self.stored;
         let tombstones = self.journal.tombstones(|key, end| match end {
             End::Committed(at) => {
-                rule!("journal.stored", stored.has_commit(&CommitPoint { key, at }) => true)
+                rule!("journal.stored", stored.skips_commit(&CommitPoint { key, at }) => true)
             }
             End::Released => stored.is_released(key),
         });

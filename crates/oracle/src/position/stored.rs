@@ -16,6 +16,14 @@ impl Position {
         let lane = self.lanes.get(commit.at.thread);
         lane.is_some_and(|lane| skip::rule(commit, u64::MAX, lane, None, None) == Ok(Skip::Whole))
     }
+
+    /// Returns true if a restart from this position delivers no change of a commit. After a move,
+    /// that includes the commits before the start of the repeated delivery.
+    pub(crate) fn skips_commit(&self, commit: &CommitPoint) -> bool {
+        let has_no_mark = self.lanes.get(commit.at.thread).is_some_and(|lane| lane.mark.is_none());
+        self.has_commit(commit)
+            || has_no_mark && self.delivery_start().is_some_and(|start| start.skips(commit))
+    }
 }
 
 impl StoredPosition for Position {
