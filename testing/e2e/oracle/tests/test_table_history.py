@@ -123,6 +123,9 @@ class Columns(HistoryTest):
     def test_an_old_unused_column_is_skipped_in_redo_with_positions(self):
         self.source(f"create T A {UNUSED} B", f"insert T ID=1 A=a {UNUSED}=classified B=b")
         self.start_copy("1|a|b")
+        # Until a change has been mined, the offset has no redo address, and a migration then costs a read.
+        self.source("update T 1 B=mined")
+        self.await_copy("1|a|mined")
         reads = self.reads()
         self.while_stopped("update T 1 B=c", "alter T add_column C", "insert T ID=2 B=d C=e")
         self.await_copy("1|a|c|", "2||d|e")
