@@ -183,7 +183,7 @@ class Commands(CutoverTest):
     def test_a_stopped_table_is_neither_caught_up_nor_cut_over(self):
         source, target = Schema.create("postgres"), Schema.create("postgres")
         source.run(f"{TABLE.format('e')}; {TABLE.format('f')}")
-        self.replicate(source, target, "--until-caught-up")
+        self.replicate(source, target, "--until-caught-up --sink-set table.isolation.enabled=true")
         target.run(CHECK.format("e"))
         source.run("INSERT INTO e VALUES (3, 300)")
 

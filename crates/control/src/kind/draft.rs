@@ -87,6 +87,9 @@ pub struct ReplicateOptions {
     pub reverses: Option<String>,
     /// Whether the source's tables that lack a replica identity may be given one.
     pub sets_replica_identity: bool,
+    /// Whether a new sink should let one table stop while the others continue. A command's sink fails
+    /// instead, on which scripts may rely.
+    pub isolates_tables: bool,
     /// Whether only the target's SQL is wanted.
     pub dry_run: bool,
     /// Whether the operation ends as soon as both connectors run.

@@ -20,8 +20,11 @@ pub(super) const SUSPEND_KEY: &str = "foreign.key.suspend.enabled";
 
 /// Settings that `highwater replicate` gives every new sink. They are not the sink's defaults, so
 /// that existing sinks keep their behaviour.
-pub(super) const NEW_SINK: [(&str, &str); 3] =
-    [("convert.char.padding", "trim"), ("unique.checks.deferred", "true"), (ISOLATION, "true")];
+pub(super) const NEW_SINK: [(&str, &str); 2] =
+    [("convert.char.padding", "trim"), ("unique.checks.deferred", "true")];
+
+/// The further setting of a new sink in a pipeline file.
+pub(super) const NEW_SINK_OF_FILE: (&str, &str) = (ISOLATION, "true");
 
 /// Maximum number of object names listed in one message. The suggested SQL still covers all
 /// objects.

@@ -133,6 +133,7 @@ impl SqlTarget {
         let format = self.endpoint.table_format(draft.source.as_ref());
 
         let mut defaults = obstacles::NEW_SINK.to_vec();
+        defaults.push(obstacles::NEW_SINK_OF_FILE);
         defaults.extend([(evolution::KEY, evolution::FOLLOW), (obstacles::SUSPEND_KEY, "true")]);
         defaults.extend(format.as_deref().map(|format| (TABLE_FORMATS[1], format)));
         if draft.source.is_some() {
@@ -564,7 +565,11 @@ impl Target for SqlTarget {
         }
 
         self.guard = Some(guard);
-        self.needed_settings = Some(checked.sink_settings);
+        let mut needed = checked.sink_settings;
+        if draft.options.isolates_tables && draft.stored_sink.is_none() {
+            needed.push(obstacles::NEW_SINK_OF_FILE);
+        }
+        self.needed_settings = Some(needed);
         draft.missing_from_copy = checked.earlier_copy.missing;
         if !checked.earlier_copy.orphans.is_empty() {
             api.operator().warn(&format!(
