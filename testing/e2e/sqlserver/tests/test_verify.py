@@ -111,7 +111,7 @@ class AnyServer(SourceTest):
         self.assertIn("lacks column item", self.verify(target, code=1).stdout)
         self.server.kill()
         self.assertIn("lacks column item", self.verify(target, code=1).stdout)
-        self.verify(target, "--ignore-columns", "t.item")
+        self.verify(target, "--tables", "t", "--ignore-columns", "t.item")
 
     def test_a_repair_reads_tables_again_for_one_copy(self):
         self.table("t", "id int PRIMARY KEY, n int", "(1, 1), (2, 2), (3, 3)")
