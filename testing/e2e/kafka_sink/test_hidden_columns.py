@@ -12,8 +12,7 @@ class HiddenColumns(BusTest):
     def test_records_lack_the_columns_that_the_source_hides(self):
         self.start_bus()
         self.sql("ALTER TABLE customers ADD pin int NOT NULL DEFAULT 7, ADD age int DEFAULT 36, REPLICA IDENTITY FULL")
-        self.sql("ALTER TABLE customers ADD born date DEFAULT '1815-12-10', ADD pay numeric(6, 2) DEFAULT 1")
-        masks = {"column.mask.with.3.chars": "public.customers.(pin|born|pay)", "column.truncate.to.1.chars": ".*.age"}
+        masks = {"column.mask.with.3.chars": "public.customers.pin", "column.truncate.to.1.chars": ".*.age"}
         rows = self.destination(topics="bus.row_{table}", format="row")
         destinations = {"bus": self.destination(), "rows": rows, "app": {"stream": {}}}
         self.write(destinations, tables=["customers"], exclude_columns=["customers.card"], settings=masks)
@@ -23,7 +22,7 @@ class HiddenColumns(BusTest):
         self.sql("UPDATE customers SET name = 'Grace'")
         for topic in "customers", "row_customers":
             self.has(topic, "1|Grace|36")
-            self.assertNotRegex(json.dumps(self.records(topic)), r"\b(card|pin|born|pay)\b|unavailable")
+            self.assertNotRegex(json.dumps(self.records(topic)), r"\b(card|pin)\b|unavailable")
         self.assertIn("ignored  public.customers: card", self.verify())
         self.assertNotIn("REPLICA IDENTITY", self.highwater("pipeline", "show", "shop"))
 

@@ -50,8 +50,8 @@ impl LayoutContext<'_> {
         // Only PostgreSQL describes the columns that it leaves out. Other sources' updates can lack any value.
         let mut omittable = Vec::new();
         if self.format.connector == "postgresql" {
-            for (at, (column, schema)) in description.columns.iter().zip(&typed).enumerate() {
-                if may_be_left_out(&description.identity, column, &schema.logical_type) {
+            for (at, column) in description.columns.iter().enumerate() {
+                if may_be_left_out(&description.identity, column) {
                     omittable.push(at);
                 }
             }
