@@ -178,6 +178,38 @@ class Pipelines(ShopTest):
         self.expect("orders", "1|old order\n2|bad")
         self.says("running ")
 
+    def stop_orders(self):
+        self.serve()
+        self.write({"copy": self.login("copy")})
+        self.apply("--yes")
+        self.highwater("pipeline", "verify", "--recheck=0s")
+        self.sql("ALTER TABLE orders ADD CONSTRAINT own CHECK (id <> 2)", "copy")
+        self.sql("INSERT INTO orders VALUES (2, 'rejected')")
+        self.says('violates check constraint "own"')
+
+    def test_excluding_a_stopped_table_ends_its_warning_until_it_is_selected_again(self):
+        self.stop_orders()
+        self.write({"copy": self.login("copy") | {"exclude_tables": ["orders"]}})
+        self.apply("--yes")
+        self.says("running ")
+
+        self.sql("ALTER TABLE orders DROP CONSTRAINT own", "copy")
+        self.write({"copy": self.login("copy")})
+        self.apply("--yes")
+        self.expect("orders", "1|old order\n2|rejected")
+        self.says("running ")
+
+    def test_a_new_mask_is_never_reported_as_applied_to_a_stopped_table(self):
+        self.stop_orders()
+        self.write({"copy": self.login("copy") | {"mask": {"orders.note": "masked"}}})
+        self.server.run(["pipeline", "apply", str(self.file), "--yes"])
+        self.says("broken")
+
+        self.sql("ALTER TABLE orders DROP CONSTRAINT own", "copy")
+        self.highwater("connector", "restart", "shop-copy")
+        self.expect("orders", "1|masked\n2|masked")
+        self.says("running ")
+
 
 class Commands(CutoverTest):
     def test_a_stopped_table_is_neither_caught_up_nor_cut_over(self):

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{TableStop, Target};
 use crate::error::Result;
-use crate::record::{MergedPartition, Shape, TableName};
+use crate::record::{MergedPartition, Shape, TableName, source_table};
 use crate::sql::bookkeeping::{RowGroup, RowKey, StoredRow, TABLES};
 use crate::sql::literal;
 
@@ -254,6 +254,12 @@ impl CopyState {
             Some(Repetition::Running) => true,
             None => false,
         }
+    }
+
+    /// Returns the source's name of the table, if an error has stopped it.
+    pub(crate) fn stopped_source(&self) -> Option<String> {
+        self.stop.as_ref()?;
+        Some(source_table(self.source.as_deref()?).to_string())
     }
 
     /// Returns true if a snapshot of the table is running.

@@ -127,7 +127,7 @@ impl WriterStatus {
                 "table {table} is stopped while the others continue, and is read again when this cause is gone: {cause}"
             ),
             None => format!(
-                "table {table} was stopped by an error; the sink looks for the cause, and otherwise asks the source to read the table again"
+                "table {table} was stopped by an error, and is read again within an hour; highwater snapshot reads it at once, which also shows whether the cause remains"
             ),
         }
     }

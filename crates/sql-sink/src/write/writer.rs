@@ -118,7 +118,11 @@ impl Writer {
     /// status. Another task or an operator may have changed the list in the target.
     async fn report_defects(&mut self) -> Result<()> {
         self.applier.session.target.has_new_defects = false;
-        let defects = self.applier.session.target.defects().await?;
+        let mut defects = self.applier.session.target.defects().await?;
+
+        // Excluding a stopped table is a remedy for its stop.
+        let departed = self.reporter.departed_tables();
+        defects.retain(|_, state| !state.stopped_source().is_some_and(|it| departed.contains(&it)));
         self.report(|status| status.defects = defects);
         Ok(())
     }

@@ -107,12 +107,14 @@ impl CatchUp {
             let Some(stop) = state.stop else { continue };
             let mapping = stopped_mapping(applier, &name, &stop).await?;
             let source = mapping.as_ref().and_then(source_name);
-            let (Some(mapping), Some(source)) =
-                (mapping, source.filter(|it| !departed.contains(it)))
-            else {
+            let (Some(mapping), Some(source)) = (mapping, source) else {
                 applier.session.target.end_stop(&name).await?;
                 continue;
             };
+            // The stop stays stored, in case the table is selected again.
+            if departed.contains(&source) {
+                continue;
+            }
 
             let is_replayed = stop.offset >= Some(next_offset);
             if !is_replayed

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::TableMapping;
-use crate::record::Shape;
+use crate::record::{Shape, source_table};
 use crate::sql::Binding;
 use crate::target::TableStop;
 use crate::write::apply::Applier;
@@ -134,7 +134,13 @@ async fn store_stop(applier: &mut Applier, row: &RejectedRow) -> Result<bool> {
         // A command may be waiting for this read, and must show its error.
         None => !row.is_from_snapshot && !state.has_snapshot(),
     };
+    // A rebuild applies new masks and filters, and would count as finished without its rows.
+    let is_rebuilt = name
+        .source
+        .as_deref()
+        .is_some_and(|table| session.rebuilds.is_requested(&source_table(table).to_string()));
     if !(may_stop
+        && !is_rebuilt
         && has_own_copy_among_others(binding, &identity.table_id, &mappings)
         && session.target.other_writers(&binding.shape).await?.is_empty()
         && can_read_again(session, &partition.topic).await?)

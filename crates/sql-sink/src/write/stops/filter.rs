@@ -51,22 +51,29 @@ impl StoppedTable {
             // The row is gone, or its layout is outdated.
             self.probe = None;
         } else if probe.change.as_ref().is_some_and(|old| supersedes(change, old)) {
-            self.probe = Some(entry.clone());
+            // Only a read can show whether a change that lacks values has corrected the row.
+            self.probe = (!lacks_values(change)).then(|| entry.clone());
         }
     }
 }
 
-/// Returns true if `new` deletes the row of `old`, or gives it all its values anew.
+/// Returns true if `new` changes or deletes the row of `old`.
 fn supersedes(new: &Change, old: &Change) -> bool {
-    let replaced = match &new.action {
-        Action::Delete(row) => row,
-        Action::Upsert(after) | Action::Update { after, .. } if after.contains(&Cell::Missing) => {
-            return false;
-        }
-        Action::Upsert(row) | Action::Update { before: Some(row), .. } => row,
-        _ => return false,
+    let (Action::Delete(replaced)
+    | Action::Upsert(replaced)
+    | Action::Update { before: Some(replaced), .. }
+    | Action::Update { before: None, after: replaced, .. }) = &new.action
+    else {
+        return false;
     };
     old.action.row().is_some_and(|row| old.shape.key_text(row) == new.shape.key_text(replaced))
+}
+
+fn lacks_values(change: &Change) -> bool {
+    match &change.action {
+        Action::Upsert(after) | Action::Update { after, .. } => after.contains(&Cell::Missing),
+        _ => false,
+    }
 }
 
 /// Removes the changes of `stopped` tables from a batch, and the tables that resume from `stopped`.
@@ -139,7 +146,7 @@ mod tests {
         let after = |action| filtered(vec![Action::Alter, write("1", "1"), action]);
 
         assert_eq!(after(write("2", "2")), (vec![0], Some(1)));
-        assert_eq!(after(write("1", "?")), (vec![0], Some(1)));
+        assert_eq!(after(write("1", "?")), (vec![0], None));
         assert_eq!(after(write("1", "2")), (vec![0], Some(2)));
         assert_eq!(after(Action::Delete(row(["1", "?"]))), (vec![0], Some(2)));
         assert_eq!(after(Action::Truncate), (vec![0, 2], None));
