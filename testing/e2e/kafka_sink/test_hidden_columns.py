@@ -24,7 +24,7 @@ class HiddenColumns(BusTest):
             self.has(topic, "1|Grace|36")
             records = self.records(topic)
             self.assertNotRegex(json.dumps(records), r"\bcard\b|unavailable")
-            # A header still names the masked number, as a value that the record lacks.
+            # A header may still name the masked number, as a value that the record lacks.
             self.assertNotIn("pin", "".join(record["payload"] for record in records))
         self.assertIn("ignored  public.customers: card", self.verify())
         self.assertNotIn("REPLICA IDENTITY", self.highwater("pipeline", "show", "shop"))

@@ -48,12 +48,13 @@ impl LayoutContext<'_> {
 
         let (typed, key) = DescribedTypes::schemas(&description);
         // Only PostgreSQL describes the columns that it leaves out. Other sources' updates can lack any value.
+        let types = DescribedTypes::of(&description);
         let mut omittable = Vec::new();
-        if self.format.connector == "postgresql" {
-            for (at, column) in description.columns.iter().enumerate() {
-                if may_be_left_out(&description.identity, column) {
-                    omittable.push(at);
-                }
+        for (at, column) in description.columns.iter().enumerate() {
+            if may_be_left_out(&description.identity, column)
+                && types.column(column).dialect == Dialect::Postgres
+            {
+                omittable.push(at);
             }
         }
 
