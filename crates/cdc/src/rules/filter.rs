@@ -15,7 +15,7 @@ use super::comparison::ComparisonKind;
 use super::condition::{ColumnCondition, Conditions, FilterMatch, RowValues};
 use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
 use super::lineage::{Aliases, DescribedTable, Lineage};
-use super::pattern::fits;
+use super::pattern::{fits, is_other_form};
 use crate::decode::internal::JournalField;
 use crate::decode::{ChangeEvent, Image, Operation};
 use crate::schema::SchemaAction;
@@ -168,7 +168,12 @@ impl Rules {
                     .any(|name| fits(pattern, name))
             };
             let is_unknown = |name: &&String| !tables.iter().any(|table| has_name(name, table));
+            let has_known_form = |name: &&String| {
+                let mut others = filter.object_names.iter();
+                others.any(|other| is_other_form(name, other) && !is_unknown(&other))
+            };
             let names = filter.object_names.iter().filter(is_unknown);
+            let names = names.filter(|name| !has_known_form(name));
             warnings.extend(names.map(|name| format!("{name} in rule {number} matches no table")));
             for pattern in filter.object_names.iter().filter(|pattern| !pattern.contains('*')) {
                 warnings.extend(filter.lost_table(pattern, *action, tables).map(|table| {

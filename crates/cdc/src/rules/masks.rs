@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::fields::{Fields, parse_attribute};
 use super::lineage::{Aliases, DescribedTable};
-use super::pattern::fits;
+use super::pattern::{fits, is_other_form};
 use super::review::present;
 use super::warning::Warning;
 use crate::decode::ChangeEvent;
@@ -73,7 +73,17 @@ impl Masks {
     }
 
     pub(super) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
-        self.0.iter().filter_map(|mask| mask.unmatched(tables)).collect()
+        let masks = self.0.iter().filter(|mask| !self.has_matching_form(mask, tables));
+        masks.filter_map(|mask| mask.unmatched(tables)).collect()
+    }
+
+    /// Returns true if a mask for the same column matches under the other form of its table's name.
+    fn has_matching_form(&self, mask: &Mask, tables: &[DescribedTable]) -> bool {
+        self.0.iter().any(|other| {
+            other.column == mask.column
+                && is_other_form(&mask.table, &other.table)
+                && other.unmatched(tables).is_none()
+        })
     }
 
     /// Returns the mask that hides a column's values, if any. If several masks match, returns the

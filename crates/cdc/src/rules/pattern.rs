@@ -17,6 +17,12 @@ pub(super) fn fits(pattern: &str, name: &str) -> bool {
         .is_some()
 }
 
+/// Returns true if one table pattern is the other one with `*.` before it. A pipeline file gives both
+/// forms if its source's records may name a container first, so only one of them can match.
+pub(super) fn is_other_form(one: &str, other: &str) -> bool {
+    one.strip_prefix("*.") == Some(other) || other.strip_prefix("*.") == Some(one)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

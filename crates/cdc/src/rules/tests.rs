@@ -287,6 +287,19 @@ fn a_stored_mistake_blocks_no_edit_of_another_rule() {
 }
 
 #[test]
+fn a_name_in_two_forms_warns_only_if_neither_matches() {
+    let tables = [orders("text")];
+    for (name, count) in [(tables[0].description.table.as_str(), 0), ("other.orders", 2)] {
+        let forms = [name.to_owned(), format!("*.{name}")];
+        let rules = json!([{"action": "include", "filter": {"objectNames": forms}}]);
+        let masks = forms.iter().map(|table| json!({"table": table, "column": "total"})).collect();
+
+        assert_eq!(Rules::from_json(&rules).unwrap().unmatched(&tables).len(), count);
+        assert_eq!(Masks::from_json(&masks).unwrap().unmatched(&tables).len(), count);
+    }
+}
+
+#[test]
 fn a_generated_key_warns_until_a_mask_names_it() {
     let mut table = orders("text");
     table.aliases.columns.insert("id".into(), ["id".into(), "total".into()].into());
