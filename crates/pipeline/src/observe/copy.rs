@@ -201,6 +201,10 @@ impl Checks<'_> {
         dropped.extend(outdated.iter().map(|key| (*key).to_owned()));
         let mut options = self.options(destination, changes, &resolved);
         options.sink_settings.extend(emptied.iter().map(|key| (key.clone(), json!(""))));
+        // Other kinds of target have their own consent to a takeover, which their checks name.
+        if overwrite::is_takeover(changes) && !kind.form().is_database {
+            options.overwrite = false;
+        }
 
         let mut copy = CheckedCopy::new(form, kind, kind.target(&wanted.url, &login)?, options)?;
         self.describe_source(&mut copy, form, changes)?;

@@ -11,7 +11,12 @@ const RECOVERY_GAP: &str = "recovery.gap.enabled";
 
 /// Returns true if a restart can repeat the request. An edit and a takeover come from a person.
 pub(crate) fn is_from_file(spec: &PipelineSpec, changes: &Changes<'_>) -> bool {
-    !spec.is_edit && !setting(&changes.source.after, RECOVERY_GAP).eq_ignore_ascii_case("true")
+    !spec.is_edit && !is_takeover(changes)
+}
+
+/// Returns true while `--recover` sets the pipeline up again. It gives every copy `overwrite: true`.
+pub(crate) fn is_takeover(changes: &Changes<'_>) -> bool {
+    setting(&changes.source.after, RECOVERY_GAP).eq_ignore_ascii_case("true")
 }
 
 /// Returns true if a file has created this sink, and the pipeline's connectors were deleted since, as
