@@ -1,6 +1,7 @@
 """The destinations: their keys in the pipeline file, and how each is read and taken down."""
 
 import json
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
@@ -77,6 +78,10 @@ class Target(ABC):
         received, self.received = self.received, []
         return compare.leaks("\n".join(received))
 
+    def allow_takeover(self, refusal: str) -> bool:
+        """Follows the remedy of a recovery's refusal. Returns False if the refusal is not about this target."""
+        return False
+
     def note_start(self) -> None:  # noqa: B027
         """Is called when a file with this destination has been applied."""
 
@@ -133,12 +138,20 @@ class IcebergCopy(Target):
         self.lake = Lake(site.servers.lakes / self.name)
         # The version of each table that was read last, and its rows.
         self.known: dict[str, tuple[str, list[Row]]] = {}
+        self.consent: dict[str, str] = {}
 
     def keys(self) -> dict[str, Any]:
         source = self.site.database
         partitions = f"iceberg.table.{source.schema}.{source.spell(self.rule.items)}.partition.by"
         settings = QUICK_RETRIES | {"iceberg.commit.interval.ms": 2000, partitions: source.spell("zone")}
-        return {"url": self.lake.url(), "settings": settings}
+        return {"url": self.lake.url(), "settings": settings | self.consent}
+
+    def allow_takeover(self, refusal: str) -> bool:
+        cluster = re.search(rf"{self.name} of another.*iceberg\.replaced\.cluster\W+([\w-]+)", refusal, re.S)
+        if self.consent or not cluster:
+            return False
+        self.consent = {"iceberg.replaced.cluster": cluster[1]}
+        return True
 
     def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
         found = {}
@@ -168,17 +181,28 @@ class KafkaTopics(Target):
         super().__init__(site)
         self.format = record_format
         self.bus = site.servers.bus
+        self.consent: dict[str, str] = {}
 
     def keys(self) -> dict[str, Any]:
         topics = f"{self.name}.{{table}}"
-        return {"url": f"kafka://{self.bus.kafka}", "topics": topics, "format": self.format, "settings": QUICK_RETRIES}
+        settings = QUICK_RETRIES | self.consent
+        return {"url": f"kafka://{self.bus.kafka}", "topics": topics, "format": self.format, "settings": settings}
+
+    def own_topics(self) -> list[str]:
+        """Returns the topics of the tables."""
+        names = (it["name"] for it in self.bus.rest("GET", "/highwater/v1/topics")["topics"])
+        return [name for name in names if name.startswith(f"{self.name}.") and ".highwater-state." not in name]
+
+    def allow_takeover(self, refusal: str) -> bool:
+        state_topic = f"{self.name}.highwater-state.{PIPELINE}-{self.name}"
+        if self.consent or f" {state_topic} " not in refusal:
+            return False
+        self.bus.run(["topic", "delete", state_topic, "--yes"]).check_returncode()
+        self.consent = {"kafka.adopted.topics": ",".join(self.own_topics())}
+        return True
 
     def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
-        found = {}
-        for topic in (it["name"] for it in self.bus.rest("GET", "/highwater/v1/topics")["topics"]):
-            prefix, _, table = topic.partition(".")
-            if prefix == self.name and not table.startswith("highwater-state"):
-                found[table.lower()] = self.replay(topic)
+        found = {topic.partition(".")[2].lower(): self.replay(topic) for topic in self.own_topics()}
         return self.table_faults(tables, found, keeps_layouts=True)
 
     def replay(self, topic: str) -> list[Row]:

@@ -160,14 +160,14 @@ def lose_data_folder(pipeline: Pipeline, judge: Judge) -> None:
 
 
 def apply_as_advised(pipeline: Pipeline, *flags: str) -> None:
-    """Applies the file, and again with each flag of a recovery that a refusal names."""
+    """Applies the file, and again with each flag or consent of a recovery that a refusal names."""
     try:
         pipeline.apply(*flags)
     except CommandFailed as refusal:
         advised = [it for it in ("--recover", "--reveal-missing") if it in str(refusal) and it not in flags]
-        if not advised:
+        if not advised and not any(target.allow_takeover(str(refusal)) for target in pipeline.targets.values()):
             raise
-        apply_as_advised(pipeline, *flags, advised[0])
+        apply_as_advised(pipeline, *flags, *advised[:1])
 
 
 def cascade(pipeline: Pipeline, judge: Judge) -> None:
