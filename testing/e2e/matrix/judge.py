@@ -40,15 +40,20 @@ class Concern:
     needs_person: bool
     text: str
     advice: str
+    # The command that acknowledges the warning, if it can be accepted.
+    acknowledgement: str = ""
 
     @staticmethod
     def parse(concern: Any) -> Iterator["Concern"]:
-        """Yields each of a part's warnings by itself, so that a real one does not excuse the others."""
+        """Yields each of a part's open warnings by itself, so that a real one does not excuse the others."""
         what = concern.get("what") or concern["sentence"]
-        for line in what.splitlines() if concern["kind"] == "warning" else [what]:
-            text = f"{concern.get('code') or ''} {line.strip()}".strip()
-            advice = concern.get("do") or ""
-            yield Concern(concern.get("part") or "", concern["condition"], concern["needs_attention"], text, advice)
+        part, advice = concern.get("part") or "", concern.get("do") or ""
+        lines = what.splitlines() if concern["kind"] == "warning" else [what]
+        for warning in concern.get("warnings") or [{"text": line} for line in lines]:
+            if not warning.get("acknowledged"):
+                text = f"{concern.get('code') or ''} {warning['text'].strip()}".strip()
+                command = warning.get("command") or ""
+                yield Concern(part, concern["condition"], concern["needs_attention"], text, advice, command)
 
     @property
     def identity(self) -> str:
@@ -56,7 +61,10 @@ class Concern:
         return self.part + re.sub(r"[\d.,]+ ?\w{0,3}\b", "", self.text)
 
     def commands(self) -> list[tuple[str, str]]:
-        """Returns the kind and text of each command in the first alternative that has any."""
+        """Returns the kind and text of the acknowledgement, or else of each command of the first alternative."""
+        if self.acknowledgement:
+            return [("shell", self.acknowledgement)]
+
         parts = [*remedy.SEPARATOR.split(self.advice), *remedy.SEPARATOR.split(self.text)]
         steps: list[tuple[str, str]] = next(filter(None, (list(remedy.steps(it, PIPELINE)) for it in parts)), [])
         return [(kind, PROSE_AFTER_COMMAND.sub(r"\1", text)) for kind, text in steps]
@@ -157,7 +165,8 @@ class Judge:
         concerns = [
             each for it in status.get("concerns", ()) if it["condition"] != "running" for each in Concern.parse(it)
         ]
-        self.parts_with_gaps |= {it.part for it in concerns if MISSED_CHANGES in it.text}
+        # An acknowledged warning still tells the operator of the gap.
+        self.parts_with_gaps |= {it["part"] for it in status.get("concerns", ()) if MISSED_CHANGES in str(it)}
         if status["condition"] != "running" and not concerns:
             return [Concern("", status["condition"], False, "no concern explains the condition", "")]
         return [it for it in concerns if not (self.pipeline.source.has_own_clock and LAG in it.text)]
