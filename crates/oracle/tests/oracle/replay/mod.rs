@@ -250,6 +250,32 @@ fn clearing_the_last_commit_redelivers_changes_after_the_scn() {
     hold(cases() / 10, || edited(Intent::DeliverAgain));
 }
 
+/// In this history, the skipped commit is the last one of its redo thread.
+#[test]
+fn the_journal_of_a_commit_that_a_move_skips_is_deleted() {
+    let plan = Plan {
+        settings: SimulationSettings {
+            threads: 3,
+            pdbs: 2,
+            log_bytes: 6_000,
+            quirks: [Quirk::ZeroCommitAddress].into_iter().collect(),
+            definitions: Definitions::Restless,
+            ..SimulationSettings::seeded(6_235_026_773_215_606_590)
+        },
+        actions: 40,
+        pace: 1,
+        stops: vec![Stop { records: 69, acknowledged: 88, lost: Lost::Nothing }],
+        delivery: Delivery::AtLeastOnce,
+        faults: None,
+        journal: Long::All,
+        edit: Some(Edit { intent: Intent::DeliverAgain, reach: 0 }),
+        reads: Reads::Redo,
+        wire: None,
+    };
+
+    assert_eq!(judged(&Run::of(&plan), &plan), Ok(()));
+}
+
 #[test]
 fn skipping_forward_omits_only_earlier_changes() {
     hold(cases() / 10, || edited(Intent::SkipForward));
