@@ -53,6 +53,8 @@ impl Fixture {
             database.run(&format!("CREATE TABLE {table} (id int PRIMARY KEY, n int)")).await;
             database.enable(table, table).await;
         }
+        // The instances must be older than the offset's commit, and `datetime` has steps of 3.33 ms.
+        tokio::time::sleep(Duration::from_millis(10)).await;
         database.run("INSERT INTO a VALUES (1, 0), (2, 0), (3, 0)").await;
         let rows = database.run("SELECT sys.fn_cdc_get_max_lsn()").await;
         let lsn = base16ct::lower::encode_string(rows[0].get::<&[u8], _>(0).unwrap());
