@@ -7,6 +7,7 @@
 
 pub(crate) mod acknowledge;
 mod fields;
+mod mask;
 mod reach;
 pub(crate) mod shape;
 mod shell_variables;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_cdc::rules::shape::{RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_connector::{name_part, name_parts};
 use highwater_control::error::CommandError;
 
 use super::fields::{UnreadMembers, mapping, shown, text};
+use super::mask::{self, mask_of, mask_text};
 use super::tree::{self, YamlContent, YamlNode};
 use super::write::{quoted, scalar};
 use super::{Mistake, Text, place};
@@ -16,12 +17,6 @@ pub(crate) const COLUMNS: &str = "columns";
 pub(crate) const MASK: &str = "mask";
 pub(crate) const RENAME: &str = "rename";
 const MEMBERS: [&str; 4] = [WHERE, COLUMNS, MASK, RENAME];
-
-/// Words that are more likely the name of a mask than a constant.
-const LIKELY_MASK_NAMES: [&str; 14] = [
-    "hashed", "hsah", "hahs", "has", "hmac", "md5", "sha", "sha256", "sha-256", "nul", "nil",
-    "random", "fake", "constant",
-];
 
 type Result<T> = std::result::Result<T, Mistake>;
 
@@ -39,6 +34,8 @@ struct RuleLine {
 pub(crate) struct WrittenShape {
     pub(crate) spec: ShapeSpec,
     lines: Vec<RuleLine>,
+    /// The unquoted constants that look like the name of a mask.
+    pub(crate) doubtful_constants: Vec<Text>,
 }
 
 impl WrittenShape {
@@ -57,7 +54,7 @@ impl WrittenShape {
 
     /// Returns `None` if a file's members cannot express these rules exactly.
     pub(crate) fn of_stored(spec: ShapeSpec) -> Option<Self> {
-        let shape = Self { spec, lines: Vec::new() };
+        let shape = Self { spec, ..Self::default() };
         Self::parse(&shape.to_lines().join("\n")).ok().filter(|read| read.spec == shape.spec)
     }
 
@@ -175,7 +172,7 @@ impl WrittenShape {
             return Err(Mistake::new(line, cause, example(MASK)));
         }
 
-        let mask = mask_of(node)?;
+        let mask = mask_of(node, &mut self.doubtful_constants)?;
         self.table(MASK, &parts, Some(&column), line)?.mask.insert(column, mask);
         Ok(())
     }
@@ -245,7 +242,7 @@ fn example(member: &str) -> &'static str {
     match member {
         WHERE => "write where: {TABLE: \"CONDITION\"}",
         COLUMNS => "write columns: {TABLE: [COLUMN, COLUMN]}",
-        MASK => "write mask: {TABLE.COLUMN: hash}; a mask is hash, null or a constant",
+        MASK => mask::EXAMPLE,
         _ => "write rename: {TABLE: NAME, TABLE.COLUMN: NAME}",
     }
 }
@@ -267,7 +264,7 @@ fn entries(member: &str, node: YamlNode) -> Result<Vec<(String, YamlNode)>> {
 }
 
 /// Reads a value without references. Those could change a rule without a plan.
-fn literal(node: YamlNode, subject: &str) -> Result<Text> {
+pub(super) fn literal(node: YamlNode, subject: &str) -> Result<Text> {
     let text = text(node, subject)?;
     if text.value.contains("${") {
         let cause = format!("{subject} cannot have a reference");
@@ -292,44 +289,6 @@ fn parts_of(name: &str, line: usize) -> Result<Vec<String>> {
 
 fn joined(parts: &[String]) -> String {
     parts.iter().map(|part| name_part(part)).collect::<Vec<_>>().join(".")
-}
-
-fn mask_of(node: YamlNode) -> Result<MaskSpec> {
-    let line = node.line;
-    let is_plain = matches!(node.content, YamlContent::Text { is_plain: true, .. });
-    match node.content {
-        YamlContent::Null => return Ok(MaskSpec::Null),
-        YamlContent::Map(_) => {
-            let constant = UnreadMembers::of(node, "a mask", &["constant"])?.take("constant");
-            let constant =
-                constant.ok_or_else(|| Mistake::new(line, "the mask is empty", example(MASK)))?;
-            return Ok(MaskSpec::Constant(literal(constant, "the constant")?.value));
-        }
-        _ => {}
-    }
-
-    let value = literal(node, "the mask")?.value;
-    match value.trim().to_lowercase().as_str() {
-        "hash" => Ok(MaskSpec::Hash),
-        "null" => Ok(MaskSpec::Null),
-        word if is_plain && LIKELY_MASK_NAMES.contains(&word) => Err(Mistake::new(
-            line,
-            format!("there is no mask {word}"),
-            "write hash or null, or put a constant in quotes",
-        )),
-        _ => Ok(MaskSpec::Constant(value)),
-    }
-}
-
-fn mask_text(mask: &MaskSpec) -> String {
-    match mask {
-        MaskSpec::Null => "null".to_owned(),
-        MaskSpec::Hash => "hash".to_owned(),
-        MaskSpec::Constant(text) => match text.trim().to_lowercase().as_str() {
-            "hash" | "null" => format!("{{constant: {}}}", quoted(text)),
-            _ => quoted(text),
-        },
-    }
 }
 
 /// Prefers double quotes, in which SQL's own quotes stay as they are.

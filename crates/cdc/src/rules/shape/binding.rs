@@ -394,25 +394,11 @@ impl<'a> ShapeBinder<'a> {
                         continue;
                     }
 
-                    let error = |what: &str, remedy: &str| {
-                        let what = format!(
-                            "column {}, of type {:.60}, {what}",
-                            column.name, column.source_type
-                        );
-                        ShapeRule::Mask.error(&entry.table, what, remedy).at(name)
-                    };
-
                     let described = self.types.column(column);
                     let mask = ColumnMask::new(spec, column, described, self.shape.key.as_ref())
-                        .map_err(|remedy| error("cannot have this mask", remedy))?;
-                    if column.key && !mask.keeps_distinct() {
-                        let remedy =
-                            "a key allows only hash, with room for 32 characters or 16 bytes";
-                        return Err(error(
-                            "is part of the key, which the mask would break",
-                            remedy,
-                        ));
-                    }
+                        .map_err(|it| {
+                            ShapeRule::Mask.error(&entry.table, it.what, &it.remedy).at(name)
+                        })?;
                     self.columns[at].mask = Some(mask);
                 }
             }

@@ -5,7 +5,8 @@ use highwater_connector::{
 };
 
 use super::error::ShapeError;
-use super::spec::{DestinationShape, MaskSpec, is_same_name};
+use super::mask::MaskSpec;
+use super::spec::{DestinationShape, is_same_name};
 use super::table::TableShape;
 use crate::rules::Lineage;
 use crate::schema::described_types::DescribedTypes;

@@ -27,12 +27,11 @@ mod tests;
 
 pub use check::ShapeFinding;
 pub use error::{STOPPED, ShapeError, ShapeRule};
-pub use mask::ColumnMask;
+pub use mask::{ColumnMask, MaskSpec};
 pub use parser::{CompareOperator, RowCondition, SqlLiteral};
 pub use record::without_statements;
 pub use shaper::{ShapedRecord, TrailShaper};
 pub use spec::{
-    DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, MaskSpec, SETTING, ShapeSpec, TableShapeSpec,
-    mask_key_id,
+    DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, SETTING, ShapeSpec, TableShapeSpec, mask_key_id,
 };
 pub use table::{ShapedColumn, TableShape};

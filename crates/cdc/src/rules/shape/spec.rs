@@ -7,6 +7,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ShapeError, ShapeRule};
+use super::mask::MaskSpec;
 use super::parser::RowCondition;
 use crate::decode::internal::JournalField;
 use crate::schema::new_id;
@@ -69,18 +70,6 @@ pub struct TableShapeSpec {
     pub rename: BTreeMap<String, String>,
 }
 
-/// The replacement of a column's values.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum MaskSpec {
-    /// NULL.
-    Null,
-    /// The value's HMAC-SHA-256.
-    Hash,
-    /// This text, as a value of the column's type.
-    Constant(String),
-}
-
 impl ShapeSpec {
     /// Parses the value of [`SETTING`], which may be empty.
     ///
@@ -132,7 +121,7 @@ impl ShapeSpec {
 
 impl TableShapeSpec {
     fn has_hashes(&self) -> bool {
-        self.mask.values().any(|mask| *mask == MaskSpec::Hash)
+        self.mask.values().any(MaskSpec::needs_key)
     }
 
     /// Returns true if the rules mask or leave out a column with this name.

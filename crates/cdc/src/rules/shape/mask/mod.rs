@@ -1,5 +1,7 @@
 //! Replaces a column's values with NULL, a constant or a keyed hash.
 
+mod spec;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_connector::{Column, Dialect};
@@ -7,8 +9,8 @@ use highwater_data::json_string::{self, Escapes};
 use ring::hmac;
 use uuid::Uuid;
 
+pub use self::spec::MaskSpec;
 use super::rows::text_of;
-use super::spec::MaskSpec;
 use crate::apply::decode_binary;
 use crate::rules::times::{clock, is_in_calendar, timestamp};
 use crate::schema::LogicalType;
@@ -32,9 +34,36 @@ enum MaskReplacement {
     Hash(Box<hmac::Key>),
 }
 
+/// The reason why a column cannot have a mask.
+pub(super) struct MaskMisfit {
+    pub(super) what: String,
+    pub(super) remedy: String,
+}
+
 impl ColumnMask {
-    /// Fails with a remedy if the column cannot hold the mask's values.
+    /// Fails if the column cannot hold the mask's values, or is part of a key that they would break.
     pub(super) fn new(
+        spec: &MaskSpec,
+        column: &Column,
+        described: DescribedType,
+        key: Option<&hmac::Key>,
+    ) -> Result<Self, MaskMisfit> {
+        let misfit = |what: &str, remedy: &str| MaskMisfit {
+            what: format!("column {}, of type {:.60}, {what}", column.name, column.source_type),
+            remedy: remedy.to_owned(),
+        };
+
+        let mask = Self::of_type(spec, column, described, key)
+            .map_err(|remedy| misfit("cannot have this mask", remedy))?;
+        if column.key && !mask.keeps_distinct() {
+            let remedy = "a key allows only hash, with room for 32 characters or 16 bytes";
+            return Err(misfit("is part of the key, which the mask would break", remedy));
+        }
+        Ok(mask)
+    }
+
+    /// Fails with a remedy if the column cannot hold the mask's values.
+    fn of_type(
         spec: &MaskSpec,
         column: &Column,
         described: DescribedType,
