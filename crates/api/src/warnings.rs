@@ -12,7 +12,12 @@ pub const ACCEPTABLE_CODES: &[&str] = &[
     "PG_FAILOVER_SETUP",
     "PG_RETENTION_SHORT",
     "PG_TABLE_NOT_PUBLISHED",
+    MISSED_CHANGES,
 ];
+
+/// The code for changes that a webhook for events will never get. Its subject is `NAME@OCCURRENCE`,
+/// so an acknowledgement does not cover a later gap.
+pub const MISSED_CHANGES: &str = "WEBHOOK_MISSED_CHANGES";
 
 /// Returns true if a warning with this code can be acknowledged.
 pub fn is_acceptable(code: &str) -> bool {

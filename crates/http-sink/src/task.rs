@@ -152,7 +152,7 @@ impl SinkTask for HttpTask {
         if to <= from {
             return Ok(());
         }
-        self.encoder.note_lost_records(&partition.topic);
+        self.encoder.note_lost_records(&partition.topic, to);
         let topic_id = self.topic_ids.get(&partition.topic).map_or("", String::as_str);
         if self.trails.contains(&partition.topic)
             && let Some(gap) = self.encoder.gap(partition, from..to, topic_id)

@@ -9,7 +9,8 @@ use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::LogRecord;
 
 use super::{MAX_WARNINGS, row};
-use crate::error::RECEIVER_DIFFERS;
+use crate::error::MISSED_CHANGES;
+use crate::message::hashed_id;
 
 /// Stands for the warnings beyond the limit, which those that are acknowledged must not hide.
 const MORE_WARNINGS: &str = "the receiver has missed more changes than these warnings name";
@@ -29,16 +30,23 @@ pub(super) fn is_event(change: &ChangeEvent<'_>) -> bool {
 pub(crate) struct MissedChanges {
     /// The warnings, by their texts.
     pub(crate) warnings: BTreeMap<String, CodedWarning>,
+    /// The subjects of the warnings beyond the limit, by their texts.
+    unlisted: BTreeMap<String, Vec<String>>,
 }
 
 impl MissedChanges {
     /// Warns if a selected record is a gap. A move of the source's offset is reported by the worker instead.
-    pub(super) fn note(&mut self, change: &ChangeEvent<'_>) {
-        let table = change.qualified_table().unwrap_or("a table");
+    pub(super) fn note(&mut self, record: &LogRecord, change: &ChangeEvent<'_>) {
         if change.operation == Operation::Gap && is_event(change) {
             let code = change.envelope.code.as_deref().unwrap_or("a gap");
-            self.warn(format!("the receiver has missed changes of {table} ({code})"));
+            self.note_gap(record, change.qualified_table().unwrap_or("a table"), code);
         }
+    }
+
+    /// Warns of the gap at `record`. The subject is the same if the record is read again.
+    pub(super) fn note_gap(&mut self, record: &LogRecord, table: &str, cause: &str) {
+        let subject = format!("{table}@{}-{}", record.timestamp, record.offset);
+        self.warn(subject, format!("the receiver has missed changes of {table} ({cause})"));
     }
 
     /// Warns if a first snapshot has taken the place of changes that `selects` may accept.
@@ -62,20 +70,31 @@ impl MissedChanges {
         }
     }
 
-    pub(crate) fn warn(&mut self, text: String) {
-        self.add(CodedWarning::new(RECEIVER_DIFFERS, None::<&str>, text));
+    pub(super) fn warn(&mut self, subject: String, text: String) {
+        self.add(CodedWarning::new(MISSED_CHANGES, [subject], text));
     }
 
-    pub(super) fn add(&mut self, mut warning: CodedWarning) {
-        if self.warnings.len() > MAX_WARNINGS || self.warnings.contains_key(&warning.text) {
+    /// Adds a warning, or replaces the subject of the one with the same text.
+    pub(super) fn add(&mut self, warning: CodedWarning) {
+        let known = self.warnings.get(&warning.text).map(|it| &it.subjects);
+        if known.or(self.unlisted.get(&warning.text)) == Some(&warning.subjects) {
+            return;
+        }
+        if known.is_none() && !self.unlisted.contains_key(&warning.text) {
+            tracing::warn!(cause = warning.text, "the receiver may have missed changes");
+        }
+
+        if known.is_some() || self.warnings.len() < MAX_WARNINGS {
+            self.warnings.insert(warning.text.clone(), warning);
             return;
         }
 
-        tracing::warn!(cause = warning.text, "the receiver may have missed changes");
-        if self.warnings.len() == MAX_WARNINGS {
-            warning = CodedWarning::new(RECEIVER_DIFFERS, None::<&str>, MORE_WARNINGS.to_owned());
-        }
-        self.warnings.insert(warning.text.clone(), warning);
+        // The summary's subject changes with each unlisted warning, so that each needs a new acknowledgement.
+        self.unlisted.insert(warning.text, warning.subjects);
+        let subjects = self.unlisted.values().flatten().map(String::as_bytes);
+        let subject = format!("more@{}", hashed_id("gaps", subjects));
+        let summary = CodedWarning::new(MISSED_CHANGES, [subject], MORE_WARNINGS.to_owned());
+        self.warnings.insert(summary.text.clone(), summary);
     }
 }
 
@@ -91,18 +110,36 @@ mod tests {
     fn a_gap_is_reported_and_a_migration_is_not() {
         for (operation, count) in [("ddl", 0), ("snapshot_begin", 0), ("r", 0), ("gap", 1)] {
             let mut missed = MissedChanges::default();
-            missed.note(&decode(&change_record(json!({"op": operation}))).unwrap());
+            let record = change_record(json!({"op": operation}));
+            missed.note(&record, &decode(&record).unwrap());
             assert_eq!(missed.warnings.len(), count, "{operation}");
         }
     }
 
     #[test]
-    fn a_warning_beyond_the_limit_is_not_lost() {
+    fn a_later_gap_replaces_the_subject() {
+        let mut missed = MissedChanges::default();
+        for (offset, subject) in [(19, "s.t@0-19"), (19, "s.t@0-19"), (25, "s.t@0-25")] {
+            let record = LogRecord { offset, ..change_record(json!({"op": "gap"})) };
+            missed.note(&record, &decode(&record).unwrap());
+
+            let subjects: Vec<_> = missed.warnings.values().flat_map(|it| &it.subjects).collect();
+            assert_eq!(subjects, [subject]);
+        }
+    }
+
+    #[test]
+    fn a_warning_beyond_the_limit_changes_the_subject_of_the_summary() {
         let mut missed = MissedChanges::default();
         for table in 0..MAX_WARNINGS + 5 {
-            missed.add(CodedWarning::new(CHANGES_REPLACED, [table], table.to_string()));
+            missed.warn(format!("{table}@1"), table.to_string());
         }
         assert_eq!(missed.warnings.len(), MAX_WARNINGS + 1);
-        assert_eq!(missed.warnings[MORE_WARNINGS].code, RECEIVER_DIFFERS);
+
+        let earlier = missed.warnings[MORE_WARNINGS].clone();
+        missed.warn(format!("{MAX_WARNINGS}@1"), MAX_WARNINGS.to_string());
+        assert_eq!(missed.warnings[MORE_WARNINGS], earlier);
+        missed.warn(format!("{MAX_WARNINGS}@2"), MAX_WARNINGS.to_string());
+        assert_ne!(missed.warnings[MORE_WARNINGS], earlier);
     }
 }

@@ -234,7 +234,7 @@ impl Encoder {
             Some(Mode::Events) => {
                 let is_selected = rules.show(change, aliases);
                 if is_selected {
-                    self.missed.note(change);
+                    self.missed.note(record, change);
                 }
                 self.missed.note_merged((record, change), |gap| rules.show(gap, aliases));
                 return (is_selected && events::is_event(change)).into();
@@ -280,12 +280,12 @@ impl Encoder {
         }
     }
 
-    /// Notes that retention has deleted records of a topic before they were sent.
-    pub(crate) fn note_lost_records(&mut self, topic: &str) {
+    /// Notes that retention has deleted records of a topic, up to offset `end`, before they were sent.
+    pub(crate) fn note_lost_records(&mut self, topic: &str, end: i64) {
         let warning = format!("retention deleted changes from topic {topic} before they were sent");
         match self.settings.mode {
             Some(Mode::Copy) => self.drift.warn(warning),
-            Some(Mode::Events) | None => self.missed.warn(warning),
+            Some(Mode::Events) | None => self.missed.warn(format!("{topic}@{end}"), warning),
         }
     }
 

@@ -98,7 +98,7 @@ impl Encoder {
         );
         self.stops.stop(table, record.offset, &error, &self.settings);
         if self.settings.mode == Some(Mode::Events) {
-            self.missed.warn(format!("the receiver has missed changes of {table} ({STOPPED})"));
+            self.missed.note_gap(record, table, STOPPED);
         }
         Ok(self.encode_own_gap(gap, topic_id))
     }

@@ -6,7 +6,7 @@ use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::warnings::{
-    AcknowledgeRequest, Acknowledgement, AcknowledgementList, is_acceptable,
+    AcknowledgeRequest, Acknowledgement, AcknowledgementList, MISSED_CHANGES, is_acceptable,
 };
 use highwater_control::error::CommandError;
 use highwater_control::server::{fetch, url_flag};
@@ -45,7 +45,16 @@ pub async fn acknowledge(
     if request.withdraw {
         withdraw(context, name, part, request, &mut record)?;
     } else {
-        require_current(context, name, part, request).await?;
+        let current = require_current(context, name, part, request).await?;
+        if request.code == MISSED_CHANGES {
+            // A gap that a later one has replaced does not return.
+            record.acknowledged.retain(|it| {
+                it.in_file
+                    || it.part != part
+                    || it.code != MISSED_CHANGES
+                    || current.contains(&it.subject)
+            });
+        }
         add(part, request, &mut record.acknowledged);
     }
 
@@ -82,12 +91,13 @@ fn connector_of<'a>(
 }
 
 /// Fails unless the code is acceptable, and the connector has a warning with it for each subject.
+/// Returns all subjects of those warnings.
 async fn require_current(
     context: Context<'_>,
     name: &str,
     part: &str,
     request: &AcknowledgeRequest,
-) -> Result<()> {
+) -> Result<Vec<String>> {
     let AcknowledgeRequest { code, subjects, .. } = request;
     if !is_acceptable(code) {
         let what = format!("a warning with the code {code} cannot be acknowledged");
@@ -97,14 +107,14 @@ async fn require_current(
     let path = format!("/highwater/v1/connectors/{}/overview", segment(part));
     let entry: ConnectorOverview = fetch(context.api, &path).await?;
     let warnings = entry.warning_details.iter().filter(|it| it.code.as_ref() == Some(code));
-    let current: Vec<_> = warnings.flat_map(|it| &it.subjects).collect();
+    let current: Vec<_> = warnings.flat_map(|it| it.subjects.clone()).collect();
 
     match subjects.iter().find(|subject| !current.contains(subject)) {
         Some(subject) => Err(refused(
             format!("connector {part} has no warning {code} about {subject}"),
             show_advice(context, name),
         )),
-        None => Ok(()),
+        None => Ok(current),
     }
 }
 

@@ -2,10 +2,11 @@
 
 use highwater_api::build;
 use highwater_api::overview::{ConnectorOverview, PipelineOverview};
-use highwater_api::warnings::{Acknowledgement, WarningDetails, is_acceptable};
+use highwater_api::warnings::{Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable};
 use highwater_cdc::source::internal::CodedWarning;
 use highwater_control::text::shell_word;
 
+use super::assessment;
 use crate::detailed_status::DetailedStatus;
 
 /// Describes each of an entry's warnings, whose texts must still be those of `status`.
@@ -14,8 +15,8 @@ pub(super) fn details(
     status: &DetailedStatus,
     all: &[Acknowledgement],
 ) -> Vec<WarningDetails> {
-    let coded: Vec<_> =
-        status.task_facts(CodedWarning::FACT).flat_map(CodedWarning::parse).collect();
+    let coded = status.task_facts(CodedWarning::FACT).flat_map(CodedWarning::parse);
+    let coded: Vec<_> = coded.chain(loss(status)).collect();
     let is_covered =
         |it: &&CodedWarning| Acknowledgement::cover(all, &entry.name, &it.code, &it.subjects);
 
@@ -31,6 +32,14 @@ pub(super) fn details(
         }));
     }
     details
+}
+
+/// Returns the warning about records that retention has deleted. Only a receiver of events can accept it.
+fn loss(status: &DetailedStatus) -> Option<CodedWarning> {
+    let is_of_events = status.task_fact("missed_changes").is_some();
+    let code = if is_of_events { MISSED_CHANGES } else { "SINK_MOVED" };
+    let subject = format!("retention@{}", status.connector.fact("records_lost")?);
+    Some(CodedWarning::new(code, [subject], assessment::loss(status)?))
 }
 
 /// Adds the command that acknowledges it to each open warning that can be accepted.

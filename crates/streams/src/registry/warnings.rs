@@ -22,6 +22,9 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The age at which the warnings in the status overview are checked again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The same age for a stream that has a warning, so that the warning ends soon after its cause.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
+
 #[derive(Default)]
 struct LatestCheck {
     started: Option<Instant>,
@@ -60,7 +63,9 @@ impl Checker {
     }
 
     pub(crate) fn is_stale(&self) -> bool {
-        self.latest.lock().started.is_none_or(|started| started.elapsed() >= REFRESH_INTERVAL)
+        let latest = self.latest.lock();
+        let interval = if latest.warnings.is_empty() { REFRESH_INTERVAL } else { RECHECK_INTERVAL };
+        latest.started.is_none_or(|started| started.elapsed() >= interval)
     }
 
     /// Returns all warnings about a stream, and remembers their texts for [`Self::latest`].

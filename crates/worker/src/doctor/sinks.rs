@@ -78,13 +78,15 @@ fn of_missed_changes(herder: &Herder, name: &str, shortfall: &Shortfall) -> Opti
         "WEBHOOK_COPY_DIFFERS",
         shortfall.facts.get("missed_changes")?.clone(),
         "a webhook for events gets no snapshot in place of missed changes",
-        format!("compare the receiver with the source, then clear this warning with: {RESTART}"),
+        "compare the receiver with the source, then acknowledge the warning with the command that \
+         `highwater status` prints",
     );
 
     let all = acknowledged::of_all_pipelines(herder);
-    let is_accepted = shortfall.clauses("missed_changes").iter().all(|(_, coded)| {
-        coded.is_some_and(|it| Acknowledgement::cover(&all, name, &it.code, &it.subjects))
-    });
+    let is_accepted = shortfall
+        .clauses("missed_changes")
+        .iter()
+        .all(|it| Acknowledgement::cover(&all, name, &it.code, &it.subjects));
     Some(if is_accepted { acknowledged::as_note(finding) } else { finding })
 }
 

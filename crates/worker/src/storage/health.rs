@@ -3,9 +3,10 @@
 //! Without them, a restart would clear an alert whose cause remains. Like the history of moves, each
 //! is the offset of a fictitious connector.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_api::warnings::MISSED_CHANGES;
 use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Fact, SourceOffset, SourcePartition};
 use highwater_kafka::{KafkaError, OutgoingRecord};
@@ -23,6 +24,9 @@ const LOST: &str = "lost.";
 const DIFFERENCES: [&str; 2] = ["receiver_differs", "missed_changes"];
 const SEPARATOR: &str = "; ";
 
+/// The subject of the clauses that an earlier release has stored without one.
+const EARLIER: &str = "all@earlier";
+
 /// Maximum number of clauses (parts between separators) that a fact accumulates across task runs.
 const MAX_CLAUSES: usize = 60;
 
@@ -34,8 +38,8 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Shortfall {
     /// The values of the sink's facts about its receiver.
     pub(crate) facts: BTreeMap<&'static str, String>,
-    /// Those of their clauses that have a code and subjects.
-    pub(crate) coded: BTreeSet<CodedWarning>,
+    /// Those of their clauses that have a code and subjects, by their texts.
+    pub(crate) coded: BTreeMap<String, CodedWarning>,
     /// The number of deleted offsets that the sink has skipped, by topic.
     pub(crate) lost: BTreeMap<String, i64>,
     /// Whether the sink already had `begin=earliest`. Setting it later accepts the shortfall.
@@ -43,6 +47,9 @@ pub(crate) struct Shortfall {
 }
 
 impl Shortfall {
+    /// The code of the warnings about a receiver whose copy may differ.
+    pub(crate) const RECEIVER_DIFFERS: &str = "WEBHOOK_COPY_DIFFERS";
+
     pub(crate) fn is_empty(&self) -> bool {
         self.facts.is_empty() && self.lost.is_empty()
     }
@@ -66,23 +73,31 @@ impl Shortfall {
         for warning in coded.flat_map(|(_, lines)| CodedWarning::parse(lines)) {
             let is_clause =
                 self.facts.values().any(|all| all.split(SEPARATOR).any(|it| it == warning.text));
-            if is_clause && !warning.subjects.is_empty() {
-                is_new |= self.coded.insert(warning);
+            // A later occurrence has the same text and another subject.
+            if is_clause && self.coded.get(&warning.text) != Some(&warning) {
+                self.coded.insert(warning.text.clone(), warning);
+                is_new = true;
             }
         }
         is_new
     }
 
-    /// Returns the clauses of a fact, each with its code if it has one. A full fact may have dropped
-    /// a clause, so none of its clauses has a code with which it could be acknowledged.
-    pub(crate) fn clauses(&self, fact: &str) -> Vec<(&str, Option<&CodedWarning>)> {
-        let clauses: Vec<_> =
-            self.facts.get(fact).into_iter().flat_map(|it| it.split(SEPARATOR)).collect();
-        if clauses.len() >= MAX_CLAUSES {
-            return clauses.into_iter().map(|clause| (clause, None)).collect();
+    /// Returns the clauses of a fact as warnings. A full fact may have dropped a clause, so none of its
+    /// warnings has a subject with which it could be acknowledged.
+    pub(crate) fn clauses(&self, fact: &str) -> Vec<CodedWarning> {
+        let code = if fact == "missed_changes" { MISSED_CHANGES } else { Self::RECEIVER_DIFFERS };
+        let clauses = self.facts.get(fact).into_iter().flat_map(|it| it.split(SEPARATOR));
+        let mut warnings: Vec<_> = clauses
+            .map(|clause| match self.coded.get(clause) {
+                Some(warning) => warning.clone(),
+                None => CodedWarning::new(code, [EARLIER], clause.to_owned()),
+            })
+            .collect();
+
+        if warnings.len() >= MAX_CLAUSES {
+            warnings.iter_mut().for_each(|warning| warning.subjects.clear());
         }
-        let coded = |clause| (clause, self.coded.iter().find(|it| it.text == clause));
-        clauses.into_iter().map(coded).collect()
+        warnings
     }
 
     pub(crate) fn add_lost(&mut self, topic: &str, count: i64) {
@@ -107,7 +122,7 @@ impl Shortfall {
         self.facts.iter().for_each(|(name, text)| stored.set(name, text.as_str()));
         self.lost.iter().for_each(|(topic, count)| stored.set(&format!("{LOST}{topic}"), *count));
         if !self.coded.is_empty() {
-            let lines: Vec<_> = self.coded.iter().flat_map(CodedWarning::to_lines).collect();
+            let lines: Vec<_> = self.coded.values().flat_map(CodedWarning::to_lines).collect();
             stored.set(CodedWarning::FACT, lines.join("\n").as_str());
         }
         if self.was_earliest && !self.is_empty() {
@@ -305,11 +320,19 @@ mod tests {
 
         let mut later = Shortfall::default();
         later.add_stored(&first.write());
-        assert_eq!(later.clauses("missed_changes"), [("a", Some(&warning)), ("b", None)]);
+        let uncoded = CodedWarning::new(MISSED_CHANGES, [EARLIER], "b".to_owned());
+        assert_eq!(later.clauses("missed_changes"), [warning, uncoded]);
+
+        let again = CodedWarning::new("X", ["s.t@2"], "a".to_owned());
+        let mut facts = Vec::new();
+        again.add_to(&mut facts);
+        assert!(later.add_facts(&facts));
+        assert_eq!(later.clauses("missed_changes")[0], again);
+
         for number in 0..MAX_CLAUSES {
             later.add_facts(&[("missed_changes", number.to_string())]);
         }
-        assert_eq!(later.clauses("missed_changes")[0], ("a", None));
+        assert!(later.clauses("missed_changes")[0].subjects.is_empty());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Stores the changes that a sink has moved past without delivering them, and reports them in each
 //! later run until an operator clears them.
 
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Begin, ConnectorError, Fact, TopicPartition};
 
 use super::poll_loop::RunningSink;
@@ -24,8 +25,10 @@ impl KeptShortfall {
         Self { current: Shortfall { was_earliest: is_earliest, ..kept }, is_unstored }
     }
 
-    pub(super) fn add(&mut self, difference: Fact) {
-        self.is_unstored |= self.current.add_facts(&[difference]);
+    pub(super) fn add(&mut self, fact: &'static str, warning: &CodedWarning) {
+        let mut facts = vec![(fact, warning.text.clone())];
+        warning.add_to(&mut facts);
+        self.is_unstored |= self.current.add_facts(&facts);
     }
 
     /// Adds the differences of earlier runs to a task's facts and warnings.
@@ -33,19 +36,12 @@ impl KeptShortfall {
         for (name, text) in &self.current.facts {
             let own = facts.iter().position(|(own, _)| own == name).map(|at| facts.remove(at).1);
             let own = own.unwrap_or_default();
-            let mut earlier = Vec::new();
-            for (clause, coded) in self.current.clauses(name) {
-                match coded {
-                    _ if own.contains(clause) => {}
-                    Some(warning) => {
-                        add_warning(facts, clause.to_owned());
-                        warning.add_to(facts);
-                    }
-                    None => earlier.push(clause),
+            let own: Vec<_> = own.split("; ").collect();
+            for warning in self.current.clauses(name) {
+                if !own.contains(&warning.text.as_str()) {
+                    warning.add_to(facts);
+                    add_warning(facts, warning.text);
                 }
-            }
-            if !earlier.is_empty() {
-                add_warning(facts, earlier.join("; "));
             }
             facts.push((name, text.clone()));
         }
@@ -111,6 +107,11 @@ mod tests {
         kept.current.add_facts(&[fact("missed_changes", "old; new")]);
         let mut facts = vec![fact("warnings", "new"), fact("missed_changes", "new")];
         kept.complete(&mut facts);
-        assert_eq!(facts, [fact("warnings", "new\nold"), fact("missed_changes", "old; new")]);
+        let expected = [
+            fact("warnings", "new\nold"),
+            fact(CodedWarning::FACT, "WEBHOOK_MISSED_CHANGES\tall@earlier\told"),
+            fact("missed_changes", "old; new"),
+        ];
+        assert_eq!(facts, expected);
     }
 }

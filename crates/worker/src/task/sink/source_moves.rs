@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use highwater_api::cutover::CutoverState;
+use highwater_api::warnings::MISSED_CHANGES;
 use highwater_cdc::decode::hw_header;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Generation, LogRecord, TopicPartition};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::poll_loop::RunningSink;
 use crate::plan::SinkPipeline;
+use crate::storage::Shortfall;
 
 /// The value of `http.mode`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,18 +87,19 @@ impl RunningSink {
                 continue;
             }
 
-            let fact = match mode {
-                WebhookMode::Events => "missed_changes",
+            let (fact, code) = match mode {
+                WebhookMode::Events => ("missed_changes", MISSED_CHANGES),
                 // The source starts over with a snapshot.
                 WebhookMode::Copy if hw.lane.is_none() => continue,
-                WebhookMode::Copy => "receiver_differs",
+                WebhookMode::Copy => ("receiver_differs", Shortfall::RECEIVER_DIFFERS),
             };
             let what = format!(
                 "the source of topic {} was moved to another position, or is not its only writer, \
                  so the receiver may have missed changes, or may get some again",
                 from.topic
             );
-            self.shortfall.add((fact, what));
+            let subject = format!("{}@{}", from.topic, hw.generation);
+            self.shortfall.add(fact, &CodedWarning::new(code, [subject], what));
         }
     }
 }
