@@ -47,6 +47,12 @@ struct Tamper {
     cells: Option<BTreeMap<String, String>>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Create {
+    table: String,
+}
+
 /// A field to add or retype. Without `internal_type`, the field is deleted.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -154,6 +160,7 @@ impl Instance {
                 self.write(&table, &id, row_of(&cells), late_ms);
             }
             "tamper" => self.tamper(from_slice(body)?),
+            "create" => self.create_table(&from_slice::<Create>(body)?.table),
             "define" => self.define(from_slice(body)?),
             "journal" => return serde_json::to_value(&self.journal),
             "history" => return Ok(self.history.iter().map(version_json).collect()),

@@ -83,6 +83,15 @@ impl Instance {
         instance
     }
 
+    /// Creates a table that has only the system fields, unless the name is taken.
+    pub(crate) fn create_table(&mut self, name: &str) {
+        if !self.tables.contains_key(name) {
+            let created = table::plain_table(name);
+            self.describe(&created);
+            self.tables.insert(name.to_owned(), created);
+        }
+    }
+
     /// Adds a table to the dictionary. An inherited column is listed only under the table that
     /// defines it.
     fn describe(&mut self, Table { name, parent, columns, .. }: &Table) {

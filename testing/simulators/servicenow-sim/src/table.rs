@@ -125,12 +125,25 @@ pub(crate) const INACTIVE: [(&str, &str); 7] = [
     ("sys_user", "last_password"),
 ];
 
+/// Returns a table with the system fields of a log, whose rows are never updated.
+fn log_table() -> Table {
+    Table::default().with(Kind::Text, "sys_id sys_created_by").with(Kind::Moment, "sys_created_on")
+}
+
+/// Returns a table that has only the system fields.
+pub(crate) fn plain_table(name: &str) -> Table {
+    log_table()
+        .named(name)
+        .with(Kind::Moment, "sys_updated_on")
+        .with(Kind::Text, "sys_updated_by")
+        .with(Kind::Integer, "sys_mod_count")
+}
+
 /// Returns the tables of a new instance.
 pub(crate) fn shipped() -> Vec<Table> {
     use Kind::{Boolean, Integer, Journal, Moment, Password, Reference, Text};
-    let log = Table::default().with(Text, "sys_id sys_created_by").with(Moment, "sys_created_on");
-    let plain = log.clone().with(Moment, "sys_updated_on").with(Text, "sys_updated_by");
-    let plain = plain.with(Integer, "sys_mod_count");
+    let log = log_table();
+    let plain = plain_table("");
     let task = plain
         .named("task")
         .with(Text, "number short_description description correlation_id")
