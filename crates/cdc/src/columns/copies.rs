@@ -3,39 +3,70 @@
 //! A migration often creates a copy, fills it and then gives it the original's name. The database's
 //! log does not show that a table is such a copy, so its name and columns are the only evidence.
 
-use highwater_connector::{HiddenColumn, TableDescription, TableIdentity, name_parts};
+use std::collections::BTreeSet;
+
+use highwater_connector::{Dialect, HiddenColumn, TableDescription, TableIdentity, name_parts};
 
 use super::{ColumnRules, SourceTable};
+use crate::filter::WorkTable;
 use crate::schema::{SchemaHistory, exposed_columns};
 
 /// The prefixes and suffixes that mark a table as a temporary copy of another.
 const AFFIXES: [&str; 7] = ["new", "tmp", "temp", "copy", "shadow", "rebuild", "alembic_tmp"];
 
-/// Returns the qualified names of the tables that `name` may be a temporary copy of, such as
-/// `shop.orders` for `shop.orders_new`.
-pub(super) fn originals(name: &str) -> Vec<String> {
-    let Some((schema, table)) = name.rsplit_once('.') else { return Vec::new() };
+/// The prefixes and suffixes that mark a table as a saved copy of another.
+const BACKUP_AFFIXES: [&str; 3] = ["old", "bak", "backup"];
+
+/// Returns the names that remain if one of `affixes` is removed from either end of `table`.
+fn stems<'a>(table: &'a str, affixes: &[&str]) -> Vec<&'a str> {
     let table = table.trim_matches('_');
-    let strip_affix = |affix: &str| {
-        let is_affix = |part: &str| part.eq_ignore_ascii_case(affix);
-        let prefixed = table.split_at_checked(affix.len()).filter(|(start, _)| is_affix(start));
-        let suffixed = table.split_at_checked(table.len().saturating_sub(affix.len()));
-        let suffixed = suffixed.filter(|(_, end)| is_affix(end));
-        [
-            prefixed.and_then(|(_, rest)| rest.strip_prefix('_')),
-            suffixed.and_then(|(rest, _)| rest.strip_suffix('_')),
-        ]
-    };
-    let stems = AFFIXES.into_iter().flat_map(strip_affix).flatten();
-    stems.map(|stem| format!("{schema}.{}", stem.trim_matches('_'))).collect()
+    let mut stems = Vec::new();
+    for affix in affixes {
+        if let Some((start, rest)) = table.split_at_checked(affix.len())
+            && start.eq_ignore_ascii_case(affix)
+        {
+            stems.extend(rest.strip_prefix('_'));
+        }
+        if let Some((rest, end)) = table.split_at_checked(table.len().saturating_sub(affix.len()))
+            && end.eq_ignore_ascii_case(affix)
+        {
+            stems.extend(rest.strip_suffix('_'));
+        }
+    }
+    stems.into_iter().map(|stem| stem.trim_matches('_')).collect()
+}
+
+/// Returns the unqualified names of the tables of which `table` may be a work or backup table, such as
+/// `orders` for `orders_new`, `orders_bak_2026` and `_orders_gho`.
+pub(crate) fn original_tables(table: &str) -> BTreeSet<String> {
+    let undated = table.trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '_');
+    let affixes = [&AFFIXES[..], &BACKUP_AFFIXES[..]].concat();
+    let found = [table, undated].into_iter().flat_map(|name| stems(name, &affixes));
+    let mut originals: BTreeSet<_> = found.map(str::to_owned).collect();
+
+    let dialects = [Dialect::MySql, Dialect::Postgres, Dialect::SqlServer];
+    let is_work_table = dialects.iter().any(|it| WorkTable::recognize(*it, "", table).is_some());
+    if originals.is_empty() && is_work_table {
+        // The tools add prefixes and suffixes to the original's name, so any run of its parts may be it.
+        let parts: Vec<_> = table.split(['_', '!']).collect();
+        for first in 0..parts.len() {
+            originals.extend((first..parts.len()).map(|last| parts[first..=last].join("_")));
+        }
+        originals.remove(table);
+    }
+    originals
 }
 
 /// Returns true if `table` is named like a copy of another table, such as `orders_new` for
 /// `orders`, and a rule hides `column` in that other table.
 pub(super) fn is_named_after_match(table: &SourceTable<'_>, column: &HiddenColumn) -> bool {
-    let originals = table.names.first().map(|name| originals(name)).unwrap_or_default();
-    let mut tables = column.matched.iter().map(|name| &name.table);
-    tables.any(|matched| originals.iter().any(|name| name.eq_ignore_ascii_case(matched)))
+    let Some((schema, own)) = table.names.first().and_then(|name| name.rsplit_once('.')) else {
+        return false;
+    };
+    original_tables(own).iter().any(|original| {
+        let name = format!("{schema}.{original}");
+        column.matched.iter().any(|matched| name.eq_ignore_ascii_case(&matched.table))
+    })
 }
 
 /// Returns true if the table name `copy` is `original` with a prefix or a suffix, such as `orders_v2`.
@@ -49,6 +80,25 @@ fn extends_name(copy: &str, original: &str) -> bool {
 }
 
 impl ColumnRules {
+    /// Returns the qualified names of the tables that `table` may be a copy of, such as `shop.orders` for
+    /// `shop.orders_new`. Any name but that of a temporary copy counts only if the table has a hidden column.
+    pub(super) fn originals(&self, table: &SourceTable<'_>) -> Vec<String> {
+        let Some((schema, own)) = table.names.first().and_then(|name| name.rsplit_once('.')) else {
+            return Vec::new();
+        };
+
+        let temporary = stems(own, &AFFIXES);
+        let mut originals = Vec::new();
+        for original in original_tables(own) {
+            let name = format!("{schema}.{original}");
+            let mut columns = table.columns.iter().map(|column| format!("{name}.{}", column.name));
+            if temporary.contains(&original.as_str()) || columns.any(|it| self.is_secret(&it)) {
+                originals.push(name);
+            }
+        }
+        originals
+    }
+
     /// Warns about columns that `table` delivers although they are excluded or masked in a table
     /// that it seems to be a copy of.
     ///

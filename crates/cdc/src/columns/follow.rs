@@ -85,10 +85,8 @@ impl ColumnRules {
 
         // A copy that is named after a table gets that table's rules from its first description on.
         let mut related = table.related.to_vec();
-        if own.is_none()
-            && let Some(name) = table.names.first()
-        {
-            related.extend(copies::originals(name));
+        if own.is_none() {
+            related.extend(self.originals(table));
         }
         let with_originals = &SourceTable { related: &related, ..*table };
 

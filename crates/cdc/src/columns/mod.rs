@@ -1,7 +1,7 @@
 //! Debezium's settings that select, mask and truncate columns, and that choose the columns of the
 //! record key.
 
-mod copies;
+pub(crate) mod copies;
 pub(crate) mod dropped;
 mod follow;
 #[cfg(test)]

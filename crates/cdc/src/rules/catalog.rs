@@ -28,6 +28,9 @@ pub struct SourceCatalog {
     /// The partitioned tables that contain each partition, nearest first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parents: BTreeMap<String, Vec<String>>,
+    /// The tables from which each table inherits, directly or not.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited: BTreeMap<String, Vec<String>>,
 }
 
 /// A column of a [`SourceCatalog`].

@@ -9,12 +9,14 @@
 //! rules use them only for a column that a version lacks, because their result affects resume tokens.
 
 pub(super) mod ancestry;
+mod relatives;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription, TableKey};
 
+use self::relatives::Originals;
 use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
@@ -51,8 +53,8 @@ pub struct Aliases {
     /// It also has the newest names of columns that are renamed later. The name of a column that is
     /// added later maps to itself.
     pub renamed: BTreeMap<String, String>,
-    /// Every earlier and later name of the table and of its partitioned parents. Column masks are
-    /// matched against these names.
+    /// Every earlier and later name of the table and of its partitioned parents, and those of the tables
+    /// whose rows it may hold, as `orders_new` does for `orders`. Column masks are matched against these names.
     pub tables: Names,
     /// Maps each column's name to the names that the column had or may have had in other table
     /// versions. A generated column also has its own name, and those of the columns that it reads.
@@ -105,6 +107,7 @@ struct LineageVersion {
     tables: Names,
     /// Those of `tables` that a rule without column tests matches.
     followed: Names,
+    originals: Originals,
     /// The table's columns, including those that the source connector is configured not to deliver.
     columns: Vec<Column>,
     /// The former names of each column, in the same order as `columns`.
@@ -125,6 +128,10 @@ enum VersionRelation {
     /// The two table versions belong to the same partitioned table. For example, they are two of
     /// its partitions, or a partition and the partitioned table itself.
     SameTree,
+    /// The newer table holds the rows of the older one, as its copy or by inheritance.
+    Relative,
+    /// The newer table is named after the older one, but lacks most of its columns.
+    Namesake,
 }
 
 /// The table descriptions in one schema topic, each with the former names of its table and columns.
@@ -194,6 +201,7 @@ impl Lineage {
             }
         }
 
+        self.relate(&mut version);
         version.inherit_inputs();
 
         let version = Arc::new(version);
@@ -325,6 +333,7 @@ impl Lineage {
         let newest =
             identified.and_then(|table| self.newest_by_id.get(table.identity.id.as_ref()?));
         aliases.tables.extend(newest.iter().flat_map(|newest| newest.tables.clone()));
+        aliases.tables.extend(self.originals_of(version).all().cloned());
 
         // Earlier releases stored no inputs, so only a later version may show that a column has any.
         let inputs = newest.map(|newest| Inputs::of(&newest.description)).unwrap_or_default();
@@ -411,6 +420,7 @@ impl LineageVersion {
             description,
             tables,
             followed: Names::new(),
+            originals: Originals::default(),
             columns,
             former,
             departed: BTreeMap::new(),
@@ -457,8 +467,11 @@ impl LineageVersion {
     /// If a column was renamed, or may have been, it receives all the names that it had in
     /// `earlier`.
     fn inherit(&mut self, earlier: &Self, relation: VersionRelation) {
-        if relation != VersionRelation::SameTree {
+        if matches!(relation, VersionRelation::SameTable | VersionRelation::Replaced) {
             self.tables.extend(earlier.tables.iter().cloned());
+        }
+        if relation == VersionRelation::SameTable {
+            self.originals.add(&earlier.originals);
         }
 
         let old = &earlier.description;
@@ -472,13 +485,13 @@ impl LineageVersion {
                 || relation == VersionRelation::SameTable && column.id.as_ref().is_some_and(is_gone)
         };
 
-        if relation != VersionRelation::Replaced {
+        if matches!(relation, VersionRelation::SameTable | VersionRelation::SameTree) {
             self.departed.extend(earlier.departed.clone());
         }
 
         let mut vanished = Names::new();
         // A table that follows a dropped one is often unrelated, and ids from 0.2.0 prove nothing.
-        if relation != VersionRelation::SameTree
+        if !matches!(relation, VersionRelation::SameTree | VersionRelation::Namesake)
             && !old.identity.is_dropped
             && new.identity.id.is_some()
         {
@@ -521,7 +534,9 @@ fn origin(
     let by_id = old.columns.iter().position(|other| other.id.is_some() && other.id == column.id);
     let by_name = old.columns.iter().position(|other| other.name == column.name);
     match relation {
-        VersionRelation::Replaced => by_name,
+        VersionRelation::Replaced | VersionRelation::Relative | VersionRelation::Namesake => {
+            by_name
+        }
         VersionRelation::SameTree => by_id.or(by_name),
         VersionRelation::SameTable => by_id.or_else(|| {
             // A new id under the same name and index means that the source lost its proof.

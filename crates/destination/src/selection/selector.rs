@@ -151,7 +151,11 @@ impl Selector {
 
         let has_new_versions = !fresh.is_empty();
         for table in fresh {
-            let aliases = self.lineage.aliases(&table.key()).unwrap_or_default();
+            let mut aliases = self.lineage.aliases(&table.key()).unwrap_or_default();
+            // The lists of tables do not select a table by the names of its originals.
+            for original in self.lineage.originals(&table.key()).all() {
+                aliases.tables.remove(original);
+            }
             let decision = self.decide(table, aliases.former_tables, aliases.tables, &later);
             self.versions.insert(decision.table.key(), decision);
         }
@@ -309,7 +313,7 @@ impl Selector {
         let source = SourceTable {
             table: name,
             names: &spellings(names),
-            related: &[],
+            related: &self.related_tables(table),
             identity: &identity,
             columns: &columns.iter().map(to_column_name).collect::<Vec<_>>(),
         };
@@ -328,6 +332,16 @@ impl Selector {
 
         let present = followed.hidden.into_iter().filter(|column| column.position.is_some());
         (present.collect(), followed.warnings)
+    }
+
+    /// Returns the other tables whose excluded columns a table must not reveal (rule R16).
+    fn related_tables(&self, table: &TableDescription) -> Vec<String> {
+        let mut originals = self.lineage.originals(&table.key());
+        originals.named.retain(|name| {
+            let names = std::slice::from_ref(name);
+            table.columns.iter().any(|column| self.selection.excludes_column(names, &column.name))
+        });
+        spellings(&Vec::from_iter(originals.all().cloned()))
     }
 
     /// Notes that a table with these qualified names and these columns exists.

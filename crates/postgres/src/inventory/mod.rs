@@ -324,7 +324,7 @@ impl Inventory {
     }
 
     /// Returns the tables that a table inherits from, directly or not.
-    fn inherited(&self, table: &Table) -> Vec<&Table> {
+    pub(crate) fn inherited(&self, table: &Table) -> Vec<&Table> {
         let mut found = Vec::new();
         let mut seen = HashSet::new();
         let mut pending = table.inherits.clone();

@@ -46,6 +46,13 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
         for parent in inventory.lineage(table).filter(|above| above.oid != table.oid) {
             found.parents.entry(table.name.to_string()).or_default().push(parent.name.to_string());
         }
+        for parent in inventory.inherited(table) {
+            found
+                .inherited
+                .entry(table.name.to_string())
+                .or_default()
+                .push(parent.name.to_string());
+        }
     }
     Ok(json!(found))
 }

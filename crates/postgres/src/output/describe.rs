@@ -147,6 +147,7 @@ impl Delivery {
         observed.identity.hidden = hidden;
 
         let mut inputs = Inputs::default();
+        inputs.inherit_from(facts.lineage.inherited.values().map(TableName::to_string));
         for (column, origin) in observed.columns.iter_mut().zip(origins) {
             inputs.add(origin.id.as_ref(), &origin.computed_from);
             column.id = origin.id;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription};
 
+use super::relatives::Originals;
 use super::{Lineage, LineageVersion, Names, VersionRelation};
 use crate::generated::Inputs;
 
@@ -13,6 +14,7 @@ pub(crate) struct TableAncestry {
     pub(crate) parent_names: Names,
     /// Those names, with all earlier and later ones of the table.
     pub(crate) all_names: Names,
+    pub(crate) originals: Originals,
     /// One item for each column of the description.
     pub(crate) columns: Vec<ColumnAncestry>,
     /// The names of the columns that the table is proved to get only later.
@@ -61,6 +63,7 @@ impl Lineage {
         TableAncestry {
             parent_names: self.parent_aliases(table).collect(),
             all_names: self.parent_aliases(table).chain(other_names).collect(),
+            originals: self.originals_of(&version),
             columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
             added_later,
             earlier: earlier.map(|version| Arc::clone(&version.description)),
@@ -95,6 +98,7 @@ impl Lineage {
             version.inherit(named, VersionRelation::Replaced);
         }
 
+        self.relate(&mut version);
         version.inherit_inputs();
         version
     }

@@ -50,8 +50,6 @@ impl DestinationShape {
         facts: &[SourceColumn],
     ) -> Result<TableShape, ShapeError> {
         let ancestry = lineage.ancestry(table);
-        let is_named =
-            |entry: &&ShapeEntry| ancestry.all_names.iter().any(|it| entry.matches_table(it));
         let columns = table.columns.iter().map(|column| {
             let is_hidden = hidden.contains(&column.name.as_str());
             let target = if is_hidden { None } else { Some(column.name.clone()) };
@@ -61,7 +59,7 @@ impl DestinationShape {
         let mut binder = ShapeBinder {
             shape: self,
             table,
-            entries: self.entries.iter().filter(is_named).collect(),
+            entries: self.entries_of(table, &ancestry),
             types: ancestry
                 .earlier
                 .as_deref()
@@ -166,7 +164,7 @@ impl DestinationShape {
 struct ShapeBinder<'a> {
     shape: &'a DestinationShape,
     table: &'a TableDescription,
-    /// The entries that match any name that the table or its parents ever had.
+    /// The entries that match any name that the table or its parents ever had, and those of its originals.
     entries: Vec<&'a ShapeEntry>,
     ancestry: &'a TableAncestry,
     types: DescribedTypes,
@@ -177,7 +175,7 @@ struct ShapeBinder<'a> {
 
 impl<'a> ShapeBinder<'a> {
     /// Returns the entries that have a rule. One for the table's present name replaces those for its
-    /// other names, but never that of a parent.
+    /// other names and for its originals, but never that of a partitioned parent.
     fn entries_in_force(&self, has_rule: fn(&ShapeEntry) -> bool) -> Vec<&'a ShapeEntry> {
         let mut entries = self.entries.clone();
         entries.retain(|entry| has_rule(entry));
@@ -211,10 +209,10 @@ impl<'a> ShapeBinder<'a> {
         self.ancestry.added_later.iter().any(|later| is_same_name(later, name))
     }
 
-    /// Returns the holders of a name, and warns if there are none.
+    /// Returns the holders of a name, and warns if the table that the entry names has none.
     fn expected_holders(&mut self, rule: ShapeRule, entry: &ShapeEntry, name: &str) -> Vec<usize> {
         let holders = self.holders(name);
-        if holders.is_empty() && !self.is_added_later(name) {
+        if holders.is_empty() && !self.is_added_later(name) && entry.names(self.ancestry) {
             self.warnings.push(unknown_column(rule, entry, self.table, name).to_string());
         }
         holders

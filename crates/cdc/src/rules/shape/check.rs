@@ -9,8 +9,10 @@ use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::TableShape;
+use crate::generated::Inputs;
 use crate::rules::catalog::describe_columns;
 use crate::rules::{Lineage, SourceCatalog, SourceColumn};
+use crate::schema::described_types::DescribedTypes;
 
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -90,7 +92,34 @@ impl DestinationShape {
             }
         }
 
+        findings.extend(self.check_relatives(catalog, &lineage));
         findings.dedup();
+        findings
+    }
+
+    /// Checks the tables that have no rule of their own, but are covered by those of their originals.
+    fn check_relatives(&self, catalog: &SourceCatalog, lineage: &Lineage) -> Vec<ShapeFinding> {
+        let mut findings = Vec::new();
+        for (name, facts) in &catalog.tables {
+            let table = describe(catalog, name, facts);
+            let ancestry = lineage.ancestry(&table);
+            let entries = self.entries_of(&table, &ancestry);
+            if entries.is_empty() || entries.iter().any(|entry| entry.names(&ancestry)) {
+                continue;
+            }
+
+            let mut finding = match self.bind_alone(lineage, &table, &[], facts) {
+                Ok(shape) => shape.check_old_rows(catalog, facts),
+                Err(error) => Some(error.into()),
+            };
+            if let Some(ShapeFinding { error, is_warning, sql }) = &mut finding {
+                error.what = format!("{}, in {name}, which this rule covers too", error.what);
+                error.remedy = format!("{}; or leave out {name}", error.remedy);
+                // A backup is rarely updated, so it may never need its old rows.
+                *is_warning |= sql.is_some() && !catalog.inherited.contains_key(name);
+            }
+            findings.extend(finding);
+        }
         findings
     }
 
@@ -157,6 +186,14 @@ fn only_table<'a>(
 /// Returns a table as its source would describe it.
 fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> TableDescription {
     let mut table = describe_columns(name, columns);
+    if let Some(inherited) = catalog.inherited.get(name) {
+        let types = DescribedTypes::of(&table);
+        let mut inputs = Inputs::default();
+        inputs.inherit_from(inherited.iter().cloned());
+        table.notes = inputs.notes();
+        types.store_in(&mut table);
+    }
+
     for parent in catalog.parents.get(name).into_iter().flatten() {
         table.identity.parents.push(Parent { table: parent.clone(), ..Parent::default() });
     }

@@ -1,7 +1,7 @@
 //! A destination's *shape*: its `where`, `columns`, `mask` and `rename` rules. These items can change in any release.
 //!
-//! `spec` is the stored form, and `parser` reads a condition. `binding` resolves the rules against
-//! one table version, with `predicate` and `mask` for its types. The resulting [`TableShape`]
+//! `spec` is the stored form, and `parser` reads a condition. `coverage` finds a table's rules, and
+//! `binding` resolves them against one of its versions, with `predicate` and `mask` for its types. The resulting [`TableShape`]
 //! rewrites records (`record`, `rows`) and table definitions (`definition`). `check` and `differences`
 //! are used by pipeline plans, and `shaper` by webhooks and streams.
 //!
@@ -10,6 +10,7 @@
 mod binding;
 mod cells;
 mod check;
+mod coverage;
 mod definition;
 mod differences;
 mod error;

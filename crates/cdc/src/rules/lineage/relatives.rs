@@ -1,0 +1,116 @@
+//! Finds the tables whose rows a table holds under another name (rule R16): those from which it inherits, and
+//! those of which it is a work or backup table.
+
+use std::sync::Arc;
+
+use highwater_connector::{TableKey, name_part, name_parts};
+
+use super::{Lineage, LineageVersion, Names, VersionRelation};
+use crate::columns::copies::original_tables;
+use crate::generated::Inputs;
+
+/// The qualified names of the tables whose rows a table may hold.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Originals {
+    /// The tables from which it inherits, and those that it resembles in both name and columns.
+    pub resembled: Names,
+    /// All tables that it is named after. Such a name counts only if the table has a rule's columns.
+    pub named: Names,
+}
+
+impl Originals {
+    /// Returns all names.
+    pub fn all(&self) -> impl Iterator<Item = &String> {
+        self.resembled.union(&self.named)
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.resembled.extend(other.resembled.iter().cloned());
+        self.named.extend(other.named.iter().cloned());
+    }
+}
+
+impl Lineage {
+    /// Returns the originals of a table version. They are part of its [`Aliases::tables`](super::Aliases).
+    #[doc(hidden)]
+    pub fn originals(&self, key: &TableKey) -> Originals {
+        self.versions.get(key).map(|version| self.originals_of(version)).unwrap_or_default()
+    }
+
+    /// Returns all names of a version's originals, except those that the table itself has at any time.
+    pub(super) fn originals_of(&self, version: &LineageVersion) -> Originals {
+        let id = version.description.identity.id.as_ref();
+        let newest = id.and_then(|id| self.newest_by_id.get(id)).map_or(version, Arc::as_ref);
+
+        let mut originals = version.originals.clone();
+        originals.add(&newest.originals);
+        for names in [&mut originals.resembled, &mut originals.named] {
+            let holders = names.iter().filter_map(|name| self.newest_holder(name));
+            let other_names: Names = holders.flat_map(|holder| holder.tables.clone()).collect();
+            names.extend(other_names);
+            names.retain(|name| !version.tables.contains(name) && !newest.tables.contains(name));
+        }
+        originals
+    }
+
+    /// Notes the originals of a new version, and gives its columns the former names of theirs.
+    pub(super) fn relate(&self, version: &mut LineageVersion) {
+        let table = Arc::clone(&version.description);
+
+        for parent in Inputs::of(&table).inherited() {
+            if version.originals.resembled.insert(parent.clone())
+                && let Some(parent) = self.newest_holder(parent)
+            {
+                version.inherit(parent, VersionRelation::Relative);
+            }
+        }
+
+        let mut names = original_names(&table.table);
+        for parent in &table.identity.parents {
+            names.extend(original_names(&parent.table));
+        }
+        // The table that a rebuild sets aside already has the rules of its former name.
+        if names.iter().any(|name| version.tables.contains(name)) {
+            return;
+        }
+
+        for name in names {
+            if version.originals.named.insert(name.clone())
+                && let Some(original) = self.newest_holder(&name)
+            {
+                if version.has_most_columns_of(original) {
+                    version.originals.resembled.insert(name);
+                    version.inherit(original, VersionRelation::Relative);
+                } else {
+                    version.inherit(original, VersionRelation::Namesake);
+                }
+            }
+        }
+    }
+
+    /// Returns the newest version of the last table that had this name.
+    fn newest_holder(&self, name: &str) -> Option<&LineageVersion> {
+        let named = self.newest_by_name.get(name)?;
+        let id = named.description.identity.id.as_ref();
+        Some(id.and_then(|id| self.newest_by_id.get(id)).unwrap_or(named))
+    }
+}
+
+impl LineageVersion {
+    fn has_most_columns_of(&self, other: &Self) -> bool {
+        let names = other.columns.iter().map(|column| &column.name);
+        let shared = names.filter(|name| self.columns.iter().any(|own| own.name == **name));
+        2 * shared.count() > other.columns.len()
+    }
+}
+
+/// Returns the qualified names of the tables that the table `name` is named after.
+fn original_names(name: &str) -> Vec<String> {
+    let mut parts = name_parts(name);
+    let table = parts.pop().unwrap_or_default();
+    let qualifier: String = parts.iter().flat_map(|part| [name_part(part), ".".into()]).collect();
+
+    let originals = original_tables(&table);
+    originals.iter().map(|original| format!("{qualifier}{}", name_part(original))).collect()
+}

@@ -1,0 +1,54 @@
+//! Decides which entries of a shape apply to a table version (rule R16).
+
+use highwater_connector::TableDescription;
+
+use super::spec::{DestinationShape, ShapeEntry, is_same_name};
+use crate::rules::lineage::ancestry::TableAncestry;
+
+impl DestinationShape {
+    /// Returns the entries of the table's originals, and then its own, whose masks therefore prevail.
+    pub(super) fn entries_of(
+        &self,
+        table: &TableDescription,
+        ancestry: &TableAncestry,
+    ) -> Vec<&ShapeEntry> {
+        let (own, mut entries): (Vec<_>, Vec<_>) =
+            self.entries.iter().partition(|entry| entry.names(ancestry));
+        entries.retain(|entry| entry.covers_relative(table, ancestry));
+        entries.extend(own);
+        entries
+    }
+}
+
+impl ShapeEntry {
+    /// Returns true if the entry has a name that the table or its partitioned parents ever had.
+    pub(super) fn names(&self, ancestry: &TableAncestry) -> bool {
+        ancestry.all_names.iter().any(|name| self.matches_table(name))
+    }
+
+    fn covers_relative(&self, table: &TableDescription, ancestry: &TableAncestry) -> bool {
+        let spec = &self.spec;
+        if spec.condition.is_none() && spec.columns.is_none() && spec.mask.is_empty() {
+            return false;
+        }
+
+        let originals = &ancestry.originals;
+        originals.resembled.iter().any(|name| self.matches_table(name))
+            || originals.named.iter().any(|name| self.matches_table(name))
+                && self.has_column_in(table, ancestry)
+    }
+
+    /// Returns true if the table has a column that the entry masks, tests or lists. One is enough, because
+    /// a rebuild may drop the others. A listed key proves nothing, since most tables have an `id`.
+    fn has_column_in(&self, table: &TableDescription, ancestry: &TableAncestry) -> bool {
+        let tested = self.condition.iter().flat_map(|condition| condition.columns());
+        let ruled: Vec<_> = self.spec.mask.keys().map(String::as_str).chain(tested).collect();
+
+        table.columns.iter().zip(&ancestry.columns).any(|(column, names)| {
+            let mut listed = self.spec.columns.iter().flatten();
+            ruled.iter().any(|name| is_same_name(name, &column.name))
+                || names.former.iter().any(|old| ruled.iter().any(|name| is_same_name(name, old)))
+                || !column.key && listed.any(|name| is_same_name(name, &column.name))
+        })
+    }
+}
