@@ -113,8 +113,8 @@ pub use table::{
 };
 pub use translation::{PropertyOutcome, Translated, Translation};
 pub use url::{
-    FindingCause, LostPosition, RECOVERY_POLICY, SourceKind, UrlForm, UrlSettings, name_pattern,
-    wildcard_pattern,
+    FindingCause, LostPosition, RECOVERY_POLICY, SnapshotGap, SourceKind, UrlForm, UrlSettings,
+    name_pattern, wildcard_pattern,
 };
 pub use value_format::ValueFormat;
 

@@ -123,6 +123,16 @@ impl LostPosition {
     }
 }
 
+/// Data of a captured table that a snapshot can lack, although no setting excludes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum SnapshotGap {
+    /// The columns that the table's capture instance does not have.
+    UncapturedColumns,
+    /// The rows that the source's user may not read. They look like deleted ones.
+    HiddenRows,
+}
+
 /// The facts that pipelines need about one kind of source.
 pub trait SourceKind {
     /// Returns the product's name, for messages.
@@ -197,6 +207,17 @@ pub trait SourceKind {
     /// Returns `None` if a repair must use SQL, or read the whole table.
     fn key_condition(&self, _keys: &[Vec<String>]) -> Option<String> {
         None
+    }
+
+    /// Returns the data that the source's snapshots can lack.
+    fn snapshot_gap(&self) -> Option<SnapshotGap> {
+        None
+    }
+
+    /// Returns true unless the values of a dropped column or table are out of reach once the source
+    /// has passed the drop. A source that can be moved back in a log reads them again.
+    fn can_reread_dropped_values(&self) -> bool {
+        true
     }
 
     /// Classifies the error code of a finding.

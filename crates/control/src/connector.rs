@@ -1,6 +1,6 @@
 //! Stored connectors, and the settings that mean the same for every source or destination.
 
-use highwater_connector::name_pattern;
+use highwater_connector::{SnapshotGap, name_pattern};
 use serde_json::Value;
 
 use crate::text::plain;
@@ -62,12 +62,14 @@ pub struct Pipeline {
     /// Whether the connectors' hosts and ports also match the URLs that the operator gave. This can
     /// be false for the same database, because a host can have several names.
     pub has_same_hosts: bool,
+    /// The data that the source's snapshots can lack, if its kind is known and has any.
+    pub snapshot_gap: Option<SnapshotGap>,
 }
 
 impl Pipeline {
     /// Pairs two connectors that are known to belong together.
     pub const fn new(source: Connector, sink: Connector) -> Self {
-        Self { source, sink, has_same_hosts: true }
+        Self { source, sink, has_same_hosts: true, snapshot_gap: None }
     }
 
     /// Returns the name of the trail.

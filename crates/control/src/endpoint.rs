@@ -13,7 +13,7 @@ use highwater_verify::{Cause, Database, Engine, Error};
 
 use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
-use crate::remedy::Remedy;
+use crate::remedy::{RENAME, Remedy};
 use crate::text::{printable, segment};
 
 /// The limit on each statement of a check.
@@ -185,10 +185,11 @@ impl Endpoint {
         {
             let kept =
                 kept.map_or("the default schema".to_owned(), |name| format!("schema {name}"));
+            let rename = operator.wording(RENAME.into());
             operator.warn(&printable(
                 format!(
                     "the existing pipeline keeps writing to {kept}. For a copy in schema {wanted}, \
-                     add --name NAME"
+                     {rename}"
                 )
                 .as_bytes(),
             ));

@@ -63,6 +63,8 @@ pub struct Details {
     pub lists_source_findings: bool,
     /// Whether the only cause is that destinations need old rows, which statements can make the source log.
     pub lacks_old_rows: bool,
+    /// The qualified names of the tables whose old rows a target needs, and the source does not log.
+    pub tables_without_old_rows: Vec<String>,
     /// Whether the operation is known to have changed nothing.
     pub is_unchanged: bool,
 }
@@ -92,6 +94,17 @@ impl CommandError {
         self.details.remedy = remedy.into().map(mask_url_passwords);
         self.remedy = self.details.remedy.to_string();
         self
+    }
+
+    /// Makes the error print its remedy in the terms of a pipeline file.
+    pub fn for_file(self) -> Self {
+        let mut remedy = self.details.remedy.clone();
+        if remedy.command == remedy.file {
+            return self;
+        }
+
+        remedy.command.clone_from(&remedy.file);
+        self.remedy(remedy)
     }
 
     /// Puts `context` before the cause, as in "created, but …".

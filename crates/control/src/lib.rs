@@ -18,6 +18,7 @@
 //! assert_eq!(error.details.remedy.form, "choose another name");
 //! ```
 
+mod choice;
 mod client;
 pub mod cluster;
 pub mod connector;
@@ -42,6 +43,7 @@ pub mod internal {
     pub use highwater_api::internal::{ConnectorState, ConnectorStatus};
     pub use highwater_api::snapshots::SnapshotCause;
 
+    pub use crate::choice::yaml_scalar;
     pub use crate::client::{Client, ListedStream, if_found};
     pub use crate::ownership::claims::{TopicClaims, TopicRole, table_topics};
     pub use crate::ownership::inspection::{

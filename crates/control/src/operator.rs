@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::error::CommandError;
+use crate::remedy::Remedy;
 use crate::text::safe;
 
 /// Something that an operation reports while it runs.
@@ -91,6 +92,11 @@ pub trait Operator {
     /// a server, for the sender of a request.
     fn is_local(&self) -> bool {
         false
+    }
+
+    /// Returns advice in the operator's terms, for a message. The default is a command's.
+    fn wording(&self, advice: Remedy) -> String {
+        advice.command
     }
 
     /// Returns one of the operator's environment variables, unless it is empty.

@@ -1,22 +1,33 @@
-//! Remedies whose steps have one wording for the command line and one for the console's forms.
+//! Remedies whose steps have one wording each for a command, a pipeline file and the console's forms.
 
 use std::fmt;
 
-/// A step that the user of a command and the user of a form take differently. It displays as the
+pub use crate::choice::Choice;
+
+/// A step that the users of a command, a file and a form take differently. It displays as the
 /// command's step.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
     command: &'static str,
+    file: &'static str,
     form: &'static str,
 }
 
 /// Repeat the operation.
-pub const RETRY: Step = Step { command: "run this command again", form: "check again" };
+pub const RETRY: Step =
+    Step { command: "run this command again", file: "run this command again", form: "check again" };
 /// Give the pipeline another name.
-pub const RENAME: Step = Step { command: "add --name NAME", form: "choose another name" };
+pub const RENAME: Step = Step {
+    command: "add --name NAME",
+    file: "choose another `name:`",
+    form: "choose another name",
+};
 /// Let the sink replace the rows that the target has.
-pub const OVERWRITE: Step =
-    Step { command: "add --overwrite", form: "tick “Replace existing rows”" };
+pub const OVERWRITE: Step = Step {
+    command: "add --overwrite",
+    file: "add `overwrite: true`",
+    form: "tick “Replace existing rows”",
+};
 
 impl fmt::Display for Step {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -30,13 +41,15 @@ impl fmt::Display for Step {
 pub struct Remedy {
     /// The sentence for the command line.
     pub command: String,
+    /// The sentence for the user of a pipeline file.
+    pub file: String,
     /// The sentence for a form.
     pub form: String,
     /// The lines of SQL to which the sentence refers.
     pub sql: Vec<String>,
 }
 
-/// Joins texts, [`Step`]s and other remedies into one [`Remedy`].
+/// Joins texts, [`Step`]s, [`Choice`]s and other remedies into one [`Remedy`].
 #[macro_export]
 macro_rules! remedy {
     ($($part:expr),+ $(,)?) => {
@@ -45,9 +58,15 @@ macro_rules! remedy {
 }
 
 impl Remedy {
-    /// Creates a remedy from its two wordings.
+    /// Creates a remedy from its wordings for a command and a form. A file gets the command's.
     pub fn either(command: impl Into<String>, form: impl Into<String>) -> Self {
-        Self { command: command.into(), form: form.into(), sql: Vec::new() }
+        let command = command.into();
+        Self { file: command.clone(), command, form: form.into(), sql: Vec::new() }
+    }
+
+    /// Replaces the wording for a file.
+    pub fn in_file(self, file: impl Into<String>) -> Self {
+        Self { file: file.into(), ..self }
     }
 
     /// Asks for the password that a command takes from `variable`, and that a form calls `label`.
@@ -62,6 +81,7 @@ impl Remedy {
     pub fn then(mut self, part: impl Into<Self>) -> Self {
         let part = part.into();
         self.command += &part.command;
+        self.file += &part.file;
         self.form += &part.form;
         self.with_sql(part.sql)
     }
@@ -75,13 +95,14 @@ impl Remedy {
     /// Passes every text through `edit`, for example to remove secrets.
     pub fn map(&self, edit: impl Fn(&str) -> String) -> Self {
         Self::either(edit(&self.command), edit(&self.form))
+            .in_file(edit(&self.file))
             .with_sql(self.sql.iter().map(|line| edit(line)))
     }
 }
 
 impl From<Step> for Remedy {
     fn from(step: Step) -> Self {
-        Self::either(step.command, step.form)
+        Self::either(step.command, step.form).in_file(step.file)
     }
 }
 

@@ -69,6 +69,7 @@ pub(crate) fn feeding(
                 && keys.all(|key| has_same_setting(candidate, key))
         })?;
         let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());
+        pipeline.snapshot_gap = form.kind().snapshot_gap();
         pipeline.has_same_hosts = evidence == SinkMatch::Exact
             && ["database.hostname", "database.port"]
                 .iter()

@@ -10,7 +10,7 @@ use crate::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::remedy;
-use crate::remedy::{RENAME, RETRY, Remedy};
+use crate::remedy::{Choice, RENAME, RETRY, Remedy};
 use crate::selection::internal::{selectable_tables, with_present_names};
 use crate::selection::{Narrowing, selected};
 use crate::server::findings::prerequisites_of;
@@ -26,13 +26,11 @@ pub fn rejected(what: &str, remedy: impl Into<Remedy>) -> CommandError {
     CommandError::unchanged(Exit::Refused, REJECTED, printable(what.as_bytes())).remedy(remedy)
 }
 
-/// Returns the error for a name that another pipeline has.
+/// Returns the error for a name that another pipeline has. `alternative` is for the user of a command.
 pub fn name_taken(what: String, alternative: &str) -> CommandError {
-    CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(remedy![
-        RENAME,
-        " for a separate pipeline; or, ",
-        alternative
-    ])
+    let remedy = remedy![RENAME, " for a separate pipeline; or, ", alternative];
+    CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
+        .remedy(remedy.in_file("give the destination or the pipeline another `name:`"))
 }
 
 /// The part of the source's schema that new tables get.
@@ -204,9 +202,8 @@ impl Draft {
             let what = format!(
                 "with {FOLLOW_IDS_KEY}=true, the copy of a renamed table would lack its rows"
             );
-            return Err(
-                CommandError::usage(what).remedy(format!("omit --set {FOLLOW_IDS_KEY}=true"))
-            );
+            let setting = Choice::source_setting(FOLLOW_IDS_KEY, "true");
+            return Err(CommandError::usage(what).remedy(remedy!["omit ", setting]));
         }
         Ok(Map::from_iter([(FOLLOW_IDS_KEY.to_owned(), "false".into())]))
     }

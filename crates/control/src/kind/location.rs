@@ -75,7 +75,7 @@ impl<R: Inventory + Verifier + Clone + 'static> Target for Location<R> {
 
     fn accept(&self, options: &ReplicateOptions) -> Result<(), CommandError> {
         match self.settings.keys().find(|key| options.sink_settings.contains_key(*key)) {
-            Some(key) => Err(CommandError::usage(format!("--sink-set cannot set {key}"))
+            Some(key) => Err(CommandError::usage(format!("{key} cannot be given as a setting"))
                 .remedy("put it in the target URL")),
             None => Ok(()),
         }

@@ -96,6 +96,11 @@ pub trait TargetKind: Send + Sync {
         Needs::of_copy(settings)
     }
 
+    /// Returns true if its sinks can take their first rows from the source, instead of the trail.
+    fn takes_direct_copy(&self) -> bool {
+        false
+    }
+
     /// Returns the target of a stored sink, so that the server can finish its schema. `draft` has both
     /// connectors' configurations with their secrets resolved. Contacts nothing.
     ///

@@ -1,9 +1,9 @@
-//! What a destination needs of its source. No I/O.
+//! The needs that a destination has of its source. No I/O.
 
 use super::{Settings, setting};
 
-/// What one destination, with its settings, needs of its source. The planner derives the source's
-/// settings from the needs of all destinations. The default needs nothing.
+/// The needs of one destination with its settings. The planner derives the source's settings from
+/// the needs of all destinations. The default needs nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Needs {

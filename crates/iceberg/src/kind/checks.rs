@@ -7,10 +7,11 @@ use highwater_control::connector::is_set;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Draft, rejected};
 use highwater_control::operator::Operator;
-use highwater_control::remedy::Remedy;
+use highwater_control::remedy;
+use highwater_control::remedy::{Choice, RENAME, Remedy};
 use highwater_control::selection::qualified;
 use highwater_control::server::Server;
-use highwater_control::text::{plain, printable, shell_word};
+use highwater_control::text::{plain, printable};
 use highwater_verify::{Database, Engine, Listed};
 use serde_json::Value;
 
@@ -132,11 +133,8 @@ pub(super) fn refuse_collisions(lake: &LakeReader, tables: &[Listed]) -> Result<
             };
             let keeps_name = rank(&source) > rank(&other);
             let renamed = if keeps_name { other } else { source };
-            let setting = format!("{}={}_2", table_key(&renamed, "name"), copy.table);
-            return Err(rejected(
-                &what,
-                format!("add --sink-set {}", shell_word(&printable(setting.as_bytes()))),
-            ));
+            let setting = sink_setting(&table_key(&renamed, "name"), &format!("{}_2", copy.table));
+            return Err(rejected(&what, remedy!["add ", setting]));
         }
     }
     Ok(())
@@ -157,12 +155,21 @@ pub(super) async fn refuse_other_cluster(
         "the target belongs to a connector {} of another server or data folder",
         plain(&sink["name"])
     );
-    let remedy = format!(
-        "to continue that pipeline, use its --url or --data-dir; to keep both, add --name NAME --sink-set {NAMESPACE}=NAME; \
-         to overwrite its tables, add --sink-set {}",
-        shell_word(&format!("{REPLACED_CLUSTER}={}", printable(owner.as_bytes())))
-    );
-    Err(rejected(&what, Remedy::either(remedy, "choose another location")))
+    let mut remedy = remedy![
+        "to continue that pipeline, use its --url or --data-dir; to keep both, ",
+        RENAME,
+        Remedy::from(" ").in_file(" and add "),
+        sink_setting(NAMESPACE, "NAME"),
+        "; to overwrite its tables, add ",
+        sink_setting(REPLACED_CLUSTER, &owner)
+    ];
+    "choose another location".clone_into(&mut remedy.form);
+    Err(rejected(&what, remedy))
+}
+
+/// Names a setting whose key or value may come from the source or the lake.
+fn sink_setting(key: &str, value: &str) -> Choice {
+    Choice::sink_setting(&printable(key.as_bytes()), &printable(value.as_bytes()))
 }
 
 /// Fails if the name of a table's copy belongs to a table that this sink did not create.
@@ -179,11 +186,12 @@ pub(super) fn refuse_foreign_tables(
         };
         let what =
             format!("the Iceberg table {} already exists, and {owner}", lake.copy_name(&source));
-        let own_name = shell_word(&format!("{}=NAME", table_key(&source, "name")));
-        let remedy = format!(
-            "add --sink-set {NAMESPACE}=NAME, or choose another target; for an existing copy, add --sink-set {}",
-            printable(own_name.as_bytes())
-        );
+        let remedy = remedy![
+            "add ",
+            sink_setting(NAMESPACE, "NAME"),
+            ", or choose another target; for an existing copy, add ",
+            sink_setting(&table_key(&source, "name"), "NAME")
+        ];
         return Err(rejected(&what, remedy));
     }
     Ok(())

@@ -51,6 +51,10 @@ impl TargetKind for IcebergKind {
         SCHEME
     }
 
+    fn takes_direct_copy(&self) -> bool {
+        true
+    }
+
     fn form(&self) -> Form {
         let choice = Field::new(
             "Iceberg",

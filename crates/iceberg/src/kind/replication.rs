@@ -20,7 +20,7 @@ use highwater_control::kind::{
 };
 use highwater_control::operator::Operator;
 use highwater_control::remedy;
-use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::remedy::{RENAME, RETRY, Remedy};
 use highwater_control::selection::qualified;
 use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
@@ -111,10 +111,13 @@ fn warn_of_split_tables(operator: &dyn Operator, draft: &Draft) {
         && draft.source_config[VIA_ROOT].is_null()
         && let Some(table) = draft.tables.iter().flatten().find(|table| table.is_partitioned)
     {
+        let advice = remedy![RENAME, ", or add this destination in a pipeline file"]
+            .in_file("add this destination to a new pipeline");
         operator.warn(&format!(
             "each partition of {} becomes a table of its own, because the existing source publishes \
-             them so; for one table, add --name NAME, or add this destination in a pipeline file",
-            safe(&table.name)
+             them so; for one table, {}",
+            safe(&table.name),
+            operator.wording(advice)
         ));
     }
 }
@@ -165,7 +168,7 @@ impl Target for IcebergTarget {
 
     fn accept(&self, options: &ReplicateOptions) -> Result<(), CommandError> {
         match PLACE_KEYS.iter().find(|key| options.sink_settings.contains_key(**key)) {
-            Some(key) => Err(CommandError::usage(format!("--sink-set cannot set {key}"))
+            Some(key) => Err(CommandError::usage(format!("{key} cannot be given as a setting"))
                 .remedy("put it in the target URL")),
             None => Ok(()),
         }

@@ -15,7 +15,7 @@ use highwater_connector::{ConnectorError, SinkConnector};
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::host::Host;
 use highwater_control::kind::{
-    Draft, Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind, Verifier,
+    Draft, Field, Form, Naming, Needs, Place, Settings, SinkUrl, Target, TargetKind, Verifier,
     literal_setting, rejected, setting,
 };
 use highwater_control::operator::Operator;
@@ -88,6 +88,13 @@ impl TargetKind for KafkaKind {
             server: self.server.get().cloned(),
             tables: Vec::new(),
         }))
+    }
+
+    fn needs(&self, _settings: &Settings) -> Needs {
+        // The consumers of topics react to each change, also during the first snapshot.
+        let mut needs = Needs::of_consumer();
+        needs.every_change = true;
+        needs
     }
 
     fn stored_target(&self, _draft: &mut Draft) -> CommandResult<Option<Box<dyn Target>>> {

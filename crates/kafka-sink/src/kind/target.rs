@@ -2,7 +2,6 @@
 
 use async_trait::async_trait;
 use highwater_cdc::rules::shape;
-use highwater_cdc::schema::NEED_EVENTS_KEY;
 use highwater_control::connector::is_set;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::CommandError;
@@ -28,11 +27,6 @@ use crate::settings::keys::{
     CLIENT_KEYS, FORMAT, KEY_SCHEMAS, PARTITIONS, PASSWORD, REGISTRY_URL, REPLICATION, SERVERS,
     TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
 };
-
-/// Source settings to override, as `[key, unwanted, wanted]`. The unwanted values are the defaults of a
-/// source that feeds only table copies. Topics need whole rows, and each row only once.
-const SOURCE_OVERRIDES: [[&str; 3]; 2] =
-    [["snapshot.read.order", "auto", "key"], ["cdc.lob.unchanged.mode", "omit", "reselect"]];
 
 pub(super) struct KafkaTarget {
     pub(super) brokers: Vec<String>,
@@ -97,21 +91,7 @@ impl Target for KafkaTarget {
         _api: &dyn Server,
         draft: &Draft,
     ) -> CommandResult<Map<String, Value>> {
-        let mut settings = draft.settings_for_names()?;
-        // Consumers of topics react to each change, also during the first snapshot.
-        if draft.source.is_some()
-            && draft.stored_sink.is_none()
-            && draft.source_config[NEED_EVENTS_KEY].is_null()
-        {
-            settings.insert(NEED_EVENTS_KEY.to_owned(), "true".into());
-        }
-        for [key, unwanted, wanted] in SOURCE_OVERRIDES {
-            if is_set(&draft.source_config, key, unwanted) && !draft.source_given.contains_key(key)
-            {
-                settings.insert(key.to_owned(), wanted.into());
-            }
-        }
-        Ok(settings)
+        draft.settings_for_names()
     }
 
     async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> CommandResult<()> {

@@ -27,6 +27,7 @@ pub(super) async fn check(
     let copied = copied_tables(api, draft).await?;
 
     let mut fixes = BTreeSet::new();
+    let mut tables = BTreeSet::new();
     if source.engine == Engine::Postgres {
         let rows = source.rows(OMITTABLE_COLUMNS).await?;
         for [schema, table, column, quoted] in rows.into_iter().flat_map(<[String; 4]>::try_from) {
@@ -34,6 +35,7 @@ pub(super) async fn check(
             let mut sent = received.tables.get(&name).into_iter().flat_map(|it| &it.columns);
             if !copied.contains(&name) && sent.any(|it| it.name == column && !it.is_key) {
                 fixes.insert(format!("ALTER TABLE {quoted} REPLICA IDENTITY FULL"));
+                tables.insert(name);
             }
         }
     } else if copied.is_empty()
@@ -45,11 +47,13 @@ pub(super) async fn check(
     if fixes.is_empty() {
         return Ok(());
     }
-    Err(rejected(
+    let mut error = rejected(
         "the format row replaces each row whole, but the source's updates can omit unchanged values",
         format!(
             "use the format debezium, or run in the source database: {}",
             Vec::from_iter(fixes).join("; ")
         ),
-    ))
+    );
+    error.details.tables_without_old_rows.extend(tables);
+    Err(error)
 }

@@ -168,9 +168,9 @@ impl PipelineSpec {
         Mistake::new(line, cause, suggestion).into_error(&self.place(line))
     }
 
-    /// Makes an error name the line of this file that caused it.
+    /// Makes an error name the line of this file that caused it, and advise in the file's terms.
     pub(crate) fn locate(&self, line: usize, error: CommandError) -> CommandError {
-        error.after(&self.place(line))
+        error.for_file().after(&self.place(line))
     }
 
     fn place(&self, line: usize) -> String {

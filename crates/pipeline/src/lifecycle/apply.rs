@@ -77,7 +77,7 @@ pub(super) async fn apply_spec(
     if request.set_replica_identity && checked.as_ref().err().is_none_or(may_lack_identity) {
         let changes = Changes::between(context, &wanted, &pipeline, observed)?;
         let checks = Checks { context, wanted: &wanted, pipeline: &pipeline };
-        if Box::pin(checks.set_identities(&changes)).await? {
+        if Box::pin(checks.set_identities(&changes, checked.as_ref().err())).await? {
             checked = check().await.map_err(after_setting);
         }
     }

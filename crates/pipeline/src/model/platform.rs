@@ -10,6 +10,7 @@ use highwater_control::error::CommandError;
 use highwater_control::internal::LogInspector;
 use highwater_control::kind::{Kinds, Settings};
 use highwater_control::operator::{Event, Operator};
+use highwater_control::remedy::Remedy;
 use highwater_control::server::Server;
 use serde_json::Value;
 
@@ -153,6 +154,10 @@ impl Notes {
 }
 
 impl Operator for Notes {
+    fn wording(&self, advice: Remedy) -> String {
+        advice.file
+    }
+
     fn report(&self, event: Event<'_>) {
         let Some(message) = event.message() else { return };
         let note = message.to_string().trim().to_owned();

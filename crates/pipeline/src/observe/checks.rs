@@ -145,7 +145,10 @@ impl Checks<'_> {
             let copy = copy.and_then(|copy| copy.rebuilding(reshaped, changes.form));
             match copy {
                 Ok(copy) => checked.copies.push(copy),
-                Err(error) => obstacles.add_target(self.located(part, error))?,
+                Err(error) => {
+                    let error = Box::pin(self.with_identity_offer(error, changes)).await;
+                    obstacles.add_target(self.located(part, error))?;
+                }
             }
         }
         obstacles.refuse()?;

@@ -8,17 +8,18 @@ use highwater_control::connector::{
 use highwater_control::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
-use highwater_control::kind::{Draft, ReplicateOptions, Settings, Target, TargetKind};
+use highwater_control::kind::{Draft, Needs, ReplicateOptions, Settings, Target, TargetKind};
 use highwater_control::operator::{Event, Operator};
+use highwater_control::remedy::Remedy;
 use highwater_control::server::Server;
 use highwater_control::text::{plain, shell_word};
 use serde_json::{Map, Value, json};
 
 use super::checks::{Checks, with_login_remedy};
 use crate::audit::scope;
-use crate::model::{listed, refused};
+use crate::model::{listed, refused, settings_of};
 use crate::plan::changes::{Changes, DestinationChange};
-use crate::plan::{options, overwrite, table_changes};
+use crate::plan::{defaults, options, overwrite, table_changes};
 use crate::source::plan::{TABLES, TRAIL};
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -27,6 +28,7 @@ type Result<T> = std::result::Result<T, CommandError>;
 pub(crate) struct CheckedCopy {
     pub(crate) draft: Draft,
     pub(crate) target: Box<dyn Target>,
+    pub(super) needs: Needs,
     /// The settings that the sink needs in the source connector.
     pub(crate) source_settings: Map<String, Value>,
     /// The records of earlier pipelines' rules, if a new pipeline overwrites their copy.
@@ -36,17 +38,19 @@ pub(crate) struct CheckedCopy {
 impl CheckedCopy {
     /// Rejects the options that do not apply, without contacting anything.
     pub(super) fn new(
+        operator: &dyn Operator,
         form: &dyn UrlForm,
         kind: &dyn TargetKind,
         target: Box<dyn Target>,
         options: ReplicateOptions,
     ) -> Result<Self> {
-        options::check(&options, form.kind(), &kind.form())?;
+        options::check(operator, &options, form.kind(), &kind.form())?;
         target.accept(&options)?;
 
+        let needs = defaults::needs_of(Some(kind), &settings_of(&json!(options.sink_settings)));
         let mut draft = Draft::default();
         draft.options = options;
-        Ok(Self { draft, target, source_settings: Map::new(), earlier_rules: Vec::new() })
+        Ok(Self { draft, target, needs, source_settings: Map::new(), earlier_rules: Vec::new() })
     }
 
     /// Sets the configuration that the source will have. `given` is the operator's part of it.
@@ -72,6 +76,7 @@ impl CheckedCopy {
         form: &dyn UrlForm,
     ) -> Result<()> {
         self.source_settings = self.target.source_settings(api, &self.draft).await?;
+        self.source_settings.extend(defaults::for_added_copy(self.needs, &self.draft));
         self.source_settings.extend(table_changes::setting(api.operator(), form, &self.draft));
         Ok(())
     }
@@ -206,7 +211,8 @@ impl Checks<'_> {
             options.overwrite = false;
         }
 
-        let mut copy = CheckedCopy::new(form, kind, kind.target(&wanted.url, &login)?, options)?;
+        let target = kind.target(&wanted.url, &login)?;
+        let mut copy = CheckedCopy::new(&login, form, kind, target, options)?;
         self.describe_source(&mut copy, form, changes)?;
         copy.draft.source = endpoint;
         copy.draft.sink.clone_from(&wanted.part.name);
@@ -305,6 +311,10 @@ struct TargetLogin<'a> {
 impl Operator for TargetLogin<'_> {
     fn report(&self, event: Event<'_>) {
         self.operator.report(event);
+    }
+
+    fn wording(&self, advice: Remedy) -> String {
+        self.operator.wording(advice)
     }
 
     fn variable(&self, name: &str) -> Option<String> {

@@ -1,5 +1,6 @@
 //! Collects the obstacles in a file's source and targets, so that one attempt shows them all.
 
+use highwater_cdc::rules::SourceCatalog;
 use highwater_connector::FindingCause;
 use highwater_control::error::CommandError;
 use highwater_control::kind::REJECTED;
@@ -37,6 +38,8 @@ impl FileObstacles {
         }
         let mut error = CommandError::unchanged(first.exit, &first.code, what).remedy(remedy);
         error.details.lacks_old_rows = first.details.lacks_old_rows;
+        error.details.tables_without_old_rows =
+            self.0.iter().flat_map(|it| it.details.tables_without_old_rows.clone()).collect();
         Err(error)
     }
 }
@@ -82,11 +85,39 @@ impl Checks<'_> {
         obstacles.0.push(error);
     }
 
+    /// Offers the replica identities that would end a target's error, if all of them are safe.
+    pub(super) async fn with_identity_offer(
+        &self,
+        mut error: CommandError,
+        changes: &Changes<'_>,
+    ) -> CommandError {
+        let tables = std::mem::take(&mut error.details.tables_without_old_rows);
+        if !tables.is_empty()
+            && let Ok(Some(catalog)) = self.rule_catalog(&changes.source.after).await
+            && tables.iter().all(|table| has_safe_statement(&catalog, table))
+            && let Ok(Some(missing)) = self.missing_identities(changes, &tables).await
+        {
+            error.details.lacks_old_rows = true;
+            error.details.tables_without_old_rows = tables;
+            return missing.offer(error);
+        }
+        error
+    }
+
     /// Sets the missing replica identities, if the source's user may. Returns true if it has set any.
-    pub(crate) async fn set_identities(&self, changes: &Changes<'_>) -> Result<bool, CommandError> {
+    /// `failure` is the error of the file's checks.
+    pub(crate) async fn set_identities(
+        &self,
+        changes: &Changes<'_>,
+        failure: Option<&CommandError>,
+    ) -> Result<bool, CommandError> {
         let operator = self.context.api.operator();
-        let unmet = Box::pin(self.unmet_needs(changes)).await?;
-        let missing = self.missing_identities(changes, &unmet.alterable()).await?;
+        let mut tables = Box::pin(self.unmet_needs(changes)).await?.alterable();
+        if let Some(error) = failure {
+            tables.extend_from_slice(&error.details.tables_without_old_rows);
+        }
+
+        let missing = self.missing_identities(changes, &tables).await?;
         let Some(missing) = missing else { return Ok(false) };
         if !missing.can_be_set() {
             operator.warn(&format!(
@@ -108,4 +139,12 @@ impl Checks<'_> {
         let config = &changes.source.after;
         MissingIdentities::find(self.endpoint(config)?, &json!(config), need_old_rows).await
     }
+}
+
+/// Returns true if a statement makes the source log the old rows of a table, or of a partitioned
+/// table above it, and lets the application's updates continue (rule R8).
+fn has_safe_statement(catalog: &SourceCatalog, table: &String) -> bool {
+    let parents = catalog.parents.get(table).into_iter().flatten();
+    let mut names = parents.chain([table]);
+    names.any(|name| catalog.old_values.iter().any(|it| it.table == *name && it.sql.is_some()))
 }

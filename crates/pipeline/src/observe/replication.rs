@@ -5,7 +5,7 @@ use highwater_connector::FindingCause;
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, ConnectorState};
-use highwater_control::kind::{Draft, Kinds, Needs, REJECTED, ReplicateOptions, name_taken};
+use highwater_control::kind::{Draft, Kinds, REJECTED, ReplicateOptions, name_taken};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy::Remedy;
 use highwater_control::server::Server;
@@ -34,7 +34,6 @@ pub(crate) struct RequestedCopy {
     pub(crate) request: SourceRequest,
     pub(crate) plan: SourceConfigBuilder,
     pub(crate) copy: CheckedCopy,
-    needs: Needs,
     /// Whether the source, the target and the sink's settings allow a direct copy.
     can_copy_directly: bool,
 }
@@ -57,14 +56,13 @@ impl RequestedCopy {
 
         let mut plan = SourceConfigBuilder::new(&request, kinds, &|name| operator.variable(name))?;
         let kind = kinds.target(target_url)?;
-        let mut copy =
-            CheckedCopy::new(plan.form, kind, kind.target(target_url, operator)?, options)?;
+        let target = kind.target(target_url, operator)?;
+        let mut copy = CheckedCopy::new(operator, plan.form, kind, target, options)?;
 
         let draft = &mut copy.draft;
         let settings = settings_of(&json!(draft.options.sink_settings));
         let is_possible = direct::is_possible(engine, kind);
-        let needs = kind.needs(&settings);
-        let obstacle = needs.direct_copy_obstacle;
+        let obstacle = copy.needs.direct_copy_obstacle;
         if draft.options.copies_directly == Some(true) {
             if !is_possible {
                 let what = "--copy direct needs PostgreSQL, MySQL or MariaDB as its source, and a \
@@ -87,7 +85,7 @@ impl RequestedCopy {
 
         let reader = TrailReader::new(Kind::Copy, &draft.sink, Some(kind), &settings);
         plan.add_defaults(of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &[reader]));
-        Ok(Self { request, plan, copy, needs, can_copy_directly })
+        Ok(Self { request, plan, copy, can_copy_directly })
     }
 
     /// Checks both databases. `is_foreground` tells whether the server runs in this process.
@@ -101,7 +99,7 @@ impl RequestedCopy {
         draft.is_foreground = is_foreground;
         draft.stored_source = client.config(&draft.name).await?;
         draft.stored_sink = client.config(&draft.sink).await?;
-        if self.needs.unchanged_values {
+        if self.copy.needs.unchanged_values {
             require_whole_rows(&mut self.plan, draft.stored_source.as_ref());
         }
         self.update_draft()?;

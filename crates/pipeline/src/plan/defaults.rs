@@ -3,13 +3,15 @@
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::UrlForm;
-use highwater_control::kind::{Needs, Settings, TargetKind, setting};
+use highwater_control::connector::is_set;
+use highwater_control::kind::{Draft, Needs, Settings, TargetKind, setting};
 use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::text::plain;
 use highwater_verify::Engine;
 use serde_json::{Map, Value};
 
 use super::direct;
+use super::shape::settings::stored_shape;
 use crate::model::pipeline::Kind;
 use crate::model::policy::EntryPolicy;
 use crate::webhook::WEBHOOK_MODE;
@@ -47,6 +49,8 @@ impl<'a> TrailReader<'a> {
 pub(crate) fn needs_of(target: Option<&dyn TargetKind>, settings: &Settings) -> Needs {
     let mut needs = target.map_or_else(Needs::of_consumer, |target| target.needs(settings));
     needs.every_change |= is_for_events(setting(settings, WEBHOOK_MODE));
+    // A row that an update moves into a filter is new to the destination.
+    needs.unchanged_values |= stored_shape(settings).has_filters();
     needs
 }
 
@@ -59,6 +63,27 @@ pub(crate) fn for_whole_rows<'a>(
 ) -> Option<(String, String)> {
     let key = form.key(UNCHANGED_VALUES);
     (stored(key) == Some(OMIT) && !is_given(key)).then(|| (key.to_owned(), "reselect".to_owned()))
+}
+
+/// Returns the settings that meet a new copy's needs in a source whose defaults were chosen without
+/// that copy. The operator's own settings stay.
+pub(crate) fn for_added_copy(needs: Needs, draft: &Draft) -> Map<String, Value> {
+    let mut settings = Map::new();
+    if draft.stored_sink.is_some() {
+        return settings;
+    }
+
+    let source = &draft.source_config;
+    if needs.each_row_once && is_set(source, READ_ORDER, "auto") {
+        settings.insert(READ_ORDER.to_owned(), "key".into());
+    }
+    // Only a source that can be queried has this setting.
+    if needs.every_change && draft.source.is_some() && source[NEED_EVENTS_KEY].is_null() {
+        settings.insert(NEED_EVENTS_KEY.to_owned(), "true".into());
+    }
+
+    settings.retain(|key, _| !draft.source_given.contains_key(key));
+    settings
 }
 
 /// Returns the defaults of a new source with these `readers`. `engine` is `None` for a source that
@@ -146,4 +171,27 @@ pub(crate) fn webhook_begin(mode: &str, is_trail_new: bool) -> &'static str {
 
 fn is_for_events(mode: &str) -> bool {
     mode.trim().eq_ignore_ascii_case("events")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_new_copy_that_needs_each_row_once_changes_a_default_order() {
+        let order_for = |needs, draft: &Draft| for_added_copy(needs, draft).remove(READ_ORDER);
+        let mut draft = Draft::default();
+        draft.source_config = json!({ READ_ORDER: "auto" });
+        assert_eq!(order_for(Needs::of_consumer(), &draft), Some("key".into()));
+        assert_eq!(order_for(Needs::default(), &draft), None);
+
+        draft.stored_sink = Some(json!({}));
+        assert_eq!(order_for(Needs::of_consumer(), &draft), None);
+
+        draft.stored_sink = None;
+        draft.source_given.insert(READ_ORDER.to_owned(), "auto".into());
+        assert_eq!(order_for(Needs::of_consumer(), &draft), None);
+    }
 }

@@ -9,12 +9,9 @@ use serde_json::Value;
 pub(crate) const SUGGESTION: &str = "If nothing else needs the existing rows from the trail, --copy direct \
     makes the first copy of a new pipeline faster.";
 
-/// The kinds of target whose sinks take a direct copy.
-const TARGET_KINDS: [&str; 2] = ["sql", "iceberg"];
-
 /// Returns true if a source of this engine can copy directly to this kind of target.
 pub(crate) fn is_possible(source: Option<Engine>, target: &dyn TargetKind) -> bool {
-    source.is_some() && TARGET_KINDS.contains(&target.name())
+    source.is_some() && target.takes_direct_copy()
 }
 
 /// Returns the value of [`SINK_KEY`] for these sinks, whatever their order is (rule U10). Returns

@@ -3,31 +3,39 @@
 use highwater_connector::SourceKind;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Form, ReplicateOptions, SchemaLevel};
+use highwater_control::operator::Operator;
+use highwater_control::remedy::{Choice, Remedy};
 
 pub(crate) fn check(
+    operator: &dyn Operator,
     options: &ReplicateOptions,
     source: &dyn SourceKind,
     target: &Form,
 ) -> Result<(), CommandError> {
     let copies_schema = options.schema.is_some_and(|level| level != SchemaLevel::None);
-    let for_databases = [
+    let for_databases: [(bool, Remedy, &str); 4] = [
         (
             copies_schema,
-            "--schema",
+            Choice::Schema.into(),
             "the tables get their columns and key, and have no indexes or constraints",
         ),
-        (options.lower_case_names, "--lower-case-names", "the tables keep the source's names"),
-        (options.dry_run, "--dry-run", "it prints SQL, and this sink runs none"),
+        (
+            options.lower_case_names,
+            Choice::LowerCaseNames.into(),
+            "the tables keep the source's names",
+        ),
+        (options.dry_run, "--dry-run".into(), "it prints SQL, and this sink runs none"),
         (
             options.overwrite,
-            "--overwrite",
+            Choice::Overwrite.into(),
             "the sink writes only tables that it created, so drop any other table of the same name",
         ),
     ];
-    for (is_given, flag, reason) in for_databases {
+    for (is_given, option, reason) in for_databases {
         if is_given && !target.is_database {
-            let what = format!("{flag} does not apply to {} tables", target.choice.label);
-            return Err(CommandError::usage(what).remedy(format!("omit {flag}; {reason}")));
+            let option = operator.wording(option);
+            let what = format!("{option} does not apply to {} tables", target.choice.label);
+            return Err(CommandError::usage(what).remedy(format!("omit {option}; {reason}")));
         }
     }
 
@@ -36,9 +44,10 @@ pub(crate) fn check(
         return Err(CommandError::usage(what).remedy("omit --lower-case-names"));
     }
     if copies_schema && !source.is_queryable() && !source.has_definitions() {
-        let what = format!("--schema cannot copy the definitions of {}", source.product());
+        let schema = operator.wording(Choice::Schema.into());
+        let what = format!("{schema} cannot copy the definitions of {}", source.product());
         return Err(CommandError::usage(what)
-            .remedy("omit --schema; new tables get their columns and primary key"));
+            .remedy(format!("omit {schema}; new tables get their columns and primary key")));
     }
     Ok(())
 }

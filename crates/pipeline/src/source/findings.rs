@@ -6,7 +6,7 @@ use highwater_control::connector::PASSWORD;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
 use highwater_control::remedy;
-use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::remedy::{Choice, RETRY, Remedy};
 use highwater_control::selection::internal::EXTENSION_TABLES;
 use highwater_control::server::findings::{prerequisites, prerequisites_and_warnings};
 use highwater_control::text::{or_dash, plain, safe};
@@ -89,6 +89,7 @@ impl FindingsReview {
     /// Turns the warnings that suggest a mistyped name into errors. `stored` is the configuration
     /// of an existing connector.
     pub(super) fn of(
+        operator: &dyn Operator,
         plan: &SourceConfigBuilder,
         config: &Value,
         stored: Option<&Value>,
@@ -125,7 +126,7 @@ impl FindingsReview {
         }
 
         if has_new_exclusions {
-            reject_unmatched_columns(&mut findings, &plain(&config[EXCLUDED_COLUMNS]));
+            reject_unmatched_columns(operator, &mut findings, &plain(&config[EXCLUDED_COLUMNS]));
         }
         if plan.given.contains_key(tables_key) {
             findings.iter_mut().for_each(|finding| name_tables_flag(finding, tables_key));
@@ -258,13 +259,17 @@ pub(crate) fn is_login_refused(
 
 /// Turns the warning about a pattern of `list` that matches no column into an error, because the
 /// column that a mistyped name was meant to hide would be captured.
-fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
+fn reject_unmatched_columns(operator: &dyn Operator, findings: &mut [Value], list: &str) {
+    let option = operator.wording(Choice::ExcludedColumns.into());
     for json in findings {
         let finding = CheckFinding::of(json);
         if finding.is_about(EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(&finding, list))
         {
             json["severity"] = "error".into();
-            json["do"] = format!("correct --exclude-columns, which takes TABLE.COLUMN. {OPTIONAL_HINT}; its table must exist").into();
+            json["do"] = format!(
+                "correct {option}, which takes TABLE.COLUMN. {OPTIONAL_HINT}; its table must exist"
+            )
+            .into();
         }
     }
 }
@@ -297,7 +302,7 @@ mod tests {
 
     fn is_rejected(finding: Value) -> bool {
         let mut findings = [finding];
-        reject_unmatched_columns(&mut findings, "t.email,t.crad");
+        reject_unmatched_columns(&(), &mut findings, "t.email,t.crad");
         findings[0]["severity"] == "error"
     }
 
@@ -307,8 +312,13 @@ mod tests {
         for (keys, expected) in [(json!([EXCLUDED_COLUMNS]), "warning"), (json!([]), "error")] {
             let finding =
                 json!({ "severity": "warning", "code": "PG_TABLE_MISSING", "keys": keys });
-            let review =
-                FindingsReview::of(&plan, &json!({ TABLES: "a" }), Some(&json!({})), vec![finding]);
+            let review = FindingsReview::of(
+                &(),
+                &plan,
+                &json!({ TABLES: "a" }),
+                Some(&json!({})),
+                vec![finding],
+            );
             assert_eq!(review.unwrap().findings[0]["severity"], expected);
         }
     }
@@ -319,7 +329,7 @@ mod tests {
         let config = json!({ EXCLUDED_TABLES: "a" });
         for (stored, expected) in [(None, "error"), (Some(&config), "warning")] {
             let finding = json!({ "severity": "warning", "code": "PG_TABLE_MISSING" });
-            let review = FindingsReview::of(&plan, &config, stored, vec![finding]);
+            let review = FindingsReview::of(&(), &plan, &config, stored, vec![finding]);
             assert_eq!(review.unwrap().findings[0]["severity"], expected);
         }
     }

@@ -80,7 +80,7 @@ pub(crate) async fn checked_config(
             Err(error) if lacks_password => return Err(error.remedy(with_password)),
             checked => checked?.unwrap_or_default(),
         };
-        let review = FindingsReview::of(plan, &proposed, stored, findings)?;
+        let review = FindingsReview::of(api.operator(), plan, &proposed, stored, findings)?;
         if review.is_busy {
             operator.report(Event::SourceBusy);
         }
@@ -137,7 +137,7 @@ pub(crate) async fn check_connector(
     }
 
     let findings = configs::check(api, &plan.name, &proposed, true).await?.unwrap_or_default();
-    let review = FindingsReview::of(plan, &proposed, stored, findings)?;
+    let review = FindingsReview::of(api.operator(), plan, &proposed, stored, findings)?;
     if review.is_busy {
         api.operator().report(Event::SourceBusy);
     }

@@ -9,7 +9,8 @@ use highwater_control::endpoint::invalid_url;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Kinds;
 use highwater_control::operator::Operator;
-use highwater_control::remedy::{RENAME, Remedy};
+use highwater_control::remedy;
+use highwater_control::remedy::{Choice, RENAME, Remedy};
 use highwater_control::text::safe;
 use highwater_database::{unwrapped_url, url_scheme};
 use serde_json::{Map, Value};
@@ -91,7 +92,9 @@ impl SourceConfigBuilder {
             let what = format!(
                 "the name must be 2 to {MAX_NAME} letters, digits, - or _, and start with a letter"
             );
-            let advice = Remedy::either("use --name ", "use the name ").then(name_for(&name));
+            let advice = Remedy::either("use --name ", "use the name ")
+                .in_file("use the name ")
+                .then(name_for(&name));
             return Err(CommandError::usage(what).remedy(advice));
         }
 
@@ -319,11 +322,16 @@ pub(crate) fn table_lists(
     tables: &[String],
 ) -> Result<Vec<(String, String)>, CommandError> {
     if tables.iter().any(|table| table.trim().is_empty()) {
-        return Err(CommandError::usage("--tables has an empty name")
-            .remedy("write --tables orders,customers"));
+        return Err(empty_name(Choice::Tables, "orders,customers"));
     }
     let lists = form.table_settings(database, tables).into_iter();
     Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
+}
+
+/// Returns the error for the list of an `option`, with an `example` of a valid one.
+fn empty_name(option: impl Into<Remedy>, example: &str) -> CommandError {
+    let example = Remedy::from(format!(" {example}")).in_file(format!(" as [{example}]"));
+    CommandError::usage("a list has an empty name").remedy(remedy!["write ", option, example])
 }
 
 /// Returns the list for `--exclude-tables`.
@@ -337,8 +345,7 @@ fn excluded_tables(
         let what = format!("--exclude-tables cannot be combined with {key}");
         return Err(CommandError::usage(what).remedy("omit one of them"));
     } else if request.exclude_tables.iter().any(|table| table.trim().is_empty()) {
-        return Err(CommandError::usage("--exclude-tables has an empty name")
-            .remedy("write --exclude-tables audit_log,sessions"));
+        return Err(empty_name(Choice::ExcludedTables, "audit_log,sessions"));
     }
     let patterns: Vec<_> = request.exclude_tables.iter().map(|it| table_pattern(it)).collect();
     Ok(patterns.join(","))
@@ -357,7 +364,7 @@ fn excluded_columns(
         let what = format!("--exclude-columns cannot be combined with {EXCLUDED_COLUMNS}");
         return Err(CommandError::usage(what).remedy("omit one of them"));
     }
-    column_list("--exclude-columns", &request.exclude_columns, table_pattern)
+    column_list(&Choice::ExcludedColumns.into(), &request.exclude_columns, table_pattern)
 }
 
 /// Returns the error for a source that reports a mistyped column only after its start, when the values are captured.
@@ -379,7 +386,8 @@ fn revealed_columns(
 ) -> Result<Vec<Revealed>, CommandError> {
     let excluded = patterns(exclusions(given));
     let parse = |name: &String| {
-        let pattern = column_list("--reveal-columns", std::slice::from_ref(name), &table_pattern)?;
+        let pattern =
+            column_list(&"--reveal-columns".into(), std::slice::from_ref(name), &table_pattern)?;
         let column = Revealed { name: name.trim().to_owned(), pattern };
         if excluded.iter().any(|entry| column.is_entry(entry)) {
             let what = format!("{} cannot be both excluded and revealed", safe(name));
@@ -398,15 +406,13 @@ pub(super) fn exclusions(config: &Map<String, Value>) -> &str {
 /// Converts a flag's columns to a list of regular expressions. `table_pattern` converts a table's
 /// name as `--tables` does.
 fn column_list(
-    flag: &str,
+    option: &Remedy,
     columns: &[String],
     table_pattern: impl Fn(&str) -> String,
 ) -> Result<String, CommandError> {
     let pattern = |text: &String| {
-        column_pattern(text, &table_pattern).ok_or_else(|| {
-            CommandError::usage(format!("{flag} has an empty name"))
-                .remedy(format!("write {flag} customers.email,password_hash"))
-        })
+        column_pattern(text, &table_pattern)
+            .ok_or_else(|| empty_name(option.clone(), "customers.email,password_hash"))
     };
     Ok(columns.iter().map(pattern).collect::<Result<Vec<_>, _>>()?.join(","))
 }

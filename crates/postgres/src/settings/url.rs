@@ -49,6 +49,11 @@ impl SourceKind for Url {
         true
     }
 
+    fn can_reread_dropped_values(&self) -> bool {
+        // A slot cannot go back.
+        false
+    }
+
     fn cause_of(&self, code: &str) -> Option<FindingCause> {
         match code {
             "PG_LOGIN_REFUSED" => Some(FindingCause::LoginRefused),

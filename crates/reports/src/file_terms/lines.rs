@@ -1,7 +1,7 @@
 //! Writes a connector's settings as the lines of a pipeline file.
 
 use highwater_connector::remedy::Setting;
-use serde_json::Value;
+use highwater_control::internal::yaml_scalar;
 
 /// One line for each setting that a file does not take under `settings`: the key, and the name of its member.
 /// The name ends with `[]` for a list of names, and is `-` if a file cannot change the setting.
@@ -41,11 +41,11 @@ pub(super) fn of_settings(settings: &[Setting]) -> Option<Vec<String>> {
     for Setting { key, value, .. } in settings {
         match member_of(key) {
             FileMember::Fixed => return None,
-            FileMember::Scalar(name) => lines.push(format!("{name}: {}", scalar(value))),
+            FileMember::Scalar(name) => lines.push(format!("{name}: {}", yaml_scalar(value))),
             FileMember::Names(name) if let Some(names) = names(value) => {
                 lines.push(format!("{name}: [{}]", names.join(", ")));
             }
-            _ => under_settings.push(format!("  {}: {}", scalar(key), scalar(value))),
+            _ => under_settings.push(format!("  {}: {}", yaml_scalar(key), yaml_scalar(value))),
         }
     }
 
@@ -60,15 +60,9 @@ fn names(patterns: &str) -> Option<Vec<String>> {
     let name = |pattern: &str| {
         let parts: Vec<_> = pattern.trim().split(r"\.").map(|it| it.replace(".*", "*")).collect();
         let name = parts.join(".");
-        name.chars().all(|it| it.is_alphanumeric() || "_.*".contains(it)).then(|| scalar(&name))
+        name.chars()
+            .all(|it| it.is_alphanumeric() || "_.*".contains(it))
+            .then(|| yaml_scalar(&name))
     };
     patterns.split(',').filter(|pattern| !pattern.is_empty()).map(name).collect()
-}
-
-/// Formats a text as a YAML scalar. One that needs quotes becomes a JSON string, which is YAML on one line.
-pub(super) fn scalar(text: &str) -> String {
-    let is_plain = text.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))
-        && !["null", "yes", "no", "on", "off"].contains(&text.to_lowercase().as_str());
-    if is_plain { text.to_owned() } else { Value::from(text).to_string() }
 }

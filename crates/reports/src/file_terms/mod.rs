@@ -2,9 +2,8 @@
 //!
 //! A connector advises an [`Action`], and does not know where its settings come from. The same
 //! action is written here as lines for the file, because the file's next version could undo a patch.
-//! `lines` writes the settings, and `flags` handles the advice of the checks before a change.
+//! `lines` writes the settings. The checks of a plan name a file's members themselves, with `Choice`.
 
-mod flags;
 mod lines;
 #[cfg(test)]
 mod tests;
@@ -14,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_api::overview::ConnectorOverview;
 use highwater_connector::remedy::{Action, Command, Kind, NEXT_STEP, Setting, pieces, steps};
 use highwater_connector::{CONNECTOR_NAME, Finding};
+use highwater_control::internal::yaml_scalar;
 use highwater_control::text::shell_word;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,7 +50,7 @@ impl FileTerms {
 
     /// Rewrites an error or a note of the file's plan.
     pub fn plan_advice(&self, text: &str) -> String {
-        self.replace_commands(&flags::as_members(text), Occasion::Planning)
+        self.replace_commands(text, Occasion::Planning)
     }
 
     /// Rewrites the remedy of a finding about the pipeline's file or connectors.
@@ -155,6 +155,12 @@ impl FileTerms {
         };
         let action = if is_in_file { command.action() } else { None };
 
+        // The file would create a deleted source again, and its destinations would have no input.
+        if matches!(action, Some(Action::Delete { .. })) && *connector == self.pipeline {
+            return result
+                .push_str(&format!("highwater pipeline delete {}", shell_word(connector)));
+        }
+
         let Some(edit) = action.as_ref().and_then(|action| self.edit(connector, action)) else {
             result.push_str(text);
             if !is_planning && matches!(action, Some(Action::Patch(_))) {
@@ -192,6 +198,7 @@ impl FileTerms {
                 Some(format!("remove {} from {part} in {path}, ", lines::name_in_file(key)?))
             }
             Action::Update => Some(format!("correct {part} in {path}, ")),
+            Action::Delete { .. } => Some(format!("remove {part} from {path}, ")),
             _ => None,
         }
     }
@@ -205,9 +212,9 @@ impl FileTerms {
         let mut lines = if connector == self.pipeline {
             vec!["source:".to_owned()]
         } else if let Some(key) = self.key_of(connector) {
-            vec!["destinations:".to_owned(), format!("  {}:", lines::scalar(key))]
+            vec!["destinations:".to_owned(), format!("  {}:", yaml_scalar(key))]
         } else {
-            let name = lines::scalar(connector);
+            let name = yaml_scalar(connector);
             vec!["destinations:".to_owned(), format!("  {name}:  # the one with name: {name}")]
         };
 

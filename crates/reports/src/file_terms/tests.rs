@@ -45,25 +45,13 @@ fn a_change_that_the_file_cannot_make_keeps_its_command() {
 }
 
 #[test]
-fn a_plan_advises_members_instead_of_flags() {
-    for (advice, expected) in [
-        ("To copy those too, add --schema full.", "To copy those too, add `schema: full`."),
-        (
-            "add --sink-set 'f=${a} b', or",
-            "add `f: \"${a} b\"` under the destination's `settings:`, or",
-        ),
-        (
-            "add --set a=b --overwrite",
-            "add `a: b` under the source's `settings:` `overwrite: true`",
-        ),
-        (
-            "with --lower-case-names",
-            "with `quote.identifiers: false` under the destination's `settings:`",
-        ),
-        ("--sink-set cannot set k", "`settings:` cannot set k"),
-        ("highwater replicate A B --schema full", "highwater replicate A B --schema full"),
-        ("pg_dump --schema-only -- é", "pg_dump --schema-only -- é"),
+fn a_deletion_becomes_a_change_of_the_pipeline() {
+    let delete = Action::Delete { drops_slot: true };
+    for (command, expected) in [
+        (delete.of("shop"), "highwater pipeline delete shop".to_owned()),
+        (delete.of("shop-copy"), format!("remove destination copy from /f.yaml, {APPLY}")),
+        (delete.of("other"), delete.of("other")),
     ] {
-        assert_eq!(terms().plan_advice(advice), expected);
+        assert_eq!(terms().remedy(&command), expected);
     }
 }

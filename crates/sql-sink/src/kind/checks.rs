@@ -10,7 +10,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::reads_only;
 use highwater_control::kind::rejected;
 use highwater_control::remedy;
-use highwater_control::remedy::{OVERWRITE, Remedy};
+use highwater_control::remedy::{Choice, OVERWRITE, Remedy};
 use highwater_control::selection::{Narrowing, name_filter, selected};
 use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde::Deserialize;
@@ -167,7 +167,12 @@ pub(super) async fn check_target(
             let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
             return Err(rejected(
                 &format!("{other} and {table} would both be written to {copy}"),
-                "leave one out with --tables, or add --sink-set 'table.name.format=${source.schema}_${source.table}'",
+                remedy![
+                    "leave one out with ",
+                    Choice::Tables,
+                    ", or add ",
+                    Choice::sink_setting("table.name.format", "${source.schema}_${source.table}")
+                ],
             ));
         }
     }

@@ -10,6 +10,7 @@ use highwater_control::kind::internal::{
 };
 use highwater_control::kind::{Draft, rejected};
 use highwater_control::operator::Operator;
+use highwater_control::remedy::Choice;
 use highwater_control::selection::Narrowing;
 use highwater_control::text::safe;
 use highwater_database::conversion::LongDecimals;
@@ -71,24 +72,18 @@ impl FitRemedy {
     }
 
     fn advice(self, operator: &dyn Operator) -> String {
-        let set = |effect: &str, key: &str, value: &str| {
-            if operator.is_local() {
-                format!("to {effect}, add --sink-set {key}={value}")
-            } else {
-                format!("to {effect}, add `{key}: {value}` to the destination's settings")
-            }
-        };
-
-        match self {
-            Self::TruncateTimes => set("cut off the last digits", "time.truncate.enabled", "true"),
-            Self::RoundFractions => set("round long fractions", "convert.long.decimals", "round"),
+        let (effect, key, value) = match self {
+            Self::TruncateTimes => ("cut off the last digits", "time.truncate.enabled", "true"),
+            Self::RoundFractions => ("round long fractions", "convert.long.decimals", "round"),
             Self::RoundOrNull => {
-                set("store NULL for numbers out of range", "convert.long.decimals", "round_or_null")
+                ("store NULL for numbers out of range", "convert.long.decimals", "round_or_null")
             }
             Self::WiderColumn => {
-                "if the source has one, give the target's column a type that holds it".to_owned()
+                return "if the source has one, give the target's column a type that holds it"
+                    .to_owned();
             }
-        }
+        };
+        format!("to {effect}, add {}", operator.wording(Choice::sink_setting(key, value).into()))
     }
 }
 

@@ -6,6 +6,8 @@ use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_control::connector::is_set;
 use highwater_control::error::CommandError;
 use highwater_control::kind::Draft;
+use highwater_control::remedy;
+use highwater_control::remedy::Choice;
 use highwater_control::server::Server;
 use highwater_control::text::{plain, segment};
 use http::Method;
@@ -86,9 +88,8 @@ impl EvolutionChoice {
         let consumers_follow_ids = if configs.is_source_setting_given {
             if skips_rename_snapshot && !sink_follows {
                 let what = format!("{FOLLOW_IDS_KEY}=true needs a sink with {KEY}={FOLLOW}");
-                return Err(
-                    CommandError::usage(what).remedy(format!("add --sink-set {KEY}={FOLLOW}"))
-                );
+                let setting = Choice::sink_setting(KEY, FOLLOW);
+                return Err(CommandError::usage(what).remedy(remedy!["add ", setting]));
             }
             None
         } else if skips_rename_snapshot && !sink_follows {

@@ -4,6 +4,8 @@
 //! duplicates under the exact names, and the application would read the empty ones.
 
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::remedy;
+use highwater_control::remedy::{Choice, Remedy};
 use highwater_verify::{Database, Engine, Listed, TableName, TargetNames};
 
 use super::earlier_copy::read_columns;
@@ -54,7 +56,11 @@ pub(super) async fn check(
             "the target has these names in lower case, so they would get no values: {}",
             listed(&folded_names)
         ),
-        advice: "add --lower-case-names, which is the sink's quote.identifiers=false".into(),
+        advice: remedy![
+            "add ",
+            Choice::LowerCaseNames,
+            Remedy::from(", which is the sink's quote.identifiers=false").in_file("")
+        ],
         sql: Vec::new(),
     }))
 }

@@ -73,6 +73,10 @@ impl TargetKind for SqlKind {
         ""
     }
 
+    fn takes_direct_copy(&self) -> bool {
+        true
+    }
+
     fn form(&self) -> Form {
         let choice = Field::new(
             "Another database",

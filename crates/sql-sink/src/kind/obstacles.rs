@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::REJECTED;
 use highwater_control::remedy;
-use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::remedy::{Choice, RETRY, Remedy};
 use highwater_control::text::printable;
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
@@ -155,7 +155,12 @@ impl Features {
         listed(&names)
     }
 
-    fn obstacle(&self, kind: &'static str, problem: &str, advice: &str) -> Option<TargetObstacle> {
+    fn obstacle(
+        &self,
+        kind: &'static str,
+        problem: &str,
+        advice: impl Into<Remedy>,
+    ) -> Option<TargetObstacle> {
         self.of(kind).next()?;
         let mut sql: Vec<_> = self.of(kind).map(|feature| feature.removal.clone()).collect();
         sql.dedup();
@@ -172,7 +177,7 @@ impl Features {
             self.obstacle(
                 "view",
                 "these names belong to views or other objects that are not ordinary tables",
-                "replace them with tables, or leave them out with --tables",
+                remedy!["replace them with tables, or leave them out with ", Choice::Tables],
             ),
             self.obstacle("policy", "row-level security restricts the user in these tables", ""),
         ];
@@ -212,8 +217,8 @@ impl Features {
              user with the TRIGGER privilege",
             // That setting would also let foreign keys stop the first copy.
             match self.of("link").next() {
-                None => "to accept any triggers, add --sink-set foreign.key.checks=true",
-                Some(_) => "",
+                None => remedy!["to accept any triggers, add ", Choice::sink_setting(CHECKS_KEY, "true")],
+                Some(_) => Remedy::default(),
             },
         );
 

@@ -5,7 +5,9 @@ use std::process::{Command, Stdio};
 
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit, blocking};
-use highwater_control::remedy::RETRY;
+use highwater_control::kind::SchemaLevel;
+use highwater_control::remedy;
+use highwater_control::remedy::{Choice, RETRY};
 use highwater_control::text::printable;
 use highwater_database::Address;
 use highwater_database::internal::Pooler;
@@ -70,7 +72,8 @@ async fn refuse_pooler(login: &Login) -> Result<(), CommandError> {
             )))
         }
         None => {
-            let what = "--schema full needs another connection to the source, which failed";
+            let what =
+                "a copy of the full schema needs another connection to the source, which failed";
             Err(CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", what)
                 .remedy(format!("check that the source accepts connections; then {RETRY}")))
         }
@@ -141,11 +144,15 @@ impl PgDump {
         });
 
         outcome.await?.map(|dump| self.roles.in_dump(dump)).map_err(|cause| {
-            let what = format!("--schema full needs pg_dump, which failed: {cause}");
-            CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", printable(what.as_bytes())).remedy(format!(
-                "put a pg_dump of the source's release or later on the PATH, and let the user read every selected \
-                 table; or use --schema tables; then {RETRY}"
-            ))
+            let what = format!("a copy of the full schema needs pg_dump, which failed: {cause}");
+            let remedy = remedy![
+                "put a pg_dump of the source's release or later on the PATH, and let the user read \
+                 every selected table; or use ",
+                Choice::SchemaLevel(SchemaLevel::Tables),
+                format!("; then {RETRY}")
+            ];
+            let what = printable(what.as_bytes());
+            CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", what).remedy(remedy)
         })
     }
 }

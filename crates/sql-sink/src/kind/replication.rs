@@ -14,10 +14,11 @@ use highwater_control::host::Permission;
 use highwater_control::internal::Client;
 use highwater_control::kind::internal::{ReceivedTables, SettingChanges, copied_tables};
 use highwater_control::kind::{
-    CutoverLog, CutoverTarget, Draft, SinkMatch, Target, TargetCheck, Verifier, VerifyOptions,
-    name_taken, rejected,
+    CutoverLog, CutoverTarget, Draft, SchemaLevel, SinkMatch, Target, TargetCheck, Verifier,
+    VerifyOptions, name_taken, rejected,
 };
 use highwater_control::operator::Operator;
+use highwater_control::remedy::Choice;
 use highwater_control::selection::internal::with_present_names;
 use highwater_control::selection::{Narrowing, qualified};
 use highwater_control::server::Server;
@@ -276,14 +277,16 @@ impl SqlTarget {
             return;
         }
         if draft.options.schema.is_none() {
-            operator.note("To copy those too, add --schema full.");
+            let full = operator.wording(Choice::SchemaLevel(SchemaLevel::Full).into());
+            operator.note(&format!("To copy those too, add {full}."));
         }
 
         if self.endpoint.engine == Engine::Postgres && !is_set(sink, KEEPS_CASE, "false") {
-            operator.note(
+            operator.note(&format!(
                 "Names keep their case, so PostgreSQL needs quotes around those with capitals. A new \
-                 pipeline with --lower-case-names avoids that.",
-            );
+                 pipeline with {} avoids that.",
+                operator.wording(Choice::LowerCaseNames.into())
+            ));
         }
     }
 

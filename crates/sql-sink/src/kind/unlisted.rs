@@ -5,7 +5,7 @@
 
 use highwater_control::error::CommandError;
 use highwater_control::remedy;
-use highwater_control::remedy::OVERWRITE;
+use highwater_control::remedy::{Choice, OVERWRITE};
 use highwater_verify::{Database, Engine, TableName};
 
 use super::checks::{
@@ -80,7 +80,9 @@ pub(super) async fn check_target(
         problems.extend(filled.map(|obstacle| TargetObstacle {
             what: format!("{} if the source has a table of that name", obstacle.what),
             advice: remedy![
-                "name the source's tables with --tables; or, to discard those rows, ",
+                "name the source's tables with ",
+                Choice::Tables,
+                "; or, to discard those rows, ",
                 OVERWRITE
             ],
             ..obstacle

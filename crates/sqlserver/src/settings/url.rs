@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{
-    FindingCause, LostPosition, SourceKind, UrlForm, UrlSettings, wildcard_pattern,
+    FindingCause, LostPosition, SnapshotGap, SourceKind, UrlForm, UrlSettings, wildcard_pattern,
 };
 use highwater_database::DatabaseUrl;
 
@@ -36,6 +36,10 @@ impl SourceKind for Url {
 
     fn product(&self) -> &'static str {
         "SQL Server"
+    }
+
+    fn snapshot_gap(&self) -> Option<SnapshotGap> {
+        Some(SnapshotGap::UncapturedColumns)
     }
 
     fn is_comparable(&self) -> bool {

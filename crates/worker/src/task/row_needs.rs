@@ -24,7 +24,7 @@ use crate::storage::{Cluster, log_error};
 /// The offset of each table's last record that does not meet a sink's needs.
 pub(crate) type UnsuitableRecords = BTreeMap<String, i64>;
 
-/// What a sink needs of each record, beyond a key and the changed values.
+/// A sink's needs of each record, beyond a key and the changed values.
 #[derive(Default)]
 pub(crate) struct RowNeeds {
     /// The sink's `where`, with the rules that decide which values it sends.

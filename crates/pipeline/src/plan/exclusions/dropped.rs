@@ -61,9 +61,8 @@ impl Removal {
             all.extend(removal.map(|removal| Self { destination, ..removal }));
         }
 
-        // An operator can move another source back in its log. The older values then arrive under new
-        // ids, so only their names keep them hidden.
-        if changes.form.is_none_or(|form| form.schemes().first() != Some(&"postgres")) {
+        // Values that are read again can arrive under new ids, so only their names keep them hidden.
+        if changes.form.is_none_or(|form| form.kind().can_reread_dropped_values()) {
             for removal in &mut all {
                 removal.entries.exclude_tables.clear();
                 removal.entries.columns.clear();

@@ -38,7 +38,7 @@ pub(super) const MAX_TABLES: usize = 100;
 const MAX_CLASSES: usize = 5_000;
 
 fn invalid_selection(what: String) -> ConnectorError {
-    let remedy = "name 1 to 100 tables, such as --tables incident,sys_user";
+    let remedy = "name 1 to 100 tables, such as incident and sys_user";
     ConnectorError::stop("SNOW_TABLES", ErrorKind::Configuration, what, remedy)
 }
 

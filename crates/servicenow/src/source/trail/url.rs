@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use highwater_connector::{FindingCause, SourceKind, UrlForm, UrlSettings, wildcard_pattern};
+use highwater_connector::{
+    FindingCause, SnapshotGap, SourceKind, UrlForm, UrlSettings, wildcard_pattern,
+};
 use highwater_database::DatabaseUrl;
 
 use super::scan::{is_listable, with_ids};
@@ -35,6 +37,10 @@ impl SourceKind for Url {
             "SNOW_TABLES" => Some(FindingCause::TableUnusable),
             _ => None,
         }
+    }
+
+    fn snapshot_gap(&self) -> Option<SnapshotGap> {
+        Some(SnapshotGap::HiddenRows)
     }
 
     fn is_comparable(&self) -> bool {

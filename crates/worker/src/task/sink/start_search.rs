@@ -44,7 +44,7 @@ pub(super) struct StartSearch {
     pub(super) resets_to_earliest: bool,
     /// Whether the sink starts from snapshots even if the trail has lost no record.
     pub(super) needs_snapshots: bool,
-    /// What the sink needs of each record, if that is more than every source provides.
+    /// The sink's needs of each record, if they exceed what every source provides.
     pub(super) row_needs: Option<Arc<RowNeeds>>,
     /// The ends that the topic had when the sink first started with `begin=now`.
     pub(super) first_ends: Option<TopicEnds>,
