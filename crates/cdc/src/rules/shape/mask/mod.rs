@@ -1,6 +1,13 @@
 //! Replaces a column's values with NULL, a constant or a keyed hash.
+//!
+//! `template` and `permutation` give a hash the form that an application expects, and `document` masks parts of JSON.
 
+mod document;
+mod permutation;
 mod spec;
+mod template;
+#[cfg(test)]
+mod tests;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +16,10 @@ use highwater_data::json_string::{self, Escapes};
 use ring::hmac;
 use uuid::Uuid;
 
-pub use self::spec::MaskSpec;
+use self::document::DocumentMask;
+use self::permutation::ShapePermutation;
+pub use self::spec::{MaskError, MaskSpec};
+use self::template::HashTemplate;
 use super::rows::text_of;
 use crate::apply::decode_binary;
 use crate::rules::times::{clock, is_in_calendar, timestamp};
@@ -18,6 +28,7 @@ use crate::schema::described_types::DescribedType;
 
 /// Every column with enough room gets the same 128 bits, so that columns of different lengths join.
 const HASH_BYTES: usize = 16;
+const HASH_DIGITS: usize = 2 * HASH_BYTES;
 
 /// A mask that fits its column's type.
 #[derive(Clone, Debug)]
@@ -32,12 +43,81 @@ enum MaskReplacement {
     /// The JSON of NULL or of a constant.
     Fixed(String),
     Hash(Box<hmac::Key>),
+    Text(TextHash),
+    Document(DocumentMask),
 }
 
-/// The reason why a column cannot have a mask.
-pub(super) struct MaskMisfit {
-    pub(super) what: String,
-    pub(super) remedy: String,
+/// A hash from text to text.
+#[derive(Clone, Debug)]
+enum TextHash {
+    Template(HashTemplate, Box<hmac::Key>),
+    Shape(Box<ShapePermutation>),
+}
+
+impl TextHash {
+    /// Returns `None` for an invalid template, and for a mask that is no hash.
+    fn new(spec: &MaskSpec, key: &hmac::Key) -> Option<Self> {
+        let template = match spec {
+            MaskSpec::ShapeHash { keep_first } => {
+                return Some(Self::Shape(Box::new(ShapePermutation::new(key, *keep_first))));
+            }
+            MaskSpec::Template(text) => HashTemplate::parse(text).ok()?,
+            MaskSpec::Hash => HashTemplate::plain(),
+            _ => return None,
+        };
+        Some(Self::Template(template, Box::new(key.clone())))
+    }
+
+    fn apply(&self, value: &str) -> String {
+        match self {
+            Self::Template(template, key) => template.fill(&hash_digits(key, value)),
+            Self::Shape(permutation) => permutation.apply(value),
+        }
+    }
+}
+
+impl MaskReplacement {
+    /// Fails with a remedy if the column cannot hold the mask's values.
+    fn new(
+        spec: &MaskSpec,
+        column: &Column,
+        described: &DescribedType,
+        key: Option<&hmac::Key>,
+    ) -> Result<Self, String> {
+        use LogicalType::{Binary, Json, Text, Uuid};
+        const SET_KEY: &str = "set mask_key";
+
+        match (spec, &described.logical) {
+            (MaskSpec::Null, _) => Ok(Self::Fixed("null".to_owned())),
+            (MaskSpec::Constant(text), _) => {
+                let json = constant_json(text, column, described);
+                Ok(Self::Fixed(json.ok_or("write a constant that the type can hold")?))
+            }
+            (MaskSpec::Hash, Text | Binary | Uuid) => {
+                Ok(Self::Hash(Box::new(key.ok_or(SET_KEY)?.clone())))
+            }
+            (MaskSpec::Hash, _) => {
+                Err("use null or a constant: hash needs a text, binary or UUID column".into())
+            }
+            (MaskSpec::Template(_) | MaskSpec::ShapeHash { .. }, Text) => {
+                let hash = key.and_then(|key| TextHash::new(spec, key)).ok_or(SET_KEY)?;
+                if let (TextHash::Template(template, _), Some(limit)) = (&hash, described.length) {
+                    template.check_length(limit)?;
+                }
+                Ok(Self::Text(hash))
+            }
+            (MaskSpec::Template(_) | MaskSpec::ShapeHash { .. }, _) => {
+                Err("use null or a constant: this mask needs a text column".into())
+            }
+            // A masked document can be longer than the original.
+            (MaskSpec::Fields(fields), Json | Text) if described.length.is_none() => {
+                Ok(Self::Document(DocumentMask::new(fields, key).ok_or(SET_KEY)?))
+            }
+            (MaskSpec::Fields(_), _) => {
+                Err("mask the whole column: fields needs JSON, or text of unlimited length".into())
+            }
+        }
+    }
 }
 
 impl ColumnMask {
@@ -47,44 +127,21 @@ impl ColumnMask {
         column: &Column,
         described: DescribedType,
         key: Option<&hmac::Key>,
-    ) -> Result<Self, MaskMisfit> {
-        let misfit = |what: &str, remedy: &str| MaskMisfit {
-            what: format!("column {}, of type {:.60}, {what}", column.name, column.source_type),
-            remedy: remedy.to_owned(),
-        };
+    ) -> Result<Self, MaskError> {
+        let subject = format!("column {}, of type {:.60},", column.name, column.source_type);
+        spec.check()?;
+        let replacement = MaskReplacement::new(spec, column, &described, key)
+            .map_err(|remedy| MaskError::new(format!("{subject} cannot have this mask"), remedy))?;
 
-        let mask = Self::of_type(spec, column, described, key)
-            .map_err(|remedy| misfit("cannot have this mask", remedy))?;
+        let mask = Self { spec: spec.clone(), described, replacement };
         if column.key && !mask.keeps_distinct() {
-            let remedy = "a key allows only hash, with room for 32 characters or 16 bytes";
-            return Err(misfit("is part of the key, which the mask would break", remedy));
+            return Err(MaskError::new(
+                format!("{subject} is part of the key, which the mask would break"),
+                "a key allows only hash, with room for 32 characters or 16 bytes, a template with \
+                 the whole {hash}, or {hash: shape}",
+            ));
         }
         Ok(mask)
-    }
-
-    /// Fails with a remedy if the column cannot hold the mask's values.
-    fn of_type(
-        spec: &MaskSpec,
-        column: &Column,
-        described: DescribedType,
-        key: Option<&hmac::Key>,
-    ) -> Result<Self, &'static str> {
-        use LogicalType::{Binary, Text, Uuid};
-
-        let replacement = match (spec, key) {
-            (MaskSpec::Null, _) => MaskReplacement::Fixed("null".to_owned()),
-            (MaskSpec::Constant(text), _) => {
-                let json = constant_json(text, column, &described);
-                MaskReplacement::Fixed(json.ok_or("write a constant that the type can hold")?)
-            }
-            (MaskSpec::Hash, Some(key)) if matches!(described.logical, Text | Binary | Uuid) => {
-                MaskReplacement::Hash(Box::new(key.clone()))
-            }
-            (MaskSpec::Hash, _) => {
-                return Err("use null or a constant: hash needs a text, binary or UUID column");
-            }
-        };
-        Ok(Self { spec: spec.clone(), described, replacement })
     }
 
     /// Returns the mask as it was written.
@@ -94,9 +151,24 @@ impl ColumnMask {
 
     /// Returns true if different values stay different, as a key or a unique column requires.
     pub fn keeps_distinct(&self) -> bool {
-        let is_text = self.described.logical == LogicalType::Text;
-        let needed = if is_text { 2 * HASH_BYTES } else { HASH_BYTES };
-        self.spec == MaskSpec::Hash && self.described.length.is_none_or(|length| length >= needed)
+        match &self.replacement {
+            MaskReplacement::Fixed(_) | MaskReplacement::Document(_) => false,
+            MaskReplacement::Hash(_) => {
+                let is_text = self.described.logical == LogicalType::Text;
+                let needed = if is_text { HASH_DIGITS } else { HASH_BYTES };
+                self.described.length.is_none_or(|length| length >= needed)
+            }
+            MaskReplacement::Text(TextHash::Template(template, _)) => template.has_whole_hash(),
+            MaskReplacement::Text(TextHash::Shape(_)) => true,
+        }
+    }
+
+    /// Returns the paths of `fields` that none of these values has.
+    pub fn absent_paths(&self, values: &[&str]) -> Vec<&str> {
+        match &self.replacement {
+            MaskReplacement::Document(document) => document.absent_paths(values),
+            _ => Vec::new(),
+        }
     }
 
     /// Masks a value that has the text form of records. NULL stays NULL.
@@ -111,50 +183,65 @@ impl ColumnMask {
             return Some(format!("\\x{}", base16ct::lower::encode_string(&masked)));
         }
 
-        match &self.replacement {
-            MaskReplacement::Fixed(json) => text_of(json).map(String::from),
-            MaskReplacement::Hash(key) => Some(self.hash(key, value)),
-        }
+        self.replace(value)
     }
 
     /// Appends the JSON that replaces the JSON of a value.
     pub(super) fn write(&self, json: &str, out: &mut Vec<u8>) {
         match (&self.replacement, text_of(json)) {
-            (_, None) => out.extend_from_slice(b"null"),
-            (MaskReplacement::Fixed(fixed), _) => out.extend_from_slice(fixed.as_bytes()),
-            (MaskReplacement::Hash(key), Some(value)) => {
-                json_string::write(out, &self.hash(key, &value), Escapes::Record);
-            }
+            (MaskReplacement::Fixed(fixed), Some(_)) => out.extend_from_slice(fixed.as_bytes()),
+            (_, value) => match value.and_then(|value| self.replace(&value)) {
+                Some(text) => json_string::write(out, &text, Escapes::Record),
+                None => out.extend_from_slice(b"null"),
+            },
         }
+    }
+
+    fn replace(&self, value: &str) -> Option<String> {
+        Some(match &self.replacement {
+            MaskReplacement::Fixed(json) => text_of(json)?.into_owned(),
+            MaskReplacement::Hash(key) => self.hash(key, value),
+            MaskReplacement::Text(hash) => {
+                padded_text(hash.apply(self.unpadded(value)), &self.described)
+            }
+            MaskReplacement::Document(document) => document.apply(value),
+        })
+    }
+
+    fn unpadded<'a>(&self, value: &'a str) -> &'a str {
+        if self.described.is_fixed_text() { value.trim_end_matches(' ') } else { value }
     }
 
     fn hash(&self, key: &hmac::Key, value: &str) -> String {
         let DescribedType { dialect, logical, length, .. } = &self.described;
         let max_length = length.unwrap_or(usize::MAX);
-        let digest = |bytes: &[u8]| -> [u8; HASH_BYTES] {
-            hmac::sign(key, bytes).as_ref().first_chunk().copied().unwrap_or_default()
-        };
 
         match logical {
             LogicalType::Uuid => {
                 // Set the bits of a random UUID, because MariaDB rejects some combinations of version and variant.
-                let bytes = digest(value.to_ascii_lowercase().as_bytes());
+                let bytes = digest(key, value.to_ascii_lowercase().as_bytes());
                 uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
             }
             LogicalType::Binary => {
                 let bytes = decode_binary(Some(*dialect), value);
-                let hash = digest(bytes.as_deref().unwrap_or(value.as_bytes()));
+                let hash = digest(key, bytes.as_deref().unwrap_or(value.as_bytes()));
                 binary_text(hash[..max_length.min(HASH_BYTES)].to_vec(), &self.described)
             }
             _ => {
-                let is_fixed = self.described.is_fixed_text();
-                let value = if is_fixed { value.trim_end_matches(' ') } else { value };
-                let mut digits = base16ct::lower::encode_string(&digest(value.as_bytes()));
+                let mut digits = hash_digits(key, self.unpadded(value));
                 digits.truncate(max_length);
                 padded_text(digits, &self.described)
             }
         }
     }
+}
+
+fn digest(key: &hmac::Key, bytes: &[u8]) -> [u8; HASH_BYTES] {
+    hmac::sign(key, bytes).as_ref().first_chunk().copied().unwrap_or_default()
+}
+
+fn hash_digits(key: &hmac::Key, value: &str) -> String {
+    base16ct::lower::encode_string(&digest(key, value.as_bytes()))
 }
 
 fn padded_text(mut text: String, described: &DescribedType) -> String {

@@ -1,0 +1,181 @@
+//! Masks the values at given paths of a JSON document. Whatever a path cannot follow becomes null.
+
+use std::collections::BTreeMap;
+
+use ring::hmac;
+use serde_json::{Number, Value};
+
+use super::TextHash;
+use super::spec::{MaskError, MaskSpec};
+
+/// The part of a path that matches every member of an object.
+const ANY_MEMBER: &str = "*";
+
+pub(super) fn check(fields: &BTreeMap<String, MaskSpec>) -> Result<(), MaskError> {
+    if fields.is_empty() {
+        return Err(MaskError::new("fields names no path", "write fields: {PATH: MASK}"));
+    }
+
+    for (path, mask) in fields {
+        // A path in another tool's notation would match nothing, and so hide nothing.
+        if path.starts_with("$.") || !path.split('.').all(is_member_name) {
+            return Err(MaskError::new(
+                format!("{:.60} is not a path of member names", path.escape_debug().to_string()),
+                "join the names with dots, as in phones.number; a path enters every item of an \
+                 array by itself, and * stands for every member",
+            ));
+        }
+        if matches!(mask, MaskSpec::Fields(_)) {
+            return Err(MaskError::new("fields is nested", "write a path, as in address.street"));
+        }
+        mask.check()?;
+    }
+    Ok(())
+}
+
+fn is_member_name(part: &str) -> bool {
+    let is_notation = |it: char| matches!(it, '[' | ']' | '*' | '"' | '\\') || it.is_control();
+    let is_index = part == "#" || part.bytes().all(|it| it.is_ascii_digit());
+    let is_plain = !is_index && !part.contains(is_notation) && !part.contains("->");
+    part == ANY_MEMBER || is_plain && part.trim() == part
+}
+
+#[derive(Clone, Debug)]
+enum FieldReplacement {
+    Null,
+    Constant(String),
+    Hash(TextHash),
+}
+
+impl FieldReplacement {
+    fn replace(&self, value: &mut Value) {
+        match (self, &mut *value) {
+            (_, Value::Null) => {}
+            (Self::Constant(_) | Self::Hash(_), Value::Array(items)) => {
+                for item in items {
+                    self.replace(item);
+                }
+            }
+            (Self::Constant(text), original) => *original = constant_like(text, original),
+            (Self::Hash(hash), Value::String(text)) => *text = hash.apply(text),
+            // Only an integer has the same digits in the log and in a query.
+            (Self::Hash(hash), Value::Number(number)) if number.is_i64() => {
+                let text = hash.apply(number.as_str());
+                *value = match hash {
+                    TextHash::Shape(_) => text.parse::<Number>().map_or(Value::Null, Value::Number),
+                    TextHash::Template(..) => Value::String(text),
+                };
+            }
+            _ => *value = Value::Null,
+        }
+    }
+}
+
+/// Returns a constant as a number or a boolean if the original is one too, and otherwise as a string.
+fn constant_like(text: &str, original: &Value) -> Value {
+    let typed = match original {
+        Value::Number(_) => text.parse().ok().map(Value::Number),
+        Value::Bool(_) => text.parse().ok().map(Value::Bool),
+        _ => None,
+    };
+    typed.unwrap_or_else(|| text.into())
+}
+
+#[derive(Clone, Debug)]
+struct FieldMask {
+    written: String,
+    /// The path in lower case.
+    path: String,
+    replacement: FieldReplacement,
+}
+
+impl FieldMask {
+    /// Masks the values at `path` below `value`. Returns true if there was a member at its end.
+    fn apply(&self, path: &str, value: &mut Value) -> bool {
+        let mut is_found = false;
+        match value {
+            Value::Array(items) => {
+                for item in items {
+                    is_found |= self.apply(path, item);
+                }
+            }
+            Value::Object(members) => {
+                for (name, member) in members {
+                    match path_below(path, &name.to_lowercase()) {
+                        None => {}
+                        Some("") => {
+                            self.replacement.replace(member);
+                            is_found = true;
+                        }
+                        Some(rest) => is_found |= self.apply(rest, member),
+                    }
+                }
+            }
+            // A text in place of an object may have the hidden value, as a whole address has the street.
+            _ => *value = Value::Null,
+        }
+        is_found
+    }
+}
+
+/// Returns the rest of a path after a member's name, or `None` if the path leads elsewhere. A name
+/// with dots counts as that many members, because documents are often flattened.
+fn path_below<'a>(mut path: &'a str, name: &str) -> Option<&'a str> {
+    for part in name.split('.') {
+        let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+        match first {
+            "" => break,
+            // The name may be one key with dots, such as an address, so the wildcard takes all that is left of it.
+            ANY_MEMBER => return Some(rest),
+            _ if first == part => path = rest,
+            _ => return None,
+        }
+    }
+    Some(path)
+}
+
+/// The masks of a document's fields.
+#[derive(Clone, Debug)]
+pub(super) struct DocumentMask(Vec<FieldMask>);
+
+impl DocumentMask {
+    /// Returns `None` if a hash lacks the key, or the fields fail [`check`].
+    pub(super) fn new(
+        fields: &BTreeMap<String, MaskSpec>,
+        key: Option<&hmac::Key>,
+    ) -> Option<Self> {
+        let mut masks = Vec::new();
+        for (path, spec) in fields {
+            let replacement = match spec {
+                MaskSpec::Null => FieldReplacement::Null,
+                MaskSpec::Constant(text) => FieldReplacement::Constant(text.clone()),
+                _ => FieldReplacement::Hash(TextHash::new(spec, key?)?),
+            };
+            masks.push(FieldMask { written: path.clone(), path: path.to_lowercase(), replacement });
+        }
+        Some(Self(masks))
+    }
+
+    pub(super) fn apply(&self, text: &str) -> String {
+        if text.is_empty() {
+            return String::new();
+        }
+
+        let mut document = serde_json::from_str(text).unwrap_or(Value::Null);
+        for field in &self.0 {
+            field.apply(&field.path, &mut document);
+        }
+        document.to_string()
+    }
+
+    /// Returns the paths that none of these documents has.
+    pub(super) fn absent_paths(&self, texts: &[&str]) -> Vec<&str> {
+        let documents: Vec<Value> =
+            texts.iter().filter_map(|text| serde_json::from_str(text).ok()).collect();
+        let absent = self
+            .0
+            .iter()
+            .filter(|field| !documents.iter().any(|it| field.apply(&field.path, &mut it.clone())));
+        absent.map(|field| field.written.as_str()).collect()
+    }
+}
