@@ -102,6 +102,12 @@ fn apply_mask<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
 }
 
 impl Format {
+    /// Returns true if a text is a value of the column's type.
+    #[doc(hidden)]
+    pub fn can_represent(&self, column: &ColumnSchema, text: &str) -> bool {
+        self.value(column, Cell::Text(text)).is_ok()
+    }
+
     /// Converts a column value for output, and applies the column's mask. An unchanged or
     /// unavailable column is added to `states`.
     ///

@@ -18,6 +18,11 @@ pub fn may_be_left_out(table: &TableIdentity, column: &Column) -> bool {
         && hidden_entry(table, column).is_some()
 }
 
+/// Returns true if a mask or a truncation may have replaced a column's text, whatever its type.
+pub fn may_be_masked(table: &TableIdentity, column: &Column) -> bool {
+    !column.key && hidden_entry(table, column).is_some() && !may_be_left_out(table, column)
+}
+
 fn hidden_entry<'a>(table: &'a TableIdentity, column: &Column) -> Option<&'a HiddenColumn> {
     let mut present = table.hidden.iter().filter(|hidden| hidden.position.is_some());
     present.find(|it| it.id == column.id && (column.id.is_some() || it.name == column.name))

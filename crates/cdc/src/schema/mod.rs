@@ -50,6 +50,6 @@ pub(crate) use difference::exposed_columns;
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::delivered::{is_excluded, may_be_left_out};
+    pub use super::delivered::{is_excluded, may_be_left_out, may_be_masked};
     pub use super::handover::{HANDOVER_KEY, PublishedIds};
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::apply::split_type;
 use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
-use highwater_cdc::schema::internal::{is_excluded, may_be_left_out};
+use highwater_cdc::schema::internal::{is_excluded, may_be_left_out, may_be_masked};
 use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
 use highwater_cdc::{Cell, Op};
 use highwater_connector::{Column, Dialect, TableDescription, name_parts};
@@ -18,6 +18,9 @@ use crate::error::{Result, unusable_topic};
 use crate::settings::KafkaSinkSettings;
 use crate::state::{TopicColumn, TopicContent, TopicState};
 use crate::value_text::ValueEncoding;
+
+/// A value that only a type of text can hold.
+const MASKED_TEXT: &str = "***";
 
 /// The facts that all layouts of a task share.
 pub(super) struct LayoutContext<'a> {
@@ -64,7 +67,18 @@ impl LayoutContext<'_> {
             .zip(typed)
             .map(|(it, typed)| self.column(it, typed))
             .collect();
-        for &at in &omittable {
+        // PostgreSQL's source masks every value that the trail has as text, also a date or a decimal.
+        let mut masked = Vec::new();
+        for (at, column) in description.columns.iter().enumerate() {
+            if may_be_masked(&description.identity, column)
+                && types.column(column).dialect == Dialect::Postgres
+                && !self.format.can_represent(&columns[at], MASKED_TEXT)
+            {
+                masked.push(at);
+            }
+        }
+
+        for &at in omittable.iter().chain(&masked) {
             columns[at].is_optional = true;
         }
         if let Some(state) = self.states.get(&topic) {
@@ -91,6 +105,8 @@ impl LayoutContext<'_> {
             description,
             key,
             omittable,
+            masked,
+            format: self.format.clone(),
             schema,
             is_binlog,
         })

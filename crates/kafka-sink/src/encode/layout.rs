@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_cdc::Cell;
 use highwater_cdc::apply::{self, Images, Members, join_keys, key_text, reached_keys, runs_action};
 use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::encode::Format;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, TableSchema};
 use highwater_connector::text::row_data;
 use highwater_connector::{CascadeColumn, TableDescription};
@@ -41,6 +42,9 @@ pub(crate) struct TopicLayout {
     pub(super) key: Vec<usize>,
     /// The indexes of the columns that a row lacks only if the source hides them.
     pub(super) omittable: Vec<usize>,
+    /// The indexes of the columns whose type cannot hold the source's mask. Such a value is left out.
+    pub(super) masked: Vec<usize>,
+    pub(super) format: Format,
     pub(super) schema: TableSchema,
     /// The schema for a row that has NULL in a required column, because it predates `SET NOT NULL`.
     pub(super) relaxed: TableSchema,
@@ -109,6 +113,11 @@ impl TopicLayout {
             apply::Cell::Missing if self.omittable.contains(&at) => Cell::Absent,
             apply::Cell::Missing => missing(column),
             apply::Cell::Null => Cell::Null,
+            apply::Cell::Text(text)
+                if self.masked.contains(&at) && !self.format.can_represent(column, text) =>
+            {
+                Cell::Absent
+            }
             apply::Cell::Text(text) => self.text_cell(text, column),
         });
         cells.collect()
@@ -117,7 +126,11 @@ impl TopicLayout {
     /// Returns true if a converted row has no value for a required column.
     pub(super) fn lacks_required(&self, row: &[Cell<'_>]) -> bool {
         let mut cells = row.iter().enumerate();
-        cells.any(|(at, cell)| matches!(cell, Cell::Absent) && !self.omittable.contains(&at))
+        cells.any(|(at, cell)| {
+            matches!(cell, Cell::Absent)
+                && !self.omittable.contains(&at)
+                && !self.masked.contains(&at)
+        })
     }
 
     fn text_cell<'r>(&self, text: &'r str, column: &ColumnSchema) -> Cell<'r> {

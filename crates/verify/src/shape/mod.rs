@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use highwater_cdc::rules::shape::{ColumnMask, MaskSpec, ShapeError, ShapedColumn, TableShape};
+use highwater_cdc::rules::shape::{ColumnMask, ShapeError, ShapedColumn, TableShape};
 
 use crate::catalog::Table;
 use crate::report::incomplete;
@@ -90,8 +90,9 @@ impl ComparedShape {
         self.column(column)?.mask.as_ref()
     }
 
+    /// Returns true if a column's mask depends on the value, so that this process must compute it.
     pub(crate) fn is_hashed(&self, column: &str) -> bool {
-        self.mask(column).is_some_and(|mask| matches!(mask.spec(), MaskSpec::Hash))
+        self.mask(column).is_some_and(|mask| !mask.spec().is_fixed())
     }
 
     /// Returns true if a column is masked, renamed or left out.
@@ -102,7 +103,7 @@ impl ComparedShape {
 
     /// Fails if a column is hashed with a key that this process does not have.
     pub(crate) fn require_key(&self, column: &str) -> Result<(), Error> {
-        if self.lacks_key && self.is_hashed(column) {
+        if self.lacks_key && self.mask(column).is_some_and(|mask| mask.spec().needs_key()) {
             return Err(incomplete(format!(
                 "column {column} is hashed, and only the server has the key; use highwater pipeline \
                  verify, or pass the column to --ignore-columns"

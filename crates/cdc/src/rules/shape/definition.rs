@@ -158,13 +158,16 @@ impl TableShape {
         true
     }
 
-    /// Renames the columns of a foreign key, and returns for each whether it is hashed. Returns
+    /// Renames the columns of a foreign key, and returns the mask of each. Returns
     /// `None` if their values no longer identify rows.
-    fn shape_reference(&self, columns: &mut [CascadeColumn]) -> Option<Vec<bool>> {
+    fn shape_reference(&self, columns: &mut [CascadeColumn]) -> Option<Vec<Option<MaskSpec>>> {
         let shape = |column: &mut CascadeColumn| {
             let shaped = &self.columns[self.referenced(column)?];
             column.name = shaped.target.clone()?;
-            shaped.mask.as_ref().map_or(Some(false), |mask| mask.keeps_distinct().then_some(true))
+            match &shaped.mask {
+                Some(mask) => mask.keeps_distinct().then(|| Some(mask.spec().clone())),
+                None => Some(None),
+            }
         };
         columns.iter_mut().map(shape).collect()
     }
@@ -195,14 +198,14 @@ impl DestinationShape {
         table_shape: &TableShape,
         mut key: Cascade,
     ) -> Option<Cascade> {
-        // Renames the columns of one side of the key, and returns for each whether it is hashed.
+        // Renames the columns of one side of the key, and returns the mask of each.
         let hashed_columns = |id: &str, columns: &mut [CascadeColumn], is_child: bool| {
             let is_own = table_shape.source.identity.id.as_deref() == Some(id);
             let Some(table) = (if is_own { Some(&table_shape.source) } else { lineage.newest(id) })
             else {
                 let has_rules =
                     is_child && self.entries.iter().any(|it| it.matches_table(&key.table));
-                return if has_rules { None } else { Some(vec![false; columns.len()]) };
+                return if has_rules { None } else { Some(vec![None; columns.len()]) };
             };
 
             let shape = self.bind_alone(lineage, table, &[], &[]).ok()?;
@@ -223,7 +226,7 @@ impl DestinationShape {
 
         let in_parent = hashed_columns(&key.parent_id, &mut key.parent_columns, false)?;
         let in_child = hashed_columns(&key.table_id, &mut key.columns, true)?;
-        // The values of the two sides match only if both are hashed, or neither is.
+        // The values of the two sides match only if both have the same hash, or neither has one.
         if in_parent == in_child { Some(key) } else { None }
     }
 }

@@ -28,7 +28,7 @@ mod tests;
 
 pub use check::ShapeFinding;
 pub use error::{STOPPED, ShapeError, ShapeRule};
-pub use mask::{ColumnMask, MaskSpec};
+pub use mask::{ColumnMask, MaskError, MaskSpec};
 pub use parser::{CompareOperator, RowCondition, SqlLiteral};
 pub use record::without_statements;
 pub use shaper::{ShapedRecord, TrailShaper};

@@ -218,7 +218,8 @@ impl<'a> DestinationView<'a> {
         };
 
         let [old, new] = [old.as_ref(), new.as_ref()];
-        let has_hash = altered_columns(new).iter().any(|(.., mask)| *mask == Some(&MaskSpec::Hash));
+        let has_hash =
+            altered_columns(new).iter().any(|(.., mask)| mask.is_some_and(MaskSpec::needs_key));
         is_rekeyed && has_hash
             || altered_columns(old) != altered_columns(new)
             || old.and_then(TableShape::condition) != new.and_then(TableShape::condition)

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::binding::{DestinationView, KnownTables};
 use super::constraints;
+use super::samples::PassedChecks;
 use crate::file::shape::{COLUMNS, MASK, RENAME, WHERE};
 use crate::file::{PartSpec, Text};
 use crate::model::pipeline::Kind;
@@ -25,7 +26,7 @@ use crate::observe::checks::Checks;
 use crate::observe::row_rules::DESCRIPTION_TIMEOUT;
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::effects::keeps_rows;
-use crate::plan::shape::constraints::{ConstrainedColumn, MaskConflict};
+use crate::plan::shape::constraints::{ConstrainedColumn, ConstraintKind, MaskConflict};
 use crate::plan::shape::effects::ShapeDifference;
 use crate::plan::shape::settings::{has_other_mask_key, stored_mask_key, stored_shape};
 use crate::plan::shape::source_columns::{listed_columns, remove_lists, unlisted_patterns};
@@ -100,7 +101,10 @@ impl Checks<'_> {
                 findings,
             )?;
             self.warn_of_withheld(&wanted.spec.key, &view);
-            self.confirm_constraints(destination, changes, &view)?;
+            let level = self.schema_level(destination, changes);
+            let passed =
+                Box::pin(self.try_masks(wanted.spec, &changes.source.after, &view, level)).await?;
+            self.confirm_constraints(destination, level, &view, &passed)?;
 
             let affected = self.affected_tables(destination, changes, &view)?;
             if !affected.is_empty() {
@@ -281,15 +285,20 @@ impl Checks<'_> {
     fn confirm_constraints(
         &self,
         destination: &DestinationChange<'_>,
-        changes: &Changes<'_>,
+        level: SchemaLevel,
         view: &DestinationView<'_>,
+        passed: &PassedChecks,
     ) -> Result<()> {
         let constraints = &view.tables.constraints;
         let spec = destination.wanted.spec;
-        let sent = view.sent_tables(self.schema_level(destination, changes));
+        let sent = view.sent_tables(level);
+        let mut unproven = constraints.iter().filter(|it| {
+            it.kind != ConstraintKind::Check
+                || !passed.contains(&(it.table.clone(), it.constraint.clone()))
+        });
 
         if let Some(MaskConflict { table, column, cause, remedy }) =
-            constraints.iter().find_map(|it| sent.conflict(it))
+            unproven.find_map(|it| sent.conflict(it))
         {
             let line = spec.part.shape.line_of(MASK, table, Some(column)).unwrap_or(spec.part.line);
             return Err(self.wanted.spec.mistake(line, cause, remedy));

@@ -1,9 +1,10 @@
 //! Checks `where`, `columns`, `mask` and `rename` against the source, and previews their result.
 //!
 //! `binding` applies a destination's rules to the source's tables, `constraints` reads what they could
-//! break, `checks` reports both, and `preview` reads a few rows.
+//! break, `samples` tries the masks on rows, `checks` reports all that, and `preview` reads a few rows.
 
 mod binding;
 mod checks;
 mod constraints;
 mod preview;
+mod samples;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_api::build;
 use highwater_api::lifecycle::TablePreview;
 use highwater_cdc::rules::SourceColumn;
-use highwater_cdc::rules::shape::{MaskSpec, TableShape};
+use highwater_cdc::rules::shape::TableShape;
 use highwater_connector::name_parts;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::CommandError;
@@ -27,7 +27,7 @@ const SHOWN_ROWS: usize = 3;
 const SHOWN_CHARACTERS: usize = 48;
 
 /// The rows among which matching ones are looked for. The source never scans a whole table.
-const SAMPLED_ROWS: usize = 1_000;
+pub(super) const SAMPLED_ROWS: usize = 1_000;
 
 /// Returns a setting that changes rows in a way that a preview cannot show.
 fn unshown_setting(config: &Settings) -> Option<&String> {
@@ -110,9 +110,8 @@ async fn sample(
         let sent_column =
             sent.iter().find(|it| it.source.described.name == name && !it.is_masked_by_source);
         let mask = sent_column.and_then(|it| it.shaped?.mask.as_ref());
-        // A condition and a hash need the whole value. Any other value is only shown, and so is truncated.
-        let is_whole =
-            tested.contains(&name) || mask.is_some_and(|it| *it.spec() == MaskSpec::Hash);
+        // A condition and most masks need the whole value. Any other value is only shown, and so is truncated.
+        let is_whole = tested.contains(&name) || mask.is_some_and(|it| !it.spec().is_fixed());
 
         if is_whole || sent_column.is_some() {
             names.push(name);
@@ -145,7 +144,7 @@ async fn sample(
 }
 
 /// Returns the SQL for a value as records have it, after an `=` that tells it from NULL.
-fn marked_text(engine: Engine, column: &SourceColumn, is_whole: bool) -> String {
+pub(super) fn marked_text(engine: Engine, column: &SourceColumn, is_whole: bool) -> String {
     let name = engine.quoted(&column.described.name);
     let text = match engine {
         Engine::Postgres if column.described.json_type == "boolean" => {

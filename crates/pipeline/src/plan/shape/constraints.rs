@@ -91,11 +91,13 @@ impl SentTables {
                 format!(
                     "gives equal values to different rows, which breaks the unique {constraint}"
                 ),
-                "use hash on a column with room for 128 bits (32 characters or 16 bytes), or leave \
-                 the column out",
+                "use hash or a template with room for 128 bits (32 characters or 16 bytes), or \
+                 {hash: shape} for shorter text; or leave the column out",
             ),
             ConstraintKind::Check if !is_null && self.level == SchemaLevel::Full => (
-                format!("can break the check constraint {constraint}"),
+                format!(
+                    "can break the check constraint {constraint}, which the plan cannot evaluate"
+                ),
                 "leave the column out, or use schema: tables, which copies no check constraints",
             ),
             _ => return None,
@@ -121,7 +123,8 @@ impl SentTables {
         let cause =
             format!("the mask of {table}.{column} breaks the foreign key {}", key.constraint);
         let remedy = format!(
-            "hash both {}.{} and {}.{}, with room for 128 bits in each; or leave out the first",
+            "give {}.{} and {}.{} the same hash, with room for 128 bits in each unless it is \
+             {{hash: shape}}; or leave out the first",
             key.table, key.column, key.parent_table, key.parent_column
         );
         Some(MaskConflict { table, column, cause, remedy })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, PlanStep};
-use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_cdc::rules::shape::{RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_control::kind::Settings;
 
 use super::settings::{has_other_mask_key, stored_shape};
@@ -95,7 +95,7 @@ impl ShapeDifference {
                 _ if !includes_column(new, column) => continue,
                 (None, _) => &mut self.masked,
                 (_, None) => &mut self.unmasked,
-                (_, Some(MaskSpec::Hash)) if is_rekeyed => &mut self.remasked,
+                (_, Some(mask)) if is_rekeyed && mask.needs_key() => &mut self.remasked,
                 (old, new) if old != new => &mut self.remasked,
                 _ => continue,
             };
