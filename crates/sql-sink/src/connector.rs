@@ -13,7 +13,7 @@ use highwater_destination::{ApplyTask, Store};
 use crate::error::code;
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode, confluent, keys, url_warnings};
 use crate::target::Target;
-use crate::write::SqlStore;
+use crate::write::{Handovers, SqlStore};
 
 /// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
 /// keys and defaults.
@@ -28,23 +28,28 @@ enum SinkClass {
 pub struct SqlSinkConnector {
     definition: ConfigDef,
     class: SinkClass,
+    handovers: Handovers,
 }
 
 impl SqlSinkConnector {
     /// Creates the sink with Highwater's class name and defaults, which keep each target table
     /// equal to its source table.
     pub fn new() -> Self {
-        Self { definition: keys::highwater(), class: SinkClass::Highwater }
+        Self::of_class(keys::highwater(), SinkClass::Highwater)
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Debezium's JDBC sink.
     pub fn debezium() -> Self {
-        Self { definition: keys::debezium(), class: SinkClass::Debezium }
+        Self::of_class(keys::debezium(), SinkClass::Debezium)
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Confluent's JDBC sink.
     pub fn confluent() -> Self {
-        Self { definition: keys::confluent(), class: SinkClass::Confluent }
+        Self::of_class(keys::confluent(), SinkClass::Confluent)
+    }
+
+    fn of_class(definition: ConfigDef, class: SinkClass) -> Self {
+        Self { definition, class, handovers: Handovers::default() }
     }
 
     /// Returns the target of one task, without connecting.
@@ -52,7 +57,7 @@ impl SqlSinkConnector {
     /// # Errors
     /// If the settings contradict each other.
     pub fn store(&self, config: &Config) -> Result<impl Store + use<>, ConnectorError> {
-        self.settings(config).map(SqlStore::new)
+        Ok(SqlStore::new(self.settings(config)?, self.handovers.clone()))
     }
 
     fn checked(&self, config: &Config) -> Result<Settings, Problem> {

@@ -49,6 +49,8 @@ pub(crate) enum Cause {
     WrongObjectType,
     /// Another object, such as a view, may depend on the altered column.
     DependentObjects,
+    /// The target has rejected a step of a schema change, or has a column that prevents it.
+    SchemaChange,
     /// A statement has waited too long for another session's lock.
     LockTimeout,
     /// The changes must be written in smaller groups.

@@ -7,7 +7,7 @@ use super::mapping::{
     MappedColumn, MappedColumnState, MappedSourceColumn, TableMapping, new_name, placeholder_name,
 };
 use super::step::EvolutionStep;
-use crate::error::{Result, code, stop};
+use crate::error::{Cause, Result, code, stop};
 use crate::record::{Membership, Shape, ShapeColumn, SourceIdentity};
 use crate::settings::{EvolutionMode, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
@@ -280,7 +280,7 @@ impl EvolutionPlanner<'_> {
                 self.table.name
             );
             let remedy = format!("drop that column, or rename it: {}", step.sql(self));
-            return Err(stop(code::TABLE, what, remedy));
+            return Err(stop(code::TABLE, what, remedy).caused_by(Cause::SchemaChange));
         };
         Ok(Some(EvolutionStep::Rename {
             from: name.clone(),

@@ -16,7 +16,7 @@ use super::rows::{ChangeOrder, RowWriter};
 use super::session::WriteSession;
 use super::snapshots::{apply_mark, is_declined};
 use super::status::Counts;
-use super::stops::RejectedRow;
+use super::stops::RejectedRecord;
 use super::tables::TargetTables;
 use super::waiting::{ReleasedRows, RowRetry};
 use super::{Entry, EntryFailure, is_cleanup, is_repair, untolerated};
@@ -34,8 +34,8 @@ pub(super) struct Applier {
     pub(super) bad_records: BadRecords,
     /// Whether the task's partitions and its target allow a table to stop alone.
     pub(super) may_stop_tables: bool,
-    /// The row that has ended the writer, if its table could stop alone.
-    pub(super) rejected_row: Option<RejectedRow>,
+    /// The record that has ended the writer, if its table could stop alone.
+    pub(super) rejected: Option<RejectedRecord>,
     /// The additional sessions of the last direct copy.
     pub(super) spare_sessions: SpareConnections<Target>,
     /// Whether the last transaction that began has committed.
@@ -51,7 +51,7 @@ impl Applier {
             rows: RowWriter::default(),
             bad_records: BadRecords::default(),
             may_stop_tables: false,
-            rejected_row: None,
+            rejected: None,
             spare_sessions: SpareConnections::default(),
             is_committed: true,
         }
@@ -170,9 +170,9 @@ impl Applier {
             if error.retry == Retry::Never && groups.split(batch, range) {
                 continue;
             }
-            let rejected_row = RejectedRow::of(&entries[0], &error);
+            let rejected = RejectedRecord::of(&entries[0], &error);
             if let Err(error) = self.skip_or_fail(&entries[0], error).await {
-                self.rejected_row = rejected_row;
+                self.rejected = rejected;
                 return Err(EntryFailure { at: start, error });
             }
         }

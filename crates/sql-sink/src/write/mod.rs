@@ -12,7 +12,7 @@
 //! | `WaitingRows` | `waiting` | the rows that violate a unique index for now |
 //! | `BadRecords` | `rejection` | the definitions to remove after a rejected record |
 //! | `HeldDrops` | `adopted` | the drops that had consent and failed |
-//! | `CatchUp` | `stops` | the tables that an error has stopped, and their rejected rows |
+//! | `CatchUp` | `stops` | the tables that an error has stopped, and their rejected records |
 //!
 //! `cascade` replays unlogged foreign key actions, and `snapshots` applies a snapshot's marks.
 //! `removal` guards the rows that no source change deletes.
@@ -49,6 +49,7 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
 use highwater_cdc::repair;
+pub(crate) use stops::Handovers;
 pub(crate) use store::SqlStore;
 
 use crate::error::{SinkError, code};

@@ -14,6 +14,7 @@ use super::apply::Applier;
 use super::reader::SqlReader;
 use super::session::WriteSession;
 use super::status::WriterStatus;
+use super::stops::{CatchUp, Handovers};
 use super::writer::Writer;
 use crate::error::ERRORS;
 use crate::schema::FollowedTrail;
@@ -50,11 +51,17 @@ pub(crate) struct SqlStore {
     target: Option<Target>,
     /// Each writer continues the counters of the previous one.
     status: watch::Sender<WriterStatus>,
+    handovers: Handovers,
 }
 
 impl SqlStore {
-    pub(crate) fn new(settings: Settings) -> Self {
-        Self { settings: Arc::new(settings), target: None, status: watch::Sender::default() }
+    pub(crate) fn new(settings: Settings, handovers: Handovers) -> Self {
+        Self {
+            settings: Arc::new(settings),
+            target: None,
+            status: watch::Sender::default(),
+            handovers,
+        }
     }
 }
 
@@ -160,7 +167,8 @@ impl Store for SqlStore {
             context: Arc::clone(context),
             topic: first.topic.to_string(),
         });
-        let writer = Writer::new(applier, checkpoints, self.status.clone(), reporter);
+        let catch_up = CatchUp::new(self.handovers.clone());
+        let writer = Writer::new(applier, checkpoints, catch_up, self.status.clone(), reporter);
 
         let mut claim = Claim::new(writer, applied);
         claim.recreated = recreated;

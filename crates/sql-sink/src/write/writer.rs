@@ -15,7 +15,7 @@ use super::direct::{Loaded, is_offer};
 use super::encryption::tls_warnings;
 use super::migration::{apply_postponed, bind_batch, postponed_types};
 use super::status::{Counts, WriterStatus};
-use super::stops::{CatchUp, stop_table};
+use super::stops::{CatchUp, RejectedRecord, stop_table};
 use super::tables::ReplacementSearch;
 use super::waiting::{WaitingRows, reject_abandoned_rows};
 use super::{Entry, EntryFailure, Item, untolerated};
@@ -58,6 +58,7 @@ impl Writer {
     pub(super) fn new(
         mut applier: Applier,
         checkpoints: Checkpoints,
+        catch_up: CatchUp,
         status: watch::Sender<WriterStatus>,
         reporter: Reporter,
     ) -> Self {
@@ -82,7 +83,7 @@ impl Writer {
             loaded: None,
             offered_at: None,
             held_drops: HeldDrops::default(),
-            catch_up: CatchUp::default(),
+            catch_up,
             status,
             reporter,
         }
@@ -266,7 +267,10 @@ impl Writer {
             }
 
             self.prepare_for_ddl(&entry.record.from, round).await?;
-            self.applier.evolve(change, round.is_open()).await.map_err(untolerated)?;
+            if let Err(error) = self.applier.evolve(change, round.is_open()).await {
+                self.applier.rejected = RejectedRecord::of(entry, &error);
+                return Err(untolerated(error).into());
+            }
             entry.is_evolved = true;
             if self.applier.session.settings.adopts_tables {
                 self.report_held_drops().await?;

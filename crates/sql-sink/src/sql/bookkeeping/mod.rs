@@ -38,7 +38,7 @@ pub(crate) enum RowKey {
         table: IdDigest,
         part: usize,
     },
-    /// What the sink's selection has left out of a source table.
+    /// The parts of a source table that the sink's selection has left out.
     Omission {
         table: IdDigest,
     },

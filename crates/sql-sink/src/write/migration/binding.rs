@@ -9,7 +9,7 @@ use highwater_connector::{Generation, LogRecord, Retry, remedy};
 use super::copies::match_existing_columns;
 use super::placement::place;
 use super::{BindMode, Placement, SchemaEditor, follows_tables, not_settled};
-use crate::error::{Result, SinkError, bad_record, code, retry, stop};
+use crate::error::{Cause, Result, SinkError, bad_record, code, retry, stop};
 use crate::evolve::TableMapping;
 use crate::record::{Action, Change, Shape};
 use crate::settings::{EvolutionMode, InsertMode, Settings, WriteMode};
@@ -39,6 +39,7 @@ pub(crate) enum BindOutcome {
 ///
 /// `is_open` is true if a target transaction has already begun. If `is_open` is false, a permanent
 /// error is not returned but stored in the failing entry, so that earlier entries are still applied.
+/// So is an impossible schema change, which may stop only the entry's table.
 pub(crate) async fn bind_batch(
     session: &mut WriteSession,
     tables: &mut TargetTables,
@@ -110,7 +111,10 @@ async fn bind_each(
             Ok(BindOutcome::Nowhere) => item.absent = None,
             Ok(BindOutcome::Due) if item.is_evolved => return Err(not_settled(&change.shape)),
             Ok(BindOutcome::Due) => return Ok(Some(at)),
-            Err(error) if error.retry == Retry::Never && !is_open => {
+            Err(error)
+                if error.retry == Retry::Never
+                    && (!is_open || error.cause == Cause::SchemaChange) =>
+            {
                 // It is never tolerated, so the remaining entries are not applied.
                 item.problem = Some(Box::new(untolerated(error)));
                 break;

@@ -39,7 +39,9 @@ pub(super) async fn follow_columns(
     let is_new = mapping.columns.is_empty();
     let is_outdated = is_outdated(request, &mapping);
     // A passive record is written, but its description does not alter the table.
-    let is_passive = is_passive(request, &mapping) && !begins_rebuild(session, request);
+    let is_passive = is_passive(request, &mapping)
+        && !identity.resumes_table
+        && !begins_rebuild(session, request);
     let erases_columns =
         !identity.columns_to_erase.is_empty() && follows_tables(&settings, identity);
     let changes_rows = erases_columns || !identity.defaults.is_empty();

@@ -5,7 +5,7 @@
 
 use highwater_connector::Retry;
 
-use crate::error::{Result, SinkError};
+use crate::error::{Cause, Result, SinkError};
 use crate::evolve::TableMapping;
 use crate::record::{Action, TableName};
 use crate::schema::{CheckOccasion, Follower, define};
@@ -82,8 +82,12 @@ impl SchemaEditor {
     /// Returns the error for a DDL statement that the target rejected. The error's remedy also
     /// lists the earlier statements of the schema change, because PostgreSQL rolls them back.
     pub(super) fn not_altered(&self, error: SinkError, sql: &str) -> SinkError {
+        if error.retry == Retry::Backoff {
+            return error;
+        }
+
         let all: Vec<_> = self.statements.iter().map(String::as_str).chain([sql]).collect();
-        not_defined(error, &all.join("; "))
+        not_defined(error, &all.join("; ")).caused_by(Cause::SchemaChange)
     }
 
     /// Applies changed definitions from the source's catalog to the target. The catalog is read if

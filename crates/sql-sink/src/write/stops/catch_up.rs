@@ -1,7 +1,6 @@
 //! Follows each stopped table until a new read has replaced its rows.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use jiff::Timestamp;
 use tokio::time::timeout;
 
 use super::filter::{StoppedTable, leave_out};
+use super::handover::Handovers;
 use super::probe::remaining_cause;
 use crate::error::Result;
 use crate::evolve::TableMapping;
@@ -25,47 +25,52 @@ use crate::write::apply::Applier;
 /// The time after which a request for a read is given up until the next check.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time for which the probes of an interrupted writer wait for its successor.
-const HANDOVER_TIMEOUT: Duration = Duration::from_mins(2);
-
-/// The stopped tables of interrupted writers, by connector. Each stop restarts the task, so two tables
-/// would otherwise take each other's probes away, and be read in turns while both causes last.
-static HANDOVERS: Mutex<BTreeMap<String, (Instant, Vec<StoppedTable>)>> =
-    Mutex::new(BTreeMap::new());
+/// A table rests this many times as long as its failed probe took, because the other tables wait for it.
+const REST_FACTOR: u32 = 10;
 
 /// One writer's stopped tables.
-#[derive(Default)]
 pub(crate) struct CatchUp {
     stopped: Vec<StoppedTable>,
     /// The cause that the last probe of each table has found, by the table's id.
     causes: BTreeMap<String, String>,
     rereads: Rereads,
+    handovers: Handovers,
 }
 
 impl CatchUp {
+    pub(crate) fn new(handovers: Handovers) -> Self {
+        Self {
+            stopped: Vec::new(),
+            causes: BTreeMap::new(),
+            rereads: Rereads::default(),
+            handovers,
+        }
+    }
+
     /// Reads the stored stops. Call this before the first batch.
     pub(crate) async fn load(&mut self, applier: &mut Applier) -> Result<()> {
-        let mut earlier = take_handover(&applier.session.settings.connector);
+        let mut earlier = self.handovers.take(&applier.session.settings.connector);
 
         for (name, state) in applier.session.target.defects().await? {
             let Some(stop) = state.stop.filter(|stop| !stop.is_resumed) else { continue };
             let Some(mapping) = stopped_mapping(applier, &name, &stop).await? else { continue };
 
-            let is_same =
-                |it: &&mut StoppedTable| it.id == stop.table_id && it.offset == stop.offset;
-            let probe = earlier.iter_mut().find(is_same).and_then(|table| table.probe.take());
-            let TableMapping { id, table: name, .. } = mapping;
-            self.stopped.push(StoppedTable { id, name, offset: stop.offset, probe });
+            let mut table = StoppedTable::new(mapping.id, mapping.table, stop.offset);
+            if let Some(old) =
+                earlier.iter_mut().find(|old| old.id == table.id && old.offset == table.offset)
+            {
+                table.probe = old.probe.take();
+                table.schema_change = old.schema_change.take();
+            }
+            self.stopped.push(table);
         }
         Ok(())
     }
 
-    /// Passes the probes to the next writer of `connector` in this process.
+    /// Passes the probes to the next writer of `connector`.
     pub(crate) fn hand_over(&mut self, connector: &str) {
         if !self.stopped.is_empty() {
-            let handover = (Instant::now(), std::mem::take(&mut self.stopped));
-            let mut all = HANDOVERS.lock().unwrap_or_else(PoisonError::into_inner);
-            all.insert(connector.to_owned(), handover);
+            self.handovers.put(connector, std::mem::take(&mut self.stopped));
         }
     }
 
@@ -141,11 +146,13 @@ impl CatchUp {
         };
         table.name.clone_from(&mapping.table);
         // A schema change that precedes the probe's record may not have been applied yet.
-        if table.probe.as_ref().is_some_and(|probe| probe.record.offset >= next_offset) {
+        let began = Instant::now();
+        if table.is_ahead_of(next_offset) || table.rests_until > Some(began) {
             return Ok(false);
         }
 
         if let Some(cause) = remaining_cause(applier, table).await? {
+            table.rests_until = Some(began + began.elapsed() * REST_FACTOR);
             self.causes.insert(table.id.clone(), cause);
             return Ok(false);
         }
@@ -187,12 +194,6 @@ impl CatchUp {
         }
         Ok(())
     }
-}
-
-fn take_handover(connector: &str) -> Vec<StoppedTable> {
-    let mut all = HANDOVERS.lock().unwrap_or_else(PoisonError::into_inner);
-    all.retain(|_, (at, _)| at.elapsed() < HANDOVER_TIMEOUT);
-    all.remove(connector).map(|(_, tables)| tables).unwrap_or_default()
 }
 
 /// Returns the mapping of the stopped copy `name`, or `None` if the stop no longer applies to it.

@@ -1,4 +1,4 @@
-//! Decides whether a rejected row stops only its table, and stores that stop.
+//! Decides whether a rejected record stops only its table, and stores that stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::TableMapping;
-use crate::record::{Shape, source_table};
-use crate::sql::Binding;
+use crate::record::{Action, Change, Shape, TableName, source_table};
+use crate::sql::{SinkDialect as _, SnapshotKeys, Table};
 use crate::target::TableStop;
 use crate::write::apply::Applier;
 use crate::write::session::WriteSession;
@@ -19,52 +19,65 @@ use crate::write::{Entry, is_from_snapshot};
 /// The time in which the source must say whether it can read tables again.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A row that the target has rejected for a reason that concerns no other row or table.
-pub(crate) struct RejectedRow {
-    binding: Arc<Binding>,
+/// A record that the target has rejected for a reason that concerns no other row or table.
+pub(crate) struct RejectedRecord {
+    shape: Arc<Shape>,
+    /// The name of the copy.
+    table: TableName,
     partition: TopicPartition,
     offset: i64,
     is_from_snapshot: bool,
-    /// Whether the row waits for a postponed type, so that its error is one that is retried.
-    needs_wider_type: bool,
+    /// The error's cause.
+    cause: Cause,
 }
 
-impl RejectedRow {
+impl RejectedRecord {
     /// Returns `None` if `error` is not provably a problem of the entry's table alone.
     pub(crate) fn of(entry: &Entry, error: &SinkError) -> Option<Self> {
-        let binding = entry.binding.as_ref()?;
-        let change = entry.change.as_ref()?;
-        let is_alone = change.action.row().is_some()
-            && entry.parent_change.is_none()
-            && is_separable(&change.shape)
-            && !binding.table.is_linked
-            && !binding.table.is_inherited;
+        let Change { shape, action, .. } = entry.change.as_ref()?;
+        if entry.parent_change.is_some() || !is_own_problem(error) {
+            return None;
+        }
 
-        (is_alone && concerns_only_the_row(error)).then(|| Self {
-            binding: Arc::clone(binding),
+        let (shape, table) = if error.cause == Cause::SchemaChange {
+            let can_wait = !matches!(action, Action::Gap | Action::SnapshotEnd);
+            (can_wait && changes_only_columns(shape)).then_some((shape, &shape.table))?
+        } else {
+            let binding = entry.binding.as_ref()?;
+            let can_wait =
+                action.row().is_some() && is_separable(shape) && is_alone(&binding.table);
+            can_wait.then_some((&binding.shape, &binding.table.name))?
+        };
+
+        Some(Self {
+            shape: Arc::clone(shape),
+            table: table.clone(),
             partition: entry.record.from.clone(),
             offset: entry.record.offset,
-            is_from_snapshot: is_from_snapshot(entry),
-            needs_wider_type: matches!(error.cause, Cause::PostponedType { .. }),
+            is_from_snapshot: *action != Action::Alter && is_from_snapshot(entry),
+            cause: error.cause.clone(),
         })
     }
 
-    /// Returns true if the writer's final error is still this row's, and no retry will end it.
+    /// Returns true if the writer's final error is still this record's, and no retry will end it.
     fn has_caused(&self, error: &SinkError) -> bool {
+        // The error about a postponed type is one that is retried.
+        let needs_wider_type = matches!(self.cause, Cause::PostponedType { .. });
         [code::RECORD, code::TABLE].contains(&error.code)
-            && (error.retry == Retry::Never || self.needs_wider_type)
+            && (error.retry == Retry::Never || needs_wider_type)
     }
 }
 
-/// Returns true if the same row would fail again whatever the table's other rows are. Only then does
+/// Returns true if the same record would fail again whatever the table's other rows are. Only then does
 /// a probe show whether the cause is gone.
-pub(super) fn concerns_only_the_row(error: &SinkError) -> bool {
+pub(super) fn is_own_problem(error: &SinkError) -> bool {
     let is_own_cause = matches!(
         error.cause,
         Cause::NotNull
             | Cause::Check
             | Cause::Unfit { .. }
             | Cause::PostponedType { .. }
+            | Cause::SchemaChange
             | Cause::Other
     );
     is_own_cause && error.retry == Retry::Never && [code::RECORD, code::TABLE].contains(&error.code)
@@ -80,11 +93,28 @@ pub(super) fn is_separable(shape: &Shape) -> bool {
         && !shape.has_cascades()
 }
 
-/// Returns true if `binding` writes a copy of its own, and the sink has another table to continue.
-fn has_own_copy_among_others(binding: &Binding, id: &str, mappings: &[TableMapping]) -> bool {
+/// Returns true if following this layout alters only the columns of a separable table, and can wait.
+/// The erasure of values that a rule has come to hide cannot, because no later record repeats it.
+pub(super) fn changes_only_columns(shape: &Shape) -> bool {
+    let Some(identity) = &shape.identity else { return false };
+    is_separable(shape)
+        && !identity.is_dropped
+        && identity.replaces.is_none()
+        && identity.former_parents.is_none()
+        && identity.columns_to_erase.is_empty()
+        && identity.before.as_ref().is_none_or(|before| before.source == shape.source)
+}
+
+/// Returns true if no other table of the target depends on the rows of `table`.
+const fn is_alone(table: &Table) -> bool {
+    !table.is_linked && !table.is_inherited
+}
+
+/// Returns true if `table` is the copy of only one source table, and the sink has another to continue.
+fn has_own_copy_among_others(table: &TableName, id: &str, mappings: &[TableMapping]) -> bool {
     let is_own_copy = |mapping: &TableMapping| {
         mapping.id == id
-            && mapping.table == binding.table.name
+            && mapping.table == *table
             && mapping.has_own_table()
             && !mapping.is_adopted
     };
@@ -92,20 +122,20 @@ fn has_own_copy_among_others(binding: &Binding, id: &str, mappings: &[TableMappi
     mappings.iter().any(is_own_copy) && mappings.iter().any(is_other_copy)
 }
 
-/// Stops the table of the row that has ended the writer with `error`, if that is safe. Returns the
+/// Stops the table of the record that has ended the writer with `error`, if that is safe. Returns the
 /// error to report, which after a stop makes the task start again.
 pub(crate) async fn stop_table(applier: &mut Applier, error: SinkError) -> SinkError {
-    let Some(row) = applier.rejected_row.take() else { return error };
+    let Some(record) = applier.rejected.take() else { return error };
     let may_stop = applier.may_stop_tables
         && applier.session.settings.isolates_tables()
         && !applier.rows.has_waiting_rows();
-    if !may_stop || !row.has_caused(&error) {
+    if !may_stop || !record.has_caused(&error) {
         return error;
     }
 
-    match store_stop(applier, &row).await {
+    match store_stop(&mut applier.session, &record).await {
         Ok(true) => {
-            let table = &row.binding.table.name;
+            let table = &record.table;
             let what = format!("the sink continues without table {table}: {}", error.what);
             retry(code::INTERRUPTED, what)
         }
@@ -118,21 +148,24 @@ pub(crate) async fn stop_table(applier: &mut Applier, error: SinkError) -> SinkE
 }
 
 /// Rolls back the failed transaction. Returns false if the whole sink must stop.
-async fn store_stop(applier: &mut Applier, row: &RejectedRow) -> Result<bool> {
-    let Applier { session, tables, .. } = applier;
-    let RejectedRow { binding, partition, offset, .. } = row;
-    let Some(identity) = &binding.shape.identity else { return Ok(false) };
+async fn store_stop(session: &mut WriteSession, record: &RejectedRecord) -> Result<bool> {
+    let RejectedRecord { shape, table, partition, offset, .. } = record;
+    let Some(identity) = &shape.identity else { return Ok(false) };
     session.target.execute("ROLLBACK").await?;
 
     // The writer's own mappings can include changes that have just been rolled back.
     let mappings = session.target.mappings(None).await?;
-    let name = binding.shape.copy_name();
+    if record.cause == Cause::SchemaChange && !has_written_copy(session, shape, &mappings).await? {
+        return Ok(false);
+    }
+
+    let name = shape.copy_name();
     let state = session.target.copy_state(&name.table).await?;
     let may_stop = match &state.stop {
         // The filter has let this record through before, and would do so again.
         Some(earlier) => earlier.offset != Some(*offset),
         // A command may be waiting for this read, and must show its error.
-        None => !row.is_from_snapshot && !state.has_snapshot(),
+        None => !record.is_from_snapshot && !state.has_snapshot(),
     };
     // A rebuild applies new masks and filters, and would count as finished without its rows.
     let is_rebuilt = name
@@ -141,8 +174,8 @@ async fn store_stop(applier: &mut Applier, row: &RejectedRow) -> Result<bool> {
         .is_some_and(|table| session.rebuilds.is_requested(&source_table(table).to_string()));
     if !(may_stop
         && !is_rebuilt
-        && has_own_copy_among_others(binding, &identity.table_id, &mappings)
-        && session.target.other_writers(&binding.shape).await?.is_empty()
+        && has_own_copy_among_others(table, &identity.table_id, &mappings)
+        && session.target.other_writers(shape).await?.is_empty()
         && can_read_again(session, &partition.topic).await?)
     {
         return Ok(false);
@@ -153,12 +186,29 @@ async fn store_stop(applier: &mut Applier, row: &RejectedRow) -> Result<bool> {
     let fence = session.target.fence(partition);
     session.target.execute("BEGIN").await?;
     session.target.hold(&fence).await?;
-    if let Some(keys) = session.snapshot_keys(binding) {
-        tables.snapshots.void(session, &keys).await?;
-    }
+    let quoted = session.engine().qualified(table);
+    let void_snapshot = SnapshotKeys::discard_named(&session.settings.connector, &quoted);
+    session.target.execute(void_snapshot).await?;
     session.target.note_stop(name, stop).await?;
     session.target.execute("COMMIT").await?;
     Ok(true)
+}
+
+/// Returns true if the sink has written the table of `shape` under its present name, and no other table
+/// depends on that copy. A row's binding shows this, but a schema change has none.
+async fn has_written_copy(
+    session: &mut WriteSession,
+    shape: &Shape,
+    mappings: &[TableMapping],
+) -> Result<bool> {
+    let is_written = |mapping: &TableMapping| {
+        mapping.table == shape.table
+            && mapping.origin == shape.source
+            && !mapping.is_prepared
+            && !mapping.columns.is_empty()
+    };
+    let table = session.target.describe(&shape.table).await?;
+    Ok(table.as_ref().is_some_and(is_alone) && mappings.iter().any(is_written))
 }
 
 async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool> {
@@ -172,7 +222,7 @@ async fn can_read_again(session: &mut WriteSession, trail: &str) -> Result<bool>
 mod tests {
     use super::*;
     use crate::error::bad_record;
-    use crate::record::{Action, SourceIdentity};
+    use crate::record::SourceIdentity;
     use crate::write::test_support::{
         binding, identity, keyless_binding, mapping, settings, shape, streamed, upsert,
     };
@@ -182,14 +232,36 @@ mod tests {
         let orders = binding("orders");
         let row = upsert(&orders, ["1", "1"]);
         let check = bad_record("rejected").caused_by(Cause::Check);
-        assert!(RejectedRow::of(&row, &check).is_some());
+        assert!(RejectedRecord::of(&row, &check).is_some());
 
         for cause in [Cause::Unique, Cause::OtherRow, Cause::ForeignKey, Cause::Restrict] {
-            assert!(RejectedRow::of(&row, &check.clone().caused_by(cause)).is_none());
+            assert!(RejectedRecord::of(&row, &check.clone().caused_by(cause)).is_none());
         }
-        assert!(RejectedRow::of(&row, &retry(code::CONNECTION, "closed")).is_none());
-        assert!(RejectedRow::of(&streamed(&orders, Action::Truncate), &check).is_none());
-        assert!(RejectedRow::of(&upsert(&keyless_binding("log"), ["1", "1"]), &check).is_none());
+        assert!(RejectedRecord::of(&row, &retry(code::CONNECTION, "closed")).is_none());
+        assert!(RejectedRecord::of(&streamed(&orders, Action::Truncate), &check).is_none());
+        assert!(RejectedRecord::of(&upsert(&keyless_binding("log"), ["1", "1"]), &check).is_none());
+    }
+
+    #[test]
+    fn only_a_change_of_columns_that_hides_no_value_stops_its_table() {
+        let rejected = bad_record("a view needs it").caused_by(Cause::SchemaChange);
+        let stops = |identity| {
+            let mut entry = streamed(&binding("orders"), Action::Alter);
+            entry.binding = None;
+            entry.change.as_mut().unwrap().shape = shape("orders", identity);
+            RejectedRecord::of(&entry, &rejected).is_some()
+        };
+        let formerly = |name| Some(shape(name, identity("1")));
+
+        assert!(stops(SourceIdentity { before: formerly("orders"), ..identity("1") }));
+        for other in [
+            SourceIdentity { before: formerly("sales"), ..identity("1") },
+            SourceIdentity { columns_to_erase: vec!["2".to_owned()], ..identity("1") },
+            SourceIdentity { replaces: Some("2".to_owned()), ..identity("1") },
+            SourceIdentity { is_dropped: true, ..identity("1") },
+        ] {
+            assert!(!stops(other.clone()), "{other:?}");
+        }
     }
 
     #[test]
@@ -208,7 +280,8 @@ mod tests {
         let orders = binding("orders");
         let own = mapping("1", "orders");
         let other = mapping("2", "users");
-        let may_stop = |all: &[TableMapping]| has_own_copy_among_others(&orders, "1", all);
+        let may_stop =
+            |all: &[TableMapping]| has_own_copy_among_others(&orders.table.name, "1", all);
 
         assert!(may_stop(&[own.clone(), other.clone()]));
         assert!(!may_stop(&[own.clone(), TableMapping { is_dropped: true, ..other.clone() }]));

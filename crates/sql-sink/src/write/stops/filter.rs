@@ -1,10 +1,13 @@
-//! Leaves out the rows of stopped tables, and keeps the row with which each is probed. No I/O.
+//! Leaves out the rows of stopped tables, and keeps the records with which each is probed. No I/O.
 //!
-//! Schema changes, truncates and gaps pass, so that a stopped copy still follows renames and drops,
-//! and still loses the values that a rule has come to hide.
+//! A change of columns waits for the next probe, because the target may reject it. Other schema changes
+//! pass, so that a stopped copy still follows renames and drops, and still loses the values that a rule
+//! has come to hide.
 
-use super::decision::is_separable;
-use crate::record::{Action, Cell, Change, TableName};
+use std::time::Instant;
+
+use super::decision::{changes_only_columns, is_separable};
+use crate::record::{Action, Cell, Change, Shape, TableName};
 use crate::write::Entry;
 
 /// A table whose rows the writer leaves out.
@@ -16,9 +19,62 @@ pub(super) struct StoppedTable {
     pub(super) offset: Option<i64>,
     /// The rejected row, in its newest complete version.
     pub(super) probe: Option<Entry>,
+    /// The newest record whose columns the copy may not have yet. Columns are matched by their ids, so
+    /// it includes the effect of earlier ones.
+    pub(super) schema_change: Option<Entry>,
+    /// The time before which the table is not probed again.
+    pub(super) rests_until: Option<Instant>,
 }
 
 impl StoppedTable {
+    pub(super) const fn new(id: String, name: TableName, offset: Option<i64>) -> Self {
+        Self { id, name, offset, probe: None, schema_change: None, rests_until: None }
+    }
+
+    /// Returns true if a record that is kept for the probe has not been committed yet.
+    pub(super) fn is_ahead_of(&self, next_offset: i64) -> bool {
+        self.probe.iter().chain(&self.schema_change).any(|it| it.record.offset >= next_offset)
+    }
+
+    fn keeps_name(&self, shape: &Shape) -> bool {
+        shape.table == self.name && changes_only_columns(shape)
+    }
+
+    /// Returns true if the record would alter the copy's columns, and must wait for the next probe.
+    fn defers(&self, entry: &Entry, Change { shape, action, .. }: &Change) -> bool {
+        let is_rejected = self.offset == Some(entry.record.offset);
+        let may_alter = match action {
+            Action::Alter => true,
+            // A truncate has the table's columns too. The read removes the rows instead.
+            Action::Truncate => is_rejected || self.schema_change.is_some(),
+            Action::SnapshotBegin => is_rejected,
+            _ => false,
+        };
+        may_alter && self.keeps_name(shape)
+    }
+
+    /// Keeps a record for the probes if they need it. Returns true if the writer must apply it.
+    fn admit(&mut self, entry: &Entry, change: &Change) -> bool {
+        self.update_probe(entry, change);
+        let is_newest =
+            self.schema_change.as_ref().is_none_or(|it| it.record.offset < entry.record.offset);
+
+        if self.defers(entry, change) {
+            if is_newest {
+                let mut deferred = entry.clone();
+                let_mark_alter(&mut deferred);
+                self.schema_change = Some(deferred);
+            }
+            return false;
+        }
+
+        let may_alter = matches!(change.action, Action::Alter | Action::Truncate);
+        if may_alter && is_newest && change.shape.identity.is_some() {
+            self.schema_change = None;
+        }
+        may_alter || change.action == Action::Gap
+    }
+
     /// Returns true if `entry` comes after the rejected record. Earlier ones are replayed after a stop.
     fn precedes(&self, entry: &Entry) -> bool {
         self.offset < Some(entry.record.offset)
@@ -39,7 +95,8 @@ impl StoppedTable {
     }
 
     fn update_probe(&mut self, entry: &Entry, change: &Change) {
-        if self.offset == Some(entry.record.offset) && self.probe.is_none() {
+        let is_rejected = self.offset == Some(entry.record.offset);
+        if is_rejected && self.probe.is_none() && change.action.row().is_some() {
             self.probe = Some(entry.clone());
         }
 
@@ -55,6 +112,18 @@ impl StoppedTable {
             self.probe = (!lacks_values(change)).then(|| entry.clone());
         }
     }
+}
+
+/// Makes a begin mark alter its table. Other records are left unchanged.
+fn let_mark_alter(entry: &mut Entry) {
+    let Some(Change { shape, action: Action::SnapshotBegin, .. }) = &mut entry.change else {
+        return;
+    };
+    *shape = shape.modified(|shape| {
+        if let Some(identity) = &mut shape.identity {
+            identity.resumes_table = true;
+        }
+    });
 }
 
 /// Returns true if `new` changes or deletes the row of `old`.
@@ -86,12 +155,16 @@ pub(super) fn leave_out(stopped: &mut Vec<StoppedTable>, batch: &mut [Entry]) {
 
     for entry in batch {
         let Some(change) = &entry.change else { continue };
-        stopped.retain(|table| !table.resumes_at(entry, change));
-        let Some(table) = stopped.iter_mut().find(|table| table.owns(change)) else { continue };
+        let resumed: Vec<_> =
+            stopped.extract_if(.., |table| table.resumes_at(entry, change)).collect();
 
-        table.update_probe(entry, change);
-        if !matches!(change.action, Action::Alter | Action::Truncate | Action::Gap) {
-            entry.change = None;
+        if let Some(table) = stopped.iter_mut().find(|table| table.owns(change)) {
+            if !table.admit(entry, change) {
+                entry.change = None;
+            }
+        } else if resumed.iter().any(|table| table.keeps_name(&change.shape)) {
+            // A restart may have lost the deferred schema change, and the read may have no row.
+            let_mark_alter(entry);
         }
     }
 }
@@ -101,26 +174,33 @@ mod tests {
     use super::*;
     use crate::write::test_support::{binding, identity, row, shape, streamed, table_name};
 
-    /// Filters records of the table `orders`, whose record at offset 1 was rejected. Returns the
-    /// offsets that remain, and that of the probe.
-    fn filtered(actions: Vec<Action>) -> (Vec<i64>, Option<i64>) {
-        let orders = binding("orders");
-        let mut batch = Vec::new();
-        for (offset, action) in (0..).zip(actions) {
-            let mut entry = streamed(&orders, action);
+    fn record(table: &str, action: Action) -> Entry {
+        let mut entry = streamed(&binding(table), action);
+        entry.change.as_mut().unwrap().shape = shape(table, identity("1"));
+        entry
+    }
+
+    /// Filters records of the table `orders`, whose record at offset 1 was rejected.
+    fn filter(batch: &mut [Entry]) -> Option<StoppedTable> {
+        for (offset, entry) in (0..).zip(&mut *batch) {
             entry.record.offset = offset;
-            entry.change.as_mut().unwrap().shape = shape("orders", identity("1"));
-            batch.push(entry);
         }
 
-        let name = table_name("orders");
-        let mut stopped = vec![StoppedTable { id: "1".into(), name, offset: Some(1), probe: None }];
-        leave_out(&mut stopped, &mut batch);
-        leave_out(&mut stopped, &mut batch);
+        let mut stopped = vec![StoppedTable::new("1".into(), table_name("orders"), Some(1))];
+        leave_out(&mut stopped, batch);
+        leave_out(&mut stopped, batch);
+        stopped.pop()
+    }
 
-        let kept = batch.iter().filter(|entry| entry.change.is_some());
-        let probe = stopped.pop().and_then(|table| table.probe);
-        (kept.map(|entry| entry.record.offset).collect(), probe.map(|entry| entry.record.offset))
+    fn remaining(batch: &[Entry]) -> Vec<i64> {
+        batch.iter().filter(|it| it.change.is_some()).map(|it| it.record.offset).collect()
+    }
+
+    /// Returns the offsets that remain, and that of the probe.
+    fn filtered(actions: Vec<Action>) -> (Vec<i64>, Option<i64>) {
+        let mut batch: Vec<_> = actions.into_iter().map(|it| record("orders", it)).collect();
+        let probe = filter(&mut batch).and_then(|table| table.probe);
+        (remaining(&batch), probe.map(|entry| entry.record.offset))
     }
 
     fn write(id: &str, value: &str) -> Action {
@@ -143,13 +223,38 @@ mod tests {
 
     #[test]
     fn the_probe_is_the_newest_complete_version_of_the_rejected_row() {
-        let after = |action| filtered(vec![Action::Alter, write("1", "1"), action]);
+        let after = |action| filtered(vec![Action::Gap, write("1", "1"), action]);
 
         assert_eq!(after(write("2", "2")), (vec![0], Some(1)));
         assert_eq!(after(write("1", "?")), (vec![0], None));
         assert_eq!(after(write("1", "2")), (vec![0], Some(2)));
         assert_eq!(after(Action::Delete(row(["1", "?"]))), (vec![0], Some(2)));
         assert_eq!(after(Action::Truncate), (vec![0, 2], None));
-        assert_eq!(after(Action::Alter), (vec![0, 2], None));
+        assert_eq!(after(Action::Alter), (vec![0], None));
+    }
+
+    #[test]
+    fn the_newest_change_of_columns_waits_and_a_rename_replaces_it() {
+        let after = |table, action| {
+            let mut batch = [Action::Gap, Action::Alter].map(|it| record("orders", it)).to_vec();
+            batch.push(record(table, action));
+            let deferred = filter(&mut batch).unwrap().schema_change;
+            (remaining(&batch), deferred.map(|entry| entry.record.offset))
+        };
+
+        assert_eq!(after("orders", write("1", "1")), (vec![0], Some(1)));
+        assert_eq!(after("orders", Action::Alter), (vec![0], Some(2)));
+        assert_eq!(after("orders", Action::Truncate), (vec![0], Some(2)));
+        assert_eq!(after("sales", Action::Alter), (vec![0, 2], None));
+    }
+
+    #[test]
+    fn the_mark_that_resumes_a_table_brings_its_columns() {
+        let actions = [Action::Gap, Action::Alter, Action::SnapshotBegin];
+        let mut batch = actions.map(|it| record("orders", it));
+
+        assert!(filter(&mut batch).is_none());
+        let mark = batch[2].change.as_ref().unwrap();
+        assert!(mark.shape.identity.as_ref().unwrap().resumes_table);
     }
 }

@@ -1,11 +1,13 @@
-//! Finds out whether the cause of a table's stop is gone, without changing any row.
+//! Finds out whether the cause of a table's stop is gone. A schema change that succeeds is committed,
+//! and a row never is.
 
 use highwater_connector::{CONNECTOR_NAME, Retry};
 
-use super::decision::concerns_only_the_row;
+use super::decision::is_own_problem;
 use super::filter::StoppedTable;
 use crate::error::{Cause, Result, SinkError, code};
-use crate::record::TableName;
+use crate::record::{Change, TableName};
+use crate::types::Engine;
 use crate::write::Entry;
 use crate::write::apply::Applier;
 use crate::write::conversion::convert_entry;
@@ -13,28 +15,25 @@ use crate::write::migration::{bind_batch, needs_wider_type};
 use crate::write::rejection::describe_record;
 use crate::write::rows::ChangeOrder;
 
+const LOCKED: &str = "another session holds a lock on the table; end that session's transaction";
+
 /// Returns the cause that still stops a table, with its remedy. No transaction may be open.
 pub(super) async fn remaining_cause(
     applier: &mut Applier,
-    table: &StoppedTable,
+    table: &mut StoppedTable,
 ) -> Result<Option<String>> {
     // An operator may have altered the table since it was described.
     applier.tables.cache.forget_table(&table.name);
 
-    let mut outcome = match &table.probe {
-        Some(probe) => try_row(applier, probe.clone()).await,
-        None => Ok(()),
-    };
-    if outcome.is_ok() {
-        outcome = try_removal(applier, &table.name).await;
+    let Err(mut error) = try_all(applier, table).await else { return Ok(None) };
+    if error.cause == Cause::LockTimeout {
+        return Ok(Some(LOCKED.to_owned()));
     }
-
-    let Err(mut error) = outcome else { return Ok(None) };
     if error.retry == Retry::Backoff {
         return Err(error);
     }
     // The row may conflict with rows that are outdated, which the read replaces.
-    if !concerns_only_the_row(&error) {
+    if !is_own_problem(&error) {
         return Ok(None);
     }
 
@@ -49,16 +48,67 @@ pub(super) async fn remaining_cause(
     Ok(Some(describe(&error, &session.settings.connector)))
 }
 
-/// Writes a row in a transaction that is rolled back.
-async fn try_row(applier: &mut Applier, entry: Entry) -> Result<()> {
-    let Applier { session, tables, editor, rows, .. } = applier;
-    let mut batch = [entry];
-    // If the table needs a schema change, only the read's records may make it.
-    if bind_batch(session, tables, editor, &mut batch, false).await?.is_some() {
-        return Ok(());
+async fn try_all(applier: &mut Applier, table: &mut StoppedTable) -> Result<()> {
+    if let Some(entry) = &table.schema_change
+        && let Some(problem) = follow_columns(applier, entry).await?.problem.take()
+    {
+        return Err(*problem);
+    }
+    table.schema_change = None;
+
+    if let Some(probe) = &table.probe {
+        let entry = follow_columns(applier, probe).await?;
+        try_row(applier, entry).await?;
+    }
+    try_removal(applier, &table.name).await
+}
+
+/// Gives the copy the columns of a record. Returns the record with its binding, or with its problem.
+async fn follow_columns(applier: &mut Applier, entry: &Entry) -> Result<Entry> {
+    let mut batch = [entry.clone()];
+    // The second lookup of an evolved entry succeeds or fails, so the loop ends.
+    loop {
+        let Applier { session, tables, editor, .. } = applier;
+        let due = bind_batch(session, tables, editor, &mut batch, false).await?;
+        let (Some(_), Some(change)) = (due, &entry.change) else { break };
+
+        alter(applier, change).await?;
+        batch[0].is_evolved = true;
     }
 
-    let [mut entry] = batch;
+    let [bound] = batch;
+    Ok(bound)
+}
+
+/// Commits a schema change. After a failure, the writer can continue with the other tables.
+async fn alter(applier: &mut Applier, change: &Change) -> Result<()> {
+    let is_postgres = applier.session.engine() == Engine::Postgres;
+    if is_postgres {
+        // A long query of the table must not delay the other tables.
+        applier.session.target.execute("BEGIN; SET LOCAL lock_timeout = '1s'").await?;
+    }
+
+    let outcome = Box::pin(applier.evolve(change, is_postgres)).await;
+    let Applier { session, tables, editor, rows, .. } = applier;
+    let Err(error) = outcome else {
+        editor.follower.invalidate();
+        return session.target.execute("COMMIT").await.map(drop);
+    };
+
+    session.target.execute("ROLLBACK").await?;
+    tables.forget_altered(&change.shape);
+    if let Some(identity) = &change.shape.identity {
+        tables.mappings.read(session, &identity.table_id).await?;
+    }
+    if let Some(waiting) = &mut rows.waiting {
+        waiting.is_outdated = true;
+    }
+    Err(error)
+}
+
+/// Writes a row in a transaction that is rolled back.
+async fn try_row(applier: &mut Applier, mut entry: Entry) -> Result<()> {
+    let Applier { session, tables, rows, .. } = applier;
     convert_entry(&session.settings, &mut entry);
     if let Some(problem) = entry.problem.take() {
         return Err(*problem);
