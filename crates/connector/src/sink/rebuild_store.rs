@@ -52,6 +52,8 @@ pub struct SourceReads {
     pub busy: BTreeSet<String>,
     /// The other tables.
     pub idle: BTreeSet<String>,
+    /// The idle tables whose last read for one consumer has failed.
+    pub failed: BTreeSet<String>,
     /// The most tables that may be requested at once.
     pub request_limit: usize,
     /// An offset of the trail after the marks of all finished reads.

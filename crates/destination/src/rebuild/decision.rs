@@ -5,8 +5,34 @@ use std::collections::BTreeMap;
 use highwater_cdc::decode::Operation;
 use highwater_connector::internal::{SourceReads, TableRebuild};
 
-/// The number of reads of a table that one task requests before it gives up (rule R8).
-const MAX_ATTEMPTS: u32 = 3;
+/// The number of failed reads of a table after which one task gives up (rule R8).
+const MAX_FAILURES: u32 = 3;
+/// The limit for all requests of a table, including those that have led to no read.
+const MAX_REQUESTS: u32 = 100;
+
+/// One task's requests for a table.
+///
+/// A source queues one read of a table, and drops the requests of other sinks meanwhile. A dropped
+/// request has cost the source nothing, so it is no failure.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Attempts {
+    requests: u32,
+    failures: u32,
+}
+
+impl Attempts {
+    pub(super) const fn note_request(&mut self) {
+        self.requests += 1;
+    }
+
+    pub(super) const fn note_failure(&mut self) {
+        self.failures += 1;
+    }
+
+    const fn are_used_up(self) -> bool {
+        self.failures >= MAX_FAILURES || self.requests >= MAX_REQUESTS
+    }
+}
 
 /// Returns true if the rebuild's read follows the record at `offset`, and so replaces its effect.
 pub(super) fn replaces(rebuild: &TableRebuild, offset: i64) -> bool {
@@ -45,7 +71,7 @@ pub(super) enum RebuildStep {
 pub(super) fn next_steps(
     pending: Vec<String>,
     reads: &SourceReads,
-    attempts: &BTreeMap<String, u32>,
+    attempts: &BTreeMap<String, Attempts>,
 ) -> Vec<(String, RebuildStep)> {
     // A source's queue is limited, so one group of requests ends before the next is sent.
     if pending.iter().any(|table| reads.busy.contains(table)) {
@@ -55,7 +81,7 @@ pub(super) fn next_steps(
     let with_step = |table: String| {
         let step = if !reads.idle.contains(&table) {
             RebuildStep::Finish
-        } else if attempts.get(&table).is_some_and(|count| *count >= MAX_ATTEMPTS) {
+        } else if attempts.get(&table).is_some_and(|it| it.are_used_up()) {
             RebuildStep::Abandon
         } else {
             RebuildStep::Request
@@ -108,11 +134,17 @@ mod tests {
     fn reads_are_requested_in_groups_and_not_for_ever() {
         let reads = SourceReads {
             busy: ["busy".to_owned()].into(),
-            idle: ["new", "failing"].map(str::to_owned).into(),
+            idle: ["new", "failing", "ignored"].map(str::to_owned).into(),
             request_limit: 2,
-            trail_end: 0,
+            ..SourceReads::default()
         };
-        let attempts = [("failing".to_owned(), MAX_ATTEMPTS)].into();
+        let attempts = [
+            // Many other sinks have had their turn first.
+            ("new".to_owned(), Attempts { requests: 20, failures: 0 }),
+            ("failing".to_owned(), Attempts { requests: MAX_FAILURES, failures: MAX_FAILURES }),
+            ("ignored".to_owned(), Attempts { requests: MAX_REQUESTS, failures: 0 }),
+        ]
+        .into();
         let steps = |pending: &str| {
             let pending = pending.split(' ').map(str::to_owned).collect();
             Vec::from_iter(next_steps(pending, &reads, &attempts).into_iter().map(|(_, step)| step))
@@ -120,6 +152,7 @@ mod tests {
 
         assert_eq!(steps("new busy"), []);
         assert_eq!(steps("new failing gone"), [RebuildStep::Request, RebuildStep::Abandon]);
+        assert_eq!(steps("ignored"), [RebuildStep::Abandon]);
         assert_eq!(steps("gone"), [RebuildStep::Finish]);
     }
 }

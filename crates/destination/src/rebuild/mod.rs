@@ -13,7 +13,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::internal::ReadReason;
 use highwater_connector::internal::{RebuildLedger, RebuildStore, TableRebuild};
 use highwater_connector::text::shell_word;
@@ -35,6 +35,8 @@ pub struct Rebuilds {
     requests: Mutex<BTreeMap<String, TableRebuild>>,
     /// The stopped tables that the worker has not stored yet.
     new_stops: Mutex<BTreeSet<String>>,
+    /// The tables whose requested read has begun, until the requester finds that it has not ended.
+    begun: Mutex<BTreeSet<String>>,
     accepted_offset: AtomicI64,
     confirmed_offset: AtomicI64,
 }
@@ -147,9 +149,13 @@ impl Rebuilds {
             && let Some(mark) = decode(record)
             && let Some(table) = mark.qualified_table()
             && let Some(rebuild) = self.request(table)
-            && let Some(next) = decision::after_mark(&rebuild, mark.operation, record.offset)
         {
-            self.update(table, Some(next)).await?;
+            if mark.operation == Operation::SnapshotBegin && record.offset >= rebuild.from {
+                self.begun.lock().insert(table.to_owned());
+            }
+            if let Some(next) = decision::after_mark(&rebuild, mark.operation, record.offset) {
+                self.update(table, Some(next)).await?;
+            }
         }
         Ok(())
     }

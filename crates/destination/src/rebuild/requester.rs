@@ -3,7 +3,7 @@
 //! A source ignores a request for a table that it is reading, and a read can be cancelled. So a
 //! table is requested whenever the source is idle, and the trail lacks the end of its read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use highwater_connector::internal::{SourceReads, TableRebuild};
 
 use super::Rebuilds;
-use super::decision::{RebuildStep, next_steps};
+use super::decision::{Attempts, RebuildStep, next_steps};
 use crate::Result;
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -20,12 +20,14 @@ pub(crate) struct ReadRequester {
     rebuilds: Arc<Rebuilds>,
     /// A sample of the source's state. It is used once the sink has read the trail up to its `trail_end`.
     reads: Option<SourceReads>,
-    attempts: BTreeMap<String, u32>,
+    attempts: BTreeMap<String, Attempts>,
+    /// The tables whose last request has no known outcome yet.
+    requested: BTreeSet<String>,
 }
 
 impl ReadRequester {
     pub(crate) const fn new(rebuilds: Arc<Rebuilds>) -> Self {
-        Self { rebuilds, reads: None, attempts: BTreeMap::new() }
+        Self { rebuilds, reads: None, attempts: BTreeMap::new(), requested: BTreeSet::new() }
     }
 
     pub(crate) async fn run(mut self) {
@@ -57,12 +59,20 @@ impl ReadRequester {
             return Ok(());
         };
 
+        for table in self.requested.extract_if(.., |table| !reads.busy.contains(table)) {
+            let has_begun = rebuilds.begun.lock().remove(&table);
+            if has_begun || reads.failed.contains(&table) {
+                self.attempts.entry(table).or_default().note_failure();
+            }
+        }
+
         let mut due = Vec::new();
         for (table, step) in next_steps(pending, &reads, &self.attempts) {
             let Some(mut rebuild) = rebuilds.request(&table) else { continue };
             match step {
                 RebuildStep::Request => {
-                    *self.attempts.entry(table.clone()).or_default() += 1;
+                    self.attempts.entry(table.clone()).or_default().note_request();
+                    self.requested.insert(table.clone());
                     due.push(table);
                     continue;
                 }

@@ -158,6 +158,9 @@ impl SourceRequests for Herder {
         let trail_end = self.end_of_trail(topic).await?;
         let mut reads = SourceReads { request_limit, trail_end, ..SourceReads::default() };
         for (table, state) in tables {
+            if matches!(state, ReadState::Failed(_)) {
+                reads.failed.insert(table.clone());
+            }
             match state {
                 ReadState::Snapshot | ReadState::Baseline => reads.busy.insert(table),
                 _ => reads.idle.insert(table),
