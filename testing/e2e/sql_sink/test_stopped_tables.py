@@ -1,4 +1,4 @@
-"""A row that the target rejects stops only its table, which catches up when the cause is gone."""
+"""A row or schema change that the target rejects stops only its table, which catches up when the cause is gone."""
 
 # suite: part=sql-sink/stopped-table only=Postgres.test_a_check
 # suite: part=sql-sink/stopped-tables full
@@ -101,6 +101,18 @@ class Postgres(SinkTest):
         self.catches_up("g")
         self.has_tables("t", "g")
 
+    def test_a_rejected_rename_of_a_column_stops_one_table(self):
+        self.begin("e")
+        self.target("ALTER TABLE e ADD m int")
+        self.source("ALTER TABLE e RENAME n TO m; INSERT INTO e VALUES (3, 3); INSERT INTO t VALUES (50, 'continues')")
+        self.warns("a column of its own")
+        self.source("ALTER TABLE e ADD k int DEFAULT 7; DELETE FROM e WHERE id = 1")
+        self.settle()
+        self.assertIn("continues", self.delivered())
+
+        self.target("ALTER TABLE e DROP CONSTRAINT small_e; ALTER TABLE e DROP m")
+        self.catches_up("e")
+
     def test_many_outdated_rows_need_consent(self):
         self.begin("e")
         self.source("INSERT INTO e SELECT i, 1 FROM generate_series(10, 209) i")
@@ -148,6 +160,30 @@ class PostgresCauses(SinkTest):
         change = "ALTER TABLE e ALTER n TYPE int; UPDATE e SET n = 40000"
         self.stops_and_catches_up("CREATE VIEW report AS TABLE e", change, "but VIEW report", "DROP VIEW report")
 
+    def test_a_dropped_column_that_a_view_uses(self):
+        change = "ALTER TABLE e ADD m int; UPDATE e SET m = 5; ALTER TABLE e DROP n; ALTER TABLE e RENAME m TO n"
+        self.stops_and_catches_up("CREATE VIEW report AS TABLE e", change, "VIEW report", "DROP VIEW report")
+
+    def test_an_emptied_table_gets_its_schema_change_after_a_kill(self):
+        self.source(TABLE.format("e"))
+        self.replicate(ISOLATING, FOLLOWED)
+        self.settle()
+        self.target("CREATE VIEW report AS TABLE e")
+        self.source("ALTER TABLE e DROP n")
+        self.wait("the warning has the cause", lambda: "VIEW report" in (self.fact("warnings") or ""))
+        self.source("TRUNCATE e")
+        self.settle()
+
+        self.server.kill()
+        self.server.start()
+        self.settle()
+        self.wait("the cause is found again", lambda: "VIEW report" in (self.fact("warnings") or ""))
+
+        self.target("DROP VIEW report")
+        self.shows("SELECT count(*) FROM e", "0")
+        self.shows("SELECT attname FROM pg_attribute WHERE attrelid = 'e'::regclass AND attnum > 0 AND NOT attisdropped", "id")
+        self.has_no_warning()
+
     def test_a_revoked_privilege(self):
         change = "INSERT INTO e VALUES (3, 3)"
         self.stops_and_catches_up("REVOKE ALL ON e FROM sink", change, "permission denied", "GRANT ALL ON e TO sink")
@@ -186,6 +222,26 @@ class Pipelines(ShopTest):
         self.sql("ALTER TABLE orders ADD CONSTRAINT own CHECK (id <> 2)", "copy")
         self.sql("INSERT INTO orders VALUES (2, 'rejected')")
         self.says('violates check constraint "own"')
+
+    def test_verify_and_repair_name_the_stop_of_a_rejected_drop(self):
+        self.serve()
+        self.write({"copy": self.login("copy")})
+        self.apply("--yes")
+        self.highwater("pipeline", "verify", "--recheck=0s")
+        self.sql("CREATE VIEW report AS TABLE orders", "copy")
+        self.sql("ALTER TABLE orders DROP note; INSERT INTO orders VALUES (2); UPDATE salaries SET amount = 'raised'")
+        self.expect("salaries", "1|raised")
+        self.says("VIEW report")
+
+        for command in (["verify"], ["repair", "--yes"]):
+            result = self.server.run(["pipeline", *command, "shop", "--recheck=0s"])
+            self.assertEqual(result.returncode, 1, result.stderr)
+            self.assertIn("VIEW report", result.stderr)
+            self.assertNotIn("pipeline repair", result.stderr)
+
+        self.sql("DROP VIEW report", "copy")
+        self.expect("orders", "1\n2")
+        self.says("running ")
 
     def test_excluding_a_stopped_table_ends_its_warning_until_it_is_selected_again(self):
         self.stop_orders()

@@ -1,5 +1,6 @@
 //! The comparison of a source's tables with their copies.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -149,6 +150,8 @@ pub struct Comparison {
     pub is_cut_over: bool,
     /// The time between the sink's commits, if it delays them.
     pub commit_interval: Option<Duration>,
+    /// The sink's report of each table that an error has stopped, by its qualified name in the source.
+    pub stops: BTreeMap<String, String>,
 }
 
 impl Comparison {

@@ -13,9 +13,12 @@ use highwater_verify::{CopiedTable, CopyOptions, Engine, Listed, Sessions};
 use super::ledger::{Gap, ListedTable};
 use super::meter::BusyMeter;
 use super::{Hindrance, Observation, scope};
+use crate::verify::stops::{TableStops, table_stops};
 
 /// The most tables without a comparison that are listed, so that the ledger fits into one record.
 const MAX_GAPS: usize = 1_000;
+
+const STOPPED: &str = "an error has stopped it, which highwater status shows";
 
 /// The tables of a copy, by their names in the source.
 pub(super) struct AuditPlan {
@@ -24,6 +27,7 @@ pub(super) struct AuditPlan {
     pub(super) tables: BTreeMap<String, CopiedTable>,
     /// The selected tables that are not compared, each with the reason.
     pub(super) gaps: BTreeMap<String, (Gap, &'static str)>,
+    pub(super) stops: TableStops,
     captured: Option<BTreeMap<String, ReadState>>,
     table_versions: usize,
 }
@@ -87,11 +91,14 @@ impl AuditPlan {
             }
         }
 
+        let stops = meter.wait(table_stops(api, &pipeline.sink.name)).await?;
         let mut tables = BTreeMap::new();
         for table in copies {
             let name = qualified(table.source());
             if let Some(reason) = exemptions.get(table.source()) {
                 gaps.insert(name, (Gap::Exempt, *reason));
+            } else if stops.contains_key(&name) {
+                gaps.insert(name, (Gap::Exempt, STOPPED));
             } else {
                 tables.insert(name, table);
             }
@@ -106,15 +113,18 @@ impl AuditPlan {
             options,
             tables,
             gaps,
+            stops,
             captured: observation.captured.tables.clone(),
             table_versions: observation.pipeline.table_versions,
         })
     }
 
-    /// Returns false if the source has reported a change of its tables since the plan was read.
-    pub(super) fn is_current(&self, observation: &Observation) -> bool {
+    /// Returns false if the source has reported a change of its tables since the plan was read, or if
+    /// other tables are stopped now.
+    pub(super) fn is_current(&self, observation: &Observation, stops: &TableStops) -> bool {
         self.captured == observation.captured.tables
             && self.table_versions == observation.pipeline.table_versions
+            && self.stops.keys().eq(stops.keys())
     }
 
     pub(super) fn uncopied(&self) -> impl Iterator<Item = &String> {

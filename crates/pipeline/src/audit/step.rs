@@ -24,6 +24,7 @@ use super::schedule::{Pace, SuspectReads, watch_pause, worthwhile_after};
 use super::sessions::{AuditPool, AuditSessions};
 use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, scope};
 use crate::verify::advice::advice;
+use crate::verify::stops::table_stops;
 use crate::waiting::catch_up::{self, SHORT_POLL_INTERVAL};
 
 /// One in this many parts of a step goes to the tables that have waited longest, whatever their size.
@@ -152,9 +153,10 @@ async fn run(
     let unsupported = || Hindrance::Obstacle("the target is not a database".to_owned());
     let address = verifier.address().ok_or_else(unsupported)?;
 
-    audit_sessions
-        .plan
-        .take_if(|plan| !plan.is_current(&observation) || ledger.is_listing_due(pace, now()));
+    let stops = meter.wait(table_stops(server.api(), observation.pipeline.names().sink)).await?;
+    audit_sessions.plan.take_if(|plan| {
+        !plan.is_current(&observation, &stops) || ledger.is_listing_due(pace, now())
+    });
     let is_displaced = audit_sessions.is_displaced();
     let mut open = meter.wait(audit_sessions.resume(&observation)).await;
     if open.is_none() {
@@ -335,7 +337,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
 
     fn remedy(&self, plan: &AuditPlan, table: &CopiedTable, difference: &Difference) -> String {
         let report = difference.as_report(table.source(), table.target());
-        let advice = advice(&self.pipeline, &plan.all, &[&report]);
+        let advice = advice(&self.pipeline, &plan.all, &plan.stops, &[&report]);
         let keeps_extra = report.counts[DifferenceKind::Extra as usize] > 0
             && scope::kept_rows(&self.pipeline).is_some();
 

@@ -32,6 +32,7 @@ use crate::audit::{AuditServer, Hindrance, Observation, scope};
 use crate::verify::Findings;
 use crate::verify::advice::{advice, may_hide_rows, obstacle};
 pub(crate) use crate::verify::pipeline::rebuild_tables;
+use crate::verify::stops::table_stops;
 use crate::waiting::halted;
 
 /// Items for Highwater's other crates. They can change in any release.
@@ -87,9 +88,11 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
     let pipeline = observation.connectors();
     let Findings { comparison, all } = findings;
     let different: Vec<_> = comparison.reports.iter().filter(|it| needs_repair(it)).collect();
+    // A table may have stopped since the comparison.
+    let stops = table_stops(server.api(), &pipeline.sink.name).await?;
     let Some(all_rows) = observation.pipeline.repair_condition else {
         let what = "this source cannot read a table again for only one destination";
-        let remedy = safe(advice(&pipeline, all, &different).text);
+        let remedy = safe(advice(&pipeline, all, &stops, &different).text);
         return if different.is_empty() { Ok(Plan::default()) } else { Err(refused(what, remedy)) };
     };
 
@@ -125,7 +128,8 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
             )
         });
         let mut circumstances = TableCircumstances {
-            obstacle: obstacle(&pipeline, report, !names.is_empty()).or(foreign_key_obstacle),
+            obstacle: obstacle(&pipeline, &stops, report, !names.is_empty())
+                .or(foreign_key_obstacle),
             reason_to_keep_extra: is_shared
                 .then_some(SHARED_TABLE_REASON)
                 .or_else(|| scope::kept_rows(&pipeline)),

@@ -6,6 +6,8 @@ use highwater_control::selection::{qualified, selected};
 use highwater_control::text::shell_word;
 use highwater_verify::{DifferenceKind, Listed, TableReport};
 
+use super::stops::TableStops;
+
 pub(crate) const SKIPS_ROWS: &str = "the settings skip existing rows";
 
 /// Advice on repairing tables that differ.
@@ -17,7 +19,12 @@ pub(crate) struct Advice {
 
 /// Returns advice for the user on repairing the tables that differ between source and target.
 /// Recommends a snapshot only for tables that a snapshot can repair.
-pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&TableReport]) -> Advice {
+pub(crate) fn advice(
+    pipeline: &Pipeline,
+    tables: &[Listed],
+    stops: &TableStops,
+    different: &[&TableReport],
+) -> Advice {
     let captured = selected(&pipeline.source.config, tables).unwrap_or_else(|_| tables.to_vec());
     let mut sentences = Vec::new();
     let mut repairable = Vec::new();
@@ -25,7 +32,7 @@ pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&Table
         let name = &report.source;
         let is_captured =
             captured.iter().any(|table| table.name == *name || table.ancestors.contains(name));
-        match obstacle(pipeline, report, is_captured) {
+        match obstacle(pipeline, stops, report, is_captured) {
             Some(sentence) => sentences.push(sentence),
             None => repairable.push(shell_word(&qualified(name))),
         }
@@ -68,9 +75,14 @@ fn has_capture_instances(source: &Connector) -> bool {
 /// table. Returns `None` if a snapshot would repair the table.
 pub(crate) fn obstacle(
     pipeline: &Pipeline,
+    stops: &TableStops,
     report: &TableReport,
     is_captured: bool,
 ) -> Option<String> {
+    if let Some(stop) = stops.get(&qualified(&report.source)) {
+        return Some(stop.clone());
+    }
+
     let source = &pipeline.source;
     let sink = &pipeline.sink;
     let table = &report.source;
@@ -206,11 +218,24 @@ mod tests {
 
         let sql_server = connector(json!({ "database.names": "Shop" }));
         let pipeline = Pipeline::new(sql_server, connector(json!({})));
-        let reason = obstacle(&pipeline, &report, true).unwrap();
+        let reason = obstacle(&pipeline, &TableStops::new(), &report, true).unwrap();
         assert!(reason.contains("may lack extra, and highwater doctor"), "{reason}");
 
         let other = Pipeline::new(connector(json!({})), connector(json!({})));
-        assert_eq!(obstacle(&other, &report, true), None);
+        assert_eq!(obstacle(&other, &TableStops::new(), &report, true), None);
+    }
+
+    #[test]
+    fn a_stopped_table_gets_its_cause_in_place_of_a_snapshot() {
+        let report = TableReport { is_missing: true, ..report_without_differences() };
+        let name = report.source.clone();
+        let tables = [Listed { name, is_partitioned: false, ancestors: Vec::new() }];
+        let pipeline = Pipeline::new(connector(json!({})), connector(json!({})));
+        let stops = [("s.t".to_owned(), "table t is stopped".to_owned())].into();
+
+        let Advice { text, has_snapshot } = advice(&pipeline, &tables, &stops, &[&report]);
+        assert_eq!(text, "table t is stopped");
+        assert!(!has_snapshot);
     }
 
     #[test]
@@ -221,7 +246,8 @@ mod tests {
         for (sink, expected) in [(json!({}), true), (json!({ "schema.evolution": "none" }), false)]
         {
             let pipeline = Pipeline::new(connector(json!({})), connector(sink));
-            let Advice { text, has_snapshot } = advice(&pipeline, &tables, &[&report]);
+            let Advice { text, has_snapshot } =
+                advice(&pipeline, &tables, &TableStops::new(), &[&report]);
             assert_eq!(has_snapshot, expected, "{text}");
             assert_eq!(text.ends_with("highwater snapshot shop s.t"), expected, "{text}");
         }

@@ -2,12 +2,14 @@
 //!
 //! `verdict` evaluates a comparison, `advice` says how to repair it, and `report` formats it. `stored`
 //! compares inside the server, with the logins of a pipeline's connectors. `rows` opens a source whose
-//! connector reads the rows. `pipeline` compares all copies of one pipeline.
+//! connector reads the rows. `pipeline` compares all copies of one pipeline. `stops` finds the tables
+//! that no repair can reach.
 
 pub(crate) mod advice;
 pub(crate) mod pipeline;
 pub(crate) mod report;
 pub(crate) mod rows;
+pub(crate) mod stops;
 mod stored;
 pub(crate) mod verdict;
 
@@ -31,6 +33,7 @@ use highwater_control::text::safe;
 use highwater_verify::{CopyOptions, Database, Listed, Options};
 use serde_json::Value;
 
+use self::stops::{TableStops, table_stops};
 use crate::membership::{between, writes_to};
 use crate::source::plan::table_lists;
 use crate::waiting::wait_for_pipeline;
@@ -81,6 +84,7 @@ impl Verification {
 
         // If a server has the pipeline, its settings decide which tables and columns are compared.
         let mut pipeline = None;
+        let mut stops = TableStops::new();
         if may_have_sink
             && let Ok(api) = server()
             && let Ok(connectors) = Client::new(&api).connectors_now().await
@@ -93,6 +97,8 @@ impl Verification {
                 {
                     found.source.config = config;
                 }
+                // Without the stops, only the advice is less exact.
+                stops = table_stops(&api, &found.sink.name).await.unwrap_or_default();
                 verifier.configure(&found.sink, &mut options.copy);
                 narrow_comparison(&api, &found, &mut tables, &mut options.copy).await?;
                 match ignore_hidden_columns(&api, &found.source.name, &all, &mut options.copy).await
@@ -112,7 +118,8 @@ impl Verification {
         let mut side = SourceTables::new(database, source.address(), &tables, options.copy);
         side.is_whole = is_whole;
         let sink = pipeline.as_ref().map(|pipeline| &pipeline.sink);
-        let comparison = verifier.compare(operator, side, sink).await?;
+        let mut comparison = verifier.compare(operator, side, sink).await?;
+        comparison.stops = stops;
         Ok(Self { comparison, pipeline, tables: all, recheck })
     }
 

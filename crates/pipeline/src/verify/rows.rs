@@ -20,6 +20,7 @@ use highwater_control::text::{printable, safe};
 use highwater_verify::{Cause, Error, RowSource};
 use serde_json::{Value, json};
 
+use super::stops::{TableStops, table_stops};
 use super::{Verification, ignore_hidden_columns, not_in_source, only_pipeline};
 use crate::membership::{feeding, writes_to};
 use crate::model::selection::list_keys;
@@ -272,7 +273,9 @@ pub(super) async fn verify<S: Server>(
 
     let all = source.tables();
     let mut tables = all.clone();
+    let mut stops = TableStops::new();
     if let Some((api, pipeline)) = &server_and_pipeline {
+        stops = table_stops(api, &pipeline.sink.name).await.unwrap_or_default();
         if options.tables.is_empty() {
             let name = safe(&pipeline.source.name);
             operator.note(&format!("Comparing the tables that connector {name} selects."));
@@ -285,6 +288,7 @@ pub(super) async fn verify<S: Server>(
     let pipeline = server_and_pipeline.map(|(_, pipeline)| pipeline);
     let side = SourceRows::new(source, &tables, options.copy);
     let sink = pipeline.as_ref().map(|it| &it.sink);
-    let comparison = verifier.compare_rows(operator, side, sink).await?;
+    let mut comparison = verifier.compare_rows(operator, side, sink).await?;
+    comparison.stops = stops;
     Ok(Verification { comparison, pipeline, tables: all, recheck })
 }

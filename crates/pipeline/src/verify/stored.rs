@@ -31,6 +31,7 @@ use serde_json::json;
 
 use super::advice::{Advice, advice, obstacle_in_settings};
 use super::rows::{RowLogin, UncapturedColumns, prefixed_lists};
+use super::stops::table_stops;
 use super::verdict::{self, CUT_OVER, DIFFERENT};
 use super::{ignore_hidden_columns, report};
 use crate::waiting::wait_for_pipeline;
@@ -206,6 +207,7 @@ impl StoredPipeline {
         for error in comparison.reports.iter_mut().filter_map(|report| report.error.as_mut()) {
             error.what = redact(&error.what);
         }
+        comparison.stops = table_stops(api, &self.sink).await?;
 
         pipeline.source.config =
             with_present_names(api, &self.source, &pipeline.source.config).await?;
@@ -432,7 +434,7 @@ fn table_remedy(
 ) -> TableRemedy {
     let advice = match comparison.is_cut_over {
         true => Advice { text: CUT_OVER.to_owned(), has_snapshot: false },
-        false => advice(pipeline, all, &[report]),
+        false => advice(pipeline, all, &comparison.stops, &[report]),
     };
     build!(TableRemedy { snapshot: advice.has_snapshot, action: advice.text })
 }

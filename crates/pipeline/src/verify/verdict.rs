@@ -30,7 +30,7 @@ pub(crate) fn outcome(
         let what = format!("{} of {} tables differ", different.len(), comparison.reports.len());
         let advice = match pipeline {
             _ if comparison.is_cut_over => CUT_OVER.to_owned(),
-            Some(pipeline) => safe(advice(pipeline, tables, &different).text),
+            Some(pipeline) => safe(advice(pipeline, tables, &comparison.stops, &different).text),
             None => general_advice(&different),
         };
         return Err(CommandError::unchanged(Exit::Failed, DIFFERENT, what).remedy(advice));

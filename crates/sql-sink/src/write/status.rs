@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_connector::Fact;
 use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::text::hide_row_data;
 use highwater_destination::Reporter;
 use highwater_destination::internal::{
     KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
@@ -132,6 +133,21 @@ impl WriterStatus {
         }
     }
 
+    /// Returns the warning of each stop by the table's name in the source, as JSON. `verify` and `repair`
+    /// repeat it to any operator, so it has no row data.
+    fn stops_by_source(&self) -> String {
+        let mut all = serde_json::Map::new();
+        for (table, state) in &self.defects {
+            if let Some((source, stop)) = state.source().zip(state.stop.as_ref()) {
+                all.insert(
+                    source.to_owned(),
+                    hide_row_data(&self.stop_warning(table, stop)).into(),
+                );
+            }
+        }
+        serde_json::Value::Object(all).to_string()
+    }
+
     fn warnings(&self) -> Vec<String> {
         let stops = self.stops().take(MAX_TABLE_WARNINGS);
         let stops = stops.map(|(table, stop)| self.stop_warning(table, stop));
@@ -227,6 +243,7 @@ impl WriterStatus {
         let stopped: Vec<_> = self.stops().map(|(table, _)| table).collect();
         if !stopped.is_empty() {
             facts.push(("tables_stopped", stopped.join(", ")));
+            facts.push(("stop_causes", self.stops_by_source()));
         }
 
         let dropped = self.defects.iter().filter(|(_, it)| it.defect == Some(Defect::Dropped));
@@ -267,6 +284,19 @@ mod tests {
         assert_eq!(facts[0], ("copies_incomplete", "a, b".to_owned()));
         assert_eq!(facts[1], ("tables_recreated", "b".to_owned()));
         assert!(facts[2].1.starts_with("table b was dropped in the target"), "{facts:?}");
+    }
+
+    #[test]
+    fn a_stop_is_published_under_its_source_name_without_row_data() {
+        let stored = r#"{"source":"s.a","defect":"missed_changes","stop":{"table_id":"1"}}"#;
+        let mut status = WriterStatus::default();
+        status.defects.insert("copy".to_owned(), serde_json::from_str(stored).unwrap());
+        let cause = format!("{} is too long", highwater_connector::text::row_data("secret"));
+        status.stop_causes.insert("1".to_owned(), cause);
+
+        let json = status.stops_by_source();
+        assert!(json.starts_with(r#"{"s.a":"table copy is stopped"#), "{json}");
+        assert!(json.contains("is too long") && !json.contains("secret"), "{json}");
     }
 
     #[test]
