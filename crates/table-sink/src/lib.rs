@@ -30,8 +30,8 @@ mod status;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::event::{Gap, TableEvent, decode_entry, describe};
-    pub use crate::reread::Rereads;
-    pub use crate::state::{CopyEvent, CopyState, Defect};
+    pub use crate::reread::{RequestPace, Rereads};
+    pub use crate::state::{CopyEvent, CopyState, Defect, short_histories};
     pub use crate::status::{CopyStatus, REQUEST_SNAPSHOT, defect_warning};
 }
 

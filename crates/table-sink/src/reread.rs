@@ -20,9 +20,32 @@ const MAX_PAUSE: Duration = Duration::from_secs(3600);
 /// The defect of each table that needs a read, by its name in the source.
 type Wanted = BTreeMap<String, Defect>;
 
-struct LastRequest {
+/// The time of a table's last request, and the pause that follows it.
+#[derive(Clone, Copy)]
+pub struct RequestPace {
     at: Instant,
     pause: Duration,
+}
+
+impl RequestPace {
+    /// Returns the pace after a request at `now`, or `None` if the pause after `last` is not over.
+    ///
+    /// A new migration needs only the shortest pause. It does not indicate that reads fail, or that
+    /// ordinary writes cause them.
+    pub fn next(last: Option<Self>, is_new_migration: bool, now: Instant) -> Option<Self> {
+        let first = Self { at: now, pause: FIRST_PAUSE };
+        let Some(last) = last else { return Some(first) };
+        let elapsed = now - last.at;
+
+        if is_new_migration || elapsed >= 2 * MAX_PAUSE {
+            return (elapsed >= FIRST_PAUSE).then_some(first);
+        }
+        (elapsed >= last.pause).then(|| Self { at: now, pause: MAX_PAUSE.min(last.pause * 2) })
+    }
+}
+
+struct LastRequest {
+    pace: RequestPace,
     /// Whether a snapshot of the table has ended since.
     is_served: bool,
 }
@@ -99,27 +122,19 @@ impl Rereads {
             if !idle.contains(table) {
                 decision.uncaptured.push(table.clone());
             } else if decision.due.len() < room
-                && let Some(pause) = self.next_pause(table, *defect, now)
+                && let Some(pace) = self.next_pace(table, *defect, now)
             {
-                self.requests
-                    .insert(table.clone(), LastRequest { at: now, pause, is_served: false });
+                self.requests.insert(table.clone(), LastRequest { pace, is_served: false });
                 decision.due.push(table.clone());
             }
         }
         decision
     }
 
-    /// Returns the pause that follows a request now, or `None` if the last pause is not over.
-    fn next_pause(&self, table: &str, defect: Defect, now: Instant) -> Option<Duration> {
-        let Some(last) = self.requests.get(table) else { return Some(FIRST_PAUSE) };
-        let elapsed = now - last.at;
-
-        // Another migration does not indicate that reads fail, or that ordinary writes cause them.
-        let is_new_migration = last.is_served && defect == Defect::Replaced;
-        if is_new_migration || elapsed >= 2 * MAX_PAUSE {
-            return (elapsed >= FIRST_PAUSE).then_some(FIRST_PAUSE);
-        }
-        (elapsed >= last.pause).then(|| MAX_PAUSE.min(last.pause * 2))
+    fn next_pace(&self, table: &str, defect: Defect, now: Instant) -> Option<RequestPace> {
+        let last = self.requests.get(table);
+        let is_new_migration = last.is_some_and(|it| it.is_served) && defect == Defect::Replaced;
+        RequestPace::next(last.map(|it| it.pace), is_new_migration, now)
     }
 }
 
@@ -137,6 +152,7 @@ mod tests {
             idle: ["a", "b", "c"].map(str::to_owned).into(),
             request_limit: 3,
             trail_end: 10,
+            ..SourceReads::default()
         };
         Some(Sample { reads, wanted: wanted.clone() })
     }

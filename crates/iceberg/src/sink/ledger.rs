@@ -189,3 +189,42 @@ impl LedgerEntry {
         !self.defects.contains_key(&Defect::Skipped)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use highwater_table_sink::internal::{CopyEvent, CopyState, short_histories};
+
+    use super::*;
+
+    const TABLE: &str = "s.t";
+
+    /// Records an event of the shared rules. Returns true if it is an end mark that may remove rows.
+    fn apply(ledger: &mut Ledger, event: &CopyEvent, offset: i64) -> bool {
+        let entry = ledger.entry(TABLE);
+        match event {
+            CopyEvent::SnapshotBegan => entry.snapshot_from = Some(offset),
+            CopyEvent::SnapshotEnded(_) => return entry.end_snapshot(offset),
+            CopyEvent::Gap(_) => entry.note(Defect::Skipped, offset),
+            CopyEvent::Damaged(_) => entry.note(Defect::Cascade, offset),
+            CopyEvent::RowNotFound => entry.note(Defect::MissedChange, offset),
+            CopyEvent::PositionChanged => ledger.begin_pass(),
+        }
+        false
+    }
+
+    #[test]
+    fn every_short_history_has_the_outcome_of_the_shared_rules() {
+        for history in short_histories() {
+            let mut reference = CopyState::default();
+            let mut ledger = Ledger::default();
+            for (offset, event) in (0..).zip(&history) {
+                let sweeps = reference.is_reading() && matches!(event, CopyEvent::SnapshotEnded(_));
+                assert_eq!(apply(&mut ledger, event, offset), sweeps, "{history:?}");
+                reference.apply(event.clone());
+            }
+
+            let has_defect = ledger.entry(TABLE).defect().is_some();
+            assert_eq!(has_defect, reference.defect().is_some(), "{history:?}");
+        }
+    }
+}

@@ -8,11 +8,11 @@ use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::{
     ChangeEvent, Image, Operation, SOURCE_HEADER, key_columns, stated_format,
 };
-use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
     ColumnStates, HW_HEADER, Header, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER,
     OLD_KEY_HEADER, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
 };
+use highwater_table_sink::internal::{Gap, TableEvent};
 
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
@@ -168,7 +168,9 @@ impl ChangeDecoder {
         let read = self.trail.read(settings, context, record, &mut event, is_trail, value).await?;
 
         // This record reports lost changes that a snapshot replaces, so it has no effect of its own.
-        if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
+        if TableEvent::of(&event) == TableEvent::Gap(Gap::NeedsSnapshot)
+            && !Gap::is_direct_copy(&event)
+        {
             return Ok(DecodedEvent {
                 shape: read.shape.bare(),
                 operation: Operation::Ddl,

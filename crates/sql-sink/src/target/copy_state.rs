@@ -81,6 +81,8 @@ pub(crate) enum CopyEvent {
     },
     /// A record was skipped, so a running snapshot is incomplete.
     Skipped,
+    /// The sink continues at another place, so a running snapshot may lack rows.
+    PositionChanged,
     MissedChange,
     /// The sink could not reproduce a source foreign key action, such as a cascading delete, on the
     /// target table, or a schema change on a row that waited outside it.
@@ -198,6 +200,12 @@ impl CopyState {
                 }
             }
             CopyEvent::Skipped => self.snapshot = None,
+            // A first copy has no defect yet, and would otherwise count as complete.
+            CopyEvent::PositionChanged => {
+                if self.snapshot.take().is_some() {
+                    self.defect = self.defect.max(Some(Defect::MissedChanges));
+                }
+            }
             // A running snapshot still reads the row that such a change did not find.
             CopyEvent::MissedChange => self.defect = self.defect.max(Some(Defect::MissedChanges)),
             CopyEvent::MissedAction => {
@@ -240,6 +248,7 @@ impl CopyState {
             CopyEvent::SnapshotEnd
             | CopyEvent::Missing
             | CopyEvent::Skipped
+            | CopyEvent::PositionChanged
             | CopyEvent::MissedAction
             | CopyEvent::Unfilled => None,
         }
@@ -254,6 +263,11 @@ impl CopyState {
             Some(Repetition::Running) => true,
             None => false,
         }
+    }
+
+    /// Returns the full name of the source table, if it is known.
+    pub(crate) fn source(&self) -> Option<&str> {
+        self.source.as_deref()
     }
 
     /// Returns the source's name of the table, if an error has stopped it.
@@ -421,11 +435,11 @@ impl Target {
         self.replace_state(&to.to_string(), &empty, &CopyState { source, ..state }).await
     }
 
-    /// Marks all running snapshots as incomplete. When such a snapshot ends, it does not clear the
-    /// warning that a target table differs from its source.
+    /// Reports the tables of all running snapshots as incomplete, until a later snapshot ends.
     pub(super) async fn note_skipped_records(&mut self) -> Result<()> {
         for (table, old) in self.copy_states("source_name NOT LIKE '%\"snapshot\":null%'").await? {
-            self.replace_state(&table, &old, &old.clone().after(CopyEvent::Skipped)).await?;
+            self.replace_state(&table, &old, &old.clone().after(CopyEvent::PositionChanged))
+                .await?;
         }
         Ok(())
     }
@@ -443,8 +457,37 @@ impl Target {
 
 #[cfg(test)]
 mod tests {
+    use highwater_table_sink::internal as shared;
+
     use super::CopyEvent::{Created, MissedChange, Missing, Skipped, SnapshotEnd};
     use super::*;
+
+    /// Returns the events with which the sink records an event of the shared rules.
+    fn own_events(event: &shared::CopyEvent) -> Vec<CopyEvent> {
+        match event {
+            shared::CopyEvent::SnapshotBegan => vec![CopyEvent::SnapshotBegin { has_table: true }],
+            shared::CopyEvent::SnapshotEnded(_) => vec![SnapshotEnd],
+            shared::CopyEvent::Gap(_) => vec![MissedChange, Skipped],
+            shared::CopyEvent::Damaged(_) => vec![CopyEvent::MissedAction],
+            shared::CopyEvent::RowNotFound => vec![MissedChange],
+            shared::CopyEvent::PositionChanged => vec![CopyEvent::PositionChanged],
+        }
+    }
+
+    #[test]
+    fn every_short_history_has_the_outcome_of_the_shared_rules() {
+        for history in shared::short_histories() {
+            let mut reference = shared::CopyState::default();
+            let mut own = CopyState::default();
+            for event in &history {
+                reference.apply(event.clone());
+                own = own_events(event).into_iter().fold(own, CopyState::after);
+            }
+
+            assert_eq!(own.defect.is_some(), reference.defect().is_some(), "{history:?}");
+            assert_eq!(own.has_snapshot(), reference.is_reading(), "{history:?}");
+        }
+    }
 
     #[test]
     fn only_a_whole_snapshot_ends_a_defect() {

@@ -2,12 +2,14 @@
 //!
 //! A sink commits the state with its checkpoint. Its JSON is a stored format: fields may only be added.
 
+mod histories;
 #[cfg(test)]
 mod tests;
 
 use highwater_destination::internal::KeptRows;
 use serde::{Deserialize, Serialize};
 
+pub use self::histories::short_histories;
 use crate::event::Gap;
 
 /// A reason why a copy may differ from its table. Of several, the one that is declared last is kept.

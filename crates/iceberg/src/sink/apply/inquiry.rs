@@ -7,6 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use highwater_connector::SourceBarrier;
+use highwater_table_sink::internal::RequestPace;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -17,9 +18,6 @@ use crate::sink::status::unmatched_settings;
 pub(in crate::sink) const BARRIER_WAIT: Duration = Duration::from_secs(2);
 const STAMPS_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The pause between two repairs of a table doubles within these limits (rule R8).
-const FIRST_REPAIR_PAUSE: Duration = Duration::from_secs(15);
-const MAX_REPAIR_PAUSE: Duration = Duration::from_secs(3600);
 
 /// A barrier that the sink has requested and not passed yet.
 struct PendingBarrier {
@@ -39,20 +37,9 @@ impl Drop for PendingBarrier {
 
 /// A table's last repair.
 struct RepairRequest {
-    requested: Instant,
-    /// The minimum pause before the next repair.
-    pause: Duration,
+    pace: RequestPace,
     /// The offset of the schema change that caused it.
     migration: Option<i64>,
-}
-
-impl RepairRequest {
-    /// Returns true if the pause is over. A newer migration only needs the shortest pause, because it
-    /// does not indicate that repairs fail or are too frequent.
-    fn may_repeat(&self, migration: Option<i64>) -> bool {
-        let pause = if migration > self.migration { FIRST_REPAIR_PAUSE } else { self.pause };
-        self.requested.elapsed() >= pause
-    }
 }
 
 /// The barrier and the repairs that the sink has requested from the source.
@@ -225,26 +212,27 @@ impl Applier {
                     || mirror.checkpoint.is_history)
                 && entry.snapshot_from.or(mirror.checkpoint.doubt).is_none()
                 && !mirror.is_departed
-                && self.inquiry.repairs.get(*source).is_none_or(|last| {
-                    last.may_repeat(entry.defects.get(&Defect::Unfilled).copied())
-                })
+                && self.next_repair(source).is_some()
         });
         due.map(|(source, ..)| source.clone()).collect()
     }
 
+    /// Returns the record of a repair that is requested now, or `None` if it would be too early.
+    fn next_repair(&self, source: &str) -> Option<RepairRequest> {
+        let entry = self.lake.state.ledger.tables.get(source)?;
+        let migration = entry.defects.get(&Defect::Unfilled).copied();
+        let last = self.inquiry.repairs.get(source);
+
+        let is_new_migration = last.is_some_and(|last| migration > last.migration);
+        let now = Instant::now().into();
+        let pace = RequestPace::next(last.map(|last| last.pace), is_new_migration, now)?;
+        Some(RepairRequest { pace, migration })
+    }
+
     fn request_repair(&mut self, source: String) -> Result<()> {
+        let Some(request) = self.next_repair(&source) else { return Ok(()) };
         self.runtime.block_on(self.context.request_repair(&self.trail(), &source))?;
-        let recent = self
-            .inquiry
-            .repairs
-            .get(&source)
-            .filter(|last| last.requested.elapsed() < 2 * MAX_REPAIR_PAUSE);
-        let pause = recent.map_or(FIRST_REPAIR_PAUSE, |last| MAX_REPAIR_PAUSE.min(last.pause * 2));
-        let migration =
-            self.lake.state.ledger.entry(&source).defects.get(&Defect::Unfilled).copied();
-        self.inquiry
-            .repairs
-            .insert(source, RepairRequest { requested: Instant::now(), pause, migration });
+        self.inquiry.repairs.insert(source, request);
         Ok(())
     }
 }
