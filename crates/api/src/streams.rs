@@ -46,6 +46,9 @@ pub struct StreamStatus {
     /// The warnings about its configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
+    /// The same warnings, with their codes and subjects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<crate::warnings::WarningDetails>,
     /// Up to five clients, slowest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slowest_clients: Option<Vec<ClientLag>>,

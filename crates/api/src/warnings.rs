@@ -9,11 +9,22 @@ pub const ACCEPTABLE_CODES: &[&str] = &[
     "CHANGES_REPLACED",
     "MYSQL_CASCADE_NOT_LOGGED",
     "MYSQL_SERVER_SETTING",
+    "NEEDS_REVIEW",
+    "NOT_CAPTURED",
     "PG_FAILOVER_SETUP",
     "PG_RETENTION_SHORT",
     "PG_TABLE_NOT_PUBLISHED",
+    "SNOW_COLUMN_HIDDEN",
+    "SNOW_DICTIONARY_UNREADABLE",
+    "SNOW_ROWS_HIDDEN",
+    "SOURCE_DELETES",
+    "SQLSERVER_ADVICE",
     MISSED_CHANGES,
 ];
+
+/// The codes for wrong rows in a destination that Highwater cannot read. They cannot be accepted. Each
+/// occurrence ends when an administrator states that the destination was repaired.
+const REPAIRABLE_CODES: &[&str] = &["SINK_MOVED", "SNOW_VALUES_IGNORED", "WEBHOOK_COPY_DIFFERS"];
 
 /// The code for changes that a webhook for events will never get. Its subject is `NAME@OCCURRENCE`,
 /// so an acknowledgement does not cover a later gap.
@@ -24,6 +35,16 @@ pub fn is_acceptable(code: &str) -> bool {
     ACCEPTABLE_CODES.contains(&code)
 }
 
+/// Returns true if a warning with this code ends with the statement that its destination was repaired.
+pub fn is_repairable(code: &str) -> bool {
+    REPAIRABLE_CODES.contains(&code)
+}
+
+/// Returns true if the subjects of this code can name single occurrences, which do not return.
+pub fn has_occurrences(code: &str) -> bool {
+    is_repairable(code) || [MISSED_CHANGES, "NEEDS_REVIEW"].contains(&code)
+}
+
 /// One warning of a connector.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -31,9 +52,9 @@ pub fn is_acceptable(code: &str) -> bool {
 pub struct WarningDetails {
     /// The problem, usually with its remedy.
     pub text: String,
-    /// The error code. Null if the connector does not report one.
+    /// The error code. `CONNECTOR_WARNING` if the connector does not report one.
     pub code: Option<String>,
-    /// The tables or settings that it is about. A warning without them cannot be acknowledged.
+    /// The tables or settings that it is about, or else the connector or stream.
     pub subjects: Vec<String>,
     /// Whether all its subjects are acknowledged, so that it does not degrade the pipeline.
     pub acknowledged: bool,
@@ -63,10 +84,10 @@ impl Acknowledgement {
         self.part == part && self.code == code && self.subject == subject
     }
 
-    /// Returns true if a connector's warning is acceptable, and `all` cover each of its subjects.
+    /// Returns true if a connector's warning is acceptable or repairable, and `all` cover each of its subjects.
     pub fn cover(all: &[Self], part: &str, code: &str, subjects: &[impl AsRef<str>]) -> bool {
         let is_covered = |subject: &str| all.iter().any(|it| it.is_about(part, code, subject));
-        is_acceptable(code)
+        (is_acceptable(code) || is_repairable(code))
             && !subjects.is_empty()
             && subjects.iter().all(|it| is_covered(it.as_ref()))
     }
@@ -85,6 +106,9 @@ pub struct AcknowledgeRequest {
     pub destination: Option<String>,
     /// Whether to withdraw the acknowledgements.
     pub withdraw: bool,
+    /// Whether the destination was repaired. This ends a warning about rows that Highwater cannot read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub repaired: bool,
 }
 
 /// All acknowledgements of a pipeline.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use highwater_api::overview::Concern;
+use highwater_api::warnings::is_repairable;
 use highwater_connector::remedy::alternatives;
 use highwater_control::error::CommandError;
 use serde_json::Value;
@@ -169,13 +170,20 @@ pub(crate) fn concern_lines(
 
 /// Returns a row with the command for each of a concern's warnings that can be acknowledged.
 pub(crate) fn acknowledge_lines(concern: &Concern) -> Vec<(&'static str, String)> {
-    let mut commands: Vec<_> = concern.warnings.iter().flat_map(|it| &it.command).collect();
+    let mut lines = Vec::new();
+    for warning in &concern.warnings {
+        let Some((command, code)) = warning.command.as_ref().zip(warning.code.as_ref()) else {
+            continue;
+        };
+        lines.push(if is_repairable(code) {
+            ("then", format!("once the destination is repaired: {command}"))
+        } else {
+            ("accept", format!("if this is intended: {command}"))
+        });
+    }
     // Each line of a long warning has the same command.
-    commands.dedup();
-    commands
-        .into_iter()
-        .map(|command| ("accept", format!("if this is intended: {command}")))
-        .collect()
+    lines.dedup();
+    lines
 }
 
 /// Prints the error on standard error and returns its exit code.

@@ -284,20 +284,19 @@ impl SinkTask for HttpTask {
             ("waiting", state.queue.len().to_string()),
         ];
 
-        let (stopped, stop_warnings): (Vec<&str>, Vec<String>) =
-            self.encoder.stopped_tables().into_iter().unzip();
+        let stopped: Vec<_> =
+            self.encoder.stopped_tables().into_iter().map(|(table, _)| table).collect();
         if !stopped.is_empty() {
             facts.push(("tables_stopped", stopped.join(", ")));
         }
 
-        let warnings = stop_warnings.iter().map(String::as_str).chain(self.encoder.warnings());
-        let warnings: Vec<_> = warnings.collect();
-        facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        for warning in self.encoder.warnings() {
+            warning.report(&mut facts);
+        }
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();
         facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));
         let missed: Vec<_> = self.encoder.missed.warnings.keys().map(String::as_str).collect();
         facts.extend((!missed.is_empty()).then(|| ("missed_changes", missed.join("; "))));
-        self.encoder.coded_warnings().iter().for_each(|warning| warning.add_to(&mut facts));
         facts
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::source::internal::warning_code;
 use highwater_cdc::source::{self, CapturedTables, DatabaseSource, Entry, Status, tick};
 use highwater_cdc::task::now_us;
 use highwater_connector::{ConnectorError, Retry, SourceOffset};
@@ -174,11 +175,14 @@ impl DatabaseSource for MySqlSource {
         readers.close_if_idle();
         tracker.catalog.close_if_idle();
         tracker.update_warnings(cx);
-        let mut coded =
-            monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
+        monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
         let repeated = tracker.repeated_cascades(cx);
-        coded.extend(monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading, &repeated));
-        cx.warnings.replace("locked tables", schedule.lock_notice());
+        monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading, &repeated);
+        cx.warnings.replace_general(
+            "locked tables",
+            warning_code::TABLE_WAITING,
+            schedule.lock_notice(),
+        );
         let at = &log.progress.at;
         let age = cx.offset.time.map(|time| (now_us() / 1_000_000 - time).max(0));
         let is_busy = std::mem::take(&mut log.is_busy);
@@ -192,7 +196,6 @@ impl DatabaseSource for MySqlSource {
         facts.extend(gtids.map(|gtids| ("gtids", gtids.to_string())));
         facts.extend(monitor.backlog.fact(at).into_iter().chain(monitor.facts()));
         facts.extend(tracker.cascade_fact(cx));
-        coded.iter().for_each(|warning| warning.add_to(&mut facts));
         Status::new(activity, facts)
     }
 

@@ -143,20 +143,19 @@ impl PostgresTask {
     }
 
     fn status(&self) -> Status {
-        let mut codes = Vec::new();
-        let checks = self.watch.as_ref().map(|watch| watch.warnings(&mut codes));
+        let checks = self.watch.as_ref().map(Watch::warnings);
         let checks = checks.unwrap_or_default().into_iter();
         match (&self.phase, &self.watch) {
             (Phase::Snapshot(opened), _) => {
                 let first =
                     opened.first.as_ref().map(|first| Status::new(first.activity(), first.facts()));
-                let mut status = first.unwrap_or_default().with_warnings(Vec::new(), checks);
-                status.facts.extend(opened.delivery.warnings.events().into_iter().chain(codes));
+                let mut status = first.unwrap_or_default().with_coded_warnings(Vec::new(), checks);
+                status.facts.extend(opened.delivery.warnings.events());
                 status
             }
             (Phase::Streaming(stream), Some(watch)) => {
-                Status::new(stream.activity(watch), [stream.facts(), watch.facts(), codes].concat())
-                    .with_warnings(stream.stale_tables(), stream.warnings().chain(checks))
+                Status::new(stream.activity(watch), [stream.facts(), watch.facts()].concat())
+                    .with_coded_warnings(stream.stale_tables(), stream.warnings().chain(checks))
             }
             (Phase::Complete, _) => Status::complete(),
             _ => Status::new("not reading", Vec::new()),

@@ -3,12 +3,13 @@
 use std::sync::atomic::Ordering;
 
 use highwater_cdc::source::Status;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_cdc::task::now_us;
 
 use crate::catalog::capture_job;
 use crate::catalog::history::Clock;
 use crate::client::{Platform, sql};
-use crate::error::Result;
+use crate::error::{Result, code};
 use crate::preflight::{Session, stopped_job};
 use crate::source::SqlServer;
 
@@ -23,7 +24,11 @@ impl SqlServer {
         let stall = capture_job::read(connection, database, clock, &self.settings).await?.stall;
         // The status sentence has the cause, which changes with time.
         let warning = format!("the capture job of database {} is not running", database.name);
-        self.context.warnings.replace(STOPPED_JOB, stall.as_ref().map(|_| warning));
+        self.context.warnings.replace_general(
+            STOPPED_JOB,
+            code::CAPTURE_STOPPED,
+            stall.as_ref().map(|_| warning),
+        );
         self.polling.stall = stall;
         if self.polling.may_read_retention {
             let query = if database.platform == Platform::AzureDatabase {
@@ -48,7 +53,8 @@ impl SqlServer {
                      arrive as Debezium's overflowed numbers, in the years 1754 and 1816; for exact \
                      values, set time.precision.mode=isostring"
                 );
-                self.context.warnings.raise(WRAPPED_TIMES, name, warning);
+                let warning = CodedWarning::new(code::ADVICE, [format!("{name}:times")], warning);
+                self.context.warnings.put(WRAPPED_TIMES, name, [warning]);
             }
         }
     }

@@ -4,7 +4,33 @@
 //! tab-separated fields: the code, the subjects and the line. It is not JSON, because escaping would
 //! hide a secret from the worker's redaction.
 
+use std::fmt::Display;
+
 use highwater_connector::{Fact, Finding};
+
+use crate::task::now_us;
+
+/// The codes of warnings that several connectors share.
+pub mod warning_code {
+    /// A copy lacks rows or changes until its table is read again.
+    pub const COPY_INCOMPLETE: &str = "COPY_INCOMPLETE";
+    /// The heartbeat query fails.
+    pub const HEARTBEAT_FAILED: &str = "HEARTBEAT_FAILED";
+    /// Only a person can judge the effect of an event or a risk.
+    pub const NEEDS_REVIEW: &str = "NEEDS_REVIEW";
+    /// The connection to a database is not encrypted.
+    pub const NOT_ENCRYPTED: &str = "NOT_ENCRYPTED";
+    /// The warning has no code of its own.
+    pub const OTHER: &str = "CONNECTOR_WARNING";
+    /// A table list or a column rule does not follow a change of the source's names.
+    pub const RULE_OUTDATED: &str = "RULE_OUTDATED";
+    /// A table or its snapshot waits.
+    pub const TABLE_WAITING: &str = "TABLE_WAITING";
+    /// Several tables write to one topic.
+    pub const TOPIC_SHARED: &str = "TOPIC_SHARED";
+    /// A setting or a pattern has no effect.
+    pub const WITHOUT_EFFECT: &str = "CONNECTOR_KEY_WITHOUT_EFFECT";
+}
 
 /// The most subjects of one warning. A warning about more has none.
 const MAX_SUBJECTS: usize = 100;
@@ -36,6 +62,17 @@ impl CodedWarning {
         Self { code: code.to_owned(), subjects, text }
     }
 
+    /// Creates a warning about the connector as a whole, which cannot be acknowledged.
+    pub fn general(code: &str, text: String) -> Self {
+        Self::new(code, None::<&str>, text)
+    }
+
+    /// Creates a warning about something that has just happened to `name`. The subject includes the
+    /// time, so an acknowledgement does not cover the next occurrence.
+    pub fn occurrence(code: &str, name: impl Display, text: String) -> Self {
+        Self::new(code, [format!("{name}@{}", now_us() / 1_000)], text)
+    }
+
     /// Creates the warning for a source's finding, whose subject has one name on each line.
     pub fn of_finding(finding: &Finding, text: String) -> Self {
         Self::new(&finding.code, finding.subject.lines(), text)
@@ -44,6 +81,15 @@ impl CodedWarning {
     /// Joins names into a finding's subject. It is empty if a name cannot be a subject.
     pub fn subject_of(names: impl IntoIterator<Item: ToString>) -> String {
         Self::new("", names, String::new()).subjects.join("\n")
+    }
+
+    /// Adds the warning to a task's facts, with its code and subjects.
+    pub fn report(&self, facts: &mut Vec<Fact>) {
+        match facts.iter_mut().find(|(name, _)| *name == "warnings") {
+            Some((_, lines)) => lines.extend(["\n", &self.text]),
+            None => facts.push(("warnings", self.text.clone())),
+        }
+        self.add_to(facts);
     }
 
     /// Adds the code and the subjects to a task's facts. The caller adds the text to `warnings`.

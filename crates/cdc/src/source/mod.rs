@@ -43,7 +43,7 @@ pub use status::{Status, Warnings};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::coded_warning::CodedWarning;
+    pub use super::coded_warning::{CodedWarning, warning_code};
 }
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

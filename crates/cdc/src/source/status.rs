@@ -7,7 +7,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::for_stale_tables;
 use highwater_connector::{Fact, StaleTable};
 
-use super::coded_warning::CodedWarning;
+use super::coded_warning::{CodedWarning, warning_code};
 use super::events::{HandledEvent, RecentEvents};
 
 /// The maximum number of warnings shown in a task's status. All warnings are written to the
@@ -38,7 +38,7 @@ struct WarningCause {
 /// A warning means that a person should act (rule U12). Use [`Self::note`] for everything else.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
-    current: BTreeMap<WarningCause, String>,
+    current: BTreeMap<WarningCause, Vec<CodedWarning>>,
     events: RecentEvents,
 }
 
@@ -70,14 +70,46 @@ impl Warnings {
     /// Adds or updates the warning identified by `kind` and `subject`, and logs it if its text is
     /// new. `subject` is usually a table name, and may be empty.
     pub fn raise(&mut self, kind: &'static str, subject: impl Display, text: String) {
-        let cause = WarningCause { kind, subject: subject.to_string() };
-        if self.current.get(&cause) != Some(&text) {
-            tracing::warn!("{text}");
-            if self.current.len() >= KEPT_WARNINGS {
-                self.current.pop_last();
-            }
-            self.current.insert(cause, text);
+        self.warn(kind, warning_code::OTHER, subject, text);
+    }
+
+    /// Does the same as [`Self::raise`], for a warning with a code.
+    #[doc(hidden)]
+    pub fn warn(&mut self, kind: &'static str, code: &str, subject: impl Display, text: String) {
+        self.put(kind, &subject, [CodedWarning::new(code, [&subject], text)]);
+    }
+
+    /// Warns of an event whose effect only a person can judge. It counts until it is acknowledged.
+    #[doc(hidden)]
+    pub fn ask_for_review(&mut self, kind: &'static str, subject: impl Display, text: String) {
+        let warning = CodedWarning::occurrence(warning_code::NEEDS_REVIEW, &subject, text);
+        self.put(kind, subject, [warning]);
+    }
+
+    /// Replaces the warnings identified by `kind` and `key`, and logs those whose text is new.
+    #[doc(hidden)]
+    pub fn put(
+        &mut self,
+        kind: &'static str,
+        key: impl Display,
+        warnings: impl IntoIterator<Item = CodedWarning>,
+    ) {
+        let cause = WarningCause { kind, subject: key.to_string() };
+        let earlier = self.current.remove(&cause).unwrap_or_default();
+        let warnings = Vec::from_iter(warnings);
+        if warnings.is_empty() {
+            return;
         }
+
+        for CodedWarning { text, .. } in &warnings {
+            if earlier.iter().all(|it| it.text != *text) {
+                tracing::warn!("{text}");
+            }
+        }
+        if self.current.len() >= KEPT_WARNINGS {
+            self.current.pop_last();
+        }
+        self.current.insert(cause, warnings);
     }
 
     /// Removes the warning identified by `kind` and `subject`.
@@ -93,10 +125,32 @@ impl Warnings {
 
     /// Replaces all warnings of the category `kind` with `texts`.
     pub fn replace(&mut self, kind: &'static str, texts: impl IntoIterator<Item = String>) {
-        let texts: std::collections::BTreeSet<String> = texts.into_iter().collect();
-        self.current.retain(|cause, text| cause.kind != kind || texts.contains(text));
-        for text in texts {
-            self.raise(kind, text.clone(), text);
+        self.replace_general(kind, warning_code::OTHER, texts);
+    }
+
+    /// Does the same as [`Self::replace`], for warnings with a code and without subjects.
+    #[doc(hidden)]
+    pub fn replace_general(
+        &mut self,
+        kind: &'static str,
+        code: &str,
+        texts: impl IntoIterator<Item = String>,
+    ) {
+        self.put_all(kind, texts.into_iter().map(|text| CodedWarning::general(code, text)));
+    }
+
+    /// Replaces all warnings of the category `kind`.
+    #[doc(hidden)]
+    pub fn put_all(
+        &mut self,
+        kind: &'static str,
+        warnings: impl IntoIterator<Item = CodedWarning>,
+    ) {
+        let by_text: BTreeMap<_, _> =
+            warnings.into_iter().map(|it| (it.text.clone(), it)).collect();
+        self.current.retain(|cause, _| cause.kind != kind || by_text.contains_key(&cause.subject));
+        for (text, warning) in by_text {
+            self.put(kind, text, [warning]);
         }
     }
 
@@ -106,7 +160,7 @@ impl Warnings {
         let text = format!(
             "{table} has no key and deletes are skipped, so its new snapshot repeated rows"
         );
-        self.raise(REPEATED_ROWS, table, text);
+        self.ask_for_review(REPEATED_ROWS, table, text);
     }
 
     /// Raises the warning that transforms kept a new snapshot of `table` from writing tombstones.
@@ -115,12 +169,18 @@ impl Warnings {
             "the new snapshot of {table} removed no rows, because the connector has transforms; \
              consumers may keep rows that the table no longer has"
         );
-        self.raise("vanished rows", table, text);
+        self.ask_for_review("vanished rows", table, text);
     }
 
     /// Returns the current warnings.
     pub fn texts(&self) -> impl Iterator<Item = String> {
-        self.current.values().cloned()
+        self.coded().map(|warning| warning.text)
+    }
+
+    /// Returns the current warnings with their codes.
+    #[doc(hidden)]
+    pub fn coded(&self) -> impl Iterator<Item = CodedWarning> {
+        self.current.values().flatten().cloned()
     }
 }
 
@@ -150,18 +210,26 @@ impl Status {
     /// Adds the stale tables and the other warnings.
     #[must_use]
     pub fn with_warnings(
-        mut self,
+        self,
         stale_tables: Vec<StaleTable>,
         others: impl Iterator<Item = String>,
     ) -> Self {
-        let mut warnings = Vec::new();
-        for stale in stale_tables.iter().take(SHOWN_STALE_TABLES) {
-            let warning = CodedWarning::new("TABLE_STALE", [&stale.table], stale_warning(stale));
-            warning.add_to(&mut self.facts);
-            warnings.push(warning.text);
-        }
+        let others = others.map(|text| CodedWarning::general(warning_code::OTHER, text));
+        self.with_coded_warnings(stale_tables, others)
+    }
 
-        warnings.extend(others);
+    /// Does the same as [`Self::with_warnings`], for warnings with codes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_coded_warnings(
+        mut self,
+        stale_tables: Vec<StaleTable>,
+        others: impl Iterator<Item = CodedWarning>,
+    ) -> Self {
+        let stale = stale_tables.iter().take(SHOWN_STALE_TABLES);
+        let stale =
+            stale.map(|it| CodedWarning::new("TABLE_STALE", [&it.table], stale_warning(it)));
+        let mut warnings: Vec<_> = stale.chain(others).collect();
         match warnings.len() {
             0 => {}
             1 => self.activity += "; 1 warning",
@@ -170,10 +238,11 @@ impl Status {
 
         if warnings.len() > SHOWN_WARNINGS {
             let hidden = warnings.drain(SHOWN_WARNINGS..).count();
-            warnings.push(format!("{hidden} more warnings are in the server's log"));
+            let text = format!("{hidden} more warnings are in the server's log");
+            warnings.push(CodedWarning::general(warning_code::OTHER, text));
         }
-        if !warnings.is_empty() {
-            self.facts.push(("warnings", warnings.join("\n")));
+        for warning in warnings {
+            warning.report(&mut self.facts);
         }
         Self { stale_tables, ..self }
     }
@@ -185,4 +254,25 @@ fn stale_warning(StaleTable { table, reason }: &StaleTable) -> String {
     format!(
         "{table} is stale: {reason}; consumers' copies are stale until it is read again. Do: {remedy}"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_warning_reaches_the_facts_with_its_code_until_it_is_cleared() {
+        let mut warnings = Warnings::default();
+        warnings.warn("a", "A", "s.t", "one".to_owned());
+        warnings.replace_general("b", "B", ["two".to_owned(), "three".to_owned()]);
+        warnings.replace_general("b", "B", ["two".to_owned()]);
+
+        let status = Status::default().with_coded_warnings(Vec::new(), warnings.coded());
+        let expected = [("warnings", "one\ntwo"), (CodedWarning::FACT, "A\ts.t\tone\nB\ttwo")];
+        assert_eq!(status.facts, expected.map(|(name, value)| (name, value.to_owned())));
+
+        warnings.clear_subject("s.t");
+        warnings.put_all("b", []);
+        assert_eq!(warnings.coded().count(), 0);
+    }
 }

@@ -10,6 +10,7 @@ use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
 use highwater_cdc::internal::ReadReason;
 use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{
     ConnectorError, ErrorKind, Fact, Generation, Hw, LogRecord, SinkContext, SinkRecord,
@@ -538,7 +539,7 @@ impl Narrower {
                 continue;
             }
 
-            warnings.push(if omission.is_stopped {
+            let text = if omission.is_stopped {
                 append_fact(facts, "tables_stopped", ", ", table);
                 format!(
                     "table {table} is stopped, because its rules did not suit an earlier change; read \
@@ -554,16 +555,22 @@ impl Narrower {
                     "table {table} or one of its columns is newly selected, and has no snapshot yet; unless \
                      the source is reading it, fill it with a snapshot, {DISCARDS}: highwater snapshot"
                 )
-            });
+            };
+            warnings.push(CodedWarning::new(warning_code::COPY_INCOMPLETE, [table], text));
         }
 
         warnings.truncate(MAX_WARNINGS);
         if self.awaited.are_described(&selector) {
-            warnings.extend(selector.unmatched_warnings().into_iter().take(MAX_WARNINGS));
+            let unmatched = selector.unmatched_warnings().into_iter().take(MAX_WARNINGS);
+            warnings.extend(
+                unmatched.map(|it| CodedWarning::general(warning_code::WITHOUT_EFFECT, it)),
+            );
         }
 
-        for warning in warnings.iter().chain(self.warnings.iter().take(MAX_WARNINGS)) {
-            append_fact(facts, "warnings", "\n", warning);
+        let of_names = self.warnings.iter().take(MAX_WARNINGS).cloned();
+        warnings.extend(of_names.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
+        for warning in warnings {
+            warning.report(facts);
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::Fact;
 
 use super::Selector;
@@ -61,12 +62,12 @@ impl ShapeStops {
 
     /// Adds the stops to a task's facts, and returns a warning for each. `repair` is the command that
     /// reads the tables again.
-    pub(super) fn add_facts(&self, repair: &str, facts: &mut Vec<Fact>) -> Vec<String> {
+    pub(super) fn add_facts(&self, repair: &str, facts: &mut Vec<Fact>) -> Vec<CodedWarning> {
         let mut warnings = Vec::new();
         for TableStop { table, error } in self.all() {
             let what = format!("table {table} is stopped by {STOPPED}: {}", error.what);
             let remedy = format!("{}; then run {repair}", error.remedy);
-            warnings.push(format!("{what}; {remedy}"));
+            warnings.push(CodedWarning::new(STOPPED, [table], format!("{what}; {remedy}")));
             append_fact(facts, "tables_stopped", ", ", table);
 
             // A command that waits for the sink reports these facts. Only the first stop sets them.

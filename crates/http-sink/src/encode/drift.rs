@@ -5,9 +5,11 @@ use std::collections::{BTreeSet, HashSet};
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::schema::SchemaAction;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::LogRecord;
 
 use super::{MAX_WARNINGS, row};
+use crate::error::RECEIVER_DIFFERS;
 
 /// The warnings that the receiver may differ from the source, and the state from which they are derived.
 #[derive(Default)]
@@ -17,6 +19,9 @@ pub(crate) struct Drift {
     /// The tables of which this run has sent rows.
     sent_tables: HashSet<String>,
     pub(crate) warnings: BTreeSet<String>,
+    /// The subject of all warnings. It names the latest occurrence, so that any further one undoes the
+    /// statement that the receiver was repaired.
+    subjects: Vec<String>,
 }
 
 impl Drift {
@@ -80,7 +85,15 @@ impl Drift {
         }
     }
 
+    /// Returns the warnings with their code and subject.
+    pub(super) fn coded(&self) -> impl Iterator<Item = CodedWarning> {
+        let texts = self.warnings.iter().cloned();
+        texts.map(|text| CodedWarning::new(RECEIVER_DIFFERS, &self.subjects, text))
+    }
+
     pub(super) fn warn(&mut self, warning: String) {
+        self.subjects =
+            CodedWarning::occurrence(RECEIVER_DIFFERS, "receiver", String::new()).subjects;
         if !self.warnings.contains(&warning) {
             tracing::warn!(cause = warning, "the receiver may differ from the source");
             if self.warnings.len() < MAX_WARNINGS {

@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
-use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns};
+use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns, Warning};
 use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::text::row_data;
 use highwater_connector::{
@@ -140,22 +140,22 @@ impl Encoder {
         self.schemas.open(topic, topics).await
     }
 
-    pub(crate) fn warnings(&self) -> Vec<&str> {
-        // Each list has a limit of its own, so that acknowledged warnings displace no other.
-        let of_receiver = self.drift.warnings.iter().chain(self.missed.warnings.keys());
-        let of_rules =
-            self.without_ddl.iter().chain(&self.schemas.warnings).chain(self.undecided.values());
-        of_receiver.chain(of_rules.take(MAX_WARNINGS)).map(String::as_str).collect()
-    }
-
-    /// Returns those of the warnings and stopped tables that have a code.
-    pub(crate) fn coded_warnings(&self) -> Vec<CodedWarning> {
+    pub(crate) fn warnings(&self) -> Vec<CodedWarning> {
         let stops = self.stopped_tables().into_iter();
         let stops = stops.map(|(table, text)| CodedWarning::new(STOPPED, [table], text));
-        let drift = self.drift.warnings.iter().cloned();
-        let drift =
-            drift.map(|text| CodedWarning::new(error::RECEIVER_DIFFERS, None::<&str>, text));
-        self.missed.warnings.values().cloned().chain(drift).chain(stops).collect()
+        let of_receiver = self.drift.coded().chain(self.missed.warnings.values().cloned());
+
+        let of_topic = self.without_ddl.iter().cloned();
+        let of_topic = of_topic.map(|text| CodedWarning::general("TOPIC_UNFIT", text));
+        let of_names = self.schemas.warnings.iter().cloned();
+        let of_names = of_names.map(|text| CodedWarning::general(Warning::UNMATCHED, text));
+        let undecided = self.undecided.iter();
+        let undecided = undecided
+            .map(|(table, text)| CodedWarning::new(Warning::UNDECIDABLE, [table], text.clone()));
+
+        // Each list has a limit of its own, so that acknowledged warnings displace no other.
+        let of_rules = of_topic.chain(of_names).chain(undecided).take(MAX_WARNINGS);
+        stops.chain(of_receiver).chain(of_rules).collect()
     }
 
     /// Returns a record's messages: none if it is excluded, and two if a row moves to another key.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_cdc::task::Background;
 use highwater_connector::Fact;
 use tokio::sync::{Notify, watch};
@@ -82,45 +82,38 @@ impl Monitor {
     }
 
     /// Updates `warnings` from the latest preflight check and heartbeat query. If `has_seen_ddl` is
-    /// true, the next preflight check runs early. Returns the warnings that have codes.
-    pub(crate) fn update_warnings(
-        &self,
-        warnings: &mut Warnings,
-        has_seen_ddl: bool,
-    ) -> Vec<CodedWarning> {
+    /// true, the next preflight check runs early.
+    pub(crate) fn update_warnings(&self, warnings: &mut Warnings, has_seen_ddl: bool) {
         if has_seen_ddl {
             self.ddl.notify_one();
         }
-        let mut coded = self.findings.borrow().warnings();
-        warnings.replace("preflight", coded.iter().map(|it| it.text.clone()));
+        warnings.put_all("preflight", self.findings.borrow().warnings());
 
         let stall = self.backlog.stall().map(Stall::finding).map(|it| {
             CodedWarning::of_finding(&it, format!("{}: {}. Do: {}", it.code, it.what, it.remedy))
         });
-        warnings.replace("replica", stall.iter().map(|it| it.text.clone()));
-        warnings.replace("heartbeat", self.heartbeat_failure.borrow().clone());
-
-        coded.extend(stall);
-        coded
+        warnings.put_all("replica", stall);
+        let failure = self.heartbeat_failure.borrow().clone();
+        warnings.replace_general("heartbeat", warning_code::HEARTBEAT_FAILED, failure);
     }
 
     /// Updates the warning that lists the tables which cascading foreign keys change without row
     /// events.
     ///
     /// The list combines `tracked`, the tables known from logged DDL, with those that the preflight
-    /// checks found. It omits the tables whose actions are `repeated` by all consumers. Returns the warning.
+    /// checks found. It omits the tables whose actions are `repeated` by all consumers.
     pub(crate) fn warn_of_cascades(
         &self,
         warnings: &mut Warnings,
         tracked: &BTreeSet<TableName>,
         repeated: &BTreeSet<&TableName>,
-    ) -> Option<CodedWarning> {
+    ) {
         let findings = self.findings.borrow();
         let tables: Vec<_> =
             findings.cascading.union(tracked).filter(|it| !repeated.contains(it)).collect();
         let text = cascade_notice(&tables).map(|what| format!("{}: {what}", code::CASCADE));
-        warnings.replace("cascades", text.clone());
-        Some(CodedWarning::new(code::CASCADE, tables, text?))
+        warnings
+            .put_all("cascades", text.map(|text| CodedWarning::new(code::CASCADE, tables, text)));
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::source::internal::warning_code;
 use highwater_connector::ConnectorError;
 use highwater_database::Engine;
 use highwater_database::mysql::{ClientError, Connection, Flavor};
@@ -198,7 +199,7 @@ impl Step<'_> {
             if pause == LONGEST_PAUSE {
                 let text = "a snapshot waits for a commit that is logged and not visible, as when a \
                             semi-synchronous replica is missing";
-                source.cx.warnings.raise(WARNING, "", text.to_owned());
+                source.cx.warnings.warn(WARNING, warning_code::TABLE_WAITING, "", text.to_owned());
             }
             let until = Instant::now() + pause;
             while Instant::now() < until {
@@ -270,7 +271,7 @@ impl Step<'_> {
                 let grant = format!("LOCK TABLES ON {}.*", Engine::MySql.quoted(&name.database));
                 let error = preflight::denied(&mut lock, what, [grant]).await?;
                 let text = format!("{}: {}; {}", error.code, error.what, error.remedy);
-                self.source.cx.warnings.raise(LOCK_WARNING, name, text);
+                self.source.cx.warnings.warn(LOCK_WARNING, &error.code, name, text);
             }
             Err(_) => {}
         }

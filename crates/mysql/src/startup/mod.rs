@@ -5,6 +5,7 @@ mod recovery;
 
 use std::sync::Arc;
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_cdc::source::{CapturedTables as _, SnapshotMode};
 use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::{ConnectorError, SourceOffset};
@@ -79,7 +80,9 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     let doubt = stored.as_ref().filter(|_| is_resumed).and_then(|stored| log.doubt(stored));
     let is_suspect =
         doubt.is_some() && stored.as_ref().is_some_and(|it| log.has_gtid_mode_change_after(it));
-    cx.warnings.replace("position", doubt);
+    let doubt =
+        doubt.map(|text| CodedWarning::occurrence(warning_code::NEEDS_REVIEW, "position", text));
+    cx.warnings.put_all("position", doubt);
     let suspicion = match &stored {
         _ if is_suspect => Some(GTID_MODE_CHANGED.to_owned()),
         // After a normal restart the offset's file still exists, and shows what the log had.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_cdc::schema::{At, SchemaAction, SchemaChange, SchemaHistory};
 use highwater_cdc::source::NoRow;
+use highwater_cdc::source::internal::warning_code;
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::{Cascade, Position};
@@ -351,7 +352,7 @@ fn show_warnings(cx: &mut Context, name: &TableName, shape: &TableShape<'_>) {
     const KIND: &str = "hidden columns";
     match &shape.warnings()[..] {
         [] => cx.warnings.clear(KIND, name),
-        warnings => cx.warnings.raise(KIND, name, warnings.join("; ")),
+        warnings => cx.warnings.warn(KIND, warning_code::RULE_OUTDATED, name, warnings.join("; ")),
     }
 }
 

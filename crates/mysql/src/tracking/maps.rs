@@ -233,7 +233,7 @@ impl Tracker {
                     "{name} is not in the dictionary for this user, so no snapshot has its earlier rows; \
                      grant SELECT on it and {RESTART_CONNECTOR}"
                 );
-                cx.warnings.raise(code::PRIVILEGE, name, text);
+                cx.warnings.warn(code::PRIVILEGE, code::PRIVILEGE, name, text);
             }
             current => {
                 self.store(cx, name, Some(known.clone()));

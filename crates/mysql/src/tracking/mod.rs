@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use highwater_cdc::filter::work_table_notice;
+use highwater_cdc::source::internal::warning_code;
 
 use crate::catalog::Catalog;
 use crate::name::TableName;
@@ -96,7 +97,7 @@ impl Tracker {
         }
 
         let renamed = renames::warnings(cx);
-        cx.warnings.replace("renamed tables", renamed);
+        cx.warnings.replace_general("renamed tables", warning_code::RULE_OUTDATED, renamed);
 
         let now = Instant::now();
         while let Some(notice) = self.notices.pop_front_if(|notice| notice.until <= now) {

@@ -300,7 +300,7 @@ impl Tracker {
         text: String,
     ) {
         let subject = subject.to_string();
-        cx.warnings.raise(code, &subject, text);
+        cx.warnings.warn(code, code, &subject, text);
         self.notices.retain(|notice| notice.code != code || notice.subject != subject);
         self.notices.push_back(Notice { code, subject, until: Instant::now() + NOTICE_DURATION });
     }

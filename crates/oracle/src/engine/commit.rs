@@ -47,7 +47,7 @@ impl<O: RecordOutput> Engine<O> {
         let start = *backlog.start();
         if backlog.contains(&commit.at.scn) && !key.xid.is_zero() && !self.buffer.has_start(key) {
             self.first_backlog = None;
-            self.warn_until_restart(format!(
+            self.warnings.ask_for_review("partial transaction", "start", format!(
                 "transaction {key}, and possibly others, began before cdc.start.scn={start} and committed \
                  after it, so changes before that SCN are missing; unless a previous connector delivered \
                  them, request a snapshot of the captured tables, {DISCARDS}"

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use highwater_cdc::schema::{Dialect, SchemaChange};
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::remedy::internal::DISCARDS;
 
 use super::heartbeat::now_ms;
@@ -21,6 +22,9 @@ struct Announcement {
     is_inferred: bool,
     change: Option<SchemaChange>,
 }
+
+/// The kind of the warnings about columns that a rule hides by a former name.
+pub(super) const HIDDEN_COLUMNS: &str = "hidden columns";
 
 impl<O: RecordOutput> Engine<O> {
     /// Reads the layouts of tables that became captured since the last step.
@@ -52,10 +56,15 @@ impl<O: RecordOutput> Engine<O> {
         for version in self.layouts.follow_objects(self.miner.objects().table_numbers()) {
             self.delivery.forget(&version.table);
             self.redactor.forget(&version.table);
-            for warning in self.layouts.hiding_warnings(&version) {
-                self.warn_until_restart(warning);
-            }
+            self.warn_of_hidden_columns(&version);
         }
+    }
+
+    fn warn_of_hidden_columns(&mut self, version: &LayoutVersion) {
+        let code = warning_code::RULE_OUTDATED;
+        let texts = self.layouts.hiding_warnings(version).into_iter();
+        let warnings = texts.map(|text| CodedWarning::new(code, [&version.table], text));
+        self.warnings.put(HIDDEN_COLUMNS, &version.table, warnings);
     }
 
     /// Reads a table's layout from the data dictionary, and emits the table's description
@@ -153,7 +162,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.migrations.rereads && (is_unproven || before.zip(new).is_some_and(differs)) {
             self.outdate(&table, "its definition has changed without a statement that was mined");
         } else if is_unproven && !self.is_joining(&table) {
-            self.warn_until_restart(unproven(&table));
+            self.warn_until_reread(&table, unproven(&table));
         }
 
         // A stored description may lack ids, or a column whose exclusion was removed.
@@ -183,9 +192,10 @@ impl<O: RecordOutput> Engine<O> {
                  until you request a snapshot of the table, {DISCARDS}"
             )
         });
-        for warning in revealed.chain(self.layouts.hiding_warnings(version)) {
-            self.warn_until_restart(warning);
+        for warning in revealed {
+            self.warn_until_reread(&version.table, warning);
         }
+        self.warn_of_hidden_columns(version);
     }
 
     /// Switches a table to a newer definition that was read from the data dictionary earlier, if
@@ -464,7 +474,7 @@ impl<O: RecordOutput> Engine<O> {
         {
             self.add_pending([version.table.to_string()]);
         } else {
-            self.warn_until_restart(unproven(&version.table));
+            self.warn_until_reread(&version.table, unproven(&version.table));
             self.mark_stale(&version.table);
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::debezium::{Action, Signal};
 use highwater_cdc::filter::Patterns;
 use highwater_cdc::snapshot::QueuedSnapshot;
+use highwater_cdc::source::internal::warning_code;
 
 use super::Engine;
 use super::output::RecordOutput;
@@ -116,7 +117,7 @@ impl<O: RecordOutput> Engine<O> {
         if is_initial {
             let warning = "pause-snapshot does not pause the initial snapshot, only requested ones; \
                            the signal snapshot-pause of highwater oracle signal pauses it";
-            self.warnings.raise(UNPAUSED, "", warning.to_owned());
+            self.warnings.warn(UNPAUSED, warning_code::WITHOUT_EFFECT, "", warning.to_owned());
         } else {
             self.notify(Some(id), "PAUSED", Vec::new());
         }

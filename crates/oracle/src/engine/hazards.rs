@@ -1,6 +1,7 @@
 //! Status warnings about conditions that do not stop the task, but can make consumers' rows wrong.
 
 use highwater_cdc::filter::work_table_notice;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 
 use super::Engine;
 use super::output::RecordOutput;
@@ -14,6 +15,7 @@ impl<O: RecordOutput> Engine<O> {
     /// a lost connection is left to the next mining step.
     pub(crate) fn check_hazards(&mut self) {
         self.note_work_tables();
+        self.warn_of_unmatched_settings();
         if self.settings.snapshot.mode == SnapshotMode::Only || self.unreachable_since.is_some() {
             return;
         }
@@ -23,9 +25,13 @@ impl<O: RecordOutput> Engine<O> {
             Err(error) => return tracing::warn!("cannot check the database's logging: {error}"),
         };
         let warnings = found.iter().map(|finding| {
-            format!("{}: {}; {}", finding.what, finding.reason, finding.remedy.replace('\n', " "))
+            let remedy = finding.remedy.replace('\n', " ");
+            CodedWarning::of_finding(
+                finding,
+                format!("{}: {}; {remedy}", finding.what, finding.reason),
+            )
         });
-        self.warnings.replace(HAZARD, warnings);
+        self.warnings.put_all(HAZARD, warnings);
     }
 
     fn note_work_tables(&mut self) {
@@ -41,7 +47,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Warns if the offset has fields that this release does not know.
     pub(crate) fn warn_of_unknown_fields(&mut self) {
         if let Some(warning) = self.progress.position().unknown_fields_warning() {
-            self.warn_until_restart(warning);
+            self.warnings.warn("unknown fields", warning_code::NEEDS_REVIEW, "offset", warning);
         }
     }
 }

@@ -61,7 +61,7 @@ impl<O: RecordOutput> Engine<O> {
                  value; set cdc.lob.mode=reselect, and request a snapshot of the table, {DISCARDS}",
                 change.table
             );
-            self.warn_until_restart(warning);
+            self.warn_until_reread(&change.table, warning);
         }
         Ok(())
     }

@@ -36,6 +36,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::source::Warnings;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{SourceRecord, StaleTable};
 use thiserror::Error;
 
@@ -136,6 +137,8 @@ pub struct EngineProgress {
     pub snapshot: Option<String>,
     /// Problems that do not stop the task.
     pub warnings: Vec<String>,
+    /// The same problems, with their codes.
+    pub(crate) coded_warnings: Vec<CodedWarning>,
     /// The fact that lists what the task has handled.
     pub(crate) events: Option<highwater_connector::Fact>,
     /// The tables whose rows were changed by DDL without change records. Consumers have outdated
@@ -294,6 +297,7 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Returns the engine's current progress.
     pub fn progress(&self) -> EngineProgress {
+        let coded_warnings: Vec<_> = self.warnings.coded().chain(self.rename_warnings()).collect();
         EngineProgress {
             mined_to: self.miner.cursor().scn,
             resume: self.progress.resume_scn(),
@@ -305,7 +309,8 @@ impl<O: RecordOutput> Engine<O> {
             has_tables: !self.miner.objects().is_empty(),
             snapshot: self.snapshots.progress.explain().or_else(|| self.explain_held()),
             events: self.warnings.events(),
-            warnings: self.warnings.texts().chain(self.rename_warnings()).collect(),
+            warnings: coded_warnings.iter().map(|warning| warning.text.clone()).collect(),
+            coded_warnings,
             stale_tables: self.stale_tables(),
             is_snapshot_paused: self.snapshots.progress.is_running() && !self.snapshots.is_active(),
             waiting_tables: self.migrations.waiting.keys().map(ToString::to_string).collect(),

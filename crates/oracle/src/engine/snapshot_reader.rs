@@ -8,6 +8,7 @@ use highwater_connector::remedy::RESTART_TASK;
 
 use super::opaque_rows::is_boolean;
 use super::output::RecordOutput;
+use super::table_check::{DEFECT, NOT_CAPTURED};
 use super::{Engine, Stopped};
 use crate::delivery::{Form, OnDecodeError, hash_of};
 use crate::schema::LayoutVersion;
@@ -238,7 +239,7 @@ impl<O: RecordOutput> Engine<O> {
                 if self.is_stale(table) && self.snapshots.progress.is_scoped() =>
             {
                 let OracleError { what, remedy, .. } = retries_exhausted(table, rows, error);
-                self.warnings.raise(super::table_check::DEFECT, table, format!("{what}; {remedy}"));
+                self.warnings.warn(DEFECT, NOT_CAPTURED, table, format!("{what}; {remedy}"));
                 self.skip_table(table, &what, None);
                 Ok(())
             }

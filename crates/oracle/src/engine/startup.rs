@@ -167,7 +167,7 @@ impl<O: RecordOutput> Engine<O> {
     fn report_first_start(&mut self) -> Result<(), Stopped> {
         self.notify_progress("STARTED", Vec::new());
         if self.miner.topology().is_standby() {
-            self.warn_until_restart(STANDBY_WARNING.to_owned());
+            self.warnings.ask_for_review("standby", "start", STANDBY_WARNING.to_owned());
         }
         if let Some(scn) = self.settings.mining.start_scn {
             // A task that restarts before such a transaction commits cannot recognize it.

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use highwater_cdc::source::internal::warning_code;
+
 use super::opaque_rows::is_boolean;
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
@@ -44,6 +46,9 @@ pub(super) struct Defect {
 /// The kind of the warning about a table that cannot be captured.
 pub(super) const DEFECT: &str = "defect";
 
+/// The code of that warning.
+pub(super) const NOT_CAPTURED: &str = "ORACLE_TABLES_NOT_CAPTURED";
+
 impl TableName {
     /// Returns the instruction to run `ALTER TABLE` with this clause.
     pub(crate) fn alter(&self, clause: &str) -> String {
@@ -69,15 +74,14 @@ impl<O: RecordOutput> Engine<O> {
         }
 
         self.report_vanished_tables(described);
-        for warning in self.unmatched_settings().into_iter().chain(self.unmatched_conditions()) {
-            self.warn_until_restart(warning);
-        }
+        self.warn_of_unmatched_settings();
         Ok(())
     }
 
-    /// Logs a warning, and shows it in the status for as long as the task runs.
-    pub(super) fn warn_until_restart(&mut self, warning: String) {
-        self.warnings.raise("until restart", warning.clone(), warning);
+    /// Replaces the warnings about settings that name no captured table or column.
+    pub(super) fn warn_of_unmatched_settings(&mut self) {
+        let texts = [self.unmatched_settings(), self.unmatched_conditions()].concat();
+        self.warnings.replace_general("unmatched", warning_code::WITHOUT_EFFECT, texts);
     }
 
     /// Returns a warning for each `cdc.snapshot.select.override.*` key that names no captured table
@@ -105,7 +109,12 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn warn(&mut self, table: &TableName, Defect { what, remedy }: &Defect) {
-        self.warnings.raise(DEFECT, table, format!("cannot capture {table}: {what}; {remedy}"));
+        self.warnings.warn(
+            DEFECT,
+            NOT_CAPTURED,
+            table,
+            format!("cannot capture {table}: {what}; {remedy}"),
+        );
     }
 
     /// Returns a warning for each Debezium setting that names no captured table or column (rule

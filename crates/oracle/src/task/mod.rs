@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use highwater_cdc::encode::value_format;
 use highwater_cdc::route::distinct_tables;
 use highwater_cdc::source::Status;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{
     ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, StaleTable, Start,
     TableDescription, TaskStore, ValueFormat,
@@ -326,9 +327,13 @@ impl SourceTask for OracleTask {
         let mut stale = progress.stale_tables;
         stale.retain(|stale| !progress.waiting_tables.contains(&stale.table));
         let of_query = self.action_query.as_ref().and_then(ActionQuery::warning);
+        let of_query =
+            of_query.map(|text| CodedWarning::general(warning_code::HEARTBEAT_FAILED, text));
         let is_unjournaled = self.store.as_ref().is_some_and(|it| it.transforms_hide_values());
-        let of_journal = is_unjournaled.then(|| UNJOURNALED.to_owned());
-        let warnings = progress.warnings.into_iter().chain(of_query).chain(of_journal);
-        Status::new("", facts).with_warnings(stale, warnings).facts
+        let of_journal = is_unjournaled.then(|| {
+            CodedWarning::new(warning_code::NEEDS_REVIEW, ["journal"], UNJOURNALED.to_owned())
+        });
+        let warnings = progress.coded_warnings.into_iter().chain(of_query).chain(of_journal);
+        Status::new("", facts).with_coded_warnings(stale, warnings).facts
     }
 }

@@ -82,10 +82,11 @@ fn connector_of(spec: &PipelineSpec, key: &str, line: usize) -> Result<String, M
     }
 }
 
-/// Returns the member's lines, without the entries of destinations that `spec` lacks.
+/// Returns the member's lines, without repairs and the entries of destinations that `spec` lacks.
 pub(super) fn to_lines(spec: &PipelineSpec) -> Vec<String> {
     let mut lines = Vec::new();
-    for Acknowledgement { part, code, subject, .. } in &spec.acknowledged {
+    let accepted = spec.acknowledged.iter().filter(|it| is_acceptable(&it.code));
+    for Acknowledgement { part, code, subject, .. } in accepted {
         let mut sinks = spec.destinations.iter().filter(|it| it.stream.is_none());
         let destination = match sinks.find(|it| spec.part_name(it) == *part) {
             Some(destination) => format!(", destination: {}", scalar(&destination.key)),

@@ -6,7 +6,8 @@ use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::warnings::{
-    AcknowledgeRequest, Acknowledgement, AcknowledgementList, MISSED_CHANGES, is_acceptable,
+    AcknowledgeRequest, Acknowledgement, AcknowledgementList, has_occurrences, is_acceptable,
+    is_repairable,
 };
 use highwater_control::error::CommandError;
 use highwater_control::server::{fetch, url_flag};
@@ -46,12 +47,13 @@ pub async fn acknowledge(
         withdraw(context, name, part, request, &mut record)?;
     } else {
         let current = require_current(context, name, part, request).await?;
-        if request.code == MISSED_CHANGES {
-            // A gap that a later one has replaced does not return.
+        // A repaired occurrence is not listed, so its entry must stay.
+        if has_occurrences(&request.code) && !request.repaired {
+            // An occurrence that a later one has replaced does not return.
             record.acknowledged.retain(|it| {
                 it.in_file
                     || it.part != part
-                    || it.code != MISSED_CHANGES
+                    || it.code != request.code
                     || current.contains(&it.subject)
             });
         }
@@ -99,7 +101,18 @@ async fn require_current(
     request: &AcknowledgeRequest,
 ) -> Result<Vec<String>> {
     let AcknowledgeRequest { code, subjects, .. } = request;
-    if !is_acceptable(code) {
+    if is_repairable(code) && !request.repaired {
+        let what = format!("a warning with the code {code} cannot be acknowledged");
+        return Err(refused(
+            what,
+            "repair the destination, then repeat the command with --repaired",
+        ));
+    }
+    if !is_repairable(code) && request.repaired {
+        let what = format!("--repaired does not end a warning with the code {code}");
+        return Err(refused(what, show_advice(context, name)));
+    }
+    if !is_acceptable(code) && !is_repairable(code) {
         let what = format!("a warning with the code {code} cannot be acknowledged");
         return Err(refused(what, advice_for_code(code)));
     }

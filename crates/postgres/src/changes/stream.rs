@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_cdc::task::Signals;
 use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::remedy::internal::DISCARDS;
@@ -633,14 +634,17 @@ impl Stream {
 
     /// Returns the messages for the task's status: recently detected table changes, and current
     /// warnings.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = CodedWarning> {
         let Delivery { notices, warnings, output, .. } = &self.engine.delivery;
+        let heartbeat = self.heartbeat.as_ref().and_then(Heartbeat::warning);
         notices
             .iter()
             .cloned()
-            .chain(warnings.texts())
-            .chain(output.shared.topics.warnings())
-            .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))
+            .chain(warnings.coded())
+            .chain(output.shared.topics.coded_warnings())
+            .chain(
+                heartbeat.map(|text| CodedWarning::general(warning_code::HEARTBEAT_FAILED, text)),
+            )
     }
 
     fn idle(&mut self) -> Option<SourceItem> {

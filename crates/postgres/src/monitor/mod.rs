@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use highwater_cdc::internal::{HandledEvent, RecentEvents};
 use highwater_cdc::source::Warnings;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{ConnectorError, Fact, Finding, Hold, Severity, TaskStore};
 use highwater_database::Address;
 use highwater_database::internal::{SessionKeeper, tls_fallback_warning};
@@ -200,21 +200,20 @@ impl Watch {
         self.shared.lock().trouble.clone()
     }
 
-    /// Returns the texts of the checks' warnings, and adds their codes to `facts`.
-    pub(crate) fn warnings(&self, facts: &mut Vec<Fact>) -> Vec<String> {
+    /// Returns the warnings of the checks.
+    pub(crate) fn warnings(&self) -> Vec<CodedWarning> {
         let shared = self.shared.lock();
-        let failure =
-            shared.failure.iter().map(|it| format!("the last check of the tables failed: {it}"));
+        let failure = shared.failure.iter().map(|it| {
+            CodedWarning::general(
+                warning_code::OTHER,
+                format!("the last check of the tables failed: {it}"),
+            )
+        });
         let fallback = tls_fallback_warning(&self.settings.login, "source");
         let of_connection = shared.stall.iter().chain(&fallback).map(warning_of);
 
-        let mut texts = Vec::new();
-        for warning in of_connection.chain(shared.warnings.iter().cloned()) {
-            warning.add_to(facts);
-            texts.push(warning.text);
-        }
-        texts.extend(shared.renamed.texts().chain(failure));
-        texts
+        let of_tables = shared.warnings.iter().cloned().chain(shared.renamed.coded());
+        of_connection.chain(of_tables).chain(failure).collect()
     }
 
     /// Returns the report of the WAL that the slot retains.
@@ -318,7 +317,7 @@ async fn check(
     let survey = Survey { barriers, has_unpublished, ..survey };
     let mut shared = shared.lock();
     shared.warn(findings);
-    shared.renamed.replace(code::TABLE, renamed);
+    shared.renamed.replace_general(code::TABLE, warning_code::RULE_OUTDATED, renamed);
     (shared.files, shared.survey) = (None, Some(Box::new(survey)));
     Ok(())
 }

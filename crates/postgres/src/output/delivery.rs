@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::internal::{DirectSinks, ReadReason};
 use highwater_cdc::repair::Repair;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_cdc::source::{Cleanup, NoRow, Warnings};
 use highwater_cdc::{Op, Origin, SnapshotMark, direct};
 use highwater_connector::{ConnectorError, SourceItem};
@@ -69,7 +70,7 @@ pub(crate) struct Delivery {
     /// twice.
     pub(crate) warnings: Warnings,
     /// The warnings about recently changed tables.
-    pub(crate) notices: VecDeque<String>,
+    pub(crate) notices: VecDeque<CodedWarning>,
     pub(crate) described: SchemaMoments,
     /// The generated columns that no record carries, as of the last catalog check.
     pub(crate) omitted_columns: Vec<String>,
@@ -128,8 +129,9 @@ impl Delivery {
         match notice {
             Notice::Handled(text) => self.warnings.note(text),
             Notice::Warning(text) => {
-                self.notices
-                    .push_back(format!("{text}; a restart of the connector ends this warning"));
+                self.notices.retain(|earlier| earlier.text != text);
+                let code = warning_code::NEEDS_REVIEW;
+                self.notices.push_back(CodedWarning::occurrence(code, "tables", text));
             }
         }
         self.notices.drain(..self.notices.len().saturating_sub(MAX_NOTICES));

@@ -13,6 +13,7 @@ use highwater_cdc::generated::Inputs;
 use highwater_cdc::schema::{
     At, Dialect, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaChange,
 };
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{Bounds, ConnectorError, SourceItem, TableDescription};
 
 use super::delivery::{Delivery, SnapshotStamp};
@@ -182,11 +183,9 @@ impl Delivery {
     /// Sets or clears the status warning about a table's columns that are withheld from records
     /// although the configuration does not name them.
     pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: &[String]) {
-        if warnings.is_empty() {
-            self.warnings.clear(HIDDEN_COLUMNS, oid);
-        } else {
-            self.warnings.raise(HIDDEN_COLUMNS, oid, warnings.join("\n"));
-        }
+        let warnings = warnings.iter().cloned();
+        let coded = warnings.map(|text| CodedWarning::general(warning_code::RULE_OUTDATED, text));
+        self.warnings.put(HIDDEN_COLUMNS, oid, coded);
     }
 
     /// Returns the schema version for a table that a snapshot is reading.

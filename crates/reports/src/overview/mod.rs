@@ -350,6 +350,7 @@ impl Overview {
         if !entry.warnings.is_empty() {
             let all = acknowledgements(&self.worker);
             entry.warning_details = warnings::details(&entry, &status, &all);
+            entry.warnings = entry.warning_details.iter().map(|it| it.text.clone()).collect();
         }
 
         files.iter().for_each(|file| file.reword(&mut entry));

@@ -2,14 +2,17 @@
 
 use highwater_api::build;
 use highwater_api::overview::{ConnectorOverview, PipelineOverview};
-use highwater_api::warnings::{Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable};
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_api::warnings::{
+    Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable, is_repairable,
+};
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_control::text::shell_word;
 
 use super::assessment;
 use crate::detailed_status::DetailedStatus;
 
-/// Describes each of an entry's warnings, whose texts must still be those of `status`.
+/// Describes each of an entry's warnings, whose texts must still be those of `status`. Omits those
+/// whose destination was repaired.
 pub(super) fn details(
     entry: &ConnectorOverview,
     status: &DetailedStatus,
@@ -24,11 +27,21 @@ pub(super) fn details(
     for text in &entry.warnings {
         // Several warnings can share a line, such as a remedy. One that is not acknowledged decides.
         let own = coded.iter().filter(|it| it.text == *text).min_by_key(is_covered);
+        let acknowledged = own.as_ref().is_some_and(is_covered);
+        let code = own.map_or(warning_code::OTHER, |it| &it.code);
+        if acknowledged && is_repairable(code) {
+            continue;
+        }
+
+        let mut subjects = own.map(|it| it.subjects.clone()).unwrap_or_default();
+        if subjects.is_empty() && !can_end_by_command(code) {
+            subjects.push(entry.name.clone());
+        }
         details.push(build!(WarningDetails {
             text: text.clone(),
-            code: own.map(|it| it.code.clone()),
-            subjects: own.map(|it| it.subjects.clone()).unwrap_or_default(),
-            acknowledged: own.as_ref().is_some_and(is_covered),
+            code: Some(code.to_owned()),
+            subjects,
+            acknowledged,
         }));
     }
     details
@@ -59,15 +72,22 @@ pub(super) fn add_commands(pipeline: &mut PipelineOverview) {
     }
 }
 
+fn can_end_by_command(code: &str) -> bool {
+    is_acceptable(code) || is_repairable(code)
+}
+
 fn command(place: &str, warning: &WarningDetails) -> Option<String> {
     let code = warning.code.as_ref()?;
-    if warning.acknowledged || warning.subjects.is_empty() || !is_acceptable(code) {
+    if warning.acknowledged || warning.subjects.is_empty() || !can_end_by_command(code) {
         return None;
     }
 
     let subjects: Vec<_> = warning.subjects.iter().map(|it| shell_word(it)).collect();
     let subjects = subjects.join(" --subject ");
-    Some(format!("highwater pipeline acknowledge {place} --code {code} --subject {subjects}"))
+    let repaired = if is_repairable(code) { " --repaired" } else { "" };
+    Some(format!(
+        "highwater pipeline acknowledge {place} --code {code} --subject {subjects}{repaired}"
+    ))
 }
 
 #[cfg(test)]
@@ -97,6 +117,25 @@ mod tests {
 
         entry.warning_details = details(&entry, &status, &[accepted]);
         connector_concerns(&entry).into_iter().map(|it| (it.condition, it.what.unwrap())).collect()
+    }
+
+    #[test]
+    fn a_repair_ends_only_its_own_occurrence() {
+        let code = "WEBHOOK_COPY_DIFFERS";
+        let entry =
+            build!(ConnectorOverview { name: "hook".to_owned(), warnings: vec!["A".to_owned()] });
+        let repair = [build!(Acknowledgement {
+            part: "hook".into(),
+            code: code.into(),
+            subject: "receiver@1".into()
+        })];
+
+        for (subject, count) in [("receiver@1", 0), ("receiver@2", 1)] {
+            let facts = json!({ CodedWarning::FACT: format!("{code}\t{subject}\tA") });
+            let status =
+                DetailedStatus::of(&json!({ "tasks": [{ "highwater": { "facts": facts } }] }));
+            assert_eq!(details(&entry, &status, &repair).len(), count, "{subject}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, ErrorKind, Receipt, SinkContext, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
@@ -48,7 +49,7 @@ pub(super) struct State {
     pub(super) written: u64,
     pub(super) rejected: u64,
     /// A description of the last write that the instance applied only in part.
-    pub(super) unapplied: Option<String>,
+    pub(super) unapplied: Option<CodedWarning>,
 }
 
 pub(super) struct Work {
@@ -132,7 +133,8 @@ impl Engine {
         self.client.counters.add(counters::UNAPPLIED, 1);
         self.keep_receipt(self.settings.reporter.error(job, &Rejection::Unapplied(why), 0));
         // A read-only column affects every record, so only the first is logged.
-        if self.state().unapplied.replace(warning.clone()).is_none() {
+        let coded = CodedWarning::occurrence("SNOW_VALUES_IGNORED", "rows", warning.clone());
+        if self.state().unapplied.replace(coded).is_none() {
             tracing::warn!("{warning}");
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{
     Config, ConnectorError, ErrorKind, Fact, Problem, SinkContext, SinkFailure, SinkOffsets,
     SinkProgress, SinkRecord, SinkTask, TopicPartition,
@@ -246,14 +247,18 @@ impl SinkTask for WritingTask {
     fn facts(&self) -> Vec<Fact> {
         let Some(engine) = &self.engine else { return Vec::new() };
         let State { lanes, running_jobs, written, rejected, unapplied, .. } = &*engine.state();
-        let warnings: Vec<_> = self.settings.warnings.iter().chain(unapplied).cloned().collect();
         let mut facts = vec![
             ("written", written.to_string()),
             ("rejected", rejected.to_string()),
             ("waiting", lanes.waiting.to_string()),
             ("at_work", running_jobs.len().to_string()),
         ];
-        facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        for text in &self.settings.warnings {
+            CodedWarning::general(warning_code::WITHOUT_EFFECT, text.clone()).report(&mut facts);
+        }
+        if let Some(warning) = unapplied {
+            warning.report(&mut facts);
+        }
         facts
     }
 }

@@ -83,6 +83,7 @@ pub(super) fn warning(tables: &str, why: &str, remedy: &str) -> Finding {
              out, index its sys_updated_on; {remedy}"
         ),
     )
+    .about(format!("{tables}:class"))
 }
 
 /// Returns whether a class is in the hierarchy of `base` without extending one of `tables`, or `None`

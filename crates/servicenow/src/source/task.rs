@@ -344,9 +344,6 @@ impl SourceTask for TableTask {
         let Some(run) = &self.run else { return Vec::new() };
         let lag = run.lag().map_or_else(|| "unknown".to_owned(), |lag| lag.to_string());
         let phase = run.read_status.borrow().phase.name().to_owned();
-        let line = |it: &Finding| format!("{}: {}; {}", it.code, it.what, it.remedy);
-        let warnings: Vec<_> =
-            run.config_warnings.iter().chain(&run.findings()).map(line).collect();
         let expected_lag = self.table.interval.as_secs() + self.table.lag.unsigned_abs();
         let mut facts = vec![
             ("alias", self.table.alias.clone()),
@@ -355,7 +352,9 @@ impl SourceTask for TableTask {
             ("expected_lag_seconds", expected_lag.to_string()),
             ("query_fingerprint", self.table.fingerprint.clone()),
         ];
-        facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        for finding in run.config_warnings.iter().chain(&run.findings()) {
+            warnings::of_finding(finding).report(&mut facts);
+        }
         facts
     }
 }

@@ -1,6 +1,7 @@
 //! Warnings about problems that do not stop a table from being read, such as hidden rows. They
 //! appear in the connector's status and in `highwater doctor`.
 
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Config, Finding, Severity};
 
@@ -35,6 +36,7 @@ impl Omissions {
                      them with the table's query"
                 ),
             )
+            .about(name)
         });
         let skipped = self.skipped.as_ref().map(|why| {
             Finding::new(
@@ -79,6 +81,13 @@ pub(super) fn hidden_columns(what: String, table: &Table) -> Finding {
             table.alias
         ),
     )
+    .about(&table.name)
+}
+
+/// Returns the status warning for a finding.
+pub(super) fn of_finding(finding: &Finding) -> CodedWarning {
+    let Finding { code, what, remedy, .. } = finding;
+    CodedWarning::of_finding(finding, format!("{code}: {what}; {remedy}"))
 }
 
 /// Returns warnings about problems with the table aliases in the connector's configuration.

@@ -2,6 +2,7 @@
 
 use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::source::Name as _;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::{ConnectorError, Finding, Severity};
 
@@ -203,8 +204,8 @@ fn foreign_collations(
                   read them correctly";
     let remedy = "change the columns to nchar or nvarchar with ALTER TABLE, or list them in \
                   column.exclude.list";
-    (!columns.is_empty())
-        .then(|| Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy))
+    let finding = Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy);
+    (!columns.is_empty()).then(|| finding.about(format!("{table}:collation")))
 }
 
 /// Returns the warnings about tables and capture instances, for the task's status and `highwater
@@ -230,6 +231,7 @@ pub(crate) fn warnings<'a>(
         let what = format!("change data capture is not enabled for {}", names.join(", "));
         let sql = untracked.into_iter().map(remedy::enable_table).collect();
         let finding = not_captured(advice(what, "their rows are not delivered", database, sql));
+        let finding = finding.about(CodedWarning::subject_of(&names));
         let is_listed = !settings.tables.include.is_empty();
         findings.push(if is_listed {
             finding
@@ -276,13 +278,14 @@ pub(crate) fn warnings<'a>(
                 "SQL Server does not support change data capture through a column set",
                 "compare the copy regularly, or exclude the table",
             )
+            .about(format!("{table}:column-set"))
         }));
         if layout.key.is_empty() {
             findings.push(warning(
                 format!("{table} has no primary key or unique index among its captured columns"),
                 "its snapshot cannot resume, and is exact only if the table is not written meanwhile",
                 "add a primary key",
-            ));
+            ).about(format!("{table}:key")));
         }
     }
 
@@ -294,7 +297,8 @@ pub(crate) fn warnings<'a>(
     // With several databases (`version_base` is not 0), a pattern may be meant for another one.
     findings.extend(unmatched.into_iter().filter(|_| settings.version_base == 0).map(|pattern| {
         let what = format!("the column pattern {pattern} matches no captured column");
-        warning(what, "the rule has no effect", "write it as schema.table.column").about(pattern)
+        let finding = warning(what, "the rule has no effect", "write it as schema.table.column");
+        Finding { code: warning_code::WITHOUT_EFFECT.into(), ..finding.about(pattern) }
     }));
     findings
 }

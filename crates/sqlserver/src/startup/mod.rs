@@ -5,6 +5,7 @@ mod recovery;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_cdc::source::internal::warning_code;
 use highwater_cdc::source::{Context, SnapshotMode};
 use highwater_connector::{ConnectorError, SourceOffset};
 
@@ -65,7 +66,12 @@ impl SqlServer {
         }
 
         if source.session.connection.is_downgraded {
-            source.context.warnings.raise("encryption", "", NO_TLS.to_owned());
+            source.context.warnings.warn(
+                "encryption",
+                warning_code::NOT_ENCRYPTED,
+                "",
+                NO_TLS.to_owned(),
+            );
         }
 
         // Release 0.2.0 stored only in the offset that a job has begun, and a repair depends on that.

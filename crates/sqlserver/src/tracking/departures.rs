@@ -200,7 +200,7 @@ impl SqlServer {
         if is_emptied {
             self.context.warnings.note(text);
         } else {
-            self.context.warnings.raise(DEPARTED, name, text);
+            self.context.warnings.ask_for_review(DEPARTED, name, text);
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ mod switches;
 use std::sync::Arc;
 
 use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_cdc::source::{Job, Name as _, Outcome, StoredOffset as _};
 use highwater_connector::Severity;
 
@@ -275,7 +276,8 @@ impl SqlServer {
             eventual(&self.candidates(name), self.known(name))
         });
         let warnings = findings.into_iter().filter(|finding| finding.severity != Severity::Note);
-        self.context.warnings.replace(CATALOG, warnings.map(|finding| finding.what));
+        let warnings = warnings.map(|it| CodedWarning::of_finding(&it, it.what.clone()));
+        self.context.warnings.put_all(CATALOG, warnings);
         self.check_switches().await?;
         Ok(true)
     }
@@ -374,7 +376,12 @@ impl SqlServer {
         if warnings.is_empty() {
             self.context.warnings.clear(HIDDEN_COLUMNS, name);
         } else {
-            self.context.warnings.raise(HIDDEN_COLUMNS, name, warnings.join("\n"));
+            self.context.warnings.warn(
+                HIDDEN_COLUMNS,
+                warning_code::RULE_OUTDATED,
+                name,
+                warnings.join("\n"),
+            );
         }
 
         // A gap needs a description, which a new trail has only after the first notice.

@@ -314,7 +314,7 @@ impl SqlServer {
             }
             ChangeHandling::Snapshot => {
                 let what = format!("{what}; a snapshot replaces them");
-                self.context.warnings.raise(LOST_CHANGES, name, what.clone());
+                self.context.warnings.warn(LOST_CHANGES, code::TABLE_CHANGED, name, what.clone());
                 self.read_again(name, reason, Cursor { follows_gap: true, ..Cursor::repeat() });
                 Ok(Some(what))
             }

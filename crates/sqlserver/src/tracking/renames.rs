@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::source::Name as _;
+use highwater_cdc::source::internal::warning_code;
 
 use crate::catalog::user_tables;
 use crate::error::Result;
@@ -29,7 +30,12 @@ impl SqlServer {
             let names: BTreeSet<_> = all.iter().map(|table| table.name.plain()).collect();
             let renames = start.after(&self.moves(&all), |name| names.contains(name)).renames();
             if renames == self.settings.listed.renames() {
-                self.context.warnings.replace(RENAMED, renames.warnings(|it| names.contains(it)));
+                let warnings = renames.warnings(|it| names.contains(it));
+                self.context.warnings.replace_general(
+                    RENAMED,
+                    warning_code::RULE_OUTDATED,
+                    warnings,
+                );
                 former.retain(|name| !self.settings.selects(name, &all));
                 return Ok(former);
             }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::internal::ReplacingWebhook;
+use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::DISCARDS;
-use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{Finding, Severity};
 use tokio::time::timeout;
 
@@ -17,6 +17,9 @@ use crate::storage::Shortfall;
 
 /// The time after which the doctor uses the previous count of dead letters.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+const CONFIRM_REPAIR: &str =
+    "then end this warning with the command that `highwater status` prints";
 
 pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let Ok(plan) = herder.plan(name) else { return Vec::new() };
@@ -35,8 +38,11 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     // A move that this server has seen has a finding with its offsets.
     let mut meters = (0..).map_while(|task| herder.shared.meters.of(name, task));
     let loss = of_loss(&shortfall).filter(|_| meters.all(|meter| meter.moved.lock().is_empty()));
-    let findings = pending.map(of_dead_letters).into_iter().chain(of_receiver(&shortfall));
-    let findings = findings.chain(of_missed_changes(herder, name, &shortfall)).chain(loss);
+    let all = acknowledged::of_all_pipelines(herder);
+    let loss = loss.filter(|_| !is_loss_repaired(&all, name, &shortfall));
+    let findings =
+        pending.map(of_dead_letters).into_iter().chain(of_receiver(&all, name, &shortfall));
+    let findings = findings.chain(of_missed_changes(&all, name, &shortfall)).chain(loss);
     let findings = findings.chain(plan.sink().into_iter().flat_map(|sink| sink.warnings()));
     findings.chain(partial.ok().flatten()).chain(warnings.into_iter().map(of_rule)).collect()
 }
@@ -67,12 +73,21 @@ fn of_loss(Shortfall { facts, lost, .. }: &Shortfall) -> Option<Finding> {
             "SINK_MOVED",
             format!("the sink has skipped deleted offsets: {}", topics.join(", ")),
             "retention or a deletion removed the records before they were delivered",
-            format!("repair the destination, then clear this warning with: {RESTART}"),
+            format!("repair the destination, {CONFIRM_REPAIR}"),
         )
     })
 }
 
-fn of_missed_changes(herder: &Herder, name: &str, shortfall: &Shortfall) -> Option<Finding> {
+fn is_loss_repaired(all: &[Acknowledgement], name: &str, shortfall: &Shortfall) -> bool {
+    let count = shortfall.lost.values().copied().fold(0, i64::saturating_add);
+    Acknowledgement::cover(all, name, "SINK_MOVED", &[format!("retention@{count}")])
+}
+
+fn of_missed_changes(
+    all: &[Acknowledgement],
+    name: &str,
+    shortfall: &Shortfall,
+) -> Option<Finding> {
     let finding = Finding::new(
         Severity::Warning,
         "WEBHOOK_COPY_DIFFERS",
@@ -82,21 +97,27 @@ fn of_missed_changes(herder: &Herder, name: &str, shortfall: &Shortfall) -> Opti
          `highwater status` prints",
     );
 
-    let all = acknowledged::of_all_pipelines(herder);
     let is_accepted = shortfall
         .clauses("missed_changes")
         .iter()
-        .all(|it| Acknowledgement::cover(&all, name, &it.code, &it.subjects));
+        .all(|it| Acknowledgement::cover(all, name, &it.code, &it.subjects));
     Some(if is_accepted { acknowledged::as_note(finding) } else { finding })
 }
 
-fn of_receiver(shortfall: &Shortfall) -> Option<Finding> {
+fn of_receiver(all: &[Acknowledgement], name: &str, shortfall: &Shortfall) -> Option<Finding> {
+    let mut open = shortfall.clauses("receiver_differs");
+    open.retain(|it| !Acknowledgement::cover(all, name, &it.code, &it.subjects));
+    if open.is_empty() {
+        return None;
+    }
+
+    let texts: Vec<_> = open.into_iter().map(|it| it.text).collect();
     Some(Finding::new(
         Severity::Warning,
         "WEBHOOK_COPY_DIFFERS",
-        shortfall.facts.get("receiver_differs")?.clone(),
+        texts.join("; "),
         "a receiver that keeps a copy of the table may differ from the source",
-        format!("repair the copy, then clear this warning with: {RESTART}"),
+        format!("repair the copy, {CONFIRM_REPAIR}"),
     ))
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_api::internal::{InstanceStatus, TaskStatus};
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset, StaleTable};
 use highwater_transforms::Chain;
 use jiff::Timestamp;
@@ -15,9 +16,6 @@ use super::blocked::Blocked;
 use super::remote::RemoteStatus;
 use super::stall::StallDetector;
 use super::state::State;
-
-/// Name of the status fact (a named value) that holds a task's warnings, one on each line.
-const WARNINGS: &str = "warnings";
 
 /// The member of a status that describes the data which the source retains.
 const HOLD: &str = "hold";
@@ -203,7 +201,7 @@ pub(crate) struct Status {
     /// The transforms of the task's latest run, which collect their own warnings.
     pub(crate) transforms: Vec<Arc<Chain>>,
     /// A sink's own warnings about its settings.
-    pub(crate) setting_warnings: Vec<String>,
+    pub(crate) setting_warnings: Vec<CodedWarning>,
     /// The named values, such as counts, on which the `activity` sentence is based.
     pub(crate) facts: Vec<Fact>,
     /// The source tables whose downstream copies no longer match the source. They stay listed while
@@ -321,8 +319,11 @@ impl Status {
     /// Returns the named values in the task's status, with the warnings about its settings added.
     fn all_facts(&self) -> Vec<Fact> {
         let mut facts = self.facts.clone();
-        for warning in self.setting_warnings.iter().cloned().chain(self.transform_warnings()) {
-            add_warning(&mut facts, warning);
+        let of_transforms = self.transform_warnings().into_iter();
+        let of_transforms =
+            of_transforms.map(|it| CodedWarning::general("TRANSFORM_WITHOUT_EFFECT", it));
+        for warning in self.setting_warnings.iter().cloned().chain(of_transforms) {
+            warning.report(&mut facts);
         }
         facts
     }
@@ -353,14 +354,6 @@ impl Status {
             );
         }
         fields
-    }
-}
-
-/// Adds a line to a task's warnings.
-pub(crate) fn add_warning(facts: &mut Vec<Fact>, warning: String) {
-    match facts.iter_mut().find(|(name, _)| *name == WARNINGS) {
-        Some((_, lines)) => lines.extend(["\n", &warning]),
-        None => facts.push((WARNINGS, warning)),
     }
 }
 

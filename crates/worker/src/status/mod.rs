@@ -17,9 +17,7 @@ pub(crate) use barriers::{BarrierEnd, Ticket};
 pub(crate) use blocked::{Blocked, STANDS_STILL, unconfirmed_since};
 pub(crate) use freshness::{Freshness, FreshnessBook, PartitionOffsets, Timeline};
 pub(crate) use impact::Impact;
-pub(crate) use local::{
-    ConnectorStatus, Held, KnownStatus, Restarts, Status, add_warning, error_json,
-};
+pub(crate) use local::{ConnectorStatus, Held, KnownStatus, Restarts, Status, error_json};
 pub(crate) use remote::{NOT_RUNNING, RemoteStatus, StoredStatus, Whereabouts};
 pub use report::FileProblem;
 pub(crate) use report::{

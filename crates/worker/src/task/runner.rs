@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_cdc::internal::HandledEvent;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, ErrorKind, Fact, Retry, SourceOffset};
 use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
@@ -500,7 +501,11 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
     shown.0.send_modify(|status| {
         status.transforms = plan.transforms();
         if let TaskPlan::Sink(sink) = &plan {
-            status.setting_warnings = sink.warnings().into_iter().map(|it| it.what).collect();
+            status.setting_warnings = sink
+                .warnings()
+                .iter()
+                .map(|it| CodedWarning::of_finding(it, it.what.clone()))
+                .collect();
         }
     });
     // Sending on `opened` fails if the task is already being stopped, which is harmless.

@@ -394,8 +394,8 @@ impl<S: DatabaseSource> Context<S> {
 
     /// Publishes a status, with the stale tables and the warnings.
     pub(super) fn publish(&self, status: Status) {
-        let warnings = self.warnings.texts().chain(self.output.topics.warnings());
-        let mut status = status.with_warnings(self.jobs.stale_tables(), warnings);
+        let warnings = self.warnings.coded().chain(self.output.topics.coded_warnings());
+        let mut status = status.with_coded_warnings(self.jobs.stale_tables(), warnings);
         status.facts.extend(self.warnings.events());
         self.links.shared.status.send_replace(status);
     }

@@ -9,6 +9,7 @@ use crate::generated::Inputs;
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::{ColumnSchema, Key, LogicalType, ObservedColumns, SchemaChange, TableSchema};
 use crate::settings::ChangeHandling;
+use crate::source::internal::warning_code::RULE_OUTDATED;
 use crate::source::{Job, Name as _, Result};
 
 /// The warning category for columns that stay hidden because a rule matches their former name.
@@ -110,7 +111,7 @@ impl<S: DatabaseSource> Context<S> {
         if warnings.is_empty() {
             self.warnings.clear(HIDDEN_COLUMN, name);
         } else {
-            self.warnings.raise(HIDDEN_COLUMN, name, warnings.join("; "));
+            self.warnings.warn(HIDDEN_COLUMN, RULE_OUTDATED, name, warnings.join("; "));
         }
         if resolved.fresh {
             self.repair_revealed(name, &revealed);

@@ -129,6 +129,9 @@ pub(crate) enum PipelineCommand {
         /// Withdraw the acknowledgement, so that the warning counts again.
         #[arg(long)]
         withdraw: bool,
+        /// State that the destination was repaired. This ends a warning about rows that Highwater cannot read.
+        #[arg(long, conflicts_with = "withdraw")]
+        repaired: bool,
     },
     /// Compare each copy with the source. Exit code 1 if one differs or could not be compared.
     Verify(ComparedCopies),

@@ -102,12 +102,20 @@ async fn perform(
         }
         PipelineCommand::Pause(pipeline) => pause_or_resume(api, pipeline, "pause").await?,
         PipelineCommand::Resume(pipeline) => pause_or_resume(api, pipeline, "resume").await?,
-        PipelineCommand::Acknowledge { pipeline, code, subjects, destination, withdraw } => {
+        PipelineCommand::Acknowledge {
+            pipeline,
+            code,
+            subjects,
+            destination,
+            withdraw,
+            repaired,
+        } => {
             let request = build!(AcknowledgeRequest {
                 code: code.clone(),
                 subjects: subjects.clone(),
                 destination: destination.clone(),
                 withdraw: *withdraw,
+                repaired: *repaired,
             });
             acknowledge(api, pipeline, &request).await?
         }

@@ -142,7 +142,7 @@ impl<O: RecordOutput> Engine<O> {
             found => found.map(Ok),
         })?;
         let defaults = found.unwrap_or_else(|error| {
-            self.warn_until_restart(format!(
+            self.warnings.ask_for_review("column defaults", &version.table, format!(
                 "cannot list the column defaults of {}, so each NULL in its redo is checked with a \
                  query; {RESTART_CONNECTOR} to end that: {error}",
                 version.table

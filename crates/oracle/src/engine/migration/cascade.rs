@@ -61,7 +61,7 @@ impl<O: RecordOutput> Engine<O> {
                 Ok(children) => {
                     unvisited.extend(children.into_iter().filter(|it| found.insert(it.clone())));
                 }
-                Err(error) => self.warn_until_restart(format!(
+                Err(error) => self.warnings.ask_for_review("foreign keys", &table, format!(
                     "cannot list the foreign keys to {table}, so tables that have lost rows together \
                      with {parent} are not reported; verify their copies: {error}"
                 )),

@@ -179,7 +179,7 @@ impl<O: RecordOutput> Engine<O> {
             names.filter(|name| !known.contains(name) && !layouts.is_excluded(table, name));
         let unseen = unseen.map(String::as_str).collect::<Vec<_>>().join(", ");
         if is_missed && !unseen.is_empty() {
-            self.warn_until_restart(format!(
+            self.warnings.ask_for_review("unseen columns", table, format!(
                 "{table} has new column names ({unseen}), and redo was skipped; if one of these \
                  columns was created under an excluded or masked name, add its present name to that rule"
             ));

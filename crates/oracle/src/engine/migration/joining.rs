@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use highwater_cdc::source::internal::warning_code;
+
 use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, Stopped};
 use crate::snapshot::SnapshotMode;
@@ -186,6 +188,6 @@ impl<O: RecordOutput> Engine<O> {
             )),
             _ => None,
         });
-        self.warnings.replace(OPEN_TRANSACTION, warnings);
+        self.warnings.replace_general(OPEN_TRANSACTION, warning_code::TABLE_WAITING, warnings);
     }
 }

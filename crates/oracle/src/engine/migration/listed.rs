@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
+
 use super::unmined_names::{ListedObjects, UnminedNames, name_of};
 use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, Stopped};
@@ -197,12 +199,13 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Returns the warnings that ask for the list to be updated.
-    pub(in crate::engine) fn rename_warnings(&self) -> Vec<String> {
+    pub(in crate::engine) fn rename_warnings(&self) -> Vec<CodedWarning> {
         let warning = |(listed, name)| {
-            format!(
+            let text = format!(
                 "table {listed} was renamed to {name}, and stays in the pipeline until another table \
                  takes its former name; update the name in the pipeline file, or in cdc.tables.include"
-            )
+            );
+            CodedWarning::new(warning_code::RULE_OUTDATED, [listed], text)
         };
 
         let names = self.settings.tables.followed().0.into_iter();

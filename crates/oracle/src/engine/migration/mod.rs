@@ -76,6 +76,8 @@ pub(super) struct Migrations {
     pub(super) has_new_names: bool,
     /// The tables that have had a gap record since their last snapshot began.
     gapped: BTreeSet<String>,
+    /// The tables whose warnings end with a snapshot, by name.
+    snapshot_requests: BTreeMap<String, reread::SnapshotRequest>,
     /// The objects that have undecodable rows in the current mining step, each with the table that
     /// accounts for those rows, if any.
     pub(super) undecodable: BTreeMap<ObjectId, Option<Arc<TableName>>>,
@@ -102,6 +104,7 @@ impl Migrations {
             redefinitions: redefinition::Redefinitions::default(),
             has_new_names: false,
             gapped: BTreeSet::new(),
+            snapshot_requests: BTreeMap::new(),
             undecodable: BTreeMap::new(),
             departed: BTreeMap::new(),
             last_written: None,

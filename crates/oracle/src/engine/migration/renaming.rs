@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_cdc::source::internal::warning_code;
+
 use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, Stopped};
 use crate::schema::{Ddl, LayoutVersion, classify};
@@ -166,7 +168,7 @@ impl<O: RecordOutput> Engine<O> {
 
         if !consequences.is_empty() {
             let warning = format!("{table} was renamed to {to}, and {}", consequences.join(". "));
-            self.warnings.raise(UNFOLLOWED, table, warning);
+            self.warnings.ask_for_review(UNFOLLOWED, table, warning);
         }
     }
 
@@ -179,7 +181,7 @@ impl<O: RecordOutput> Engine<O> {
                     "{table} was renamed or dropped, so its copies are no longer updated; update the \
                      name in the pipeline file, or in cdc.tables.include"
                 );
-                self.warnings.raise(UNFOLLOWED, table, warning);
+                self.warnings.warn(UNFOLLOWED, warning_code::RULE_OUTDATED, table, warning);
             }
         }
     }
@@ -206,7 +208,7 @@ impl<O: RecordOutput> Engine<O> {
                      renamed or dropped, so copies keep it without current values; if a copy \
                      still has the column after it has caught up, drop the column there"
                 );
-                self.warnings.raise(VANISHED, column, warning);
+                self.warnings.ask_for_review(VANISHED, column, warning);
             }
         }
     }

@@ -1,11 +1,15 @@
 //! Decides which tables are read again, and queues their snapshots.
 
+use std::collections::BTreeSet;
+
 use std::sync::Arc;
 
 use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 
 use super::renaming::UNFOLLOWED;
 use crate::delivery::{SnapshotEdge, SnapshotTable};
+use crate::engine::ddl::HIDDEN_COLUMNS;
 use crate::engine::output::RecordOutput;
 use crate::engine::snapshot_reader::Chunk;
 use crate::engine::{Engine, Stopped};
@@ -15,6 +19,16 @@ use crate::{RedoRow, TableName};
 
 /// The kind of the warning about a table that is read again.
 pub(super) const REPLACED: &str = "replaced changes";
+
+const NEEDS_SNAPSHOT: &str = "needs snapshot";
+
+/// The warnings that ask for a snapshot of one table.
+#[derive(Clone, Debug, Default)]
+pub(in crate::engine) struct SnapshotRequest {
+    reasons: BTreeSet<String>,
+    /// Whether a read of the whole table has begun since the latest warning.
+    has_begun: bool,
+}
 
 impl<O: RecordOutput> Engine<O> {
     /// Marks a table as stale, and ensures that a snapshot of all its rows begins after this point.
@@ -72,6 +86,28 @@ impl<O: RecordOutput> Engine<O> {
         if chunk.is_last && !self.migrations.gapped.contains(&chunk.table) {
             self.warnings.clear(REPLACED, &chunk.table);
         }
+
+        if self.snapshots.progress.condition().is_none()
+            && let Some(request) = self.migrations.snapshot_requests.get_mut(&chunk.table)
+        {
+            request.has_begun |= chunk.after.is_none();
+            if chunk.is_last && request.has_begun {
+                self.migrations.snapshot_requests.remove(&chunk.table);
+                self.warnings.clear(NEEDS_SNAPSHOT, &chunk.table);
+            }
+        }
+    }
+
+    /// Warns that consumers' rows of a table are wrong, until a later snapshot has read all of it.
+    pub(in crate::engine) fn warn_until_reread(&mut self, table: &TableName, text: String) {
+        let request = self.migrations.snapshot_requests.entry(table.to_string()).or_default();
+        request.has_begun = false;
+        if request.reasons.insert(text) {
+            let code = warning_code::COPY_INCOMPLETE;
+            let warnings =
+                request.reasons.iter().map(|it| CodedWarning::new(code, [table], it.clone()));
+            self.warnings.put(NEEDS_SNAPSHOT, table, warnings);
+        }
     }
 
     /// Reads again each table whose name has come to mean another object without a statement that
@@ -98,6 +134,9 @@ impl<O: RecordOutput> Engine<O> {
         class: &DdlClass,
     ) -> Result<(), Stopped> {
         let is_captured = self.settings.tables.captures(table);
+        if matches!(class, DdlClass::Drop | DdlClass::Rename { .. }) {
+            self.warnings.clear(HIDDEN_COLUMNS, table);
+        }
         match class {
             DdlClass::Create if is_captured => {
                 self.forget_join(table);

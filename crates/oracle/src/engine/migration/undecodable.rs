@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use highwater_cdc::source::internal::warning_code;
+
 use super::reread::REPLACED;
 use crate::delivery::{Delivered, Emission, OnDecodeError, ReplacedChange};
 use crate::engine::output::RecordOutput;
@@ -194,7 +196,7 @@ impl<O: RecordOutput> Engine<O> {
         let what = format!("a snapshot replaces changes of {table} from SCN {scn} on: {cause}");
         let is_reported = self.migrations.gapped.insert(table.to_string()) || !self.is_stale(table);
         if is_reported {
-            self.warnings.raise(REPLACED, table, what.clone());
+            self.warnings.warn(REPLACED, warning_code::COPY_INCOMPLETE, table, what.clone());
             self.reread(table);
             // The position that covers the change must also hold the snapshot that replaces it.
             let positions = positions.rebased(&self.progress.position().base);

@@ -1,5 +1,7 @@
 //! Holds back a table that cannot be captured, and reads it once it can.
 
+use highwater_cdc::source::internal::warning_code;
+
 use crate::engine::output::RecordOutput;
 use crate::engine::table_check::DEFECT;
 use crate::engine::{Engine, Stopped};
@@ -19,7 +21,7 @@ impl<O: RecordOutput> Engine<O> {
         let warning = format!(
             "{table} waits, and other tables continue: {cause}; the table is then read automatically"
         );
-        self.warnings.raise(DEFECT, table, warning);
+        self.warnings.warn(DEFECT, warning_code::TABLE_WAITING, table, warning);
         self.migrations.waiting.insert(table.clone(), cause);
         if self.migrations.is_running {
             self.layouts.note_wait(table);

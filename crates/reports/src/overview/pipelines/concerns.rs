@@ -53,8 +53,10 @@ pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
         let found = concern(ConcernKind::State, condition, format!("{subject} {predicate}"));
         concerns.push(with_cause(found, &entry.activity, entry.error.as_ref()));
     }
-    let warnings =
-        entry.warnings.iter().flatten().map(|text| build!(WarningDetails { text: text.clone() }));
+    let warnings = entry.warnings.iter().flatten().map(|text| {
+        let details = entry.warning_details.iter().find(|it| it.text == *text).cloned();
+        details.unwrap_or_else(|| build!(WarningDetails { text: text.clone() }))
+    });
     concerns.extend(warnings_concern(&subject, Condition::Degraded, warnings.collect()));
     with_part(&entry.name, concerns)
 }

@@ -73,6 +73,7 @@ pub(super) fn of_definition(observed: &Observed, settings: &Settings) -> Vec<Fin
             "the user may not read their types in the dictionary",
             "grant the user read access to sys_db_object and sys_dictionary before the first start",
         )
+        .about(name)
     });
     let hidden = hidden_fields(observed, settings);
     let hidden = hidden.first().map(|first| missing_field(name, first, hidden.len() - 1));
@@ -98,7 +99,7 @@ pub(super) fn missing_field(table: &str, field: &str, others: usize) -> Finding 
         format!(
             "grant the user read access to the fields, and request a snapshot of the table, {DISCARDS}"
         ),
-    )
+    ).about(table)
 }
 
 pub(super) fn hidden_rows(table: &str, count: usize) -> Option<Finding> {
@@ -108,7 +109,7 @@ pub(super) fn hidden_rows(table: &str, count: usize) -> Option<Finding> {
             format!("the instance counted but hid at least {count} rows of {table}"),
             "access rules hide these rows from the user, so they are not delivered",
             format!("grant the user read access to {table}, and request a snapshot of the table, {DISCARDS}"),
-        )
+        ).about(table)
     })
 }
 
@@ -119,6 +120,7 @@ pub(super) fn no_deletes(tables: &str, why: &str) -> Finding {
         "deleted rows remain in copies until they are repaired",
         "grant the user read, query_match and query_range access to sys_audit_delete",
     )
+    .about(tables)
 }
 
 /// Warns if neither the hierarchy nor the rows show which tables extend a table.
@@ -134,6 +136,7 @@ pub(super) fn unknown_classes(
             "the instance records a delete under the row's own class, which the user cannot see",
             "grant the user read access to sys_db_object",
         )
+        .about(format!("{table}:class"))
     })
 }
 

@@ -24,6 +24,7 @@ use crate::counters;
 use crate::keys::MAX_RESPONSE_BYTES;
 use crate::row::Row;
 use crate::source::table::MOD_COUNT;
+use crate::source::warnings::of_finding;
 
 /// The kind of the warning about values that access rules hide.
 pub(super) const MISSING_FIELD: &str = "missing field";
@@ -49,11 +50,7 @@ pub(super) fn warn(
     table: &str,
     findings: impl IntoIterator<Item = Finding>,
 ) {
-    let line = |it: Finding| format!("{}: {}; {}", it.code, it.what, it.remedy);
-    match findings.into_iter().map(line).collect::<Vec<_>>().join("\n") {
-        text if text.is_empty() => context.warnings.clear(kind, table),
-        text => context.warnings.raise(kind, table, text),
-    }
+    context.warnings.put(kind, table, findings.into_iter().map(|it| of_finding(&it)));
 }
 
 /// Returns the delivered, active fields that some of the rows lack.

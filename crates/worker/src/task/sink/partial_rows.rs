@@ -6,13 +6,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_cdc::rules::internal::ReplacingWebhook;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Fact, SinkOffsets};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::poll_loop::RunningSink;
 use crate::plan::SinkPipeline;
-use crate::status::add_warning;
+use crate::storage::Shortfall;
 use crate::task::SinkBaselines;
 
 const CHECK_PAUSE: Duration = Duration::from_secs(30);
@@ -46,7 +47,7 @@ impl PartialRowWatch {
 
     pub(super) fn add_facts(&self, facts: &mut Vec<Fact>) {
         for warning in self.warnings.lock().values() {
-            add_warning(facts, warning.clone());
+            CodedWarning::general(Shortfall::RECEIVER_DIFFERS, warning.clone()).report(facts);
         }
     }
 }

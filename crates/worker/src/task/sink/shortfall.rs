@@ -5,7 +5,6 @@ use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Begin, ConnectorError, Fact, TopicPartition};
 
 use super::poll_loop::RunningSink;
-use crate::status::add_warning;
 use crate::storage::{Shortfall, log_error};
 
 /// A task's shortfall, and whether it has changed since it was last stored.
@@ -39,8 +38,7 @@ impl KeptShortfall {
             let own: Vec<_> = own.split("; ").collect();
             for warning in self.current.clauses(name) {
                 if !own.contains(&warning.text.as_str()) {
-                    warning.add_to(facts);
-                    add_warning(facts, warning.text);
+                    warning.report(facts);
                 }
             }
             facts.push((name, text.clone()));

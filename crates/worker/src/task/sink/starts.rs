@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{
     Begin, ConnectorError, ErrorKind, Fact, Hw, LogRecord, SinkContext as _, TopicPartition,
 };
@@ -19,7 +20,6 @@ use tracing::Instrument as _;
 use super::poll_loop::RunningSink;
 use super::source_moves::WebhookMode;
 use super::start_search::{PartitionStart, StartSearch};
-use crate::status::add_warning;
 use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::UNFINISHED;
 use crate::task::row_needs::RowNeeds;
@@ -89,9 +89,9 @@ impl Starts {
         if let Some(topics) = self.topics(|start| start.reads_hidden) {
             let warning = format!(
                 "the sink delivers the history of {topics}, which may hold tables, columns or \
-                 values that its source hides today; a restart of the sink ends this warning"
+                 values that its source hides today"
             );
-            add_warning(facts, warning);
+            CodedWarning::new(warning_code::NEEDS_REVIEW, ["history"], warning).report(facts);
         }
 
         if let Some(topics) = self.topics(|start| start.is_incomplete)
@@ -102,7 +102,7 @@ impl Starts {
                  {topics} before the sink started, that may hold hidden values, or that predate \
                  the capture; for the remedy, run: highwater doctor"
             );
-            add_warning(facts, warning);
+            CodedWarning::new("SINK_HISTORY_INCOMPLETE", [&topics], warning).report(facts);
             facts.push(("history_incomplete", topics));
         }
     }

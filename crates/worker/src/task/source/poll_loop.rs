@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use highwater_cdc::decode::SOURCE_HEADER;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::text::shell_word;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues,
@@ -23,7 +24,7 @@ use super::merged_topics::{MergedTopics, Route};
 use super::record_writer::RecordWriter;
 use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
 use crate::config::or_tolerated;
-use crate::status::{Held, Status, add_warning};
+use crate::status::{Held, Status};
 use crate::task::events::EventCollector;
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
@@ -100,7 +101,7 @@ impl RunningSource {
             facts.push((SKIPPED_ROWS, skipped.to_string()));
         }
         for warning in self.merged_topics.iter().flat_map(MergedTopics::warnings) {
-            add_warning(&mut facts, warning);
+            CodedWarning::general(warning_code::TOPIC_SHARED, warning).report(&mut facts);
         }
         facts
     }
