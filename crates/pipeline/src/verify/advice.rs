@@ -1,5 +1,6 @@
 //! Chooses the advice for tables that differ. No I/O.
 
+use highwater_connector::SnapshotGap;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::selection::{qualified, selected};
@@ -61,14 +62,7 @@ pub(crate) fn advice(
 
 /// Returns true if a row that the source's user may not read looks like a deleted one.
 pub(crate) fn may_hide_rows(pipeline: &Pipeline) -> bool {
-    // Every way to log in to ServiceNow needs one such setting.
-    let mut keys = pipeline.source.config.as_object().into_iter().flat_map(|config| config.keys());
-    keys.any(|key| key.starts_with("snow."))
-}
-
-/// Returns true for SQL Server, whose snapshots have only the columns of a capture instance.
-fn has_capture_instances(source: &Connector) -> bool {
-    !source.setting("database.names").is_empty()
+    pipeline.snapshot_gap == Some(SnapshotGap::HiddenRows)
 }
 
 /// Returns the reason why a new snapshot would not make a target table equal to its source
@@ -111,7 +105,9 @@ pub(crate) fn obstacle(
             "connector {} has schema.evolution=none, so first create what {} lacks",
             sink.name, report.target
         )
-    } else if has_capture_instances(source) && !report.missing_columns.is_empty() {
+    } else if pipeline.snapshot_gap == Some(SnapshotGap::UncapturedColumns)
+        && !report.missing_columns.is_empty()
+    {
         format!(
             "the capture instance of {table} may lack {}, and highwater doctor then prints the remedy; \
              otherwise, to copy the rows again, {DISCARDS}, run highwater snapshot {} {}",
@@ -216,8 +212,8 @@ mod tests {
         let missing_columns = vec!["extra".to_owned()];
         let report = TableReport { missing_columns, ..report_without_differences() };
 
-        let sql_server = connector(json!({ "database.names": "Shop" }));
-        let pipeline = Pipeline::new(sql_server, connector(json!({})));
+        let mut pipeline = Pipeline::new(connector(json!({})), connector(json!({})));
+        pipeline.snapshot_gap = Some(SnapshotGap::UncapturedColumns);
         let reason = obstacle(&pipeline, &TableStops::new(), &report, true).unwrap();
         assert!(reason.contains("may lack extra, and highwater doctor"), "{reason}");
 

@@ -226,10 +226,12 @@ impl StoredPipeline {
 
     /// Pairs the connectors' names with their settings.
     pub(crate) fn connectors(&self, [source, sink]: [&Settings; 2]) -> Pipeline {
-        Pipeline::new(
+        let mut pipeline = Pipeline::new(
             Connector::new(&self.source, json!(source)),
             Connector::new(&self.sink, json!(sink)),
-        )
+        );
+        pipeline.snapshot_gap = self.form.and_then(|form| form.kind().snapshot_gap());
+        pipeline
     }
 
     pub(crate) fn verifier(
