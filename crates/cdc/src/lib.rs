@@ -69,7 +69,8 @@ pub use change::{
 #[doc(hidden)]
 pub mod internal {
     pub use crate::columns::dropped::{
-        DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart,
+        DROPPED_EXCLUSIONS, DescribedDrops, DroppedExclusions, WithheldPart, excluded_column,
+        has_dropped_column,
     };
     pub use crate::direct::cells::{CellReader, InvalidCells, retain_cells};
     pub use crate::direct::fanout::{Demand, DirectSinks, Fanout, Invitation, RowFormat};

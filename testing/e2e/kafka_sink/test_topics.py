@@ -165,6 +165,31 @@ class Topics(BusTest):
         self.reports("a change was skipped")
         self.assertEqual(len(self.records("orders")), 1)
 
+    def test_the_flag_sets_the_identities_that_whole_rows_need(self):
+        self.start_bus()
+        full = "SELECT relname FROM pg_class WHERE relreplident = 'f' ORDER BY 1"
+        self.write({"bus": self.destination(format="row", exclude_columns=["salaries.amount"])})
+
+        # Under FULL, this column list would make the application's updates fail.
+        self.sql("CREATE PUBLICATION theirs FOR TABLE orders (id)")
+        self.assertNotIn("--set-replica-identity", self.apply("--set-replica-identity", code=3))
+        self.assertEqual(self.sql(full), "")
+
+        self.sql("DROP PUBLICATION theirs")
+        self.assertIn("With --set-replica-identity", self.apply(code=3))
+        self.apply("--set-replica-identity")
+        self.assertEqual(self.sql(full).split(), ["customers", "orders"])
+        self.has("orders", "1|old order")
+
+    def test_a_late_destination_changes_the_defaults_of_a_copys_source(self):
+        self.start_bus()
+        copy = {"copy": self.login("copy")}
+        for destinations, expected in (copy, ["auto", None]), (copy | {"bus": self.destination()}, ["key", "true"]):
+            self.write(destinations)
+            self.apply()
+            source = self.server.rest("GET", "/connectors/shop/config")
+            self.assertEqual([source.get("snapshot.read.order"), source.get("consumers.need.events")], expected)
+
     def test_shaped_rows_without_transactions(self):
         self.start_bus()
         self.assertIn("public.orders REPLICA IDENTITY FULL", self.deliver(format="row", code=3))

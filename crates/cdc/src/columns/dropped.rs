@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use highwater_connector::{Config, HiddenColumn, Problem, TableDescription};
+use highwater_connector::{Column, Config, HiddenColumn, Problem, TableDescription};
 use serde::{Deserialize, Serialize};
 
 use super::SourceTable;
@@ -86,13 +86,7 @@ impl DroppedExclusions {
         let columns = table.columns.iter().enumerate();
         columns
             .filter(|(_, column)| ids.contains(&column.id.as_ref().unwrap_or(&column.name)))
-            .map(|(position, column)| HiddenColumn {
-                id: column.id.clone(),
-                name: column.name.clone(),
-                position: Some(position),
-                is_excluded: true,
-                ..HiddenColumn::default()
-            })
+            .map(|(position, column)| excluded_column(position, column))
             .collect()
     }
 
@@ -105,6 +99,24 @@ impl DroppedExclusions {
             identity.id.as_ref() == Some(&part.table) && identity.revision <= part.revision
         })
     }
+}
+
+/// Returns the entry for a delivered column that a sink leaves out.
+pub fn excluded_column(position: usize, column: &Column) -> HiddenColumn {
+    HiddenColumn {
+        id: column.id.clone(),
+        name: column.name.clone(),
+        position: Some(position),
+        is_excluded: true,
+        ..HiddenColumn::default()
+    }
+}
+
+/// Returns true if any version of a table shows the drop of a column. Both are given by their ids.
+/// After a move back in the log, the newest version may describe a time before that column existed.
+pub fn has_dropped_column(history: &SchemaHistory, table: &str, column: &str) -> bool {
+    let versions = history.versions_with_id(Some(table)).iter();
+    versions.flat_map(|version| &version.identity.dropped_columns).any(|id| id == column)
 }
 
 /// The drops that a source's descriptions prove.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use highwater_cdc::columns::{ColumnName, ColumnRules, SourceTable};
 use highwater_cdc::encode::{TimeMode, json_type};
 use highwater_cdc::generated::Inputs;
+use highwater_cdc::internal::has_dropped_column;
 use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_cdc::schema::{
     ColumnSchema, Key, ObservedColumns, Resolved, SchemaHistory, TableSchema,
@@ -89,7 +90,7 @@ impl Table {
         let qualified = name.to_string();
         let at = (position, 0);
         let previous = history.by_id(&id);
-        let present = present_columns(source, previous.as_deref());
+        let present = present_columns(source, history, &id);
         let is_present = |column: &Column| has_id(&present, &column.id.to_string());
         let dropped_columns = dropped_columns(layout, previous.as_deref(), &present);
         let mut identity =
@@ -282,13 +283,15 @@ fn has_id(columns: &[ColumnName], id: &str) -> bool {
 
 /// Returns the table's columns as of the last change delivered, including columns that CDC does not
 /// capture. A dropped column is included until all changes before the drop are delivered.
+///
+/// It never returns after that, even if the connector is moved back. A pipeline relies on this when it
+/// forgets the exclusion of a dropped column.
 fn present_columns(
     source: &TableSource<'_>,
-    previous: Option<&TableDescription>,
+    history: &SchemaHistory,
+    table_id: &str,
 ) -> Vec<ColumnName> {
-    let was_dropped = |id: i32| {
-        previous.is_some_and(|previous| previous.identity.dropped_columns.contains(&id.to_string()))
-    };
+    let was_dropped = |id: i32| has_dropped_column(history, table_id, &id.to_string());
     let named = |id: i32, name: &String| ColumnName {
         id: Some(id.to_string()),
         name: name.clone(),

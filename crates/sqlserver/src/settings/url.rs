@@ -42,6 +42,11 @@ impl SourceKind for Url {
         Some(SnapshotGap::UncapturedColumns)
     }
 
+    fn can_reread_dropped_values(&self) -> bool {
+        // The database gives each column its id, and `present_columns` omits a dropped one for good.
+        false
+    }
+
     fn is_comparable(&self) -> bool {
         true
     }
