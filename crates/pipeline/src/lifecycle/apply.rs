@@ -85,7 +85,7 @@ pub(super) async fn apply_spec(
     let change = checked?;
     let plan = change.plan();
     if change.has_consent(request, &plan) {
-        return Box::pin(change.execute(&request.path, plan)).await;
+        return Box::pin(change.execute(&request.path, plan)).await.map_err(CommandError::for_file);
     }
 
     if request.unattended {
