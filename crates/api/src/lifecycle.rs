@@ -204,6 +204,9 @@ pub struct PipelineStatus {
     /// Its last cut-over, or its role as a way back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cutover: Option<crate::cutover::CutoverState>,
+    /// The former destinations that were handed over to applications.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub promoted: Vec<String>,
     /// Its recent events, newest first. The list of pipelines leaves them out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<crate::events::PipelineEvent>,

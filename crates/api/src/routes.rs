@@ -137,6 +137,12 @@ pub static ROUTES: &[Route] = &[
         "Record the progress of a pipeline's cut-over",
     )
     .body::<crate::cutover::CutoverState>(),
+    route::<crate::cutover::Promotion>(
+        "post",
+        "/pipelines/{pipeline}/promotion",
+        "Record the progress of a copy's promotion",
+    )
+    .body::<crate::cutover::Promotion>(),
     route::<lifecycle::PipelineList>("get", "/pipelines", "List the pipelines"),
     route::<lifecycle::PipelinePlan>(
         "post",

@@ -47,7 +47,9 @@ pub mod internal {
     pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
     pub use crate::cutover::by_hand::refuse_by_hand;
     pub use crate::cutover::locate::CutoverEnds;
+    pub use crate::cutover::promotion::PromotedCopy;
     pub use crate::execute::cutover_state::store_cutover_state;
+    pub use crate::execute::promotion::store_promotion;
     pub use crate::execute::reservation::{interrupt_change, is_taken_over};
     pub use crate::lifecycle::apply::is_last_applied;
     pub use crate::lifecycle::file::{held, report_file};

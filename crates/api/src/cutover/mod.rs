@@ -54,6 +54,19 @@ pub struct CutoverState {
     pub ended_generations: Vec<String>,
 }
 
+/// The hand-over of a copy to applications, after which its source stays the live database.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Promotion {
+    /// The name of the destination.
+    pub destination: String,
+    /// That destination's connector. The server sets it.
+    pub sink: String,
+    /// Whether the copy is ready for applications. The server then deletes the connector.
+    pub is_complete: bool,
+}
+
 /// A sink that selects something which the new database cannot supply.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -94,6 +94,9 @@ pub struct Marker {
     /// Set if the cut-over did without its source. The sink is then never resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_source: Option<LostSource>,
+    /// Whether the target is promoted, so that the source stays the live database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_promotion: bool,
 }
 
 impl Marker {
@@ -114,6 +117,7 @@ impl Marker {
             reversal: None,
             relocation: None,
             lost_source: None,
+            is_promotion: false,
         }
     }
 
@@ -240,6 +244,17 @@ pub trait CutoverTarget {
     /// Returns the steps of `--source-lost`, if the target has them.
     fn fallback(&mut self) -> Option<&mut dyn FallbackTarget> {
         None
+    }
+
+    /// Makes the target fit for applications while the source is written, and returns the definitions
+    /// that it has rejected. Those that would act on the sink's writes wait until it is stopped.
+    async fn prepare_promotion(
+        &mut self,
+        _pipeline: &Pipeline,
+        _options: &mut CopyOptions,
+        _is_sink_stopped: bool,
+    ) -> Result<Vec<Rejected>, CommandError> {
+        Err(refused("this kind of destination cannot be promoted", "name a database copy"))
     }
 
     /// Reads the marker of every pipeline that writes to the target.

@@ -31,6 +31,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/pipelines/cutovers", "view"),
     ("post", "/highwater/v1/pipelines/cutovers", "admin"),
     ("post", "/highwater/v1/pipelines/{pipeline}/cutover", "admin"),
+    ("post", "/highwater/v1/pipelines/{pipeline}/promotion", "admin"),
     ("get", "/highwater/v1/streams", "view"),
     ("get", "/highwater/v1/streams/{stream}", "view"),
     ("get", "/services/v2/stream", "view"),

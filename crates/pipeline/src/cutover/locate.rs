@@ -72,7 +72,7 @@ impl CutoverEnds {
 }
 
 /// Sets the destination's sink in `options`, and returns the URLs of the source and the target.
-fn select_copy(
+pub(super) fn select_copy(
     status: &PipelineStatus,
     destination: &str,
     options: &mut CutoverOptions,

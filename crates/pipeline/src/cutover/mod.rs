@@ -11,6 +11,7 @@
 //! `rehearsal` does the slow work beforehand, and `trail` finds the rows that have changed since.
 //! `reverse` keeps the old database current afterwards. `lost_source` returns to it without the new
 //! one, once `drain` has applied the trail. `references` keeps passwords out of the new settings.
+//! `promotion` hands a copy over with some of the same steps, while the source stays live.
 
 mod along;
 pub(crate) mod by_hand;
@@ -21,6 +22,7 @@ mod finish;
 mod live_target;
 pub(crate) mod locate;
 mod lost_source;
+pub(crate) mod promotion;
 mod references;
 mod rehearsal;
 mod removal;
@@ -146,6 +148,20 @@ impl<'a> Cutover<'a> {
 
     /// Runs the steps that remain.
     pub async fn run(self, api: &dyn Server) -> Result<CutoverReport, CommandError> {
+        let log = self.log;
+        let (mut run, connectors, pipelines) = self.begin(api).await?;
+        let outcome = Box::pin(run.perform(&connectors, &pipelines)).await;
+        if outcome.as_ref().err().is_none_or(|error| error.code == CUTOVER_REFUSED) {
+            log.warn_of_unmatched();
+        }
+        outcome.map(|report| CutoverReport { warnings: log.warnings(), ..report })
+    }
+
+    /// Returns the state of a run, the server's connectors, and the pipelines between the databases.
+    async fn begin(
+        self,
+        api: &'a dyn Server,
+    ) -> Result<(CutoverRun<'a>, Vec<Connector>, Vec<Pipeline>), CommandError> {
         let Self { kinds, options, source, target, databases, log } = self;
         let connectors = Client::new(api).connectors().await?;
         let mut pipelines = between(&connectors, &source, &*target);
@@ -160,7 +176,7 @@ impl<'a> Cutover<'a> {
             pipelines.retain(|pipeline| writes_target(pipeline) || !reads(&pipeline.source, &new));
         }
 
-        let mut run = CutoverRun {
+        let run = CutoverRun {
             api,
             kinds,
             options,
@@ -169,11 +185,7 @@ impl<'a> Cutover<'a> {
             databases,
             log,
         };
-        let outcome = Box::pin(run.perform(&connectors, &pipelines)).await;
-        if outcome.as_ref().err().is_none_or(|error| error.code == CUTOVER_REFUSED) {
-            log.warn_of_unmatched();
-        }
-        outcome.map(|report| CutoverReport { warnings: log.warnings(), ..report })
+        Ok((run, connectors, pipelines))
     }
 }
 
@@ -200,8 +212,13 @@ impl CutoverRun<'_> {
             self.databases.adopt(&pipeline.sink.config);
         }
 
-        let markers = self.databases.markers().await?;
+        let (promotions, markers): (Vec<_>, Vec<_>) =
+            self.databases.markers().await?.into_iter().partition(|marker| marker.is_promotion);
         let chosen = self.choose(pipelines);
+        if let Ok(pipeline) = &chosen {
+            promotion::refuse_cutover(pipeline, &promotions)?;
+        }
+
         let marker = chosen.as_ref().ok().and_then(|pipeline| {
             markers.iter().find(|marker| marker.sink == pipeline.sink.name).cloned()
         });

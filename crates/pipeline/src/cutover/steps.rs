@@ -140,7 +140,7 @@ impl CutoverRun<'_> {
 
         let flag = if self.options.strict { "replace --strict with" } else { "add" };
         let mut remedy = format!(
-            "fix the cause in the warning above, then {RETRY}. To cut over without these objects, {flag} --accept-rejected"
+            "fix the cause in the warning above, then {RETRY}. To continue without these objects, {flag} --accept-rejected"
         );
         let grants = self.databases.grants().await?;
         if !grants.is_empty() {

@@ -21,7 +21,7 @@ use crate::observe::checks::resolve;
 const TICK: Duration = Duration::from_secs(1);
 
 /// The wait for another change of the pipeline.
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Stores the progress that a command reports, and returns it with what only the server knows.
 pub async fn store_cutover_state(
@@ -59,11 +59,7 @@ pub async fn store_cutover_state(
 
     // The destination has become the source, and so is not missing.
     if state.moves_source && member.is_none() {
-        record.keys.remove(&state.sink);
-        record.known_keys.remove(&state.sink);
-        record.finishing.remove(&state.sink);
-        record.schemas.remove(&state.sink);
-        record.urls.remove(&state.sink);
+        record.forget_sink(&state.sink);
     }
 
     record.cutover = Some(state.clone());

@@ -5,6 +5,7 @@ mod copies;
 pub(crate) mod cutover_state;
 pub(crate) mod executor;
 pub(crate) mod overwrite;
+pub(crate) mod promotion;
 mod publication;
 pub(crate) mod removal;
 pub(crate) mod reservation;

@@ -147,11 +147,18 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         concerns: overview_entry.map(|it| it.concerns.clone()).unwrap_or_default(),
         file: record.file.clone(),
         cutover: record.cutover.clone(),
+        promoted: promoted_copies(pipeline),
         held: record.held.clone(),
         acknowledged: record.acknowledged.clone(),
         source,
         destinations: destinations.collect(),
     })
+}
+
+fn promoted_copies(pipeline: &Pipeline) -> Vec<String> {
+    let complete = pipeline.record.promotions.iter().filter(|it| it.is_complete);
+    let keys = complete.map(|it| it.destination.clone());
+    keys.filter(|key| pipeline.members.iter().all(|member| member.key != *key)).collect()
 }
 
 fn status_with_lists(stored: &StoredConnector, lists: &Lists) -> PartStatus {

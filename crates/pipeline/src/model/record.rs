@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::cutover::{CutoverStage, CutoverState};
+use highwater_api::cutover::{CutoverStage, CutoverState, Promotion};
 use highwater_api::lifecycle::{Phase, PlanStep};
 use highwater_api::warnings::Acknowledgement;
 use highwater_control::error::CommandError;
@@ -97,6 +97,9 @@ pub(crate) struct Record {
     /// The cut-overs before that one which have moved the source. A file can be older than all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier_moves: Vec<CutoverState>,
+    /// The copies that are being handed over to applications, or have been.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) promotions: Vec<Promotion>,
 }
 
 /// The error of a file. The worker reads it too, for the overview and the doctor.
@@ -163,6 +166,7 @@ impl Default for Record {
             recovered_at: Vec::new(),
             cutover: None,
             earlier_moves: Vec::new(),
+            promotions: Vec::new(),
         }
     }
 }
@@ -191,6 +195,15 @@ impl Record {
     /// Returns the cut-overs that have moved the source.
     pub(crate) fn source_moves(&self) -> impl Iterator<Item = &CutoverState> {
         self.earlier_moves.iter().chain(&self.cutover).filter(|it| it.moves_source)
+    }
+
+    /// Forgets a sink whose target now belongs to applications, so that it is not reported as missing.
+    pub(crate) fn forget_sink(&mut self, sink: &str) {
+        self.keys.remove(sink);
+        self.known_keys.remove(sink);
+        self.finishing.remove(sink);
+        self.schemas.remove(sink);
+        self.urls.remove(sink);
     }
 
     /// Forgets that a cut-over has left a sink behind, because a new one takes its name.

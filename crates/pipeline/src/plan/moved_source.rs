@@ -38,7 +38,8 @@ pub(crate) fn is_tied_to_database(key: &str) -> bool {
         || key.strip_prefix("database.").is_some_and(|rest| !PORTABLE.contains(&rest))
 }
 
-/// Replaces the address that the source has left, and removes the destination that was cut over.
+/// Replaces the address that the source has left, and removes the destinations that were cut over or
+/// promoted.
 pub(crate) fn after_cutover(
     context: Context<'_>,
     spec: &PipelineSpec,
@@ -49,15 +50,16 @@ pub(crate) fn after_cutover(
     let Some(source) = &pipeline.source else { return adapted };
     let warn = |text: String| context.api.operator().warn(&safe(text));
 
-    for cutover in pipeline.record.source_moves() {
-        let sink = &cutover.sink;
+    let moved = pipeline.record.source_moves().map(|it| (&it.sink, "cut over"));
+    let promoted = pipeline.record.promotions.iter().filter(|it| it.is_complete);
+    for (sink, fate) in moved.chain(promoted.map(|it| (&it.sink, "promoted"))) {
         let position = adapted.destinations.iter().position(|it| spec.part_name(it) == *sink);
         if let Some(position) = position
             && pipeline.member(sink, false).is_none()
         {
             let key = adapted.destinations.remove(position).key;
             warn(format!(
-                "destination {key} is ignored, because it was cut over; remove it from the file, \
+                "destination {key} is ignored, because it was {fate}; remove it from the file, \
                  and give any new destination another name"
             ));
         }

@@ -33,7 +33,9 @@ use crate::record;
 use crate::schema::CATALOG_TIMEOUT;
 use crate::schema::counters::{self, WrittenTable};
 use crate::schema::shaped::alters_tables;
-use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage, definitions};
+use crate::schema::{
+    Copier, Omission, Reason, Selection, ShapedObjects, SourceTable, Stage, definitions,
+};
 
 /// The prefixes of the settings that leave columns out, and of those that change values or keys.
 const OMITTING_RULES: [&str; 3] = ["column.include.", "column.exclude.", "field."];
@@ -202,6 +204,12 @@ enum CatalogAccess {
     Connector(DefinitionReader),
 }
 
+/// The origin of the objects around a shaped copy's tables.
+enum ShapedSource {
+    Dump(Box<PgDump>),
+    Catalog,
+}
+
 /// Copies the source database's schema objects to the target database of one pipeline. Connects
 /// with the credentials from the command line.
 pub(crate) struct SchemaCopySteps {
@@ -215,6 +223,8 @@ pub(crate) struct SchemaCopySteps {
     /// The `pg_dump` runner. Set only if all schema objects for the target database come from
     /// `pg_dump`.
     pg_dump: Option<PgDump>,
+    /// The way to the views, routines and triggers of a full copy that has shaping rules.
+    shaped_source: Option<ShapedSource>,
     /// The statement that lets the sink bypass triggers and foreign keys in a PostgreSQL target.
     grant: Option<String>,
 }
@@ -247,13 +257,25 @@ impl SchemaCopySteps {
             && ["delete.enabled", "snapshot.delete.enabled"]
                 .iter()
                 .all(|key| !is_set(key, "false"));
-        // `pg_dump` reproduces the source's definitions, so it suits only an unchanged mirror.
-        let is_dumped = [source.engine, target.engine] == [Engine::Postgres; 2]
+        let is_full_mirror = source.engine == target.engine
             && is_set(LEVEL, "full")
             && is_exact
-            && !has_column_rules
-            && shape.is_empty()
             && table_format(sink).is_none();
+        // `pg_dump` reproduces the source's definitions, so it suits only an unchanged mirror.
+        let is_dumped = source.engine == Engine::Postgres
+            && is_full_mirror
+            && !has_column_rules
+            && shape.is_empty();
+
+        // The columns that a connector's own rules mask are unknown here, so any object could quote them.
+        let is_altered = [config, sink].into_iter().any(|it| has_any_setting(it, &ALTERING_RULES));
+        let shaped_source = match source.engine {
+            _ if !is_full_mirror || shape.is_empty() || is_altered => None,
+            Engine::Postgres => {
+                Some(ShapedSource::Dump(Box::new(PgDump::of(source).with_roles_of(sink))))
+            }
+            Engine::MySql => Some(ShapedSource::Catalog),
+        };
 
         Some(Self {
             narrowing: narrowing.clone(),
@@ -262,6 +284,7 @@ impl SchemaCopySteps {
                 == [Engine::MySql, Engine::Postgres]
                 && table_format(sink).is_none(),
             pg_dump: if is_dumped { Some(PgDump::of(source).with_roles_of(sink)) } else { None },
+            shaped_source,
             ..schema
         })
     }
@@ -304,6 +327,7 @@ impl SchemaCopySteps {
             has_column_rules: true,
             has_database_as_schema: false,
             pg_dump: None,
+            shaped_source: None,
             grant: if lacks_role { Some(grant) } else { None },
         })
     }
@@ -312,7 +336,9 @@ impl SchemaCopySteps {
     /// neither database.
     pub(super) async fn copier(&self, operator: &dyn Operator) -> Result<Copier, CommandError> {
         let reader = match &self.source {
-            CatalogAccess::Database(address) => return self.copier_of(address).await,
+            CatalogAccess::Database(address) => {
+                return self.copier_of(operator, address, Stage::CaughtUp).await;
+            }
             CatalogAccess::Connector(reader) => reader,
         };
 
@@ -339,24 +365,29 @@ impl SchemaCopySteps {
         Ok(copier.with_definitions(definitions).with_rules_of(&self.narrowing))
     }
 
-    async fn copier_of(&self, address: &Address) -> Result<Copier, CommandError> {
+    async fn copier_of(
+        &self,
+        operator: &dyn Operator,
+        address: &Address,
+        stage: Stage,
+    ) -> Result<Copier, CommandError> {
         let mut source = Database::connect(address, "source", STATEMENT_TIMEOUT).await?;
         let all = selectable_tables(&mut source, &self.source_config).await?;
         let mut tables = self.narrowing.tables(selected(&self.source_config, &all)?);
 
         // The source may be the target of another pipeline.
         tables.retain(|table| !is_bookkeeping(&table.name.table));
+        let wanted: BTreeSet<_> =
+            tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name])).collect();
+        let mut others: Vec<_> = all.iter().map(|table| &table.name).collect();
+        others.retain(|name| !wanted.contains(name));
+        others.retain(|name| source.engine == Engine::Postgres || name.schema == source.name);
+
         let mut dump = None;
         if let Some(pg_dump) = &self.pg_dump {
-            let wanted: BTreeSet<_> = tables
-                .iter()
-                .flat_map(|table| table.ancestors.iter().chain([&table.name]))
-                .collect();
-            let others = all.iter().map(|table| &table.name).filter(|name| !wanted.contains(name));
-            dump = Some(
-                pg_dump.run(others.map(|name| name.quoted(Engine::Postgres)).collect()).await?,
-            );
+            dump = Some(dump_without(pg_dump, &others).await?);
         }
+        let shaped_objects = Box::pin(self.shaped_objects(operator, &others, stage)).await?;
 
         let roots: BTreeSet<_> = tables.iter().map(|table| root_of(table, &all).clone()).collect();
         let tables = roots
@@ -373,7 +404,47 @@ impl SchemaCopySteps {
         let copier = Copier::new(&self.sink_config, selection);
         let copier = copier.map_err(|error| CommandError::usage(error.what))?;
         let only_omits_columns = !has_any_setting(&self.source_config, &ALTERING_RULES);
-        Ok(copier.with_rules_of(&self.narrowing).with_only_omitted_columns(only_omits_columns))
+        let copier = copier.with_rules_of(&self.narrowing).with_shaped_objects(shaped_objects);
+        Ok(copier.with_only_omitted_columns(only_omits_columns))
+    }
+
+    /// Reads the objects around a shaped copy's tables. Only its last stage needs `pg_dump`, because
+    /// the rows can be copied without them.
+    async fn shaped_objects(
+        &self,
+        operator: &dyn Operator,
+        unselected: &[&TableName],
+        stage: Stage,
+    ) -> Result<Option<ShapedObjects>, CommandError> {
+        let dump = match &self.shaped_source {
+            None => return Ok(None),
+            Some(ShapedSource::Catalog) => String::new(),
+            Some(ShapedSource::Dump(pg_dump)) => match dump_without(pg_dump, unselected).await {
+                Err(error) if stage == Stage::CaughtUp => {
+                    operator.warn(&format!("the copy gets no views or routines: {}", error.what));
+                    return Ok(None);
+                }
+                dump => dump?,
+            },
+        };
+
+        let names = unselected.iter().map(|it| record::TableName {
+            schema: Some(it.schema.clone()),
+            table: it.table.clone(),
+        });
+        Ok(Some(ShapedObjects::new(&dump, names.collect())))
+    }
+
+    /// Returns a `Copier` for `stage`.
+    pub(super) async fn copier_for(
+        &self,
+        operator: &dyn Operator,
+        stage: Stage,
+    ) -> Result<Copier, CommandError> {
+        match &self.source {
+            CatalogAccess::Database(address) => self.copier_of(operator, address, stage).await,
+            CatalogAccess::Connector(_) => self.copier(operator).await,
+        }
     }
 
     /// Returns the SQL that a new pipeline would run in the target database.
@@ -452,7 +523,7 @@ impl SchemaCopySteps {
         operator: &dyn Operator,
         stage: Stage,
     ) -> Result<Vec<Omission>, CommandError> {
-        let copier = self.copier(operator).await?.emptying_views();
+        let copier = self.copier_for(operator, stage).await?.emptying_views();
         let omissions = copier.finish(stage).await.map_err(failed)?;
         let mut reported = omissions.clone();
         match stage {
@@ -492,6 +563,11 @@ impl SchemaCopySteps {
         if let Some(summary) = summary_of(&omissions) {
             operator.note(&summary);
         }
+        if self.shaped_source.is_some()
+            && let Some(sentence) = left_out_by_rules(&omissions)
+        {
+            operator.note(&sentence);
+        }
 
         for group in omissions.chunk_by(|first, second| first.reason == second.reason) {
             let heading = match &group[0].reason {
@@ -499,6 +575,9 @@ impl SchemaCopySteps {
                 Reason::AtCutover if is_by_hand => {
                     "Left out, because they would act on the sink's writes; add them at the cut-over:"
                         .to_owned()
+                }
+                Reason::AtCutover if self.shaped_source.is_some() => {
+                    "Left out until highwater pipeline promote:".to_owned()
                 }
                 Reason::AtCutover => {
                     "Left out until highwater cutover, because they would act on the sink's writes:"
@@ -539,6 +618,25 @@ impl SchemaCopySteps {
             }
         }
     }
+}
+
+/// Returns the source's schema without the tables `excluded`.
+async fn dump_without(pg_dump: &PgDump, excluded: &[&TableName]) -> Result<String, CommandError> {
+    pg_dump.run(excluded.iter().map(|name| name.quoted(Engine::Postgres)).collect()).await
+}
+
+/// Names the objects that a shaped copy never gets.
+fn left_out_by_rules(omissions: &[Omission]) -> Option<String> {
+    let left_out = omissions.iter().filter(|it| it.reason == Reason::Unsupported);
+    let names: Vec<_> = left_out.map(|it| format!("{} {}", it.kind, it.name)).collect();
+    if names.is_empty() {
+        return None;
+    }
+
+    let names = printable(names.join(", ").as_bytes());
+    Some(format!(
+        "These need something that the copy lacks, or would show a hidden value: {names}."
+    ))
 }
 
 /// Returns true if `config` has a value for a key that starts with one of `prefixes`.

@@ -5,6 +5,7 @@
 
 mod adoption;
 mod rebuilds;
+mod shaped_objects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use highwater_connector::definitions::Definitions;
 use highwater_control::selection::Narrowing;
 use highwater_database::ReadOnlySession;
 
+pub(crate) use self::shaped_objects::ShapedObjects;
 use super::changes::{CreatedObjects, DdlChange, DefinitionComparison, TableEditor};
 use super::definitions::{CopiedExtent, CopierPass};
 use super::dump::{self, DumpEntry, DumpPhase};
@@ -110,6 +112,8 @@ pub struct Copier {
     roles: String,
     selection: Selection,
     entries: Option<Vec<DumpEntry>>,
+    /// The views, routines and triggers for a shaped copy, whose tables do not come from a dump.
+    shaped_objects: Option<ShapedObjects>,
     /// The source's definitions, if its connector has read them.
     definitions: Option<Definitions>,
     empties_views: bool,
@@ -146,6 +150,7 @@ impl Copier {
             roles: text(ROLE_MAP),
             selection,
             entries,
+            shaped_objects: None,
             definitions: None,
             empties_views: false,
             only_omits_columns: false,
@@ -163,6 +168,23 @@ impl Copier {
             self.settings.selection = narrowing.selection().clone();
         }
         self
+    }
+
+    /// Makes the copier give a shaped copy the objects around its tables.
+    pub(crate) fn with_shaped_objects(self, shaped_objects: Option<ShapedObjects>) -> Self {
+        Self { shaped_objects, ..self }
+    }
+
+    /// Returns the dumped objects that the target may get.
+    fn dumped(&self) -> Option<&Vec<DumpEntry>> {
+        self.entries.as_ref().or(self.shaped_objects.as_ref().map(|objects| &objects.entries))
+    }
+
+    fn selected_names(&self) -> Vec<TableName> {
+        let tables = self.selection.tables.iter();
+        tables
+            .map(|it| TableName { schema: Some(it.schema.clone()), table: it.table.clone() })
+            .collect()
     }
 
     /// Makes the cut-over empty the materialized views, which the caller fills once they have their
@@ -213,12 +235,8 @@ impl Copier {
     /// Plans the DDL script for a new pipeline. Tables in the script have the target names that the
     /// sink will write to.
     async fn script(&self) -> Result<Script> {
-        let Selection { database, tables, has_column_rules, .. } = &self.selection;
-        let name = |own: &SourceTable| TableName {
-            schema: Some(own.schema.clone()),
-            table: own.table.clone(),
-        };
-        let source = self.source(&tables.iter().map(name).collect::<Vec<_>>()).await?;
+        let Selection { database, has_column_rules, .. } = &self.selection;
+        let source = self.source(&self.selected_names()).await?;
 
         let mut sink_names = BTreeMap::new();
         for table in &source.catalog.tables {
@@ -246,7 +264,17 @@ impl Copier {
         );
 
         let mut script = match &self.entries {
-            None => Script::of_tables(&translator, &source.others, self.may_add_links()),
+            None => match &self.shaped_objects {
+                None => Script::of_tables(&translator, &source.others, self.may_add_links()),
+                Some(objects) => {
+                    let mut script = Script::of_tables(&translator, &[], self.may_add_links());
+                    let preexisting = BTreeSet::new();
+                    let planned =
+                        self.plan_objects(objects, &source.catalog, &source.others, &preexisting);
+                    script.append(Box::pin(planned).await?);
+                    script
+                }
+            },
             Some(entries) => {
                 // The dump creates the tables. Each new one still needs the record of what Highwater created.
                 let mut script = Script::of_dump(entries, self.may_add_links());
@@ -372,7 +400,8 @@ impl Copier {
     /// and the target's own routines and views, which are determined only once.
     async fn store_pipeline(&self, runner: &mut DdlRunner<'_>) -> Result<()> {
         let SchemaCopyState { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
-        if let (Some(entries), None) = (&self.entries, &preexisting) {
+        let entries = self.dumped().filter(|entries| self.entries.is_some() || !entries.is_empty());
+        if let (Some(entries), None) = (entries, &preexisting) {
             preexisting = Some(self.differing_definitions(entries).await?);
         }
 
@@ -382,7 +411,7 @@ impl Copier {
         let can_block = |entry: &&DumpEntry| {
             ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
         };
-        dumped.extend(self.entries.iter().flatten().filter(can_block).map(DumpEntry::key));
+        dumped.extend(entries.into_iter().flatten().filter(can_block).map(DumpEntry::key));
         let has_all_columns = !self.selection.has_column_rules;
         runner.store().set_pipeline(&SchemaCopyState { has_all_columns, dumped, preexisting }).await
     }
@@ -525,11 +554,15 @@ impl Copier {
             });
         }
 
-        let source = self
+        let mut source = self
             .source(&managed.iter().map(|table| table.source.clone()).collect::<Vec<_>>())
             .await?;
         // The sink's status reports the tables that are kept.
         Box::pin(prepared::remove_abandoned(runner, &source.catalog, &managed)).await?;
+
+        if is_cutover && self.shaped_objects.is_some() {
+            Box::pin(self.complete_tables(runner, session, &mut source.catalog)).await?;
+        }
 
         let has_column_rules = self.selection.has_column_rules;
         let adds_links = self.may_add_links() || is_cutover;
@@ -570,6 +603,13 @@ impl Copier {
             script.omissions.extend(
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
             );
+        } else if let Some(objects) = &self.shaped_objects {
+            script =
+                Box::pin(self.follow_objects(runner, session, objects, &source.others)).await?;
+            script.omissions.extend(outcome.omissions);
+            if is_cutover {
+                script.after.append(&mut script.at_cutover);
+            }
         } else if covers_all || !managed.is_empty() {
             let target =
                 target_catalog(&self.settings, &mut CatalogSession::Separate(session)).await?;
@@ -599,8 +639,8 @@ impl Copier {
     async fn refresh_views(&self, runner: &mut DdlRunner<'_>, refreshes_all: bool) -> Result<()> {
         let ending = if refreshes_all && self.empties_views { " WITH NO DATA" } else { "" };
         let views: Vec<_> = self
-            .entries
-            .iter()
+            .dumped()
+            .into_iter()
             .flatten()
             .filter(|entry| entry.kind == "MATERIALIZED VIEW")
             .collect();

@@ -401,7 +401,6 @@ impl Follower {
         let is_mirror = settings.schema_copy.level == CopyLevel::Full
             && shared_engine(settings) == Some(Engine::Postgres)
             && settings.is_exact_copy()
-            && settings.selection.shape().is_empty()
             && shape.column_by_id(SOURCE_PARTITION).is_none()
             && shape.source.as_ref().is_some_and(|(_, table)| source_table(table) == *name);
 
@@ -410,9 +409,10 @@ impl Follower {
             return Ok(plain);
         }
 
-        // Under column rules, only the partitions are copied.
-        let copies_all = store.ledger().await?.copies_all;
-        if !copies_all && store.pipeline().await?.has_all_columns {
+        // Under column or shaping rules, only the partitions are copied.
+        let is_shaped = !settings.selection.shape().is_empty();
+        let copies_all = !is_shaped && store.ledger().await?.copies_all;
+        if !copies_all && !is_shaped && store.pipeline().await?.has_all_columns {
             return Ok(plain);
         }
 
@@ -616,7 +616,9 @@ fn has_visible_bounds(table: &TableToCreate, source: &DefinedTable, hidden: &[St
     let clauses = source.partitions.iter().map(|it| &it.clause).chain([&source.partitioning]);
     let mut keys = clauses.filter_map(|clause| Some(clause.split_once("PARTITION BY")?.1));
     let uses = |key: &str, name: &String| mentions(key, &name.replace('"', "\"\""));
-    has_all && !keys.any(|key| hidden.iter().any(|name| uses(key, name)))
+    has_all
+        && !source.has_hidden_bounds
+        && !keys.any(|key| hidden.iter().any(|name| uses(key, name)))
 }
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.

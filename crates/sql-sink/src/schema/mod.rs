@@ -50,6 +50,7 @@ use std::time::Duration;
 use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ReadOnlySession};
 
+pub(crate) use self::copier::ShapedObjects;
 pub use self::copier::{Copier, Preview, Selection, SourceTable, Stage};
 pub(crate) use self::follower::{CheckOccasion, FollowedTrail, Follower};
 use self::model::DefinitionCatalog;

@@ -85,6 +85,8 @@ pub(super) struct DefinedTable {
     pub(super) partitions: Vec<DefinedPartition>,
     /// MySQL's table options, without the engine and the auto-increment counter.
     pub(super) options: String,
+    /// Whether the sink's rules change the partition key, or hide the values that the partitions list.
+    pub(super) has_hidden_bounds: bool,
 }
 
 impl DefinedTable {
@@ -142,6 +144,8 @@ pub(super) struct DefinedColumn {
     pub(super) other_clauses: String,
     /// The column's line in MySQL's `SHOW CREATE TABLE`.
     pub(super) line: String,
+    /// Whether a generated column is computed in the copy, although the pipeline has column rules.
+    pub(super) is_regenerated: bool,
 }
 
 impl DefinedColumn {

@@ -306,7 +306,8 @@ async fn apply_step(
     // `pg_dump` creates the objects of a partitioned table, because it keeps the partitions' names.
     let is_left_to_dump = target.engine == crate::types::Engine::Postgres
         && !actual.partitioning.is_empty()
-        && !scope.has_column_rules;
+        && !scope.has_column_rules
+        && runner.settings.selection.shape().is_empty();
     let missing: Vec<_> =
         if is_left_to_dump { Vec::new() } else { comparison.missing_objects().collect() };
     let (keys, indexes): (Vec<_>, Vec<_>) =

@@ -206,6 +206,13 @@ impl Script {
         }
     }
 
+    /// Adds the statements and omissions of the objects that follow the tables.
+    pub(super) fn append(&mut self, objects: Self) {
+        self.after.extend(objects.after);
+        self.at_cutover.extend(objects.at_cutover);
+        self.omissions.extend(objects.omissions);
+    }
+
     /// Builds the script from the objects in the output of `pg_dump`.
     pub(super) fn of_dump(entries: &[DumpEntry], adds_links_early: bool) -> Self {
         let mut script = Self::default();
@@ -294,7 +301,7 @@ fn is_created_early(
 }
 
 /// Returns true if a MySQL clause only partitions a table, and fits an InnoDB table on any server.
-fn is_portable_partitioning(clause: &str) -> bool {
+pub(super) fn is_portable_partitioning(clause: &str) -> bool {
     let first = clause.split_whitespace().find(|word| !word.starts_with("/*!"));
     first == Some("PARTITION")
         && !["DIRECTORY", "TABLESPACE"].iter().any(|word| clause.contains(word))
@@ -304,15 +311,16 @@ fn is_portable_partitioning(clause: &str) -> bool {
 /// Returns true if a new table is expected to get the partitions of `source`. The end of the first
 /// copy reports if it has not.
 fn gets_partitions(translator: &TableTranslator<'_>, source: &DefinedTable) -> bool {
+    let is_shaped = !translator.selection.shape().is_empty();
     let is_possible = match translator.target.engine {
-        Engine::MySql => is_portable_partitioning(&source.partitioning),
-        Engine::Postgres => translator.has_column_rules,
+        Engine::MySql => !is_shaped && is_portable_partitioning(&source.partitioning),
+        Engine::Postgres => translator.has_column_rules || is_shaped,
     };
     is_possible
         && translator.is_same_engine()
         && translator.is_full
         && translator.is_mirror()
-        && translator.selection.shape().is_empty()
+        && !source.has_hidden_bounds
 }
 
 /// Returns the column definition to use in the initial `CREATE TABLE`.

@@ -1,11 +1,18 @@
 //! Rewrites the source's definitions under a sink's `where`, `columns`, `mask` and `rename`, so that
 //! they describe the rows which the sink receives. No I/O.
+//!
+//! `gaps` chooses the views, routines and triggers that fit such a copy, and `literals` finds the
+//! values that a definition would show.
+
+pub(super) mod gaps;
+mod literals;
 
 use std::collections::BTreeMap;
 
 use highwater_cdc::rules::shape::{MaskSpec, ShapeSpec, TableShape};
 use highwater_destination::selection::Selection;
 
+use self::literals::{accepts_any_text, has_value, matches_with_value};
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::text::mentions;
 use crate::record::TableName;
@@ -86,13 +93,40 @@ impl TableRules {
         }
     }
 
+    /// Returns true if the copy's rows fit an index that has expressions or a condition.
+    fn fits_expressions(&self, engine: Engine, index: &IndexOrConstraint) -> bool {
+        let is_fitting = |values: &CopiedValues| match values {
+            CopiedValues::Original | CopiedValues::Hashes => true,
+            CopiedValues::Absent => false,
+            _ => index.kind == ObjectKind::Index,
+        };
+        let mut used = self.values.iter().filter(|(name, _)| mentions(&index.definition, name));
+        let mut altered = index.definition.splitn(2, " WHERE ").filter(|it| self.is_altered_in(it));
+        used.all(|(_, values)| is_fitting(values)) && altered.all(|it| accepts_any_text(engine, it))
+    }
+
+    /// Returns true if the copy cannot have the partitions of `table`.
+    fn hides_bounds(&self, table: &DefinedTable) -> bool {
+        let clauses = table.partitions.iter().map(|it| &it.clause).chain([&table.partitioning]);
+        let mut keys = clauses.filter_map(|clause| Some(clause.split_once("PARTITION BY")?.1));
+        keys.any(|key| {
+            // A list has the values of rows that the condition may hide. A range has only limits.
+            self.is_filtered && key.trim_start().starts_with("LIST")
+                || self.is_altered_in(key)
+                || self.names.keys().any(|name| mentions(key, name))
+        })
+    }
+
     /// Returns true if the copy's rows obey an index or a constraint.
-    fn can_keep(&self, object: &IndexOrConstraint, parent: &Self) -> bool {
+    fn can_keep(&self, engine: Engine, object: &IndexOrConstraint, parent: &Self) -> bool {
         use CopiedValues::{Absent, Ambiguous, Nulls};
 
         let mut values = object.columns.iter().map(|name| self.values_of(name));
         match object.kind {
             // An expression may reject a mask, or quote an original value.
+            ObjectKind::Index | ObjectKind::Unique if object.columns.is_empty() => {
+                self.fits_expressions(engine, object)
+            }
             _ if object.columns.is_empty() => !self.is_altered_in(&object.definition),
             ObjectKind::ForeignKey => {
                 let referred = object.parent_columns.iter().map(|name| parent.values_of(name));
@@ -111,7 +145,7 @@ impl TableRules {
     }
 
     fn apply_to_object(&self, engine: Engine, object: &mut IndexOrConstraint, parent: &Self) {
-        object.is_unkept = !self.can_keep(object, parent);
+        object.is_unkept = !self.can_keep(engine, object, parent);
         for name in &mut object.columns {
             self.rename(name);
         }
@@ -137,9 +171,11 @@ impl TableRules {
     fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
         let values = self.values_of(&column.name);
         if values != CopiedValues::Original {
-            // A default is the original value of every row that was inserted without one.
+            // A constant is the original value of every row that was inserted without one.
+            if has_value(engine, &column.default) {
+                column.default.clear();
+            }
             for clause in [
-                &mut column.default,
                 &mut column.identity,
                 &mut column.sequence,
                 &mut column.generated,
@@ -221,7 +257,48 @@ fn token_length(engine: Engine, sql: &str) -> usize {
     sql.len()
 }
 
+impl DefinedTable {
+    /// Returns true if this shaped table has every column that a generation expression of its
+    /// `original` reads, and the expression quotes no masked value.
+    fn can_generate(&self, engine: Engine, original: &Self, sql: &str, rules: &TableRules) -> bool {
+        let mut inputs = original.columns.iter().map(|it| &it.name).filter(|it| mentions(sql, it));
+        inputs.all(|name| {
+            self.column(name).is_some()
+                && !rules.names.contains_key(name)
+                && (rules.values_of(name) == CopiedValues::Original
+                    || !matches_with_value(engine, sql, name))
+        })
+    }
+}
+
 impl DefinitionCatalog {
+    /// Lets a shaped catalog's tables compute their generated columns, including those that
+    /// [`Self::apply_shape`] has removed because they read a masked column.
+    pub(super) fn restore_generated(&mut self, originals: &Self, selection: &Selection) {
+        // A list may have left the column out on purpose.
+        let restores_masked = !selection.shape().spec().has_column_lists();
+        for table in &mut self.tables {
+            if restores_masked
+                && let Some(original) = originals.table(&table.name)
+                && let Some(Ok(shape)) = selection.shape_of(&table.name.to_string())
+            {
+                let rules = TableRules::of(original, &shape, false);
+                for column in &original.columns {
+                    if rules.values_of(&column.name) == CopiedValues::Absent
+                        && rules.is_altered_in(&column.generated)
+                        && table.can_generate(self.engine, original, &column.generated, &rules)
+                    {
+                        table.columns.push(DefinedColumn { is_nullable: true, ..column.clone() });
+                    }
+                }
+            }
+
+            for column in &mut table.columns {
+                column.is_regenerated = true;
+            }
+        }
+    }
+
     /// Applies a sink's rules. `is_folded` tells whether the names were converted to lower case.
     pub(super) fn apply_shape(&mut self, selection: &Selection, is_folded: bool) {
         if selection.shape().is_empty() {
@@ -248,6 +325,8 @@ impl DefinitionCatalog {
         let no_rules = TableRules::default();
         for table in &mut self.tables {
             let rules = all.get(&table.name).unwrap_or(&no_rules);
+            table.has_hidden_bounds =
+                rules.hides_bounds(table) || selection.copy_name(&table.name.to_string()).is_some();
             for object in &mut table.objects {
                 let parent = all.get(&object.parent).unwrap_or(&no_rules);
                 rules.apply_to_object(self.engine, object, parent);

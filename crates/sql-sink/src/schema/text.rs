@@ -71,7 +71,7 @@ pub(super) fn string_value(text: &str) -> Option<String> {
 }
 
 /// Returns the positions at which `name` occurs in `text`, and is not part of a longer name.
-fn positions<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
+pub(super) fn positions<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     let is_part = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '$');
     text.match_indices(name).map(|(at, _)| at).filter(move |at| {
         !name.is_empty()

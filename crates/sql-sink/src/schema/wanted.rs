@@ -199,7 +199,7 @@ impl TableTranslator<'_> {
         let may_generate = self.is_same_engine()
             && self.write_mode != WriteMode::History
             && (is_generated_already
-                || !self.has_column_rules
+                || (!self.has_column_rules || source.is_regenerated)
                     && (existing.is_none() || !table.key.contains(&source.name)));
         if !source.generated.is_empty() && !may_generate {
             let kind =

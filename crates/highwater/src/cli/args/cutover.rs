@@ -90,6 +90,25 @@ pub(crate) struct CutoverFlags {
     pub(crate) foreground: ForegroundArguments,
 }
 
+/// The arguments of `highwater pipeline promote`.
+#[derive(Debug, Args)]
+pub(crate) struct PromoteArguments {
+    /// The pipeline.
+    pub(crate) name: String,
+    /// The copy to hand over.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) destination: String,
+    /// Consent without being asked.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Promote the copy even if it rejects a trigger, a policy or a foreign key.
+    #[arg(long)]
+    pub(crate) accept_rejected: bool,
+    /// The limit on each statement, from 1s to 24h.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = statement_timeout)]
+    pub(crate) statement_timeout: Duration,
+}
+
 /// The arguments of `highwater allow-overwrite`.
 #[derive(Debug, Args)]
 #[command(after_help = PASSWORDS)]

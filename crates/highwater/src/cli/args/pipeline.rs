@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::cutover::PipelineCutoverArguments;
+use super::cutover::{PipelineCutoverArguments, PromoteArguments};
 use crate::settings::ServerFlags;
 
 const EXAMPLE: &str = "\
@@ -163,6 +163,11 @@ pub(crate) enum PipelineCommand {
     /// Logs in to both databases, with the passwords of the pipeline's file if it can read them. Run it
     /// again after an interruption.
     Cutover(Box<PipelineCutoverArguments>),
+    /// Hand a copy over to applications, and stop writing to it. The source and the other destinations continue.
+    ///
+    /// Waits for the copy, creates its triggers and foreign keys, and sets its sequences. Asks first.
+    /// Logs in to both databases, as `pipeline cutover` does. Run it again after an interruption.
+    Promote(PromoteArguments),
     /// Remove a pipeline with its connectors, streams, topics, slot and publication. Copied data stays.
     Delete {
         #[command(flatten)]

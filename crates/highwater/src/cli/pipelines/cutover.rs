@@ -62,18 +62,22 @@ pub(super) async fn run_for_pipeline(
     let work = async |api: &Api| {
         let mut options = options_of(flags);
         let mut ends = CutoverEnds::locate(api, name, to, &mut options).await?;
-        // The file may be on another machine.
-        if let Some(file) = ends.file.as_ref().map(Path::new).filter(|file| file.is_file())
-            && let Ok((_, spec)) = plans::read_file(file)
-        {
-            ends.add_passwords(&spec, &terminal);
-        }
+        add_passwords_of_file(&mut ends, &terminal);
 
         let urls = ends.urls.each_ref().map(String::as_str);
         Box::pin(refuse_by_hand(kinds, &terminal, Some(api), urls, &options)).await?;
         Cutover::new(kinds, &log, urls, options)?.run(api).await
     };
     run_and_print(cli, flags, registry, &log, work).await
+}
+
+/// Adds the passwords of the pipeline's file, unless that is on another machine.
+pub(super) fn add_passwords_of_file(ends: &mut CutoverEnds, terminal: &Terminal) {
+    if let Some(file) = ends.file.as_ref().map(Path::new).filter(|file| file.is_file())
+        && let Ok((_, spec)) = plans::read_file(file)
+    {
+        ends.add_passwords(&spec, terminal);
+    }
 }
 
 fn options_of(flags: &CutoverFlags) -> CutoverOptions {

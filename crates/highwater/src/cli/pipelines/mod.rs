@@ -11,6 +11,7 @@ mod foreground;
 pub(super) mod pipeline;
 mod plans;
 mod progress;
+mod promote;
 mod recover;
 pub(super) mod replicate;
 pub(super) mod run;

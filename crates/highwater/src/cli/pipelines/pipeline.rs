@@ -19,7 +19,7 @@ use highwater_pipeline::repair::REFUSED;
 use highwater_reports::internal::FileTerms;
 use serde_json::{Value, json};
 
-use super::{cutover, plans, recover};
+use super::{cutover, plans, promote, recover};
 use crate::cli::api::Api;
 use crate::cli::args::Cli;
 use crate::cli::args::pipeline::{ComparedCopies, PipelineCommand, PipelineName};
@@ -89,6 +89,9 @@ async fn perform(
         }
         PipelineCommand::Cutover(arguments) => {
             return Box::pin(cutover::run_for_pipeline(cli, arguments, registry)).await;
+        }
+        PipelineCommand::Promote(arguments) => {
+            Box::pin(promote::run(api, &terminal, arguments, registry)).await?
         }
         PipelineCommand::List => list(&fetch(api, PIPELINES).await?),
         PipelineCommand::Show(pipeline) => {
@@ -372,6 +375,7 @@ pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
         let source_url = pipeline.source.as_ref().and_then(|source| source.place.as_deref());
         lines.push(("cutover", cutover::summary(state, source_url)));
     }
+    lines.extend(pipeline.promoted.iter().map(|destination| ("promoted", safe(destination))));
     lines.extend(pipeline.held.iter().map(|step| ("held", safe(&step.sentence))));
     for part in &pipeline.destinations {
         lines.extend(

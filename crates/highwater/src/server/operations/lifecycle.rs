@@ -18,7 +18,9 @@ use highwater_control::internal::ConnectorState;
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
 use highwater_pipeline::file::PipelineSpec;
-use highwater_pipeline::internal::{export_for_team, store_cutover_state, with_log_inspector};
+use highwater_pipeline::internal::{
+    export_for_team, store_cutover_state, store_promotion, with_log_inspector,
+};
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, Platform as _, recovery};
 use highwater_reports::internal::{ConnectorPart, FileTerms};
 use highwater_worker::ConnectorSummary;
@@ -50,6 +52,7 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
         .route("/highwater/v1/pipelines/{pipeline}/delete", post(delete))
         .route("/highwater/v1/pipelines/{pipeline}/recover", post(recover))
         .route("/highwater/v1/pipelines/{pipeline}/cutover", post(cutover))
+        .route("/highwater/v1/pipelines/{pipeline}/promotion", post(promotion))
 }
 
 pub(super) async fn list(caller: Caller) -> Response {
@@ -160,6 +163,13 @@ async fn recover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Respo
 async fn cutover(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
     let work =
         async move |context: Context<'_>| store_cutover_state(context, &name, parsed(&body)?).await;
+    respond(perform(caller, work).await)
+}
+
+async fn promotion(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
+    let work = async move |context: Context<'_>| {
+        Box::pin(store_promotion(context, &name, parsed(&body)?)).await
+    };
     respond(perform(caller, work).await)
 }
 

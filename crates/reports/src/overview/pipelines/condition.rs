@@ -12,7 +12,7 @@ use highwater_connector::remedy::Action;
 use highwater_control::text::shell_word;
 
 use super::concerns::{concern, worst};
-use super::cutover::{cutover_concerns, staying_concerns};
+use super::cutover::{cutover_concerns, promotion_concern, staying_concerns};
 use super::declared::{DeclaredPipeline, RunningRecovery};
 
 /// The number of rejected objects that a concern names.
@@ -59,6 +59,9 @@ pub(super) fn judge(
         }
         if let Some(state) = &declared.cutover {
             concerns.extend(cutover_concerns(name, state, wiring, &mut step_concerns));
+        }
+        for promotion in &declared.promotions {
+            concerns.extend(promotion_concern(name, promotion, wiring, &mut step_concerns));
         }
         concerns.extend(file_concern(declared));
         concerns.extend(change_concern(name, declared, wiring, &step_concerns));

@@ -1,6 +1,6 @@
 //! The concerns of a pipeline that is being cut over, or has been. No I/O.
 
-use highwater_api::cutover::{CutoverStage, CutoverState, StayingDestination};
+use highwater_api::cutover::{CutoverStage, CutoverState, Promotion, StayingDestination};
 use highwater_api::overview::{
     Concern, ConcernKind, Condition, ConnectorHealth, PipelineOverview, Step, StepKind,
 };
@@ -61,6 +61,29 @@ pub(super) fn cutover_concerns(
         ));
     }
     concerns
+}
+
+/// Returns the concern of a promotion that has stopped its sink, but has not removed it.
+pub(super) fn promotion_concern(
+    name: &str,
+    Promotion { destination, sink, .. }: &Promotion,
+    wiring: &PipelineOverview,
+    step_concerns: &mut Vec<Concern>,
+) -> Option<Concern> {
+    let step = wiring.readers.iter().find(|it| it.kind == StepKind::Sink && it.name == *sink)?;
+    let health = ConnectorHealth::from(step.state.as_str());
+    if !matches!(health, ConnectorHealth::Stopped | ConnectorHealth::Failed) {
+        return None;
+    }
+
+    remove_resume_advice(step_concerns, sink);
+    let sentence = format!("The promotion of {destination} has not finished");
+    let remedy = format!(
+        "unless the command is running, repeat it: highwater pipeline promote {} --destination {}",
+        shell_word(name),
+        shell_word(destination)
+    );
+    Some(change_concern(Condition::Degraded, sentence, remedy))
 }
 
 /// Returns a concern for each sink that a cut-over has stopped when the other destinations moved.

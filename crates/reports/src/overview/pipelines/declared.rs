@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_api::cutover::CutoverState;
+use highwater_api::cutover::{CutoverState, Promotion};
 use highwater_api::lifecycle::{Phase, PlanStep};
 use highwater_worker::internal::FileProblem;
 use serde::Deserialize;
@@ -25,6 +25,7 @@ pub(crate) struct DeclaredPipeline {
     pub(super) recovery: Option<RunningRecovery>,
     pub(super) cutover: Option<CutoverState>,
     pub(super) earlier_moves: Vec<CutoverState>,
+    pub(super) promotions: Vec<Promotion>,
     /// The sinks whose schemas are finished when their targets have caught up.
     pub(super) finishing: BTreeSet<String>,
     pub(super) schemas: BTreeMap<String, SchemaOutcome>,

@@ -8,7 +8,7 @@
 //! `extension_rows` copies what users have added to the tables of extensions.
 //! `reversal` prepares the way back, which is a pipeline from the new database to the old one.
 //! `saved_triggers` and `standby` store in the old database what
-//! `fallback` needs when the new one is lost.
+//! `fallback` needs when the new one is lost. `promotion` hands a copy over while its source stays live.
 
 mod access;
 mod behaviour;
@@ -17,6 +17,7 @@ mod fallback;
 mod large_objects;
 pub(super) mod marker;
 mod privileges;
+mod promotion;
 mod rehearsal;
 mod reversal;
 mod saved_triggers;
@@ -109,6 +110,16 @@ impl CutoverTarget for SqlCutover<'_> {
 
     fn fallback(&mut self) -> Option<&mut dyn FallbackTarget> {
         Some(self)
+    }
+
+    async fn prepare_promotion(
+        &mut self,
+        pipeline: &Pipeline,
+        options: &mut CopyOptions,
+        is_sink_stopped: bool,
+    ) -> Result<Vec<Rejected>, CommandError> {
+        let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
+        Box::pin(self.prepare_for_applications(pipeline, options, stage)).await
     }
 
     async fn markers(&mut self) -> Result<Vec<Marker>, CommandError> {

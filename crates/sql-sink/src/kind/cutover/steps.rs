@@ -63,7 +63,7 @@ impl SqlCutover<'_> {
 
         let format = options.base.table_format.as_deref();
         let names = self.connect_target().await?.target_names(&source, format).await?;
-        let names = names.folded(options.folds_names);
+        let names = names.folded(options.folds_names).shaped(&options.shapes);
 
         let all_names = all.iter().map(|table| &table.name);
         let left_out = all_names

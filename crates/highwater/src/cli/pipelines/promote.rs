@@ -1,0 +1,44 @@
+//! `highwater pipeline promote`: hands a copy over to applications.
+
+use highwater_api::build;
+use highwater_control::error::CommandError;
+use highwater_control::kind::CutoverLog;
+use highwater_control::text::safe;
+use highwater_pipeline::cutover::{Cutover, CutoverOptions};
+use highwater_pipeline::internal::PromotedCopy;
+use serde_json::json;
+
+use super::cutover::add_passwords_of_file;
+use crate::cli::api::Api;
+use crate::cli::args::cutover::PromoteArguments;
+use crate::cli::terminal::Terminal;
+use crate::output::Report;
+use crate::server::Registry;
+
+pub(super) async fn run(
+    api: &Api,
+    terminal: &Terminal,
+    arguments: &PromoteArguments,
+    registry: &Registry,
+) -> Result<Report, CommandError> {
+    let PromoteArguments { name, destination, .. } = arguments;
+    let log = CutoverLog::new(terminal);
+    let mut options = build!(CutoverOptions {
+        yes: arguments.yes,
+        accept_rejected: arguments.accept_rejected,
+        statement_timeout: arguments.statement_timeout,
+    });
+
+    let copy = PromotedCopy::locate(api, name, destination, &mut options).await?;
+    if let PromotedCopy::Pending(mut ends) = copy {
+        add_passwords_of_file(&mut ends, terminal);
+        let urls = ends.urls.each_ref().map(String::as_str);
+        Cutover::new(&registry.kinds, &log, urls, options)?.promote(api).await?;
+    }
+
+    let text = format!(
+        "Destination {destination} is promoted: applications may write to it, and pipeline {name} never will again."
+    );
+    let json = json!({ "pipeline": name, "promoted": destination, "warnings": log.warnings() });
+    Ok(Report::new(json, safe(text)))
+}

@@ -1,0 +1,156 @@
+//! Decides which of a source's views, routines and triggers a shaped copy cannot have. No I/O.
+
+use std::collections::BTreeSet;
+
+use highwater_destination::selection::Selection;
+
+use super::literals::matches_with_value;
+use crate::record::TableName;
+use crate::schema::model::{DefinedTable, DefinitionCatalog};
+use crate::schema::text::mentions;
+use crate::types::Engine;
+
+/// An object of the source that belongs to no table's definition.
+pub(in crate::schema) struct Candidate {
+    /// The name by which other definitions use it. Empty if they cannot, as for a trigger.
+    pub(in crate::schema) name: String,
+    /// Its definition. That of a PostgreSQL trigger includes its function.
+    pub(in crate::schema) sql: String,
+}
+
+/// The columns of one table that differ in its copy.
+struct TableGaps {
+    table: String,
+    absent: Vec<String>,
+    /// The columns that are masked, or that a condition tests.
+    hidden: Vec<String>,
+}
+
+/// The parts of a source's schema that a copy lacks or hides.
+///
+/// A routine's body is only text, so definitions are searched for names. A coincidence leaves an
+/// object out, which is then reported.
+pub(in crate::schema) struct CopyGaps {
+    engine: Engine,
+    absent_tables: BTreeSet<String>,
+    tables: Vec<TableGaps>,
+}
+
+/// Returns true if `sql` has `name`, which a routine may spell in upper case.
+fn uses(sql: &str, name: &str) -> bool {
+    mentions(&sql.to_lowercase(), &name.to_lowercase())
+}
+
+impl CopyGaps {
+    /// Compares the source's tables with their `copies`. `unselected` are its other tables.
+    pub(in crate::schema) fn new(
+        [source, copies]: [&DefinitionCatalog; 2],
+        selection: &Selection,
+        unselected: &[TableName],
+    ) -> Self {
+        let mut absent_tables: BTreeSet<_> = unselected.iter().map(|it| it.table.clone()).collect();
+        let mut tables = Vec::new();
+        for table in &source.tables {
+            let name = table.name.to_string();
+            let copy =
+                copies.namesake(&table.name).filter(|_| selection.copy_name(&name).is_none());
+
+            let partitions = copy.map_or(&[][..], |copy| &copy.partitions);
+            let lacking = table.partitions.iter().filter(|it| !partitions.contains(it));
+            absent_tables.extend(lacking.map(|it| it.table.table.clone()));
+
+            match copy {
+                Some(copy) => tables.push(TableGaps::new(table, copy, selection)),
+                None => absent_tables.extend([table.name.table.clone()]),
+            }
+        }
+
+        // Another schema can have a table of the same name. The target then has the last word.
+        absent_tables.retain(|name| tables.iter().all(|it| it.table != *name));
+        Self { engine: source.engine, absent_tables, tables }
+    }
+
+    fn prevents(&self, sql: &str) -> bool {
+        let lower = sql.to_lowercase();
+        let is_used = |name: &String| mentions(&lower, &name.to_lowercase());
+        let is_quoted =
+            |name: &String| matches_with_value(self.engine, &lower, &name.to_lowercase());
+
+        let mut used = self.tables.iter().filter(|it| is_used(&it.table));
+        self.absent_tables.iter().any(is_used)
+            || used.any(|it| it.absent.iter().any(is_used) || it.hidden.iter().any(is_quoted))
+    }
+
+    /// Returns the positions of the candidates that the copy cannot have.
+    pub(in crate::schema) fn left_out(&self, candidates: &[Candidate]) -> BTreeSet<usize> {
+        let prevented = (0..candidates.len()).filter(|at| self.prevents(&candidates[*at].sql));
+        with_users(candidates, prevented.collect())
+    }
+}
+
+impl TableGaps {
+    fn new(table: &DefinedTable, copy: &DefinedTable, selection: &Selection) -> Self {
+        let names = table.columns.iter().map(|column| column.name.clone());
+        let absent = names.filter(|name| copy.column(name).is_none()).collect();
+
+        let mut hidden = Vec::new();
+        if let Some(Ok(shape)) = selection.shape_of(&table.name.to_string()) {
+            let masked = shape.columns().iter().filter(|column| column.mask.is_some());
+            hidden.extend(masked.map(|column| column.source.clone()));
+            hidden.extend(shape.tested_columns().into_iter().map(str::to_owned));
+        }
+        Self { table: table.name.table.clone(), absent, hidden }
+    }
+}
+
+/// Adds to the `chosen` positions those of the candidates that use one of them, directly or not.
+pub(in crate::schema) fn with_users(
+    candidates: &[Candidate],
+    mut chosen: BTreeSet<usize>,
+) -> BTreeSet<usize> {
+    let mut waiting = Vec::from_iter(chosen.iter().copied());
+    while let Some(used) = waiting.pop() {
+        for (at, candidate) in candidates.iter().enumerate() {
+            if uses(&candidate.sql, &candidates[used].name) && chosen.insert(at) {
+                waiting.push(at);
+            }
+        }
+    }
+    chosen
+}
+
+impl DefinitionCatalog {
+    /// Finds the copy that has the name of a source's table. A MySQL copy is in another database.
+    pub(in crate::schema) fn namesake(&self, name: &TableName) -> Option<&DefinedTable> {
+        self.tables.iter().find(|own| {
+            own.name == *name || self.engine == Engine::MySql && own.name.table == name.table
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_is_left_out_with_everything_that_uses_it() {
+        let users = TableGaps {
+            table: "users".to_owned(),
+            absent: vec!["phone".to_owned()],
+            hidden: vec!["email".to_owned()],
+        };
+        let absent_tables = ["salaries".to_owned()].into();
+        let gaps = CopyGaps { engine: Engine::Postgres, absent_tables, tables: vec![users] };
+
+        let candidates = [
+            ("outer", "SELECT * FROM phones"),
+            ("phones", "SELECT PHONE FROM Users"),
+            ("pay", "SELECT * FROM salaries"),
+            ("boss", "SELECT id FROM users WHERE email = 'boss@example.com'"),
+            ("mail", "SELECT email FROM users WHERE id = 1"),
+            ("", "SELECT phone FROM shops WHERE email = 'shop@example.com'"),
+        ]
+        .map(|(name, sql)| Candidate { name: name.to_owned(), sql: sql.to_owned() });
+        assert_eq!(gaps.left_out(&candidates), [0, 1, 2, 3].into());
+    }
+}

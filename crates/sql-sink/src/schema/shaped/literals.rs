@@ -1,0 +1,139 @@
+//! Finds the constants in a definition that could be values of a hidden column. No I/O.
+
+use super::token_length;
+use crate::schema::text::positions;
+use crate::types::Engine;
+
+/// The constants that say nothing about a row.
+const NEUTRAL: [&str; 4] = ["''", "'{}'", "'[]'", "0"];
+
+/// The functions that accept any text, and keep different hashes different.
+const TEXT_FUNCTIONS: [&str; 4] = ["lower", "upper", "btrim", "md5"];
+
+/// The operators and keywords that match a column with a value.
+const MATCHING: [&str; 6] = ["=", "~", "in", "like", "ilike", "distinct"];
+
+/// The other tokens that can be between a column and that value.
+const CONNECTING: [&str; 12] =
+    ["(", ")", "[", ":", "!", "*", "\"", "`", "any", "array", "not", "varying"];
+
+/// Splits SQL into words, quoted texts and symbols.
+fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        sql = sql.trim_start();
+        let (token, rest) = sql.split_at(token_length(engine, sql));
+        sql = rest;
+        (!token.is_empty()).then_some(token)
+    })
+}
+
+fn is_constant(token: &str) -> bool {
+    token.starts_with(|first: char| first == '\'' || first.is_ascii_digit())
+}
+
+fn is_one_of(words: &[&str], token: &str) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(token))
+}
+
+/// Returns true if an expression has a constant other than an empty value.
+pub(super) fn has_value(engine: Engine, sql: &str) -> bool {
+    tokens(engine, sql).any(|token| is_constant(token) && !NEUTRAL.contains(&token))
+}
+
+/// Returns true if an index's key or condition can neither reject a mask nor quote a value.
+pub(super) fn accepts_any_text(engine: Engine, sql: &str) -> bool {
+    let all: Vec<_> = tokens(engine, sql).collect();
+    all.iter().enumerate().all(|(at, token)| {
+        let is_word = token.starts_with(|first: char| first.is_alphabetic() || first == '_');
+        // A catalog prints no space between a function and its arguments.
+        if is_word && sql.contains(&format!("{token}(")) {
+            return is_one_of(&TEXT_FUNCTIONS, token);
+        }
+        if is_word && all[..at].ends_with(&[":"]) {
+            return *token == "text";
+        }
+        is_word || token.starts_with(['"', '`', '(', ')', ',', ':', '.'])
+    })
+}
+
+/// Returns true if `sql` matches `column` with a constant, as in `email = 'a@example.com'`.
+pub(super) fn matches_with_value(engine: Engine, sql: &str, column: &str) -> bool {
+    positions(sql, column).any(|at| {
+        let after = sql[at + column.len()..].trim_start_matches(['"', '`']);
+        is_followed_by_value(engine, after) || follows_value(&sql[..at])
+    })
+}
+
+fn is_followed_by_value(engine: Engine, sql: &str) -> bool {
+    let mut is_matched = false;
+    let mut previous = "";
+    for token in tokens(engine, sql) {
+        if is_constant(token) && !NEUTRAL.contains(&token) {
+            return is_matched;
+        }
+
+        // `<>` matches a value, but `<=` and `>=` only limit a range.
+        let is_range = token == "=" && matches!(previous, "<" | ">");
+        if is_one_of(&MATCHING, token) && !is_range || [previous, token] == ["<", ">"] {
+            is_matched = true;
+        } else {
+            // A type follows `::`, and MySQL names a text's character set with an underscore.
+            let is_type = previous == ":" || token.starts_with("_utf8");
+            let is_in_list = is_matched && (token == "," || NEUTRAL.contains(&token));
+            let is_connecting = is_one_of(&CONNECTING, token)
+                || is_one_of(&["<", ">", "is", "from", "all"], token)
+                    && (is_matched || token != "from");
+            if !is_type && !is_in_list && !is_connecting {
+                return false;
+            }
+        }
+        previous = token;
+    }
+    false
+}
+
+/// Returns true if `sql` ends with a text and `=`, apart from casts and a column's qualifiers.
+fn follows_value(sql: &str) -> bool {
+    let is_in_name = |letter: char| letter.is_alphanumeric() || "_.\"`(".contains(letter);
+    let Some(left) = sql.trim_end_matches(is_in_name).trim_end().strip_suffix('=') else {
+        return false;
+    };
+    let value = left.trim_end().trim_end_matches(|it: char| it.is_alphabetic() || it == ':');
+    value.ends_with('\'') && !value.ends_with("''")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_match_with_a_constant_shows_a_value() {
+        for (sql, expected) in [
+            ("WHERE ((u.email)::text = 'a@b'::text)", true),
+            ("WHERE (lower(email) <> ALL (ARRAY[''::text, 'a@b'::text]))", true),
+            ("where `u`.`email` like _utf8mb4'a%'", true),
+            ("IF NEW.email IS DISTINCT FROM 'a@b' THEN", true),
+            ("WHERE ('a@b'::text = u.email)", true),
+            ("WHERE email IN (7, 8)", true),
+            ("SELECT email, 'a' FROM u WHERE kind = 'b'", false),
+            ("WHERE email <> '' AND kind = 'b'", false),
+            ("WHERE email >= 10 OR email = other", false),
+        ] {
+            assert_eq!(matches_with_value(Engine::Postgres, sql, "email"), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn an_expression_that_can_fail_or_quote_is_not_accepted() {
+        for (sql, expected) in [
+            ("USING btree (tenant, lower((email)::text))", true),
+            ("USING gin (email public.gin_trgm_ops)", true),
+            ("USING btree (((email)::integer))", false),
+            ("USING btree (public.domain_of(email))", false),
+            ("USING btree ((10 / email))", false),
+            ("(email <> 'a@b'::text)", false),
+        ] {
+            assert_eq!(accepts_any_text(Engine::Postgres, sql), expected, "{sql}");
+        }
+    }
+}
