@@ -5,9 +5,11 @@ import json
 import os
 import sys
 from importlib.util import find_spec
+from pathlib import Path
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import Cell, all_cells, pairwise
+from testing.e2e.matrix.cells import Cell, all_cells, ci_cells, pairwise
+from testing.e2e.matrix.clock import TIMEOUT
 from testing.support.packages import python_with
 from testing.support.sqlserver_database import PACKAGES
 
@@ -20,11 +22,17 @@ def main() -> int:
         parser.add_argument(f"--{dimension}", nargs="+", choices=choices, default=choices, metavar="NAME",
                             help=f"some of: {', '.join(choices)}")  # fmt: skip
     parser.add_argument("--pairwise", action="store_true", help="reduce the cells to a selection with the same pairs")
+    parser.add_argument("--ci", action="store_true", help="keep only the cells that CI runs")
+    parser.add_argument("--jobs", type=int, default=1, help="how many pipelines run at once")
+    parser.add_argument("--results", type=Path, default=runner.RESULTS, metavar="FILE",
+                        help="gets a line of JSON for each cell, as soon as it has run")  # fmt: skip
     parser.add_argument("--list", action="store_true", help="print the cells instead of running them")
-    parser.add_argument("--timeout", type=float, default=runner.TIMEOUT, metavar="SECONDS",
+    parser.add_argument("--timeout", type=float, default=TIMEOUT, metavar="SECONDS",
                         help="how long a wrong state may last without any change")  # fmt: skip
     options = parser.parse_args()
 
+    if options.ci:
+        cells = ci_cells()
     cells = [cell for cell in cells if all(name in getattr(options, it) for it, name in cell._asdict().items())]
     if not cells:
         parser.error("the matrix has no such cell")
@@ -39,7 +47,7 @@ def main() -> int:
         os.execv(python, [python, *sys.orig_argv[1:]])
 
     counts = dict.fromkeys(runner.Outcome, 0)
-    for result in runner.run(cells, options.timeout):
+    for result in runner.run(cells, options.timeout, options.results, options.jobs):
         counts[result.outcome] += 1
         if result.outcome is runner.Outcome.FAILED:
             print(result, flush=True)

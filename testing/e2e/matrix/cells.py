@@ -9,6 +9,10 @@ from testing.e2e.matrix.events import EVENTS
 from testing.e2e.matrix.rules import RULES
 from testing.e2e.matrix.sources import SOURCES
 
+# Every destination decodes all rows of the trail, and runs while the others start. The cost of a pipeline therefore
+# grows with the square of its destinations.
+MAX_DESTINATIONS = 16
+
 
 class Cell(NamedTuple):
     source: str
@@ -27,6 +31,24 @@ def all_cells() -> list[Cell]:
         for source, event, destination, rule in itertools.product(SOURCES, EVENTS, DESTINATIONS, RULES)
         if event.name not in source.lacks and (not event.destinations or destination.name in event.destinations)
     ]
+
+
+def ci_cells() -> list[Cell]:
+    sources = {source.name for source in SOURCES if source.is_in_ci}
+    return pairwise([cell for cell in all_cells() if cell.source in sources])
+
+
+def by_pipeline(cells: Sequence[Cell]) -> list[list[Cell]]:
+    """Gives each source one pipeline, or one for each rule if it would have too many destinations."""
+    groups = []
+    for source in dict.fromkeys(cell.source for cell in cells):
+        own = [cell for cell in cells if cell.source == source]
+        if len({(cell.destination, cell.rule) for cell in own}) <= MAX_DESTINATIONS:
+            groups.append(own)
+        else:
+            rules = dict.fromkeys(cell.rule for cell in own)
+            groups += [[cell for cell in own if cell.rule == rule] for rule in rules]
+    return groups
 
 
 def pairs(cells: Iterable[Cell]) -> set[tuple[str, ...]]:

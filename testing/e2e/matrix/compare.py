@@ -3,7 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from testing.e2e.matrix.model import Change, Model, Row
@@ -48,8 +48,8 @@ class RowEvent:
 
 def leaks(received: str) -> list[Fault]:
     """Finds the planted values. The fault names their rules and columns, without the numbers that vary."""
-    found = sorted(set(re.findall(rf"{HIDDEN}[-a-z]*", received)))
-    return [Fault(Check.LEAK, f"has values that begin with {', '.join(found)}")] if found else []
+    found = sorted(set(re.findall(rf"{HIDDEN}[_a-z]*(?:>>[a-z])?", received)))
+    return [Fault(Check.LEAK, f"has values with {', '.join(found)}")] if found else []
 
 
 def table_faults(model: Model, rule: Rule, name: str, found: Tables, keeps_layouts: bool = False) -> Iterator[Fault]:
@@ -117,6 +117,29 @@ def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
     operation = "d" if after is None else "c" if before is None else "u"
     unchanged = frozenset(name for name, _ in (before or {}).items() & (after or {}).items())
     return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
+
+
+def polled_dues(rule: Rule, changes: Iterable[tuple[Change, bool]]) -> list[Due]:
+    """Returns the events of a source that polls. Each change is paired with whether it may be missed.
+
+    A poll sees only a row's present version, so only its last event is due, and an insert looks like an update. Without
+    old values, any change of a row outside the filter can arrive as a delete.
+    """
+    dues = []
+    last = {}
+    for change, is_optional in changes:
+        delete = RowEvent(rule.target_name(change.table), str(change.key), "d", None)
+        if logged := due(rule, change, True):
+            last[delete.table, delete.key] = len(dues), is_optional
+        dues.append(Due(as_polled(logged.event) if logged else delete, frozenset(), True))
+
+    for index, is_optional in last.values():
+        dues[index] = replace(dues[index], is_optional=is_optional)
+    return dues
+
+
+def as_polled(event: RowEvent) -> RowEvent:
+    return replace(event, operation="u") if event.operation == "c" else event
 
 
 def event_faults(expected: Iterable[Due], found: Iterable[RowEvent]) -> list[Fault]:

@@ -8,9 +8,9 @@ from typing import Any
 
 from testing.e2e.direct.gate import Gate
 from testing.e2e.matrix import model, servers
+from testing.e2e.matrix.clock import wait_until
 from testing.e2e.matrix.model import Column, Definition, Model, Table, Write
-from testing.e2e.matrix.workload import CHUNK_ROWS
-from testing.support.waiting import wait_until
+from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS
 
 DATABASE = "shop"
 
@@ -21,6 +21,11 @@ class Database(ABC):
     gate: Gate
     # The schema of the tables, as the source spells it.
     schema: str
+    key_column = "id"
+    # The columns of a new table.
+    columns: tuple[Column, ...] = COLUMNS
+    # Whether the source reads the present rows instead of a log. Its file must name each table.
+    is_polled = False
 
     def spell(self, name: str) -> str:
         """Returns the source's spelling of one of the model's names."""

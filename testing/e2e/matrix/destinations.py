@@ -117,6 +117,9 @@ class SqlCopy(Target):
         contents = sql_reader.read(self.engine, self.schema, self.run)
         found = {name.lower(): list(map(records.as_text, table.rows)) for name, table in contents.items()}
         self.received.append(str(found))
+        # The gate also sees a value that the copy has only for a moment.
+        if self.server.gate.seen.pop(self.rule.marker, 0):
+            self.received.append(self.rule.marker)
         # The manual lets a database copy have a column that the source excludes, if it is NULL.
         for name, rows in found.items():
             for column in self.rule.excluded_names(self.model, name):
@@ -143,7 +146,7 @@ class IcebergCopy(Target):
     def keys(self) -> dict[str, Any]:
         source = self.site.database
         partitions = f"iceberg.table.{source.schema}.{source.spell(self.rule.items)}.partition.by"
-        settings = QUICK_RETRIES | {"iceberg.commit.interval.ms": 2000, partitions: source.spell("zone")}
+        settings = QUICK_RETRIES | {"iceberg.commit.interval.ms": 1500, partitions: source.spell("zone")}
         return {"url": self.lake.url(), "settings": settings | self.consent}
 
     def allow_takeover(self, refusal: str) -> bool:
@@ -181,6 +184,8 @@ class KafkaTopics(Target):
         super().__init__(site)
         self.format = record_format
         self.bus = site.servers.bus
+        # The size of each topic when it was read last, and its rows.
+        self.known: dict[str, tuple[str, list[Row]]] = {}
         self.consent: dict[str, str] = {}
 
     def keys(self) -> dict[str, Any]:
@@ -188,10 +193,11 @@ class KafkaTopics(Target):
         settings = QUICK_RETRIES | self.consent
         return {"url": f"kafka://{self.bus.kafka}", "topics": topics, "format": self.format, "settings": settings}
 
-    def own_topics(self) -> list[str]:
-        """Returns the topics of the tables."""
-        names = (it["name"] for it in self.bus.rest("GET", "/highwater/v1/topics")["topics"])
-        return [name for name in names if name.startswith(f"{self.name}.") and ".highwater-state." not in name]
+    def own_topics(self) -> dict[str, str]:
+        """Returns the topics of the tables, with their sizes."""
+        sizes = {it["name"]: it["bytes"] for it in self.bus.rest("GET", "/highwater/v1/topics")["topics"]}
+        own = (name for name in sizes if name.startswith(f"{self.name}.") and ".highwater-state." not in name)
+        return {name: sizes[name] for name in own}
 
     def allow_takeover(self, refusal: str) -> bool:
         state_topic = f"{self.name}.highwater-state.{PIPELINE}-{self.name}"
@@ -202,8 +208,17 @@ class KafkaTopics(Target):
         return True
 
     def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
-        found = {topic.partition(".")[2].lower(): self.replay(topic) for topic in self.own_topics()}
-        return self.table_faults(tables, found, keeps_layouts=True)
+        found = {}
+        for topic, size in self.own_topics().items():
+            if topic not in self.known or self.known[topic][0] != size:
+                self.known[topic] = size, self.replay(topic)
+            found[topic.partition(".")[2].lower()] = self.known[topic][1]
+
+        faults = self.table_faults(tables, found, keeps_layouts=True)
+        # The size includes records that are not visible yet.
+        if faults:
+            self.known.clear()
+        return faults
 
     def replay(self, topic: str) -> list[Row]:
         read = read_topic(self.bus.kafka, topic)
@@ -288,20 +303,21 @@ class EventWebhook(Webhook):
         self.records += self.new_records()
         gaps = {record.table for record in self.records if record.operation == "gap"}
 
-        expected = []
+        changes = []
         for index, change in enumerate(self.model.changes[self.first_possible :], self.first_possible):
             has_gap = allowance.has_warned or not gaps.isdisjoint({"", self.rule.target_name(change.table)})
             is_announced = allowance.is_log_lost and has_gap
             is_unlogged = allowance.are_cascades_unlogged and change.is_cascaded
             is_early = self.first_due is None or index < self.first_due
-            if change.table in tables and (
-                due := compare.due(self.rule, change, is_announced or is_unlogged or is_early)
-            ):
-                expected.append(due)
+            if change.table in tables:
+                changes.append((change, is_announced or is_unlogged or is_early))
 
         names = set(map(self.rule.target_name, tables))
         rows = [it for it in self.records if it.table in names and it.operation in records.ROW_OPERATIONS]
-        return compare.event_faults(expected, (RowEvent(it.table, it.key, it.operation, it.after) for it in rows))
+        found = [RowEvent(it.table, it.key, it.operation, it.after) for it in rows]
+        if self.site.database.is_polled:
+            return compare.event_faults(compare.polled_dues(self.rule, changes), map(compare.as_polled, found))
+        return compare.event_faults(filter(None, (compare.due(self.rule, *each) for each in changes)), found)
 
 
 class Stream(Target):
@@ -354,16 +370,17 @@ class Stream(Target):
 @dataclass(frozen=True)
 class Destination:
     name: str
+    title: str
     create: Callable[[Site], Target]
 
 
 DESTINATIONS = (
-    Destination("postgres", partial(SqlCopy, engine="postgres")),
-    Destination("mariadb", partial(SqlCopy, engine="mysql")),
-    Destination("iceberg", IcebergCopy),
-    Destination("kafka", partial(KafkaTopics, record_format="debezium")),
-    Destination("kafka-row", partial(KafkaTopics, record_format="row")),
-    Destination("webhook-copy", CopyWebhook),
-    Destination("webhook-events", EventWebhook),
-    Destination("stream", Stream),
+    Destination("postgres", "PostgreSQL", partial(SqlCopy, engine="postgres")),
+    Destination("mariadb", "MariaDB", partial(SqlCopy, engine="mysql")),
+    Destination("iceberg", "Iceberg", IcebergCopy),
+    Destination("kafka", "Kafka, `format: debezium`", partial(KafkaTopics, record_format="debezium")),
+    Destination("kafka-row", "Kafka, `format: row`", partial(KafkaTopics, record_format="row")),
+    Destination("webhook-copy", "A webhook, `mode: copy`", CopyWebhook),
+    Destination("webhook-events", "A webhook, `mode: events`", EventWebhook),
+    Destination("stream", "A stream", Stream),
 )

@@ -2,25 +2,29 @@
 
 import hashlib
 import shutil
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from testing.e2e.matrix import model
+from testing.e2e.matrix.clock import wait_until
 from testing.e2e.matrix.compare import Check, Fault
 from testing.e2e.matrix.destinations import PIPELINE, SqlCopy
 from testing.e2e.matrix.judge import MISSED_CHANGES, Judge
 from testing.e2e.matrix.model import Type, Write, column
 from testing.e2e.matrix.pipeline import CommandFailed, Pipeline
+from testing.e2e.matrix.rules import Rule
 from testing.e2e.matrix.sources import UNLOGGED_CASCADES
-from testing.e2e.matrix.workload import COLUMNS, ITEMS, LAST_RESERVED, PARTS
-from testing.support.waiting import wait_until
+from testing.e2e.matrix.workload import PARTS
 
 # Too long and too random for PostgreSQL to keep it in the row.
 LONG_VALUE = "".join(hashlib.sha256(bytes([number])).hexdigest() for number in range(100))
 # More than the 100 rows that a copy removes by itself after a gap, also under a filter.
-DELETED_IN_GAP = range(PARTS.stop, LAST_RESERVED)
+DELETED_IN_GAP = range(100, 230)
+# In seconds. The time that a source gets to notice a cancellation, in each attempt.
+CANCEL_PAUSES = (0.3, 1, 3, 10, 30, 90)
 
 
 def first_copy(pipeline: Pipeline, _: Judge) -> None:
@@ -49,7 +53,7 @@ def widen(pipeline: Pipeline, _: Judge, name: str = "title") -> None:
     for rule in pipeline.rules:
         pipeline.define(model.Retype(rule.items, name, Type.WIDE))
         # The value is a number, so that a later event can retype the column.
-        pipeline.write([Write(rule.items, 51, {name: "51".zfill(model.WIDE_LENGTH)})])
+        pipeline.write([Write(rule.items, 21, {name: "21".zfill(model.WIDE_LENGTH)})])
 
 
 def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
@@ -69,8 +73,10 @@ def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
 def add_table(pipeline: Pipeline, _: Judge) -> None:
     for rule in pipeline.rules:
         with pipeline.lock:
-            pipeline.define(model.CreateTable(rule.notes, COLUMNS))
+            pipeline.define(model.CreateTable(rule.notes, pipeline.database.columns))
             pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
+    if pipeline.database.is_polled:
+        pipeline.apply()
 
 
 def rebuild(pipeline: Pipeline, _: Judge) -> None:
@@ -81,33 +87,43 @@ def rebuild(pipeline: Pipeline, _: Judge) -> None:
 def keep_long_value(pipeline: Pipeline, judge: Judge) -> None:
     for rule in pipeline.rules:
         pipeline.define(model.AddColumn(rule.items, column("body", Type.LONG)))
-        # Row 55 enters the filter with its long value unchanged.
-        pipeline.write([Write(rule.items, key, {"body": LONG_VALUE}) for key in (54, 55)])
-        pipeline.write([Write(rule.items, key, pipeline.workload.values(rule, rule.items, True)) for key in (54, 55)])
+        # Row 25 enters the filter with its long value unchanged.
+        pipeline.write([Write(rule.items, key, {"body": LONG_VALUE}) for key in (24, 25)])
+        pipeline.write([Write(rule.items, key, pipeline.workload.values(rule, rule.items, True)) for key in (24, 25)])
 
 
 def cancel_snapshots(pipeline: Pipeline, judge: Judge) -> None:
     """Holds each table's read at a row in its middle, and cancels it there."""
-    gate = pipeline.database.gate
     for rule in pipeline.rules:
-        pipeline.write([Write(rule.items, 61, {"title": f"<<{rule.name}>>"})])
+        pipeline.write([Write(rule.items, 16, {"title": f"<<{rule.name}>>"})])
     judge.await_data()
 
     for rule in pipeline.rules:
-        table = f"{pipeline.database.schema}.{rule.items}"
-        gate.hold_at(rule.name)
-        try:
-            pipeline.highwater("snapshot", PIPELINE, table)
-            wait_until("the snapshot reaches the row", lambda: gate.is_holding)
-            pipeline.highwater("snapshot", PIPELINE, "--cancel")
-        finally:
-            gate.release()
-        progress = partial(pipeline.highwater, "snapshot", PIPELINE, table, "--status")
-        wait_until("the snapshot is cancelled", partial(has_words, progress, "cancelled"), judge.timeout, 1, progress)
+        if not any(is_read_cancelled(pipeline, rule, pause) for pause in CANCEL_PAUSES):
+            raise RuntimeError(f"every snapshot of {rule.items} has completed although it was cancelled")
 
 
-def has_words(output: Callable[[], str], words: str) -> bool:
-    return words in output()
+def is_read_cancelled(pipeline: Pipeline, rule: Rule, pause: float) -> bool:
+    """Returns False if the read completes, because the cancellation has not reached the source within the pause."""
+    gate = pipeline.database.gate
+    table = f"{pipeline.database.schema}.{rule.items}"
+    gate.hold_at(rule.name)
+    try:
+        pipeline.highwater("snapshot", PIPELINE, table)
+        wait_until("the snapshot reaches the row", lambda: gate.is_holding)
+        pipeline.highwater("snapshot", PIPELINE, "--cancel")
+        time.sleep(pause)
+    finally:
+        gate.release()
+
+    ending = partial(snapshot_ending, pipeline, table)
+    wait_until("the snapshot ends", ending, every=0.5)
+    return ending() == "cancelled"
+
+
+def snapshot_ending(pipeline: Pipeline, table: str) -> str:
+    status = pipeline.highwater("snapshot", PIPELINE, table, "--status")
+    return next((word for word in ("cancelled", "completed") if word in status), "")
 
 
 def outage(pipeline: Pipeline, judge: Judge) -> None:
@@ -132,13 +148,22 @@ def outage(pipeline: Pipeline, judge: Judge) -> None:
             target.set_available(True)
 
 
+def insert_many(pipeline: Pipeline, judge: Judge) -> None:
+    with pipeline.lock:
+        pipeline.write(
+            [it for rule in pipeline.rules for it in pipeline.workload.fill(rule, rule.items, DELETED_IN_GAP)]
+        )
+    judge.await_data()
+
+
 def delete_many(pipeline: Pipeline) -> None:
     with pipeline.lock:
         for rule in pipeline.rules:
             pipeline.write([Write(rule.items, key, None) for key in DELETED_IN_GAP])
 
 
-def gap(pipeline: Pipeline, _: Judge) -> None:
+def gap(pipeline: Pipeline, judge: Judge) -> None:
+    insert_many(pipeline, judge)
     pipeline.server.kill()
     delete_many(pipeline)
     with pipeline.lock:
@@ -147,11 +172,7 @@ def gap(pipeline: Pipeline, _: Judge) -> None:
 
 
 def lose_data_folder(pipeline: Pipeline, judge: Judge) -> None:
-    # The gap has deleted most rows.
-    with pipeline.lock:
-        pipeline.write([it for rule in pipeline.rules for it in pipeline.workload.fill(rule, rule.items, ITEMS)])
-    judge.await_data()
-
+    insert_many(pipeline, judge)
     pipeline.server.kill()
     shutil.rmtree(Path(pipeline.server.folder, "highwater-data"))
     delete_many(pipeline)
@@ -182,6 +203,7 @@ def cascade(pipeline: Pipeline, judge: Judge) -> None:
 @dataclass(frozen=True)
 class Event:
     name: str
+    title: str
     run: Callable[[Pipeline, Judge], None]
     # The only destinations that the event concerns, or none for all.
     destinations: tuple[str, ...] = ()
@@ -195,35 +217,77 @@ INCOMPLETE = "incomplete tables"
 AFTER_A_GAP = ("were lost", "instead of removing", INCOMPLETE)
 LOST_POSITION = ("PG_SLOT_LOST", "MYSQL_LOG_PURGED", "SQLSERVER_CHANGES_CLEANED", "CDC-2001", "CDC-2002")
 
-FIRST_COPY = Event("first-copy", first_copy)
+FIRST_COPY = Event("first-copy", "The pipeline starts", first_copy)
 EVENTS = (
     FIRST_COPY,
-    Event("late-destination", add_destinations),
-    Event("add-column", partial(alter, partial(model.AddColumn, column=column("state", default="new")))),
+    Event("late-destination", "A destination is added later", add_destinations),
+    Event(
+        "add-column",
+        "A column with a default is added",
+        partial(alter, partial(model.AddColumn, column=column("state", default="new"))),
+    ),
     Event(
         "add-generated-column",
+        "A generated column is added",
         partial(alter_named_column, partial(model.AddColumn, column=column("echo", repeats="secret"))),
     ),
-    Event("widen-column", widen),
-    Event("rejected-schema-change", reject_widening, destinations=("postgres",)),
-    Event("retype-column", partial(alter, partial(model.Retype, column="code", type=Type.INTEGER))),
+    Event("widen-column", "A column is widened", widen),
+    Event(
+        "rejected-schema-change",
+        "A view in the copy prevents a wider column",
+        reject_widening,
+        destinations=("postgres",),
+    ),
+    Event(
+        "retype-column",
+        "A column changes its type and values",
+        partial(alter, partial(model.Retype, column="code", type=Type.INTEGER)),
+    ),
     Event(
         "retype-partitioning-column",
+        "A column that partitions the lake changes its type",
         partial(alter, partial(model.Retype, column="zone", type=Type.INTEGER)),
         destinations=("iceberg",),
     ),
-    Event("rename-column", partial(alter_named_column, partial(model.RenameColumn, column="title", name="heading"))),
-    Event("rename-hidden-column", partial(alter_named_column, partial(model.RenameColumn, column="pin", name="tan"))),
-    Event("drop-column", partial(alter_named_column, partial(model.DropColumn, column="spare"))),
-    Event("drop-hidden-column", partial(alter_named_column, partial(model.DropColumn, column="pin"))),
-    Event("add-table", add_table, loses_changes=True),
-    Event("rebuild-table", rebuild, loses_changes=True),
-    Event("unchanged-long-value", keep_long_value, causes=("REPLICA IDENTITY", INCOMPLETE)),
-    Event("cancelled-snapshot", cancel_snapshots, causes=("stale", INCOMPLETE)),
+    Event(
+        "rename-column",
+        "A column is renamed",
+        partial(alter_named_column, partial(model.RenameColumn, column="title", name="heading")),
+    ),
+    Event(
+        "rename-hidden-column",
+        "A hidden column is renamed",
+        partial(alter_named_column, partial(model.RenameColumn, column="pin", name="tan")),
+    ),
+    Event("drop-column", "A column is dropped", partial(alter_named_column, partial(model.DropColumn, column="spare"))),
+    Event(
+        "drop-hidden-column",
+        "A hidden column is dropped",
+        partial(alter_named_column, partial(model.DropColumn, column="pin")),
+    ),
+    Event("add-table", "A table is added", add_table, loses_changes=True),
+    Event("rebuild-table", "A table is rebuilt and swapped", rebuild, loses_changes=True),
+    Event(
+        "unchanged-long-value",
+        "An update leaves a long value unchanged",
+        keep_long_value,
+        causes=("REPLICA IDENTITY", INCOMPLETE),
+    ),
+    Event("cancelled-snapshot", "A snapshot is cancelled", cancel_snapshots, causes=("stale", INCOMPLETE)),
     # A lake's outage looks like a wrong path, which the sink does not retry.
-    Event("outage", outage, causes=("ICEBERG_REJECTED",)),
-    Event("gap", gap, causes=(*LOST_POSITION, *AFTER_A_GAP), loses_changes=True),
-    Event("lost-data-folder", lose_data_folder, causes=AFTER_A_GAP, loses_changes=True),
+    Event("outage", "The destination is down", outage, causes=("ICEBERG_REJECTED",)),
+    Event(
+        "gap",
+        "The source discards a log with many deletes",
+        gap,
+        causes=(*LOST_POSITION, *AFTER_A_GAP),
+        loses_changes=True,
+    ),
+    Event(
+        "lost-data-folder", "Highwater's data folder is lost", lose_data_folder, causes=AFTER_A_GAP, loses_changes=True
+    ),
     # It is the last event, because its foreign keys stay.
-    Event("cascade", cascade, causes=(UNLOGGED_CASCADES, "foreign key", INCOMPLETE, MISSED_CHANGES)),
+    Event(
+        "cascade", "A delete cascades", cascade, causes=(UNLOGGED_CASCADES, "foreign key", INCOMPLETE, MISSED_CHANGES)
+    ),
 )

@@ -11,15 +11,17 @@ from typing import Any
 
 from testing.e2e.kafka_sink.bus import read_topic
 from testing.e2e.matrix import compare
+from testing.e2e.matrix.clock import Stopwatch
 from testing.e2e.matrix.compare import Check, Fault
 from testing.e2e.matrix.destinations import PIPELINE, Allowance, Target
 from testing.e2e.matrix.pipeline import CommandFailed, Pipeline, Slot
-from testing.e2e.matrix.rules import HIDDEN, Rule
+from testing.e2e.matrix.rules import Rule
 from testing.support import remedy
 from testing.support.iceberg_readers import ReaderError
 
 # In seconds.
 FIRST_POLL, LAST_POLL = 1.5, 6
+QUICK_POLL, QUICK_POLLS = 0.4, 10
 # These commands ask for consent, which a test without a terminal gives with a flag.
 NEEDS_CONSENT = re.compile(r"highwater pipeline (apply|recover|repair)\b")
 # A sentence can continue after a command, as in "highwater pipeline repair shop shows them".
@@ -101,16 +103,16 @@ class Judge:
 
     def _wait(self, tables: Callable[[Rule], Sequence[str]] | None, until_running: bool) -> None:
         """Waits until all is well twice in a row, or nothing has changed for `timeout` seconds."""
-        differences = self._compare(self.pipeline.targets, tables)
+        differences = self._compare(self._await_each(tables), tables)
         states: set[str] = set()
         earlier: list[Concern] = []
-        pause, changed_at, was_well = FIRST_POLL, time.monotonic(), False
+        pause, unchanged, was_well = FIRST_POLL, Stopwatch(), False
         while True:
             concerns = self.concerns()
             if until_running and self._run_remedies(concerns, earlier):
                 self.pipeline.write_all_tables()
-                differences = self._compare(self.pipeline.targets, tables)
-                pause, changed_at = FIRST_POLL, time.monotonic()
+                differences = self._compare(self._await_each(tables), tables)
+                pause, unchanged = FIRST_POLL, Stopwatch()
 
             open_concerns = concerns if until_running else []
             is_well = not differences and not open_concerns
@@ -119,21 +121,33 @@ class Judge:
             # A state that returns is no progress: the pipeline may be retrying for ever.
             if (state := str((differences, sorted(it.identity for it in concerns)))) not in states:
                 states.add(state)
-                changed_at = time.monotonic()
-            if not is_well and time.monotonic() - changed_at > self.timeout:
+                unchanged = Stopwatch()
+            if not is_well and unchanged.seconds() > self.timeout:
                 break
 
             time.sleep(FIRST_POLL if is_well else pause)
             earlier, was_well, pause = concerns, is_well, min(pause * 1.3, LAST_POLL)
             # A snapshot can still change a destination that was equal, so the last comparison covers all.
-            differences = self._compare(differences, tables)
-            if is_well:
-                differences = self._compare(self.pipeline.targets, tables)
+            differences = self._compare(self.pipeline.targets if is_well else differences, tables)
 
         for slot, faults in self._compare(self.pipeline.targets, tables).items():
             self.fail([slot], faults)
         for concern in open_concerns:
             self.fail(self._slots_of(concern), [self._fault_of(concern)])
+
+    def _await_each(self, tables: Callable[[Rule], Sequence[str]] | None) -> list[Slot]:
+        """Waits for one destination at a time, so that most are read once. Returns the rest if one does not follow."""
+        # The last destinations are the cheapest to read.
+        waiting = list(self.pipeline.targets)
+        polls = 0
+        while waiting and polls < QUICK_POLLS:
+            if self._compare(waiting[-1:], tables):
+                polls += 1
+                time.sleep(QUICK_POLL)
+            else:
+                polls = 0
+                waiting.pop()
+        return waiting
 
     def _compare(self, slots: Iterable[Slot], tables: Callable[[Rule], Sequence[str]] | None) -> Faults:
         """Returns the differences, which may still vanish. A leak is recorded at once."""
@@ -229,7 +243,7 @@ class Judge:
             self.fail(targets, [Fault(Check.LEAK, f"the server's log {leak.detail}")])
 
         for rule in (it for it in self.pipeline.rules if it.excluded_in_source):
-            if f"{HIDDEN}-{rule.name}" in str(read_topic(self.pipeline.server.kafka, PIPELINE)):
+            if rule.marker in str(read_topic(self.pipeline.server.kafka, PIPELINE)):
                 self.has_server_leaked = True
                 slots = [slot for slot, target in targets.items() if target.rule is rule]
                 self.fail(slots, [Fault(Check.LEAK, "the trail has a value that the source excludes")])

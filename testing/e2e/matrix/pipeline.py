@@ -2,29 +2,33 @@
 
 import itertools
 import json
+import os
 import re
+import subprocess
 import tempfile
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from testing.e2e.matrix.clock import TIMEOUT, Stopwatch, wait_until
 from testing.e2e.matrix.destinations import PIPELINE, Destination, Site, Target
 from testing.e2e.matrix.model import CreateTable, Definition, Model, Write
 from testing.e2e.matrix.rules import MASK_KEY, Rule
 from testing.e2e.matrix.servers import Servers
 from testing.e2e.matrix.sources import Source
-from testing.e2e.matrix.workload import COLUMNS, ITEMS, PARTS, Workload
+from testing.e2e.matrix.workload import ITEMS, PARTS, Workload
 from testing.support.server import Server, build
-from testing.support.waiting import wait_until
 
 # The names of a destination and a rule.
 Slot = tuple[str, str]
 
 # In seconds. The pause between transactions grows, so that a slow machine does not get ever more of them.
-FIRST_PAUSE, PAUSE_GROWTH = 0.3, 1.3
+FIRST_PAUSE, PAUSE_GROWTH = 0.3, 1.8
+# Applying a file starts dozens of destinations, one after the other.
+COMMAND_TIMEOUT = 4 * TIMEOUT
 PREREQUISITE = re.compile(r"ALTER TABLE \S+ REPLICA IDENTITY FULL")
 
 
@@ -53,12 +57,13 @@ class Pipeline:
 
         for rule in self.rules:
             for table, keys in (rule.items, ITEMS), (rule.parts, PARTS):
-                self.define(CreateTable(table, COLUMNS))
+                self.define(CreateTable(table, self.database.columns))
                 self.write(self.workload.fill(rule, table, keys))
         self.replace(self.routes)
         self.server.configure(
             f"worker.allowed_urls = {json.dumps(self.servers.allowed_urls())}\n"
             f"worker.allowed_paths = ['{self.servers.lakes}']\nworker.allowed_env = ['MASK_KEY']\n"
+            "worker.request_timeout_ms = 3600000\n"
         )
         self.start_server()
 
@@ -77,14 +82,14 @@ class Pipeline:
     def write_file(self, targets: Iterable[Target]) -> None:
         excluded = [entry for rule in self.rules for entry in rule.source_exclusions(self.model)]
         source = self.database.keys() | ({"exclude_columns": excluded} if excluded else {})
-        destinations = {target.name: target.keys() | target.rule.keys(self.model) for target in targets}
+        destinations = {it.name: it.keys() | it.rule.keys(self.model, self.database.key_column) for it in targets}
         self.file.write_text(json.dumps({"name": PIPELINE, "source": source, "destinations": destinations}, indent=1))
 
     def refusal(self, targets: Iterable[Target]) -> str:
         """Plans a file with these destinations, and runs the statements that it asks for. Returns a final refusal."""
         self.write_file(targets)
         done: set[str] = set()
-        while (plan := self.server.run(["pipeline", "plan", self.file])).returncode:
+        while (plan := self.run("pipeline", "plan", str(self.file))).returncode:
             statements = set(PREREQUISITE.findall(plan.stderr)) - done
             if not statements:
                 return plan.stderr
@@ -100,8 +105,23 @@ class Pipeline:
             for target in self.targets.values():
                 target.note_start()
 
+    def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Runs `highwater` with a timeout that allows for the machine's load."""
+        command = [os.path.abspath(self.server.binary), *arguments]
+        stopwatch = Stopwatch()
+        with subprocess.Popen(
+            command, env=self.server.environment(), cwd=self.server.folder, text=True,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        ) as child:  # fmt: skip
+            while stopwatch.seconds() < COMMAND_TIMEOUT:
+                with suppress(subprocess.TimeoutExpired):
+                    output, errors = child.communicate(timeout=5)
+                    return subprocess.CompletedProcess(command, child.returncode, output, errors)
+            child.kill()
+        raise subprocess.TimeoutExpired(command, COMMAND_TIMEOUT)
+
     def highwater(self, *arguments: str) -> str:
-        done = self.server.run(arguments)
+        done = self.run(*arguments)
         if done.returncode:
             raise CommandFailed(done.stdout + done.stderr)
         return done.stdout + done.stderr

@@ -12,11 +12,16 @@ from testing.e2e.matrix.model import Row
 ROW_OPERATIONS = ("r", "c", "u", "d")
 STREAM_OPERATIONS = {"INSERT": "c", "UPDATE": "u", "DELETE": "d", "TRUNCATE": "t"}
 
+# ServiceNow adds these fields to every table, and names the key `sys_id`.
+SYSTEM_FIELDS = ("sys_created_on", "sys_created_by", "sys_updated_on", "sys_updated_by", "sys_mod_count")
+MODEL_NAMES = {"sys_id": "id"}
+
 
 def as_text(values: Mapping[str, object], unchanged: Iterable[str] = ()) -> Row:
-    """Returns a row with lower-case names and its values as text."""
+    """Returns a row with the model's names, and its values as text."""
     row = {name.lower(): None if value is None else str(value) for name, value in values.items()}
-    return row | {name.lower(): UNCHANGED for name in unchanged}
+    row |= {name.lower(): UNCHANGED for name in unchanged}
+    return {MODEL_NAMES.get(name, name): value for name, value in row.items() if name not in SYSTEM_FIELDS}
 
 
 @dataclass(frozen=True)

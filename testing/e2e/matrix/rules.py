@@ -10,12 +10,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from testing.e2e.matrix.model import SHORT_LENGTH, Column, Model, Row
+from testing.e2e.matrix.model import SHORT_LENGTH, Column, Model, Row, Type
 
-# Every value that must not arrive begins with this text.
+# Every value that must not arrive has this text.
 HIDDEN = "HIDDEN"
 MASK_KEY = "the-mask-key-of-the-matrix"
 HASH = "hash"
+HASH_DIGITS = 32
 SECRETS = ("secret", "pin")
 SELECTED_REGION = "eu"
 
@@ -25,6 +26,7 @@ class Rule:
     """Columns are given by id. A rule applies to the two first tables, and not to one that is added later."""
 
     name: str
+    title: str
     excluded_in_source: tuple[str, ...] = ()
     filters: bool = False
     masks: Mapping[str, str] = field(default_factory=dict)
@@ -47,6 +49,11 @@ class Rule:
         """The table that an event adds."""
         return f"{self.name}_notes"
 
+    @property
+    def marker(self) -> str:
+        """The word in each value that the rule hides. A gate counts it, because it is between << and >>."""
+        return f"{HIDDEN}_{self.name}"
+
     def tables(self, model: Model) -> list[str]:
         return [name for name in (self.items, self.parts, self.notes) if name in model.tables]
 
@@ -68,7 +75,7 @@ class Rule:
         if table == self.notes:
             return {each.name: row[each.id] for each in columns}
         sent = filter(self._sends, columns)
-        return {self.renames.get(each.id, each.name): self._masked(each.id, row[each.id]) for each in sent}
+        return {self.renames.get(each.id, each.name): self._masked(each, row[each.id]) for each in sent}
 
     def _sends(self, column: Column) -> bool:
         if self.listed:
@@ -83,12 +90,13 @@ class Rule:
         tables = {name: model.tables[name] for name in (self.items, self.parts)}
         return [f"{name}.{it.name}" for name, table in tables.items() for it in table.columns if not self._sends(it)]
 
-    def _masked(self, column_id: str, value: str | None) -> str | None:
-        if value is None or column_id not in self.masks:
+    def _masked(self, column: Column, value: str | None) -> str | None:
+        if value is None or column.id not in self.masks:
             return value
-        if self.masks[column_id] != HASH:
-            return self.masks[column_id]
-        return hmac.new(MASK_KEY.encode(), value.encode(), hashlib.sha256).hexdigest()[:SHORT_LENGTH]
+        if self.masks[column.id] != HASH:
+            return self.masks[column.id]
+        digits = SHORT_LENGTH if column.type is Type.SHORT else HASH_DIGITS
+        return hmac.new(MASK_KEY.encode(), value.encode(), hashlib.sha256).hexdigest()[:digits]
 
     def source_exclusions(self, model: Model) -> list[str]:
         """Returns the entries of the source's `exclude_columns`, with the present names."""
@@ -99,7 +107,7 @@ class Rule:
         entries = (entry.partition(".") for entry in self.source_exclusions(model))
         return [column for name, _, column in entries if name == table]
 
-    def keys(self, model: Model) -> dict[str, Any]:
+    def keys(self, model: Model, key_column: str = "id") -> dict[str, Any]:
         """Returns the keys of a destination in the pipeline file, with the present names."""
         keys: dict[str, Any] = {"tables": [f"{self.name}_*"]}
         if self.filters:
@@ -111,7 +119,7 @@ class Rule:
                 keys["exclude_columns"] = generated
         if self.listed:
             keys["columns"] = {
-                table: [each.name for each in model.tables[table].columns if each.id in self.listed]
+                table: [key_column, *(it.name for it in model.tables[table].columns[1:] if it.id in self.listed)]
                 for table in (self.items, self.parts)
             }
         if self.renames:
@@ -126,9 +134,14 @@ class Rule:
 
 
 RULES = (
-    Rule("none"),
-    Rule("exclusion", excluded_in_source=SECRETS),
-    Rule("where", filters=True),
-    Rule("mask", masks={"secret": HASH, "pin": "redacted"}),
-    Rule("columns", listed=("id", "item", "title", "code", "zone", "spare"), renames={"title": "label"}),
+    Rule("none", "No rule"),
+    Rule("exclusion", "`exclude_columns` in the source", excluded_in_source=SECRETS),
+    Rule("where", "`where` with a comparison", filters=True),
+    Rule("mask", "`mask` with a hash and a constant", masks={"secret": HASH, "pin": "redacted"}),
+    Rule(
+        "columns",
+        "`columns` with `rename`",
+        listed=("id", "item", "title", "code", "zone", "spare"),
+        renames={"title": "label"},
+    ),
 )

@@ -1,16 +1,21 @@
-"""Runs cells: one pipeline for each source passes through the events, and is replaced in part or whole if it fails."""
+"""Runs cells: each pipeline passes through the events, and is replaced in part or whole if it fails."""
 
+import json
 import re
 import subprocess
 import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
+from pathlib import Path
 
-from testing.e2e.matrix.cells import Cell
+from testing.e2e.matrix.cells import Cell, by_pipeline
+from testing.e2e.matrix.clock import TIMEOUT
 from testing.e2e.matrix.compare import Check, Fault
 from testing.e2e.matrix.destinations import DESTINATIONS, PIPELINE
 from testing.e2e.matrix.events import EVENTS, FIRST_COPY, Event
@@ -18,9 +23,9 @@ from testing.e2e.matrix.judge import Faults, Judge
 from testing.e2e.matrix.pipeline import CommandFailed, Pipeline, Slot
 from testing.e2e.matrix.rules import RULES
 from testing.e2e.matrix.sources import SOURCES, Source
+from testing.support.paths import REPOSITORY
 
-# In seconds. A cell fails if it is wrong, and nothing has changed for this long.
-TIMEOUT = 90
+RESULTS = Path(REPOSITORY, "target/matrix.jsonl")
 # The errors that end an event early: of a command, of a server or its client, and of a wait.
 INTERRUPTIONS = (CommandFailed, RuntimeError, OSError, subprocess.TimeoutExpired)
 
@@ -40,12 +45,33 @@ class Result:
     def __str__(self) -> str:
         return "\n    ".join([f"{self.outcome} {self.cell}", *map(str, self.faults)])
 
+    def as_json(self) -> str:
+        return json.dumps(self.cell._asdict() | {"outcome": self.outcome, "faults": list(map(str, self.faults))})
 
-def run(cells: Sequence[Cell], timeout: float = TIMEOUT) -> Iterator[Result]:
-    """Yields a result for each cell, and one for each other cell that fails beside them."""
-    for source in SOURCES:
-        if own := [cell for cell in cells if cell.source == source.name]:
-            yield from SourceRun(source, own, timeout).results()
+
+def run(cells: Sequence[Cell], timeout: float = TIMEOUT, file: Path = RESULTS, jobs: int = 1) -> list[Result]:
+    """Returns a result for each cell, and one for each other cell that fails beside them.
+
+    Each result is also written to `file` as soon as it is known. `jobs` pipelines run at once.
+    """
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text("")
+    groups = by_pipeline(cells)
+    run_group = partial(run_pipeline, timeout=timeout, file=file)
+    if jobs == 1:
+        return [result for group in groups for result in run_group(group)]
+    with ProcessPoolExecutor(jobs) as pool:
+        return [result for results in pool.map(run_group, groups) for result in results]
+
+
+def run_pipeline(cells: Sequence[Cell], timeout: float, file: Path) -> list[Result]:
+    source = next(it for it in SOURCES if it.name == cells[0].source)
+    results = []
+    for result in PipelineRun(source, cells, timeout).results():
+        results.append(result)
+        with file.open("a") as lines:
+            lines.write(result.as_json() + "\n")
+    return results
 
 
 def kinds(faults: Sequence[Fault]) -> set[str]:
@@ -53,12 +79,14 @@ def kinds(faults: Sequence[Fault]) -> set[str]:
     return {re.sub(r"\d+|such as.*", "", str(fault)) for fault in faults}
 
 
-class SourceRun:
+class PipelineRun:
     def __init__(self, source: Source, cells: Sequence[Cell], timeout: float) -> None:
         self.source = source
         self.cells = cells
         self.timeout = timeout
         self.slots = list(dict.fromkeys((cell.destination, cell.rule) for cell in cells))
+        self.title = f"{source.name} {','.join(dict.fromkeys(cell.rule for cell in cells))}"
+        self.events = [event for event in EVENTS if any(cell.event == event.name for cell in cells)]
         self.stack = ExitStack()
         self.pipeline: Pipeline | None = None
         self.refused: set[Slot] = set()
@@ -69,7 +97,7 @@ class SourceRun:
 
     def results(self) -> Iterator[Result]:
         with self.stack:
-            for event in (it for it in EVENTS if any(cell.event == it.name for cell in self.cells)):
+            for event in self.events:
                 faults = self.pass_through(event) | self.rejected
                 for slot in self.slots:
                     cell = Cell(self.source.name, *slot, event.name)
@@ -98,10 +126,11 @@ class SourceRun:
             judge.fail(pipeline.targets, [Fault(check, str(error).strip()[-1500:])])
             self.discard_pipeline()
         else:
-            if event.name != self.cells[-1].event:
+            if event is not self.events[-1]:
                 self.prepare_next_event(pipeline, judge)
 
-        progress = f"{self.source.name} {event.name}: {time.monotonic() - began:.0f} s, {len(judge.faults)} failed"
+        place = f"{self.title} {self.events.index(event) + 1}/{len(self.events)}"
+        progress = f"{place} {event.name}: {time.monotonic() - began:.0f} s, {len(judge.faults)} failed"
         print(progress, *judge.commands, sep="\n    ran ", file=sys.stderr)
         return dict(judge.faults)
 
@@ -110,17 +139,20 @@ class SourceRun:
         slots = set(self.slots) - self.refused - self.rejected.keys()
         routes = [(it, rule) for it in DESTINATIONS for rule in RULES if (it.name, rule.name) in slots]
         pipeline = Pipeline(self.stack, self.source, routes)
-        if not pipeline.refusal(pipeline.targets.values()):
-            return pipeline
+        self.leave_out_refused(pipeline, [slot for slot in pipeline.targets if slot[0] in self.source.refusals])
+        if pipeline.targets and pipeline.refusal(pipeline.targets.values()):
+            self.leave_out_refused(pipeline, list(pipeline.targets))
+        return pipeline
 
-        for slot, target in list(pipeline.targets.items()):
-            if refusal := pipeline.refusal([target]):
+    def leave_out_refused(self, pipeline: Pipeline, slots: Sequence[Slot]) -> None:
+        """Plans each of these destinations by itself."""
+        for slot in slots:
+            if refusal := pipeline.refusal([pipeline.targets[slot]]):
                 del pipeline.targets[slot]
                 if (reason := self.source.refusals.get(slot[0])) and reason in refusal:
                     self.refused.add(slot)
                 else:
                     self.rejected[slot] = [Fault(Check.PLAN, refusal.strip()[-1500:])]
-        return pipeline
 
     def fill(self, pipeline: Pipeline) -> None:
         """Fills the new destinations. A fault that lasts is reported by the next event."""

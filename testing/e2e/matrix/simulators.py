@@ -1,15 +1,18 @@
-"""Runs the model's steps in the simulated SQL Server and Oracle."""
+"""Runs the model's steps in the simulated SQL Server, Oracle and ServiceNow."""
 
+import os
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from testing.e2e.matrix import model
 from testing.e2e.matrix.databases import DATABASE, Database, SqlDatabase, copy_rows
 from testing.e2e.matrix.model import Definition, Model, Row, Table, Write
-from testing.e2e.matrix.workload import CHUNK_ROWS
+from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS
 from testing.e2e.migrations.oracle import SimulatedOracle
+from testing.support import servicenow_instance
 from testing.support.sqlserver_database import CAPTURE, CAPTURE_PASSWORD, Double
 
 
@@ -139,6 +142,66 @@ class Oracle(Database):
 
     def discard_log(self) -> None:
         self.simulator.run("purge")
+
+
+class ServiceNow(Database):
+    """The instance has no transactions. Its text has no length, and an empty value is NULL."""
+
+    schema = "public"
+    key_column = "sys_id"
+    columns = tuple(replace(it, type=model.Type.LONG) if it.type is model.Type.SHORT else it for it in COLUMNS)
+    is_polled = True
+
+    def __init__(self, stack: ExitStack, _: Path) -> None:
+        untyped: Any = servicenow_instance
+        self.instance = untyped.Instance(untyped.build()[1], os.devnull)
+        stack.callback(self.instance.stop)
+        self.tables: list[str] = []
+
+    def keys(self) -> dict[str, Any]:
+        settings = {
+            "snow.source.batch.size": CHUNK_ROWS,
+            "snow.source.poll.interval.ms": 1000,
+            "snow.source.overlap.seconds": 2,
+            "snow.dictionary.interval.ms": 10_000,
+        }
+        url = f"servicenow://{servicenow_instance.USER}:{servicenow_instance.PASSWORD}@{self.instance.address}"
+        return {"url": url, "tables": self.tables, "settings": settings}
+
+    def run(self, sql: str) -> object:
+        raise RuntimeError("ServiceNow runs no SQL")
+
+    def write(self, tables: Model, steps: Sequence[Write]) -> None:
+        for step in steps:
+            if step.values is None:
+                self.instance.ask("DELETE", f"/api/now/table/{step.table}/{step.key}")
+                continue
+            table = tables.tables[step.table]
+            defaults: Row = {it.id: it.default for it in table.columns if it.default and step.key not in table.rows}
+            values = {name: value or "" for name, value in (defaults | step.values).items()}
+            self.instance.steer("write", {"table": step.table, "id": str(step.key), "cells": values})
+
+    def define(self, tables: Model, step: Definition) -> None:
+        match step:
+            case model.CreateTable():
+                self.instance.steer("create", {"table": step.table})
+                self.tables.append(step.table)
+                for each in step.columns[1:]:
+                    self.add_field(step.table, each)
+            case model.AddColumn():
+                self.add_field(step.table, step.column)
+            case model.DropColumn():
+                self.instance.steer("define", {"table": step.table, "field": step.column})
+            case _:
+                raise NotImplementedError(step)
+
+    def add_field(self, table: str, column: model.Column) -> None:
+        kind = "integer" if column.type is model.Type.INTEGER else "string"
+        field = {"table": table, "field": column.name, "internal_type": kind, "default": column.default}
+        self.instance.steer("define", field)
+
+    def discard_log(self) -> None:
+        raise RuntimeError("ServiceNow has no log")
 
 
 def wide_columns(table: Table) -> list[model.Column]:

@@ -12,6 +12,7 @@ from testing.e2e.matrix import databases, simulators
 @dataclass(frozen=True)
 class Source:
     name: str
+    title: str
     start: Callable[[ExitStack, Path], databases.Database]
     # The events that cannot be staged, each with the reason. They have no cells.
     lacks: Mapping[str, str] = field(default_factory=dict)
@@ -23,16 +24,24 @@ class Source:
     has_own_clock: bool = False
     # The destinations that cannot work, each with words of the plan's refusal. Any other refusal is a failure.
     refusals: Mapping[str, str] = field(default_factory=dict)
+    # Whether CI has its server.
+    is_in_ci: bool = True
 
 
 UNLOGGED_CASCADES = "MYSQL_CASCADE_NOT_LOGGED"
 
 SOURCES = (
-    Source("postgres", databases.Postgres, {"add-generated-column": "only release 18 publishes such a column"}),
-    Source("mariadb", databases.MySql, cascade_limit=UNLOGGED_CASCADES),
-    Source("mysql", partial(databases.MySql, release="8.4"), cascade_limit=UNLOGGED_CASCADES),
+    Source(
+        "postgres",
+        "PostgreSQL",
+        databases.Postgres,
+        {"add-generated-column": "only release 18 publishes such a column"},
+    ),
+    Source("mariadb", "MariaDB", databases.MySql, cascade_limit=UNLOGGED_CASCADES),
+    Source("mysql", "MySQL", partial(databases.MySql, release="8.4"), cascade_limit=UNLOGGED_CASCADES, is_in_ci=False),
     Source(
         "sqlserver",
+        "SQL Server",
         simulators.SqlServer,
         {
             "add-generated-column": "change tables have no values of a computed column",
@@ -44,6 +53,7 @@ SOURCES = (
     ),
     Source(
         "oracle",
+        "Oracle",
         simulators.Oracle,
         {
             "add-generated-column": "redo has no values of a virtual column",
@@ -62,6 +72,26 @@ SOURCES = (
             "drop-column",
             "drop-hidden-column",
         ),
+        has_own_clock=True,
+        refusals={"kafka": "debezium"},
+    ),
+    Source(
+        "servicenow",
+        "ServiceNow",
+        simulators.ServiceNow,
+        {
+            "add-generated-column": "the simulator has no calculated fields",
+            "widen-column": "a text field is copied without its length",
+            "rejected-schema-change": "a text field is copied without its length",
+            "retype-column": "the column of a text field never changes its type",
+            "retype-partitioning-column": "the column of a text field never changes its type",
+            "rename-column": "a field cannot be renamed",
+            "rename-hidden-column": "a field cannot be renamed",
+            "rebuild-table": "a table cannot be renamed",
+            "cancelled-snapshot": "the test cannot hold a compressed response at a row",
+            "gap": "there is no log to lose",
+            "cascade": "the simulator does not cascade deletes",
+        },
         has_own_clock=True,
         refusals={"kafka": "debezium"},
     ),

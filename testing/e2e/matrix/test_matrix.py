@@ -1,12 +1,14 @@
-"""Runs every cell, and shows that a damaged destination fails its cell."""
+"""Runs the cells, and shows that a damaged destination fails its cell."""
 
-# suite: full timeout=14400 packages=pymssql==2.4.8
+# suite: part=matrix/selection only=.Selection. full timeout=3600 packages=pymssql==2.4.8
+# suite: part=matrix/all skip=.Selection. full timeout=14400 packages=pymssql==2.4.8
 
 import unittest
 from contextlib import ExitStack
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import all_cells
+from testing.e2e.matrix.cells import all_cells, ci_cells
+from testing.e2e.matrix.clock import TIMEOUT
 from testing.e2e.matrix.compare import Check
 from testing.e2e.matrix.destinations import DESTINATIONS
 from testing.e2e.matrix.judge import Judge
@@ -15,13 +17,19 @@ from testing.e2e.matrix.rules import HIDDEN, RULES
 from testing.e2e.matrix.sources import SOURCES
 
 
+def assert_none_failed(results):
+    if failed := [str(it) for it in results if it.outcome is runner.Outcome.FAILED]:
+        raise AssertionError("\n".join(failed))
+
+
+class Selection(unittest.TestCase):
+    def test_no_cell_of_the_selection_fails(self):
+        assert_none_failed(runner.run(ci_cells(), file=runner.RESULTS.with_stem("matrix-selection")))
+
+
 class Cells(unittest.TestCase):
     def test_no_cell_fails(self):
-        for source in SOURCES:
-            with self.subTest(source.name):
-                results = runner.run([cell for cell in all_cells() if cell.source == source.name])
-                failed = [str(it) for it in results if it.outcome is runner.Outcome.FAILED]
-                self.assertFalse(len(failed), "\n".join(failed))
+        assert_none_failed(runner.run(all_cells(), jobs=3))
 
 
 class Damage(unittest.TestCase):
@@ -30,7 +38,7 @@ class Damage(unittest.TestCase):
         pipeline = Pipeline(self.enterContext(ExitStack()), SOURCES[0], routes)
         self.assertEqual(pipeline.refusal(pipeline.targets.values()), "")
         pipeline.apply()
-        judge = Judge(pipeline, (), False, runner.TIMEOUT)
+        judge = Judge(pipeline, (), False, TIMEOUT)
         judge.conclude()
         self.assertEqual(judge.faults, {})
 

@@ -5,7 +5,7 @@
 import unittest
 from dataclasses import replace
 
-from testing.e2e.matrix import cells, compare, model
+from testing.e2e.matrix import cells, compare, manual, model
 from testing.e2e.matrix.compare import UNCHANGED, Check, RowEvent
 from testing.e2e.matrix.destinations import DESTINATIONS
 from testing.e2e.matrix.events import EVENTS
@@ -109,14 +109,14 @@ class Tables(unittest.TestCase):
     def test_a_topic_keeps_old_columns_until_a_row_changes(self):
         self.model.define(model.RenameColumn(WHERE.items, "title", "heading"))
         self.assertEqual(self.faults(self.rows, keeps_layouts=True), "")
-        self.assertIn("176 rows are different", self.faults(self.rows))
+        self.assertIn(f"{len(self.rows)} rows are different", self.faults(self.rows))
         self.model.write(Write(WHERE.items, 1, {}))
         self.assertIn("1 rows are different", self.faults(self.rows, keeps_layouts=True))
         self.model.define(model.AddColumn(WHERE.items, column("state", default="new")))
-        self.assertIn("176 rows are different", self.faults(self.rows, keeps_layouts=True))
+        self.assertIn(f"{len(self.rows)} rows are different", self.faults(self.rows, keeps_layouts=True))
 
     def test_a_planted_value_is_found_in_any_text(self):
-        [leak] = compare.leaks(f'{{"before": {{"pin": "{HIDDEN}-mask-p17"}}}}')
+        [leak] = compare.leaks(f'{{"before": {{"pin": "<<{MASK.marker}>>p17"}}}}')
         self.assertIs(leak.check, Check.LEAK)
 
 
@@ -155,6 +155,25 @@ class Events(unittest.TestCase):
             self.assertEqual(bool(compare.event_faults(self.due[:1], [found])), is_wrong)
 
 
+class PolledEvents(unittest.TestCase):
+    def setUp(self):
+        tables = filled(WHERE).model
+        tables.changes.clear()
+        for values in {"title": "a"}, {"region": "us"}, {"title": "b"}, {"region": "eu"}:
+            tables.write(Write(WHERE.items, 1, values))
+        self.due = compare.polled_dues(WHERE, [(change, False) for change in tables.changes])
+        self.events = [each.event for each in self.due]
+
+    def test_every_version_but_the_last_may_be_missed(self):
+        self.assertEqual([each.operation for each in self.events], ["u", "d", "d", "u"])
+        for found in self.events, self.events[-1:]:
+            self.assertEqual(compare.event_faults(self.due, found), [])
+
+    def test_a_missing_last_version_a_repeat_or_another_order_is_found(self):
+        for found in self.events[:-1], self.events[-1:] * 2, self.events[::-1]:
+            self.assertTrue(compare.event_faults(self.due, found), found)
+
+
 class Receivers(unittest.TestCase):
     def test_a_snapshot_removes_rows_at_its_begin_or_its_end(self):
         for removes_at_end in False, True:
@@ -188,6 +207,19 @@ class Selection(unittest.TestCase):
         chosen = cells.pairwise(every)
         self.assertEqual(cells.pairs(chosen), cells.pairs(every))
         self.assertLess(len(chosen), len(every) / 10)
+
+    def test_ci_lacks_only_the_pairs_of_the_sources_that_it_cannot_start(self):
+        absent = {source.name for source in SOURCES if not source.is_in_ci}
+        lacking = cells.pairs(cells.all_cells()) - cells.pairs(cells.ci_cells())
+        self.assertEqual(lacking, {("source and rule", source, rule.name) for source in absent for rule in RULES})
+
+    def test_every_cell_is_in_one_pipeline_and_ci_has_one_for_each_source(self):
+        every = cells.all_cells()
+        self.assertEqual(sorted(cell for group in cells.by_pipeline(every) for cell in group), sorted(every))
+        self.assertEqual(len(cells.by_pipeline(cells.ci_cells())), sum(source.is_in_ci for source in SOURCES))
+
+    def test_the_manual_is_current(self):
+        self.assertEqual(manual.PAGE.read_text(), manual.page(), "run python3 -m testing.e2e.matrix.manual")
 
     def test_every_name_in_the_declarations_exists(self):
         events, destinations = {it.name for it in EVENTS}, {it.name for it in DESTINATIONS}

@@ -5,7 +5,7 @@ import random
 from collections.abc import Iterable
 
 from testing.e2e.matrix.model import Model, Row, Type, Write, column
-from testing.e2e.matrix.rules import HIDDEN, SECRETS, SELECTED_REGION, Rule
+from testing.e2e.matrix.rules import SECRETS, SELECTED_REGION, Rule
 
 COLUMNS = (
     column("id", Type.INTEGER),
@@ -13,11 +13,12 @@ COLUMNS = (
     *map(column, ("region", "title", "code", "zone", "spare", *SECRETS)),
 )
 # The size of a snapshot's chunk and of a sink's batch. Even a filtered table of parts is larger.
-CHUNK_ROWS = 25
-PARTS = range(1, 46)
-ITEMS = range(1, 221)
+# Every destination decodes the rows of all rules, so the tables are no larger than they must be.
+CHUNK_ROWS = 10
+PARTS = range(1, 21)
 # Events choose their rows among the items up to this key, and the continuous writes leave those alone.
-LAST_RESERVED = 200
+LAST_RESERVED = 900
+ITEMS = (*range(1, 27), *range(LAST_RESERVED + 1, LAST_RESERVED + 7))
 
 
 class Workload:
@@ -30,8 +31,8 @@ class Workload:
         """Returns new values for the columns that an update changes."""
         number = next(self.numbers)
         row: Row = {"region": SELECTED_REGION if is_selected else "us", "title": f"t{number}"}
-        prefix = f"{HIDDEN}-{rule.name}" if rule.hides_secrets(table, row) else "shown"
-        row |= {name: f"{prefix}-{name[0]}{number}" for name in SECRETS}
+        prefix = f"<<{rule.marker}>>" if rule.hides_secrets(table, row) else "shown-"
+        row |= {name: f"{prefix}{name[0]}{number}" for name in SECRETS}
         row["spare"] = None if number % 5 == 0 else f"s{number}"
         return {each.id: row[each.id] for each in self.model.tables[table].columns if each.id in row}
 
