@@ -13,7 +13,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{DefinitionReader, SchemaLevel};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy;
-use highwater_control::remedy::RETRY;
+use highwater_control::remedy::{Choice, RETRY};
 use highwater_control::selection::internal::selectable_tables;
 use highwater_control::selection::{Narrowing, is_bookkeeping, selected};
 use highwater_control::text::{cut, plain, printable};
@@ -107,8 +107,10 @@ impl SchemaRequest<'_> {
             (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => "",
             (Some(SchemaLevel::None), _) => "none",
             (Some(_), Some(key)) => {
-                let what = format!("--schema cannot be combined with this value of {key}");
-                return Err(CommandError::usage(what).remedy("omit one of them"));
+                let what =
+                    format!("a copy of the schema cannot be combined with this value of {key}");
+                let remedy = remedy!["omit ", Choice::Schema, " or that setting"];
+                return Err(CommandError::usage(what).remedy(remedy));
             }
             (Some(level), None) => level.name(),
             (None, None) if self.is_sink_new && self.source.is_some() && sink[LEVEL].is_null() => {
@@ -560,7 +562,8 @@ impl SchemaCopySteps {
 
         omissions.sort();
         omissions.dedup();
-        if let Some(summary) = summary_of(&omissions) {
+        let full = operator.wording(Choice::SchemaLevel(SchemaLevel::Full).into());
+        if let Some(summary) = summary_of(&omissions, &full) {
             operator.note(&summary);
         }
         if self.shaped_source.is_some()
@@ -571,7 +574,7 @@ impl SchemaCopySteps {
 
         for group in omissions.chunk_by(|first, second| first.reason == second.reason) {
             let heading = match &group[0].reason {
-                Reason::NeedsFull => "Left out of the target; --schema full adds them:".to_owned(),
+                Reason::NeedsFull => format!("Left out of the target; {full} adds them:"),
                 Reason::AtCutover if is_by_hand => {
                     "Left out, because they would act on the sink's writes; add them at the cut-over:"
                         .to_owned()
@@ -612,8 +615,10 @@ impl SchemaCopySteps {
             if let Some(grant) = self.grant.as_ref()
                 && group[0].reason == Reason::AtCutover
             {
+                let unchecked = Choice::sink_setting("foreign.key.checks", "false");
                 operator.detail(&format!(
-"  To get them earlier, let an administrator run {grant}; then {RETRY} with --sink-set foreign.key.checks=false"
+                    "  To get them earlier, let an administrator run {grant}; then {RETRY} with {}",
+                    operator.wording(unchecked.into())
                 ));
             }
         }
@@ -646,8 +651,9 @@ fn has_any_setting(config: &Value, prefixes: &[&str]) -> bool {
     })
 }
 
-/// Counts the objects that are left out on purpose, by kind.
-fn summary_of(omissions: &[Omission]) -> Option<String> {
+/// Counts the objects that are left out on purpose, by kind. `full` names the option that copies
+/// the full schema.
+fn summary_of(omissions: &[Omission], full: &str) -> Option<String> {
     let mut kinds: Vec<_> = omissions
         .iter()
         .filter(|it| !matches!(it.reason, Reason::Rejected(_)))
@@ -658,7 +664,7 @@ fn summary_of(omissions: &[Omission]) -> Option<String> {
     let counts: Vec<_> =
         kinds.chunk_by(PartialEq::eq).map(|same| format!("{} ({})", same[0], same.len())).collect();
     let needs_full = omissions.iter().any(|it| it.reason == Reason::NeedsFull);
-    let more = if needs_full { "; --schema full adds more" } else { "" };
+    let more = if needs_full { format!("; {full} adds more") } else { String::new() };
 
     if counts.is_empty() {
         return None;
