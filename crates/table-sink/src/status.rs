@@ -1,5 +1,6 @@
 //! Derives a sink's warnings from the states of its copies, so each ends with its cause. No I/O.
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::Fact;
 use highwater_destination::internal::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
 
@@ -35,7 +36,7 @@ pub fn defect_warning(copy: &str, table: &str, state: &CopyState) -> Option<Stri
 /// Collects the status of a sink's copies.
 #[derive(Default)]
 pub struct CopyStatus<'a> {
-    warnings: Vec<String>,
+    warnings: Vec<CodedWarning>,
     incomplete: Vec<&'a str>,
     kept: Vec<(&'a str, &'a KeptRows)>,
 }
@@ -44,7 +45,7 @@ impl<'a> CopyStatus<'a> {
     /// Reports a copy's defect, and lists its table among those that need a snapshot.
     pub fn add_defect(&mut self, copy: &str, table: &'a str, state: &CopyState) {
         if let Some(warning) = defect_warning(copy, table, state) {
-            self.warnings.push(warning);
+            self.warn(warning_code::COPY_INCOMPLETE, table, warning);
             self.incomplete.push(table);
         }
     }
@@ -52,22 +53,28 @@ impl<'a> CopyStatus<'a> {
     /// Reports the rows that the guard on removals has kept in a copy.
     pub fn add_kept_rows(&mut self, table: &'a str, state: &'a CopyState) {
         if let Some(rows) = state.kept_rows() {
-            self.warnings.push(format!("{}; {}", rows.report(table), rows.remedy()));
+            self.warn(
+                warning_code::ROWS_KEPT,
+                table,
+                format!("{}; {}", rows.report(table), rows.remedy()),
+            );
             self.kept.push((table, rows));
         }
     }
 
     /// Adds a warning of the sink's own.
-    pub fn warn(&mut self, warning: String) {
-        self.warnings.push(warning);
+    pub fn warn(&mut self, code: &str, subject: &str, text: String) {
+        self.warnings.push(CodedWarning::new(code, [subject], text));
     }
 
     /// Returns the facts. `swept_rows` counts the rows that this task's snapshots have removed.
     pub fn into_facts(mut self, swept_rows: u64) -> Vec<Fact> {
+        // Warnings that may be acknowledged must not displace the others.
+        self.warnings.sort_by_key(|warning| warning.code == warning_code::NEEDS_REVIEW);
         self.warnings.truncate(MAX_WARNINGS);
         let mut facts = kept_rows_facts(self.kept);
         facts.push(("tables_incomplete", self.incomplete.join(", ")));
-        facts.push(("warnings", self.warnings.join("\n")));
+        self.warnings.iter().for_each(|warning| warning.report(&mut facts));
         facts.retain(|(_, text)| !text.is_empty());
 
         if swept_rows > 0 {

@@ -170,6 +170,48 @@ class Acknowledgements(WarningsTest):
         self.wait_for("running", "may have missed changes of public.late")
         self.assertEqual(self.severities("WEBHOOK_COPY_DIFFERS"), {"note"})
 
+    def test_each_gap_of_an_event_webhook_is_acknowledged_by_itself(self):
+        self.serve()
+        self.write({"hook": {"url": self.receiver.origin, "mode": "events"}})
+        self.apply()
+        self.sql("INSERT INTO orders VALUES (2, 'sent')")
+        wait_until("the change arrives", lambda: '"sent"' in self.sent())
+
+        for number in 3, 4:
+            self.highwater("connector", "stop", "shop")
+            self.wait_for("paused")
+            self.sql(f"INSERT INTO orders VALUES ({number}, 'skipped')")
+            lsn = self.sql("SELECT pg_current_wal_lsn()")
+            self.highwater("offsets", "set", "shop", f"lsn={lsn}", "--allow-skip", "--reason", "test")
+            self.highwater("connector", "resume", "shop")
+            self.sql(f"INSERT INTO orders VALUES (-{number}, 'sent')")
+            self.wait_for("degraded", "--code WEBHOOK_MISSED_CHANGES")
+            self.run_printed_commands()
+            self.wait_for("running", "may have missed changes")
+
+        self.assertEqual(len(self.status()["acknowledged"]), 1)
+        self.server.stop()
+        self.serve()
+        self.wait_for("running", "may have missed changes")
+        self.assertEqual(self.severities("WEBHOOK_COPY_DIFFERS"), {"note"})
+
+    def test_a_receiver_that_differs_is_repaired_and_never_accepted(self):
+        self.serve()
+        settings = {"http.body": "row", "errors.tolerance": "all"}
+        self.write({"hook": {"url": self.receiver.origin, "mode": "copy", "settings": settings}})
+        self.apply()
+
+        for column in "card", "name":
+            self.sql(f"ALTER TABLE customers DROP {column}; UPDATE customers SET id = id")
+            self.wait_for("degraded", f"column {column} of public.customers was removed")
+            command = shlex.split(re.findall(r"is repaired: highwater (.*)", self.show())[-1])
+            self.assertIn("cannot be acknowledged", self.highwater(*command[:-1], code=3))
+            self.highwater(*command)
+            self.wait_for("running")
+            self.assertNotIn("was removed", self.show())
+            self.assertEqual(self.severities("WEBHOOK_COPY_DIFFERS"), set())
+        self.assertNotIn("acknowledge", self.export_has_empty_plan())
+
     def test_unlogged_cascades_are_acknowledged_for_the_source_and_the_webhook(self):
         database = Database()
         self.addCleanup(database.stop)

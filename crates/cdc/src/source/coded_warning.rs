@@ -22,8 +22,12 @@ pub mod warning_code {
     pub const NOT_ENCRYPTED: &str = "NOT_ENCRYPTED";
     /// The warning has no code of its own.
     pub const OTHER: &str = "CONNECTOR_WARNING";
+    /// The guard on removals has kept rows that may exist only in the copy.
+    pub const ROWS_KEPT: &str = "ROWS_KEPT";
     /// A table list or a column rule does not follow a change of the source's names.
     pub const RULE_OUTDATED: &str = "RULE_OUTDATED";
+    /// A sink has stopped one table, and continues with the others.
+    pub const TABLE_STOPPED: &str = "TABLE_STOPPED";
     /// A table or its snapshot waits.
     pub const TABLE_WAITING: &str = "TABLE_WAITING";
     /// Several tables write to one topic.

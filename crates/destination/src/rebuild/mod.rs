@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::internal::ReadReason;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::internal::{RebuildLedger, RebuildStore, TableRebuild};
 use highwater_connector::text::shell_word;
 use highwater_connector::{
@@ -190,6 +191,7 @@ impl Rebuilds {
             "table {table} was not rebuilt, because the source did not finish reading it; fix the \
              cause that the server's log names, and run {command}"
         );
+        CodedWarning::new(warning_code::COPY_INCOMPLETE, [table], warning.clone()).add_to(facts);
         match facts.iter_mut().find(|(name, _)| *name == "warnings") {
             Some((_, others)) => *others = format!("{warning}\n{others}"),
             None => facts.push(("warnings", warning)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Fact, Retry, name_part};
 use highwater_destination::Reporter;
@@ -13,6 +14,9 @@ use super::lake::Lake;
 use crate::format::{Type, now_ms};
 use crate::settings::{DEFAULT_DECIMAL, ERASURE_AGE, STRING_COLUMNS, column_key, table_key};
 use crate::table;
+
+/// The code of the warnings about values that should no longer be in the lake.
+const VALUES_REMAIN: &str = "ICEBERG_VALUES_REMAIN";
 
 /// The time after which a table whose changes are hidden counts as incomplete.
 const MAX_HIDDEN_MS: i64 = 5 * 60_000;
@@ -49,17 +53,19 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     status.add_kept_rows(lake, &departed);
     status.add_defects(lake, &departed);
     status.add_hidden(lake, &departed);
-    status.warnings.extend(ineffective_settings(lake));
+    for text in ineffective_settings(lake) {
+        status.warnings.push(CodedWarning::general(warning_code::WITHOUT_EFFECT, text));
+    }
     status.facts.extend(missing_source(lake).map(|text| ("migrations_unchecked", text)));
     status.warnings.extend(erasure_warning(lake));
     status.warnings.extend(snapshot_warning(lake));
     status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
     status.facts.push(("columns_renamed", renamed_columns(lake).join(", ")));
     let StatusReport { mut facts, warnings, incomplete } = status;
-    facts.extend([
-        ("tables_incomplete", Vec::from_iter(incomplete).join(", ")),
-        ("warnings", warnings.join("\n")),
-    ]);
+    facts.push(("tables_incomplete", Vec::from_iter(incomplete).join(", ")));
+    for warning in warnings {
+        warning.report(&mut facts);
+    }
     facts.retain(|(_, text)| !text.is_empty());
     reporter.publish(lake.counts.rows, facts);
 }
@@ -87,33 +93,45 @@ fn and_others(count: usize, predicate: &str) -> String {
 #[derive(Default)]
 struct StatusReport<'a> {
     facts: Vec<Fact>,
-    warnings: Vec<String>,
+    warnings: Vec<CodedWarning>,
     incomplete: BTreeSet<&'a str>,
 }
 
 impl<'a> StatusReport<'a> {
+    fn warn(&mut self, code: &str, table: &str, text: String) {
+        self.warnings.push(CodedWarning::new(code, [table], text));
+    }
+
     fn add_stopped(&mut self, lake: &'a Lake) {
         let names: Vec<_> = lake.stopped.keys().map(String::as_str).collect();
         self.facts.push(("tables_stopped", names.join(", ")));
         self.incomplete.extend(names);
         let retried =
             lake.state.ledger.stopped_tables.iter().filter(|it| !lake.stopped.contains_key(*it));
-        self.warnings.extend(
-            retried
-                .clone()
-                .next()
-                .map(|name| format!("table {name} was stopped, and is being retried")),
-        );
+        if let Some(name) = retried.clone().next() {
+            let text = format!("table {name} was stopped, and is being retried");
+            self.warn(warning_code::TABLE_STOPPED, name, text);
+        }
         self.incomplete.extend(retried.map(String::as_str));
+
         let mut errors = lake.stopped.iter().map(|(name, stop)| (name, &stop.error));
-        self.warnings.extend(errors.clone().take(MAX_LISTED).map(|(name, error)| {
-            format!("table {name} is stopped by {}: {}; {}", error.code, error.what, error.remedy)
-        }));
+        for (name, error) in errors.clone().take(MAX_LISTED) {
+            let text = format!(
+                "table {name} is stopped by {}: {}; {}",
+                error.code, error.what, error.remedy
+            );
+            self.warn(warning_code::TABLE_STOPPED, name, text);
+        }
+
         let exposed =
             lake.stopped.iter().filter_map(|(name, it)| Some((name, it.exposure.as_ref()?)));
-        self.warnings.extend(exposed.take(MAX_LISTED).map(|(name, cause)| {
-            format!("table {name} still shows an excluded column: {cause}; to hide it now, drop the Iceberg table")
-        }));
+        for (name, cause) in exposed.take(MAX_LISTED) {
+            let text = format!(
+                "table {name} still shows an excluded column: {cause}; to hide it now, drop the Iceberg table"
+            );
+            self.warn(VALUES_REMAIN, name, text);
+        }
+
         // A command that waits for the sink fails with this error and remedy.
         if let Some((name, error)) = errors.find(|(_, error)| error.retry == Retry::Never) {
             let what = format!("table {name} is stopped by {}: {}", error.code, error.what);
@@ -129,7 +147,11 @@ impl<'a> StatusReport<'a> {
             .collect();
 
         for (name, kept) in all.iter().take(MAX_LISTED) {
-            self.warnings.push(format!("{}; {}", kept.report(name), kept.remedy()));
+            self.warn(
+                warning_code::ROWS_KEPT,
+                name,
+                format!("{}; {}", kept.report(name), kept.remedy()),
+            );
         }
         self.incomplete.extend(all.iter().map(|(name, _)| *name));
         self.facts.extend(kept_rows_facts(all));
@@ -152,7 +174,11 @@ impl<'a> StatusReport<'a> {
                  with a snapshot, {DISCARDS}: highwater snapshot"
             ),
         };
-        self.warnings.push(format!("table {name} {cause}{others}; {remedy}"));
+        self.warn(
+            warning_code::COPY_INCOMPLETE,
+            name,
+            format!("table {name} {cause}{others}; {remedy}"),
+        );
         self.incomplete.extend(all.iter().map(|(name, ..)| name.as_str()));
     }
 
@@ -176,7 +202,7 @@ impl<'a> StatusReport<'a> {
         let unchecked: Vec<_> = unchecked.map(|(name, _)| name.as_str()).collect();
         self.facts.push(("tables_unchecked", unchecked.join(", ")));
         if let [name, others @ ..] = &overdue[..] {
-            self.warnings.push(format!(
+            self.warn(warning_code::TABLE_WAITING, name, format!(
                 "readers get an earlier version of table {name}{} until the source has checked or read it; \
                  if the source runs and reads no table, take a snapshot, {DISCARDS}: highwater snapshot",
                 and_others(others.len(), "are held")
@@ -274,24 +300,26 @@ fn missing_source(lake: &Lake) -> Option<String> {
 }
 
 /// Warns of a retention under which every commit transfers megabytes of metadata.
-fn snapshot_warning(lake: &Lake) -> Option<String> {
+fn snapshot_warning(lake: &Lake) -> Option<CodedWarning> {
     const MANY: usize = 10_000;
     let (name, _) =
         lake.mirrors.iter().find(|(_, it)| it.writer.metadata().snapshots.len() > MANY)?;
-    Some(format!(
+    let text = format!(
         "table {name} retains more than {MANY} snapshots, which slows its commits; raise \
          iceberg.commit.interval.ms, or set iceberg.snapshot.max.count"
-    ))
+    );
+    Some(CodedWarning::new("ICEBERG_SNAPSHOTS_MANY", [name], text))
 }
 
-fn erasure_warning(lake: &Lake) -> Option<String> {
+fn erasure_warning(lake: &Lake) -> Option<CodedWarning> {
     let mut all =
         lake.mirrors.iter().filter_map(|(name, it)| Some((name, it.writer.erasure_obstacle()?)));
     let (name, cause) = all.next()?;
     let others = and_others(all.count(), "keep them");
-    Some(format!(
+    let text = format!(
         "table {name} keeps deleted values beyond {ERASURE_AGE}, because {cause}{others}; to accept that, set it to -1"
-    ))
+    );
+    Some(CodedWarning::new(VALUES_REMAIN, [name], text))
 }
 
 /// Names the columns that have a suffix, because their names collide.

@@ -1,5 +1,6 @@
 //! The facts and warnings of the sink's status. No I/O.
 
+use highwater_cdc::source::internal::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW};
 use highwater_connector::Fact;
 use highwater_destination::Reporter;
 use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT, defect_warning};
@@ -23,18 +24,18 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
         add_defect(&mut status, topic, state);
         status.add_kept_rows(table, &state.copy);
         if let Some(other) = &state.other_state_topic {
-            status.warn(format!(
+            status.warn(COPY_INCOMPLETE, table, format!(
                 "topic {topic} keeps the rows of another destination; if that is no longer in use, \
                  delete its state topic {other}, let this login describe that name, and {REQUEST_SNAPSHOT}"
             ));
         }
         if state.has_old_keys {
-            status.warn(format!(
+            status.warn(COPY_INCOMPLETE, table, format!(
                 "the key schema of topic {topic} has changed, so new records do not replace older ones; {RECREATE}"
             ));
         }
         if topics.open.get(topic.as_str()).is_some_and(|it| it.partitions < it.remote.partitions) {
-            status.warn(format!(
+            status.warn(NEEDS_REVIEW, &format!("{topic}:partitions"), format!(
                 "the added partitions of the compacted topic {topic} stay empty, so that no key moves; \
                  to use them, set kafka.topic.partitions and {RECREATE}"
             ));
@@ -51,12 +52,19 @@ fn add_defect<'a>(status: &mut CopyStatus<'a>, topic: &str, state: &'a TopicStat
 
     match defect {
         Defect::NotAdopted => {
-            status
-                .warn(format!("{copy} may differ from table {table}: {}", adoption_advice(state)));
+            status.warn(
+                COPY_INCOMPLETE,
+                table,
+                format!("{copy} may differ from table {table}: {}", adoption_advice(state)),
+            );
         }
         // A placeholder is part of Debezium's format.
         Defect::PartialRow if state.content.is_envelope => {
-            status.warn(defect_warning(&copy, table, &state.copy).unwrap_or_default());
+            status.warn(
+                COPY_INCOMPLETE,
+                table,
+                defect_warning(&copy, table, &state.copy).unwrap_or_default(),
+            );
         }
         _ => status.add_defect(&copy, table, &state.copy),
     }

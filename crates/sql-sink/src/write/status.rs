@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::Fact;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::hide_row_data;
@@ -12,6 +13,7 @@ use highwater_destination::internal::{
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use crate::error::code;
 use crate::evolve::Widening;
 use crate::target::{Defect, Defects, LockWait, TableStop, deregistration, dismissal};
 use crate::types::Conversions;
@@ -84,6 +86,9 @@ pub(super) struct WriterStatus {
 /// The number of tables that get a warning each about kept rows, or about a stop.
 const MAX_TABLE_WARNINGS: usize = 10;
 
+/// The code of the warnings about drops that wait for consent, or that the target has rejected.
+const DROP_HELD: &str = "SQL_SINK_DROP_HELD";
+
 fn kept_rows_warning(table: &str, kept: &KeptRows) -> String {
     let remedy = match kept.other_writer() {
         Some(connector) => format!(
@@ -148,30 +153,50 @@ impl WriterStatus {
         serde_json::Value::Object(all).to_string()
     }
 
-    fn warnings(&self) -> Vec<String> {
-        let stops = self.stops().take(MAX_TABLE_WARNINGS);
-        let stops = stops.map(|(table, stop)| self.stop_warning(table, stop));
-        let kept = self.kept_rows().take(MAX_TABLE_WARNINGS);
-        let kept = kept.map(|(table, kept)| kept_rows_warning(table, kept));
-        let lock = self.lock_wait.iter().map(|wait| {
-            format!("the sink waits for {wait}; it continues when that session's transaction ends")
-        });
-        lock.chain(stops)
-            .chain(kept)
-            .chain(self.warning().or_else(|| self.schema_warning.clone()))
-            .chain(self.held_drops.iter().cloned())
-            .chain(self.tls_warnings.iter().cloned())
-            .collect()
+    fn warnings(&self) -> Vec<CodedWarning> {
+        let mut all = Vec::new();
+        if let Some(wait) = &self.lock_wait {
+            let text = format!(
+                "the sink waits for {wait}; it continues when that session's transaction ends"
+            );
+            all.push(CodedWarning::general(warning_code::TABLE_WAITING, text));
+        }
+        for (table, stop) in self.stops().take(MAX_TABLE_WARNINGS) {
+            all.push(CodedWarning::new(
+                warning_code::TABLE_STOPPED,
+                [table],
+                self.stop_warning(table, stop),
+            ));
+        }
+        for (table, kept) in self.kept_rows().take(MAX_TABLE_WARNINGS) {
+            all.push(CodedWarning::new(
+                warning_code::ROWS_KEPT,
+                [table],
+                kept_rows_warning(table, kept),
+            ));
+        }
+
+        let of_schema =
+            self.schema_warning.clone().map(|it| CodedWarning::general(code::TABLE, it));
+        all.extend(self.warning().or(of_schema));
+        for text in &self.held_drops {
+            all.push(CodedWarning::general(DROP_HELD, text.clone()));
+        }
+        for text in &self.tls_warnings {
+            all.push(CodedWarning::general(warning_code::NOT_ENCRYPTED, text.clone()));
+        }
+        all
     }
 
     /// Returns the warning about waiting rows, or else the one about the table with the worst defect.
-    fn warning(&self) -> Option<String> {
+    fn warning(&self) -> Option<CodedWarning> {
         if let Some(WaitingSummary { table, index, .. }) = &self.waiting_rows {
             let index = index.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-            return Some(format!(
+            let text = format!(
                 "rows of table {table} violate a unique index{index}, and wait for the changes that follow the snapshot; \
                  if the source does not have that index, drop it in the target"
-            ));
+            );
+            return Some(CodedWarning::new(warning_code::TABLE_WAITING, [table], text));
         }
 
         // The remedy below would remove kept rows without showing them, and a stop has its own.
@@ -181,9 +206,10 @@ impl WriterStatus {
             others.partition(|(_, state)| state.is_being_repeated(now_s));
         if others.is_empty() {
             let (table, _) = repeated.first()?;
-            return Some(format!(
+            let text = format!(
                 "the first copy of table {table} was interrupted; the source repeats it, so no action is needed"
-            ));
+            );
+            return Some(CodedWarning::new(warning_code::COPY_INCOMPLETE, [table], text));
         }
 
         // `max_by_key` returns the last of equal items, so the reversal selects the first table by name.
@@ -199,11 +225,12 @@ impl WriterStatus {
             0 => String::new(),
             count => format!(" ({count} more tables are incomplete)"),
         };
-        Some(format!(
+        let text = format!(
             "table {table} {cause}{others}; check the copy with highwater verify, and repair it with a snapshot, \
              {DISCARDS}: highwater snapshot. If the topic does not mark the end of that snapshot, then run {}",
             dismissal(table)
-        ))
+        );
+        Some(CodedWarning::new(warning_code::COPY_INCOMPLETE, [table], text))
     }
 
     pub(super) fn facts(&self) -> Vec<Fact> {
@@ -257,9 +284,8 @@ impl WriterStatus {
             facts.push(("types_postponed", postponed.join("; ")));
         }
 
-        let warnings = self.warnings();
-        if !warnings.is_empty() {
-            facts.push(("warnings", warnings.join("\n")));
+        for warning in self.warnings() {
+            warning.report(&mut facts);
         }
 
         facts.extend(kept_rows_facts(self.kept_rows()));
@@ -304,9 +330,9 @@ mod tests {
         let stored = r#"{"defect":"missed_changes","repetition":"running"}"#;
         let mut status = WriterStatus::default();
         status.defects.insert("a".to_owned(), serde_json::from_str(stored).unwrap());
-        assert!(status.warning().unwrap().ends_with("no action is needed"));
+        assert!(status.warning().unwrap().text.ends_with("no action is needed"));
 
         status.defects.entry("b".to_owned()).or_default().defect = Some(Defect::MissedChanges);
-        assert!(status.warning().unwrap().starts_with("table b has changes"));
+        assert!(status.warning().unwrap().text.starts_with("table b has changes"));
     }
 }

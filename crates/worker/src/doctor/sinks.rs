@@ -5,8 +5,8 @@ use std::time::Duration;
 use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::internal::ReplacingWebhook;
-use highwater_connector::remedy::Action;
 use highwater_connector::remedy::internal::DISCARDS;
+use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{Finding, Severity};
 use tokio::time::timeout;
 
@@ -17,9 +17,6 @@ use crate::storage::Shortfall;
 
 /// The time after which the doctor uses the previous count of dead letters.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
-
-const CONFIRM_REPAIR: &str =
-    "then end this warning with the command that `highwater status` prints";
 
 pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let Ok(plan) = herder.plan(name) else { return Vec::new() };
@@ -65,6 +62,14 @@ async fn of_partial_rows(herder: &Herder, plan: &Plan) -> Option<Finding> {
     ))
 }
 
+/// Returns the remedy of a warning that only a person can end, after `first_step`.
+fn ending_advice(first_step: &str) -> String {
+    format!(
+        "{first_step}, then end this warning with the command that its pipeline's status prints; \
+         or, for a sink outside a pipeline, with: {RESTART}"
+    )
+}
+
 fn of_loss(Shortfall { facts, lost, .. }: &Shortfall) -> Option<Finding> {
     let topics: Vec<_> = lost.iter().map(|(topic, count)| format!("{count} of {topic}")).collect();
     (facts.is_empty() && !lost.is_empty()).then(|| {
@@ -73,7 +78,7 @@ fn of_loss(Shortfall { facts, lost, .. }: &Shortfall) -> Option<Finding> {
             "SINK_MOVED",
             format!("the sink has skipped deleted offsets: {}", topics.join(", ")),
             "retention or a deletion removed the records before they were delivered",
-            format!("repair the destination, {CONFIRM_REPAIR}"),
+            ending_advice("repair the destination"),
         )
     })
 }
@@ -93,8 +98,7 @@ fn of_missed_changes(
         "WEBHOOK_COPY_DIFFERS",
         shortfall.facts.get("missed_changes")?.clone(),
         "a webhook for events gets no snapshot in place of missed changes",
-        "compare the receiver with the source, then acknowledge the warning with the command that \
-         `highwater status` prints",
+        ending_advice("compare the receiver with the source"),
     );
 
     let is_accepted = shortfall
@@ -117,7 +121,7 @@ fn of_receiver(all: &[Acknowledgement], name: &str, shortfall: &Shortfall) -> Op
         "WEBHOOK_COPY_DIFFERS",
         texts.join("; "),
         "a receiver that keeps a copy of the table may differ from the source",
-        format!("repair the copy, {CONFIRM_REPAIR}"),
+        ending_advice("repair the copy"),
     ))
 }
 

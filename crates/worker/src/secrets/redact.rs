@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_connector::{Attempt, ConnectorError, Finding, Problem};
 
 use super::references::has_reference;
-use super::vocabulary::{is_own_word, is_value};
+use super::vocabulary::{is_inside_own_word, is_own_word, is_value};
 use crate::plugins::Properties;
 
 /// The text that is shown in place of a secret.
@@ -135,12 +135,12 @@ fn mask(text: &str, secret: &str) -> String {
     } else if secret.len() <= MAX_SHORT_SECRET_BYTES {
         mask_where(text, secret, is_whole_word)
     } else {
-        text.replace(secret, MASK)
+        mask_where(text, secret, |before, after| !is_inside_own_word(before, secret, after))
     }
 }
 
 /// Masks each occurrence of `secret` for which `applies` accepts the text before and after it.
-fn mask_where(text: &str, secret: &str, applies: fn(&str, &str) -> bool) -> String {
+fn mask_where(text: &str, secret: &str, applies: impl Fn(&str, &str) -> bool) -> String {
     let mut masked = String::with_capacity(text.len());
     let mut copied = 0;
     for (start, _) in text.match_indices(secret) {
@@ -216,6 +216,12 @@ mod tests {
         {
             assert_eq!(redactor.text(&value.replace('%', "secret")), value.replace('%', MASK));
         }
+    }
+
+    #[test]
+    fn secret_that_is_part_of_an_ordinary_word_leaves_that_word_alone() {
+        let masked = redactor(&["ighwat"]).text("run highwater doctor; ighwat, xighwaty");
+        assert_eq!(masked, format!("run highwater doctor; {MASK}, x{MASK}y"));
     }
 
     #[test]

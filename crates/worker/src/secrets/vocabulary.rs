@@ -7,12 +7,22 @@ use std::sync::LazyLock;
 /// The reference of errors and warnings, which has the words of their messages and remedies.
 const REFERENCE: &str = include_str!("../../../../docs/reference/errors.toml");
 
-static WORDS: LazyLock<HashSet<&str>> =
-    LazyLock::new(|| REFERENCE.split(|char: char| !char.is_ascii_alphabetic()).collect());
+static WORDS: LazyLock<HashSet<&str>> = LazyLock::new(|| REFERENCE.split(is_separator).collect());
 
 /// Returns true if Highwater's fixed text has this word.
 pub(super) fn is_own_word(text: &str) -> bool {
     WORDS.contains(text)
+}
+
+/// Returns true if `part` and the letters around it form a longer word of the fixed text.
+pub(super) fn is_inside_own_word(before: &str, part: &str, after: &str) -> bool {
+    let start = before.rsplit(is_separator).next().unwrap_or_default();
+    let end = after.split(is_separator).next().unwrap_or_default();
+    is_own_word(&format!("{start}{part}{end}"))
+}
+
+fn is_separator(char: char) -> bool {
+    !char.is_ascii_alphabetic()
 }
 
 /// Returns true if a word between `before` and `after` is a value: the whole text, a quoted string,

@@ -66,10 +66,10 @@ impl Blocked {
             });
         let blocked_by_target = |since_ms, what: &str| {
             let since = long_wait_start(since_ms, now)?;
-            let remedy = format!(
-                "fix the target; the sink continues by itself: {show}",
-                show = Action::Show
-            );
+            let remedy = match &status.restarts {
+                Some(restarts) => restarts.error.remedy.clone(),
+                None => format!("fix the target; the sink continues by itself: {}", Action::Show),
+            };
             Some(blocked(since, ErrorKind::Sink, format!("{what} since {since:.0}"), remedy))
         };
         let wait = &meter.target_wait;

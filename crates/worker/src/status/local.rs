@@ -300,9 +300,18 @@ impl Status {
 
     /// Returns the activity sentence, extended by any blocking condition and repeated restarts.
     pub(crate) fn full_activity(&self) -> String {
-        let restarts = self.restarts.as_ref().filter(|it| it.count > 1 && self.error.is_none());
-        let restarts = restarts.map(|Restarts { count, error }| {
-            format!("restarted {count} times in a row, last after {}: {}", error.code, error.what)
+        // While the target confirms nothing, even a single failure is the best explanation.
+        let is_waiting = self.blocked.is_some() || self.unconfirmed_since.is_some();
+        let restarts = self
+            .restarts
+            .as_ref()
+            .filter(|it| (it.count > 1 || is_waiting) && self.error.is_none());
+        let restarts = restarts.map(|Restarts { count, error }| match count {
+            0 | 1 => format!("restarted after {}: {}", error.code, error.what),
+            _ => format!(
+                "restarted {count} times in a row, last after {}: {}",
+                error.code, error.what
+            ),
         });
         let unconfirmed = |since| format!("the target has confirmed no records since {since:.0}");
         let cause = self.blocked.as_ref().map(Blocked::sentence);
