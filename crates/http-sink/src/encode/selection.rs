@@ -1,6 +1,6 @@
 //! Turns a change of a table into the change of its selected rows, for `http.mode=copy`. No I/O.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use highwater_cdc::baseline::is_baseline;
@@ -47,6 +47,8 @@ impl Selected {
 pub(super) struct Selection {
     /// For each table that has had a snapshot mark, whether its first snapshot is still open.
     in_first_snapshot: HashMap<String, bool>,
+    /// The tables whose open snapshot began with a mark that the rules selected.
+    emptied: HashSet<String>,
 }
 
 impl Selection {
@@ -56,6 +58,11 @@ impl Selection {
         change.operation == Operation::SnapshotRow
             && !is_baseline(&record.headers)
             && self.in_first_snapshot.get(table) != Some(&true)
+    }
+
+    /// Returns true if a receiver that gets snapshot marks has emptied the table for the open snapshot.
+    pub(super) fn is_emptied(&self, change: &ChangeEvent<'_>) -> bool {
+        change.qualified_table().is_some_and(|table| self.emptied.contains(table))
     }
 
     /// Decides what the receiver gets for a record. `is_resumed` is true if an earlier run may have sent rows.
@@ -74,6 +81,12 @@ impl Selection {
                     && !is_resumed
                     && !self.in_first_snapshot.contains_key(table);
                 self.in_first_snapshot.insert(table.to_owned(), is_first);
+
+                if change.operation == Operation::SnapshotBegin && is_shown {
+                    self.emptied.insert(table.to_owned());
+                } else {
+                    self.emptied.remove(table);
+                }
                 is_shown.into()
             }
             // A reread row that does not match is deleted at the receiver. A migration can make a row stop matching

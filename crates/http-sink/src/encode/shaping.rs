@@ -132,9 +132,11 @@ impl Encoder {
         let mut shaped = self.with_shaper(original, change, |shaper, lineage| {
             shaper.apply(lineage, original, change)
         })?;
+        // A delete shows the key of a row that fails the condition, so it is sent only if the receiver may have the row.
         if shaped.record.is_none()
             && self.settings.mode == Some(Mode::Copy)
             && self.selection.is_reread(original, change)
+            && (self.settings.is_per_row() || !self.selection.is_emptied(change))
         {
             shaped.record = shaped.table.as_ref().and_then(|it| it.removal(original, change));
         }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::{Descriptions, dialect_of, row_id};
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::{
     ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TableDescription, TableKey, schema_topic,
@@ -352,11 +353,12 @@ impl Applier {
         let cascades = layout.cascades(&rows)
             && record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER);
         let parent = cascades.then(|| ParentRow::of(&layout, &rows, record.offset)).flatten();
-        let written =
-            self.admit(change, Some(&layout))?.map(|mirror| match mirror.checkpoint.is_history {
-                true => mirror.append(Some(&layout), record, event, rows),
-                false => mirror.write(&layout, event, rows),
-            });
+        let mirror =
+            if is_cascade_only(record) { None } else { self.admit(change, Some(&layout))? };
+        let written = mirror.map(|mirror| match mirror.checkpoint.is_history {
+            true => mirror.append(Some(&layout), record, event, rows),
+            false => mirror.write(&layout, event, rows),
+        });
         self.lake.counts.rows += u64::from(written.transpose()?.is_some());
         parent.map_or(Ok(()), |parent| self.queue_cascade(layout, parent))
     }

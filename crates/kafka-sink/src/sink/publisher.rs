@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::apply::Descriptions;
 use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::remedy::TASK_RETRIES;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
@@ -203,6 +204,16 @@ impl Publisher {
         let rows = layout
             .rows(event)
             .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
+        // The source has run these actions even if the record turns out to be bad.
+        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
+            for child in layout.cascades(&rows) {
+                self.topics.note_defect(Some(child), Defect::UnloggedCascade);
+            }
+        }
+        if is_cascade_only(record) {
+            return Ok(());
+        }
+
         let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
         let encoded = encoder.encode(layout, record, event, &rows).await;
         let records = encoded.map_err(|error| encoding_error(&layout.subject(&rows), error))?;
@@ -232,11 +243,6 @@ impl Publisher {
         // Debezium's consumers expect a placeholder, but compaction then removes the real value.
         if rows.is_partial() && (topic.remote.is_compacted || !layout.content.is_envelope) {
             self.topics.note_defect(Some(table), Defect::PartialRow);
-        }
-        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
-            for child in layout.cascades(&rows) {
-                self.topics.note_defect(Some(child), Defect::UnloggedCascade);
-            }
         }
         Ok(())
     }

@@ -58,6 +58,8 @@ pub(crate) struct ParentChange {
     /// Whether the change comes from a trail: a single topic that also has the child tables'
     /// records, in the source's order.
     pub(crate) is_trail: bool,
+    /// Whether only the actions are applied, because the row failed the destination's condition.
+    pub(crate) is_cascade_only: bool,
 }
 
 impl ParentChange {
@@ -91,7 +93,14 @@ impl ParentChange {
         let new = new.map(|new| new.iter().zip(old).map(complete_cell).collect());
         let cascades = Arc::clone(cascades);
         let old = old.clone();
-        Some(Box::new(Self { cascades, acting, old, new, is_trail: event.is_trail }))
+        Some(Box::new(Self {
+            cascades,
+            acting,
+            old,
+            new,
+            is_trail: event.is_trail,
+            is_cascade_only: false,
+        }))
     }
 }
 

@@ -8,6 +8,7 @@ use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::{
     ChangeEvent, Image, Operation, SOURCE_HEADER, key_columns, stated_format,
 };
+use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::{
     ColumnStates, HW_HEADER, Header, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER,
     OLD_KEY_HEADER, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
@@ -110,6 +111,13 @@ impl ChangeDecoder {
         let mut parent_change = None;
         if shape.cascades.is_some() && header(original, NO_CASCADE_HEADER).is_none() {
             parent_change = ParentChange::of(&event, header(original, NEW_KEY_HEADER).is_some());
+        }
+
+        if is_cascade_only(original) {
+            let Some(parent) = &mut parent_change else {
+                return Ok(DecodedRecord { is_trail, ..DecodedRecord::default() });
+            };
+            parent.is_cascade_only = true;
         }
 
         let change = action(settings, event, original, commit_time_us)?.map(|action| Change {

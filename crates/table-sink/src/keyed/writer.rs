@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::apply::Descriptions;
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::remedy::Action;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
@@ -156,6 +157,10 @@ impl<S: KeyedStore> KeyedWriter<S> {
             for child in layout.cascades(&rows) {
                 self.state.note(Some(child), &CopyEvent::Damaged(Defect::UnloggedCascade));
             }
+        }
+
+        if is_cascade_only(record) {
+            return Ok(());
         }
 
         let ChangedRows { before, after } = rows;

@@ -30,7 +30,7 @@ pub use check::ShapeFinding;
 pub use error::{STOPPED, ShapeError, ShapeRule};
 pub use mask::{ColumnMask, MaskError, MaskSpec};
 pub use parser::{CompareOperator, RowCondition, SqlLiteral};
-pub use record::without_statements;
+pub use record::{is_cascade_only, without_statements};
 pub use shaper::{ShapedRecord, TrailShaper};
 pub use spec::{
     DestinationShape, KEYS, MASK_KEY, MASK_KEY_ID, SETTING, ShapeSpec, TableShapeSpec, mask_key_id,

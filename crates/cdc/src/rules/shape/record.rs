@@ -30,7 +30,7 @@ struct OriginalParts<'a> {
 
 impl TableShape {
     /// Returns the record as the destination gets it, or `None` if its row does not match. `event`
-    /// must have been decoded from `record`.
+    /// must have been decoded from `record`. The caller must check [`is_cascade_only`].
     ///
     /// # Errors
     /// If the rules cannot be applied. The record must then be neither sent nor kept as a dead letter.
@@ -106,7 +106,7 @@ impl TableShape {
     pub fn removal(&self, record: &LogRecord, event: &ChangeEvent<'_>) -> Option<LogRecord> {
         event.key?;
         let old = self.key_only(self.images(event).ok()?.new?);
-        let images = RowImages { operation: Operation::Delete, old: Some(old), new: None };
+        let images = RowImages::new(Operation::Delete, Some(old), None);
         self.rewrite(record, &self.parts(record, event).ok()?, &images).ok()
     }
 
@@ -231,6 +231,9 @@ impl TableShape {
         if images.operation == Operation::Delete && original.operation != Operation::Delete {
             headers.push((NO_CASCADE_HEADER.to_owned(), Bytes::from_static(b"1")));
         }
+        if images.is_cascade_only {
+            headers.push((header_names::CASCADE_ONLY.to_owned(), Bytes::from_static(b"1")));
+        }
         Ok(headers)
     }
 
@@ -256,7 +259,7 @@ impl TableShape {
         self.check_defaults(&new)?;
 
         let mut shaped = Vec::new();
-        let images = RowImages { operation: Operation::Ddl, old: None, new: Some(new) };
+        let images = RowImages::new(Operation::Ddl, None, Some(new));
         self.write_images(&images, &mut shaped);
         shaped.push(b'}');
         Ok(shaped.into())
@@ -297,6 +300,14 @@ impl TableShape {
         });
         LogRecord { value: value.or(record.value), ..record }
     }
+}
+
+/// Returns true for the shaped delete of a row that failed its condition.
+///
+/// The row's children may have passed theirs, so a sink uses the record to repeat or report the
+/// foreign key actions that the source does not log. It must neither store nor send the row's key.
+pub fn is_cascade_only(record: &LogRecord) -> bool {
+    record.headers.iter().any(|(name, _)| name == header_names::CASCADE_ONLY)
 }
 
 /// Returns the part of an envelope that follows its rows.

@@ -27,6 +27,18 @@ pub(super) struct RowImages<'a> {
     pub(super) operation: Operation,
     pub(super) old: Option<JsonCells<'a>>,
     pub(super) new: Option<JsonCells<'a>>,
+    /// Whether the change is the delete of a row that failed the condition, but may have children.
+    pub(super) is_cascade_only: bool,
+}
+
+impl<'a> RowImages<'a> {
+    pub(super) const fn new(
+        operation: Operation,
+        old: Option<JsonCells<'a>>,
+        new: Option<JsonCells<'a>>,
+    ) -> Self {
+        Self { operation, old, new, is_cascade_only: false }
+    }
 }
 
 /// A masked value that has been written. The two rows of an update mostly share it.
@@ -93,7 +105,7 @@ impl TableShape {
         rows: EnvelopeRows<'a>,
     ) -> Option<RowImages<'a>> {
         let (old, new) = rows.read(|input| self.scan_cells(input))?;
-        let mut images = RowImages { operation, old, new };
+        let mut images = RowImages::new(operation, old, new);
         self.fill_unchanged(&ColumnStates::default(), &mut images);
         Some(images)
     }
@@ -103,7 +115,7 @@ impl TableShape {
         let [old, new] = [event.envelope.before, event.envelope.after].map(|row| {
             row.map(|row| self.cells(row.get()).ok_or_else(|| self.unreadable_error())).transpose()
         });
-        let mut images = RowImages { operation: event.operation, old: old?, new: new? };
+        let mut images = RowImages::new(event.operation, old?, new?);
         if !event.states.is_empty() {
             self.remove_placeholders(event, &mut images)?;
         }
@@ -167,7 +179,7 @@ impl TableShape {
             return Ok(Some(images));
         }
 
-        let RowImages { operation, old, new } = images;
+        let RowImages { operation, old, new, .. } = images;
         let new_matches = match &new {
             Some(new) => {
                 self.test_row(new)?.ok_or_else(|| self.missing_value_error("a tested value"))?
@@ -175,7 +187,7 @@ impl TableShape {
             None => false,
         };
         if !matches!(operation, Operation::Update | Operation::Delete) {
-            return Ok(new_matches.then_some(RowImages { operation, old: None, new }));
+            return Ok(new_matches.then_some(RowImages::new(operation, None, new)));
         }
 
         // An update without an old row has kept its key.
@@ -204,11 +216,12 @@ impl TableShape {
 
         // A row that starts to match becomes an insert, and one that stops matching becomes a delete.
         Ok(match (old_matches, new_matches) {
-            (Some(false), true) => Some(RowImages { operation: Operation::Insert, old: None, new }),
-            (_, true) => Some(RowImages { operation, old: has_old.then_some(old), new }),
+            (Some(false), true) => Some(RowImages::new(Operation::Insert, None, new)),
+            (_, true) => Some(RowImages::new(operation, has_old.then_some(old), new)),
             (Some(false), false) if !may_cascade => None,
             (_, false) => {
-                Some(RowImages { operation: Operation::Delete, old: Some(old), new: None })
+                let delete = RowImages::new(Operation::Delete, Some(old), None);
+                Some(RowImages { is_cascade_only: old_matches == Some(false), ..delete })
             }
         })
     }

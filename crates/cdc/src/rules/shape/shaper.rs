@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use highwater_connector::{Generation, LogRecord, TableDescription, TableKey};
 
 use super::error::{ShapeError, ShapeRule};
-use super::record::without_statements;
+use super::record::{is_cascade_only, without_statements};
 use super::spec::DestinationShape;
 use super::table::TableShape;
 use crate::decode::ChangeEvent;
@@ -59,7 +59,8 @@ impl TrailShaper {
 
         let table = self.table(lineage, event)?;
         let record = match &table {
-            Some(table) => table.apply(record, event)?,
+            // These readers repeat no foreign key actions. They report them from the source's record.
+            Some(table) => table.apply(record, event)?.filter(|shaped| !is_cascade_only(shaped)),
             None => Some(without_statements(record).unwrap_or_else(|| record.clone())),
         };
         Ok(ShapedRecord { table, record })

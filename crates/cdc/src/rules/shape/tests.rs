@@ -94,7 +94,7 @@ fn anything_outside_the_subset_is_rejected() {
     let deep = format!("{}a = 1{}", "(".repeat(33), ")".repeat(33));
     let long = format!("a in (1{})", ",1".repeat(9_000));
     let others =
-        "|a|a = b|a = null|a in ()|f(a) = 1|a = 1; x|a = 1 -- x|a = 'x|a = 1e3|a = 1or b = 1";
+        "|a b|a = b|a = null|a in ()|f(a) = 1|a = 1; x|a = 1 -- x|a = 'x|a = 1e3|a = 1or b = 1";
 
     for text in others.split('|').chain([&*deep, &*long]) {
         assert!(RowCondition::parse(text).is_err(), "{text}");
@@ -245,6 +245,33 @@ fn no_failing_row_is_sent_apart_from_its_key() {
         assert_eq!(sent(&shape, &record("u", before, after, "")), Ok(expected));
     }
     assert!(sent(&shape, &record("c", &Value::Null, &partial, "")).is_err());
+}
+
+#[test]
+fn the_delete_of_a_failing_parent_serves_only_its_cascade() {
+    let mut parent = people();
+    parent.identity.cascades.push(highwater_connector::Cascade::default());
+    let mut lineage = Lineage::default();
+    lineage.add(Arc::new(parent.clone()));
+    let rules = json!({"where": "region = 'eu'"});
+    let shape = bind(&rules, &[parent], 0).unwrap();
+    let spec = ShapeSpec::parse(&json!({ "t": rules }).to_string()).unwrap();
+    let shaper = TrailShaper::new(DestinationShape::new(spec, None).unwrap());
+
+    for (old, is_withheld) in [
+        (json!({"id": 1, "region": "us"}), true),
+        (json!({"id": 1, "region": "eu"}), false),
+        (json!({"id": 1}), false),
+    ] {
+        let delete = record("d", &old, &Value::Null, "");
+        let LogRecord { key, value, headers, .. } = &delete;
+        let event = ChangeEvent::decode(0, key.as_deref(), value.as_deref(), headers).unwrap();
+
+        let for_sinks = shape.apply(&delete, &event).unwrap().unwrap();
+        assert_eq!(is_cascade_only(&for_sinks), is_withheld, "{old}");
+        let for_readers = shaper.apply(&lineage, &delete, &event).unwrap().record;
+        assert_eq!(for_readers.is_none(), is_withheld, "{old}");
+    }
 }
 
 #[test]

@@ -222,6 +222,7 @@ mod tests {
                 old: row([id, "0"]),
                 new: None,
                 is_trail: true,
+                is_cascade_only: false,
             }));
             entry
         });

@@ -68,7 +68,12 @@ async fn write_parents(
     if first.new.is_none() {
         plan.statements.reverse();
         run_actions(session, &mut plan, first, order).await?;
-        rows.write(session, tables, group, order).await?;
+
+        let mut deletes = group.to_vec();
+        deletes.retain(|entry| entry.parent_change.as_ref().is_none_or(|it| !it.is_cascade_only));
+        if !deletes.is_empty() {
+            rows.write(session, tables, &deletes, order).await?;
+        }
     } else {
         rows.write(session, tables, group, order).await?;
         run_actions(session, &mut plan, first, order).await?;
