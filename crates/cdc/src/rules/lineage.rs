@@ -20,6 +20,7 @@ use self::relatives::Originals;
 use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
+use crate::schema::described_types::DescribedTypes;
 
 /// The cache key that is used instead of a table name for tombstone records, because a tombstone
 /// may not name its table.
@@ -103,6 +104,8 @@ impl FormerNames {
 
 struct LineageVersion {
     description: Arc<TableDescription>,
+    /// The first description of the same table.
+    first: Arc<TableDescription>,
     /// The current and former names of the table and of its partitioned parent tables.
     tables: Names,
     /// Those of `tables` that a rule without column tests matches.
@@ -150,6 +153,8 @@ pub struct Lineage {
     /// by the partitioned table's ID.
     parent_names: HashMap<String, Names>,
     followed: FollowedNames,
+    /// The column names by table name, of the descriptions that precede reviews.
+    before_reviews: BTreeMap<String, Names>,
 }
 
 impl Lineage {
@@ -162,6 +167,12 @@ impl Lineage {
             if let Some(id) = &parent.id {
                 self.parent_names.entry(id.clone()).or_default().insert(parent.table.clone());
             }
+        }
+
+        if !description.columns.is_empty() && DescribedTypes::precedes_reviews(&description) {
+            let root = identity.parents.last().map_or(&name, |root| &root.table);
+            let columns = description.columns.iter().map(|column| column.name.clone());
+            self.before_reviews.entry(root.clone()).or_default().extend(columns);
         }
 
         let tables = self.parent_aliases(&description).chain([name.clone()]).collect();
@@ -417,6 +428,7 @@ impl LineageVersion {
         }
 
         Self {
+            first: Arc::clone(&description),
             description,
             tables,
             followed: Names::new(),
@@ -472,6 +484,7 @@ impl LineageVersion {
         }
         if relation == VersionRelation::SameTable {
             self.originals.add(&earlier.originals);
+            self.first = Arc::clone(&earlier.first);
         }
 
         let old = &earlier.description;

@@ -19,6 +19,7 @@ mod lineage;
 mod masks;
 mod pattern;
 mod review;
+mod reviewed;
 mod row_format;
 mod row_versions;
 #[doc(hidden)]
@@ -46,6 +47,7 @@ pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
     pub use super::typed::{typed_column_json_type, typed_column_value};
     pub use super::whole_rows::{
         LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,

@@ -28,6 +28,9 @@ pub struct DescribedTypes {
     /// The key's columns, in the order of its index.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     key: Vec<NotedKeyColumn>,
+    /// Whether the description is from a release in which new tables and columns can wait for a review.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    reviewable: bool,
     /// Whether the source has not read the defaults, so that those of the earlier version hold.
     #[serde(skip)]
     pub lacks_defaults: bool,
@@ -205,6 +208,17 @@ impl DescribedTypes {
     pub fn of(table: &TableDescription) -> Self {
         let member = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
         member.and_then(|it| Self::deserialize(it).ok()).unwrap_or_default()
+    }
+
+    /// Returns true unless a description has the mark of [`Self::reviewable`].
+    pub(crate) fn precedes_reviews(table: &TableDescription) -> bool {
+        let types = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
+        types.and_then(|types| types.get("reviewable")).is_none()
+    }
+
+    /// Marks a new description. Rules that an earlier release has stored can then tell what is new to them.
+    pub(crate) fn reviewable(self) -> Self {
+        Self { reviewable: true, ..self }
     }
 
     /// States the meaning of a type's name.

@@ -405,7 +405,11 @@ impl SchemaHistory {
             identity: TableIdentity { revision, ..seen.identity },
             notes: before.into_iter().fold(inputs, Inputs::with).notes(),
         };
-        before.into_iter().fold(types, DescribedTypes::with).store_in(&mut description);
+        before
+            .into_iter()
+            .fold(types, DescribedTypes::with)
+            .reviewable()
+            .store_in(&mut description);
 
         let description = Arc::new(description);
         self.insert(Arc::clone(&description));

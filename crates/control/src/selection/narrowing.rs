@@ -162,6 +162,11 @@ impl Narrowing {
         self.0.selection()
     }
 
+    /// Returns true if the sink receives a table that has these partitioned `parents`.
+    pub fn selects_partition(&self, table: &str, parents: &[String]) -> bool {
+        self.0.selects(table, parents)
+    }
+
     /// Returns the shape of a described table, if a rule applies to it.
     pub fn shape_of(&self, table: &str) -> Option<&Result<Arc<TableShape>, ShapeError>> {
         self.0.shape_of(table)

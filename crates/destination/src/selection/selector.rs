@@ -197,8 +197,10 @@ impl Selector {
         let names: Vec<_> = own.iter().cloned().chain(others).collect();
         let columns = all_columns(&table);
         self.note_names(&names, columns.iter().map(|column| column.name.as_str()));
-        let is_selected =
-            self.selection.selects(&names) && !self.selection.dropped.has_table(&table);
+        let is_listed = self.selection.selects(&names) && !self.selection.dropped.has_table(&table);
+        let waiting =
+            if is_listed { self.selection.shape.waiting(&self.lineage, &table) } else { None };
+        let is_selected = is_listed && waiting.is_none();
         let (mut hidden, mut warnings) = self.follow_columns(&table, &names, columns, later);
         let mut dropped = self.selection.dropped.columns_of(&table);
         dropped.retain(|column| hidden.iter().all(|other| other.name != column.name));
@@ -214,7 +216,7 @@ impl Selector {
         }
 
         if !is_selected {
-            warnings.clear();
+            warnings = Vec::from_iter(waiting.map(|error| error.to_string()));
             let is_excluded = |name: &&String| self.selection.tables.exclude.matches(name);
             if self.selection.selects(&own)
                 && let Some(former) = spellings(&names).iter().find(is_excluded)

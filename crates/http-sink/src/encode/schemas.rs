@@ -157,7 +157,8 @@ impl Schemas {
         let mut warnings = rules::warnings(rules, masks, &tables);
         warnings.extend(rules.passing_tables(&tables, &topics));
         self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
-        self.warnings.extend(self.lineages.values().flat_map(|lineage| shape.warnings(lineage)));
+        let of_shape = self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules));
+        self.warnings.extend(of_shape.map(|warning| warning.text));
 
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);

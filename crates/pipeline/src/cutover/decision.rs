@@ -62,6 +62,7 @@ pub(super) fn judge_shape(
     })?;
 
     let obstacles = [
+        (spec.holds_new(), "new: hold", "only the reviewed tables and columns"),
         (spec.has_masks(), "mask", "masked values"),
         (spec.has_column_lists(), "columns", "only some columns"),
         (spec.has_renames(), "rename", "other names"),
@@ -78,7 +79,7 @@ pub(super) fn judge_shape(
     }
 
     let filters = spec.0.iter().filter_map(|(table, rules)| {
-        let effect = format!("leaves the target only the rows where {}", rules.condition.as_ref()?);
+        let effect = format!("leaves the target only the rows where {}", rules.filter()?);
         Some(Difference::new(&format!("filter of {table}"), &effect, Impact::Minor))
     });
     Ok(filters.collect())

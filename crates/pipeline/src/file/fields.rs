@@ -28,6 +28,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "mask",
     "mask_key",
     "rename",
+    "new",
     "topics",
     "format",
 ];
@@ -143,7 +144,9 @@ fn unknown_key(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake
     let intended =
         synonym.map(|(_, known_key)| *known_key).or_else(|| nearest(key, known.iter().copied()));
     let suggestion = match intended {
-        _ if known == SOURCE_KEYS && ["where", "mask", "mask_key", "rename"].contains(&key) => {
+        _ if known == SOURCE_KEYS
+            && ["where", "mask", "mask_key", "rename", "new"].contains(&key) =>
+        {
             format!("move {key} below a destination")
         }
         Some(intended) => format!("did you mean {intended}?"),

@@ -119,6 +119,8 @@ pub struct PipelineSpec {
     pub(crate) acknowledged: Vec<Acknowledgement>,
     /// Whether it was derived from a stored pipeline, so that nobody has seen its lines.
     pub(crate) is_edit: bool,
+    /// Whether a server applies it by itself, as after a restart.
+    pub(crate) is_unattended: bool,
 }
 
 impl PipelineSpec {

@@ -1,7 +1,8 @@
-//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask` and `rename`.
+//! Reads and writes the members that shape a part's rows: `where`, `columns`, `mask`, `rename` and `new`.
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::rules::internal::{EVERY_TABLE, NewNames};
 use highwater_cdc::rules::shape::{RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_connector::{name_part, name_parts};
 use highwater_control::error::CommandError;
@@ -16,7 +17,8 @@ pub(crate) const WHERE: &str = "where";
 pub(crate) const COLUMNS: &str = "columns";
 pub(crate) const MASK: &str = "mask";
 pub(crate) const RENAME: &str = "rename";
-const MEMBERS: [&str; 4] = [WHERE, COLUMNS, MASK, RENAME];
+pub(crate) const NEW: &str = "new";
+const MEMBERS: [&str; 5] = [NEW, WHERE, COLUMNS, MASK, RENAME];
 
 type Result<T> = std::result::Result<T, Mistake>;
 
@@ -39,7 +41,7 @@ pub(crate) struct WrittenShape {
 }
 
 impl WrittenShape {
-    /// Reads the four members from a text that has nothing else.
+    /// Reads the members from a text that has nothing else.
     pub(crate) fn parse(text: &str) -> std::result::Result<Self, CommandError> {
         if text.trim().is_empty() {
             return Ok(Self::default());
@@ -63,8 +65,14 @@ impl WrittenShape {
 
         for member in MEMBERS {
             let Some(node) = members.take(member) else { continue };
+            if member == NEW {
+                shape.set_new(node)?;
+                continue;
+            }
+
             for (key, node) in entries(member, node)? {
-                let parts = parts_of(&key, node.line)?;
+                let is_general = member == WHERE && key == EVERY_TABLE;
+                let parts = if is_general { vec![key] } else { parts_of(&key, node.line)? };
                 match member {
                     WHERE => shape.add_condition(&parts, node)?,
                     COLUMNS => shape.add_columns(&parts, node)?,
@@ -124,16 +132,33 @@ impl WrittenShape {
         Ok(self.spec.0.entry(table).or_default())
     }
 
+    fn set_new(&mut self, node: YamlNode) -> Result<()> {
+        let Text { value, line } = literal(node, NEW)?;
+        let new = match value.trim() {
+            "hold" => NewNames::Hold,
+            "send" => NewNames::Send,
+            _ => {
+                let suggestion =
+                    "write new: hold, so that later tables and columns wait for a review";
+                return Err(Mistake::new(line, "new must be hold or send", suggestion));
+            }
+        };
+        self.table(NEW, &[EVERY_TABLE.to_owned()], None, line)?.new = Some(new);
+        Ok(())
+    }
+
     fn add_condition(&mut self, table: &[String], node: YamlNode) -> Result<()> {
         let subject = format!("the condition of {}", joined(table));
         let Text { value, line } = literal(node, &subject)?;
 
-        RowCondition::parse(&value).map_err(|cause| {
+        let rules = self.table(WHERE, table, None, line)?;
+        rules.condition = Some(value.trim().to_owned());
+
+        rules.filter().map(RowCondition::parse).transpose().map_err(|cause| {
             let suggestion = "compare columns with constants, as in region = 'eu' and total >= 10; \
                               in, is null, or and not work too";
             Mistake::new(line, format!("{subject} is invalid: {cause}"), suggestion)
         })?;
-        self.table(WHERE, table, None, line)?.condition = Some(value.trim().to_owned());
         Ok(())
     }
 
@@ -222,6 +247,12 @@ impl WrittenShape {
         }
 
         let mut lines = Vec::new();
+        match self.spec.new_names() {
+            Some(NewNames::Hold) => lines.push(format!("{NEW}: hold")),
+            Some(NewNames::Send) => lines.push(format!("{NEW}: send")),
+            None => {}
+        }
+
         for member in MEMBERS {
             if let Some(member_lines) = entries.remove(member) {
                 lines.push(format!("{member}:"));
@@ -279,7 +310,7 @@ fn parts_of(name: &str, line: usize) -> Result<Vec<String>> {
 
     if name.contains('*') || name.contains("${") {
         let cause = "a rule cannot have a wildcard or a reference";
-        Err(Mistake::new(line, cause, "name each table and column"))
+        Err(Mistake::new(line, cause, "name each table and column; only where can have \"*\""))
     } else if name.contains(char::is_control) || parts.iter().any(String::is_empty) {
         Err(Mistake::new(line, "a name is empty, or has a control character", "correct the name"))
     } else {

@@ -167,6 +167,24 @@ fn rules_keep_their_meaning_in_an_export() {
 }
 
 #[test]
+fn new_and_the_condition_for_every_table_survive_an_export() {
+    let text = "new: hold\nwhere: {'*': tenant = 7, countries: true}";
+    let expected = json!({
+        "*": { "where": "tenant = 7", "new": "hold" },
+        "countries": { "where": "true" },
+    });
+
+    let shape = WrittenShape::parse(text).unwrap();
+    let again = WrittenShape::parse(&shape.to_lines().join("\n")).unwrap();
+    assert_eq!([json!(shape.spec), json!(again.spec)], [expected.clone(), expected]);
+
+    for mistaken in ["new: wait", "new: {t: hold}", "columns: {'*': [a]}", "where: {'s.*': a = 1}"]
+    {
+        assert!(WrittenShape::parse(mistaken).is_err(), "{mistaken}");
+    }
+}
+
+#[test]
 fn a_mistaken_rule_has_its_line() {
     for (old, new, line, suggestion) in [
         ("columns", "mask", 2, "below a destination"),

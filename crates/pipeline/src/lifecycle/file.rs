@@ -26,7 +26,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Checks a file, and returns its plan. Changes nothing.
 pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
-    let spec = PipelineSpec::read(&request.text, &request.path)?;
+    let spec = spec_of(request)?;
     let mut observed = observe_for(context, request, &spec).await?;
     let spec = after_cutover(context, &spec, &observed);
 
@@ -42,7 +42,7 @@ pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<Pipelin
 
 /// Checks a file, and runs its plan if that needs no consent or has it.
 pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
-    let spec = match PipelineSpec::read(&request.text, &request.path) {
+    let spec = match spec_of(request) {
         Err(error) if request.unattended => {
             report_file(context, &request.path, Some(&error)).await?;
             return Err(error);
@@ -84,6 +84,11 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
             .kept("the stored pipeline, apart from the new exclusions, which apply as written")),
         result => result,
     }
+}
+
+fn spec_of(request: &FileRequest) -> Result<PipelineSpec> {
+    let spec = PipelineSpec::read(&request.text, &request.path)?;
+    Ok(PipelineSpec { is_unattended: request.unattended, ..spec })
 }
 
 async fn apply_reserved(

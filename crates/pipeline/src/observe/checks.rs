@@ -71,7 +71,9 @@ impl Checks<'_> {
             |it: &DestinationChange<'_>| it.wanted.kind == Kind::Copy && !it.is_empty();
         let is_source_changed = !changes.source.is_empty();
         let has_other_tables = changes_selection(&changes.source, changes.form);
+        let is_review_due = Box::pin(self.is_review_due(changes)).await?;
         let needs_catalog = has_other_tables
+            || is_review_due
             || changes
                 .destinations
                 .iter()
@@ -115,7 +117,7 @@ impl Checks<'_> {
         Box::pin(self.confirm_described(changes)).await?;
         let unmet = Box::pin(self.unmet_needs(changes)).await?;
         Box::pin(self.confirm_rules(changes)).await?;
-        checked.reshaped = Box::pin(self.confirm_shapes(changes, &unmet)).await?;
+        checked.reshaped = Box::pin(self.confirm_shapes(changes, &unmet, is_review_due)).await?;
         Box::pin(self.add_unmet_needs(&mut obstacles, changes, &unmet)).await;
 
         for destination in &changes.destinations {

@@ -9,12 +9,14 @@ use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
 use highwater_cdc::rules::{OldValues, Rules, SourceCatalog};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
+use highwater_control::selection::Narrowing;
 use highwater_control::selection::internal::with_present_names;
 use serde_json::json;
 
 use super::checks::Checks;
 use super::row_rules::new_rules;
 use crate::file::shape::WHERE;
+use crate::model::selection::Lists;
 use crate::model::selection::WEBHOOK_KEYS;
 use crate::model::settings_of;
 use crate::plan::changes::{Change, Changes, DestinationChange};
@@ -109,8 +111,10 @@ fn filter_need<'a>(
     spec.0.values_mut().for_each(|rules| rules.mask.clear());
     let shape = DestinationShape::new(spec, None).ok().filter(|it| it.spec().has_filters())?;
 
-    let tables = unlogged_tables(catalog, |alone| blocked_rule(&shape, &earlier, alone).is_some());
-    let first = blocked_rule(&shape, &earlier, &catalog_of(tables.first()?, catalog))?;
+    let lists = Narrowing::new(&Lists::of(&change.after, None).table_settings(), &[]).ok()?;
+    let tables =
+        unlogged_tables(catalog, |alone| blocked_rule(&shape, &earlier, &lists, alone).is_some());
+    let first = blocked_rule(&shape, &earlier, &lists, &catalog_of(tables.first()?, catalog))?;
     let line = part.shape.line_of(WHERE, &first, None).unwrap_or(part.line);
     Some(UnmetNeed { destination: &wanted.spec.key, line, need: RowNeed::Filter, tables })
 }
@@ -119,9 +123,13 @@ fn filter_need<'a>(
 fn blocked_rule(
     shape: &DestinationShape,
     earlier: &ShapeSpec,
+    lists: &Narrowing,
     catalog: &SourceCatalog,
 ) -> Option<String> {
-    let findings = shape.check(catalog).into_iter();
+    let selected = catalog.tables.keys().filter(|table| {
+        lists.selects_partition(table, catalog.parents.get(*table).map_or(&[][..], Vec::as_slice))
+    });
+    let findings = shape.check_selected(catalog, &Vec::from_iter(selected)).into_iter();
     let mut tables =
         findings.filter(|it| it.sql.is_some() && !it.is_warning).map(|it| it.error.table);
 
@@ -173,6 +181,7 @@ fn catalog_of(table: &OldValues, catalog: &SourceCatalog) -> SourceCatalog {
     let mut alone = SourceCatalog::default();
     alone.tables.extend(catalog.tables.get(name).map(|it| (name.clone(), it.clone())));
     alone.parents.extend(catalog.parents.get(name).map(|it| (name.clone(), it.clone())));
+    alone.inherited.extend(catalog.inherited.get(name).map(|it| (name.clone(), it.clone())));
     alone.old_values.push(table.clone());
     alone
 }

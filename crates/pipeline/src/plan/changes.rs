@@ -18,6 +18,7 @@ use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, needs_of, webhook_begin};
+use super::shape::settings::keep_reviewed;
 use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
 use crate::file::MASK;
@@ -59,6 +60,8 @@ pub(crate) struct DestinationChange<'a> {
     pub(crate) members: Vec<&'static str>,
     /// The stored settings that the target must derive again.
     pub(crate) outdated: Vec<&'static str>,
+    /// The tables and columns that no longer wait for a review. The checks fill them in.
+    pub(crate) released: Vec<String>,
 }
 
 impl DestinationChange<'_> {
@@ -320,13 +323,20 @@ impl<'a> StoredComparison<'a, '_> {
         }
 
         let stored = member.map(|member| &member.stored);
-        let change = if is_stream {
+        let mut change = if is_stream {
             self.stream(wanted, trail, stored)?
         } else {
             self.merged(part, stored)?
         };
-        let mut result =
-            DestinationChange { wanted, change, members: Vec::new(), outdated: Vec::new() };
+        keep_reviewed(&mut change);
+
+        let mut result = DestinationChange {
+            wanted,
+            change,
+            members: Vec::new(),
+            outdated: Vec::new(),
+            released: Vec::new(),
+        };
         if let Some(trail) = trail.filter(|_| !is_stream && !names_topics) {
             result.change.after.entry("topics".to_owned()).or_insert_with(|| trail.clone());
         }

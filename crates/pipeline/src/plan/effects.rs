@@ -438,7 +438,7 @@ impl EffectPlanner<'_> {
         &mut self,
         destination: &DestinationChange<'_>,
     ) -> Result<(), CommandError> {
-        let DestinationChange { wanted, change, members, outdated } = destination;
+        let DestinationChange { wanted, change, members, outdated, released } = destination;
         let key = &wanted.spec.key;
         let part = wanted.part.name.as_str();
         let kind = wanted.kind;
@@ -466,6 +466,9 @@ impl EffectPlanner<'_> {
         let moves = self.own_moves(kind, &before, &after)?;
         self.add_step(Effect::Reveal, part, moves.revealed, |list| {
             format!("Send {list} to {key}, which left that out.")
+        });
+        self.add_step(Effect::Reveal, part, released.clone(), |list| {
+            format!("Release {list} for {key}, where that has waited for a review.")
         });
         self.add_step(Effect::Stop, part, moves.lost, |list| {
             format!("Stop updating {list} in {key}. A copy keeps its rows.")

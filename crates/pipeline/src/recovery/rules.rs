@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::filter::Patterns;
 use highwater_cdc::filter::internal::as_required;
+use highwater_cdc::rules::internal::ReviewedNames;
 use highwater_cdc::rules::shape;
 use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
 use highwater_control::kind::{Settings, setting};
@@ -17,6 +18,7 @@ use crate::model::record::digest_of;
 use crate::model::selection::{Lists, MaskEntry, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, list_keys};
 use crate::plan::effects::{TABLE_FILTERS, VALUE_FILTERS};
 use crate::plan::names::compiled;
+use crate::plan::shape::settings::stored_shape;
 use crate::source::plan::tables_of;
 
 const VERSION: u32 = 1;
@@ -49,6 +51,12 @@ struct PartRules {
     filters: BTreeMap<String, String>,
     /// The columns that are hidden because a pattern has one of their earlier names.
     followed: Vec<String>,
+    /// The tables and columns that did not wait for a review.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reviewed: Option<ReviewedNames>,
+    /// Whether all others waited, and not only the tables that resemble one with a rule.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    holds_new: bool,
 }
 
 /// The differences between an earlier pipeline's rules and a new one's.
@@ -198,7 +206,17 @@ impl PartRules {
     fn of(config: &Settings, form: Option<&dyn UrlForm>) -> Self {
         let Lists { tables, exclude_tables, columns } = Lists::of(config, form);
         let mut part = Self { tables, exclude_tables, exclude_columns: columns, ..Self::default() };
-        for (key, value) in config {
+
+        // The reviewed names are compared one by one, so they are no part of the rules' checksum.
+        let mut config = config.clone();
+        let spec = stored_shape(&config);
+        part.holds_new = spec.holds_new();
+        part.reviewed = spec.reviewed().cloned();
+        if part.reviewed.is_some() {
+            config.insert(shape::SETTING.to_owned(), spec.with_reviewed(None).to_setting());
+        }
+
+        for (key, value) in &config {
             if matches!(value.trim(), "" | "[]" | "{}" | "false" | "null") {
                 continue;
             }
@@ -212,7 +230,7 @@ impl PartRules {
                 && let Ok(masks) = serde_json::from_str::<Vec<Value>>(value)
             {
                 masks.iter().for_each(|mask| part.add_mask(&MaskEntry::of(mask)));
-            } else if is_filter(config, key, common) && !list_keys(form).contains(&key.as_str()) {
+            } else if is_filter(&config, key, common) && !list_keys(form).contains(&key.as_str()) {
                 // Neither the layout of JSON nor that of a list changes a filter.
                 let plain = || json!(value.split(',').map(str::trim).collect::<Vec<_>>());
                 let mut value = serde_json::from_str(value).unwrap_or_else(|_| plain());
@@ -287,7 +305,28 @@ impl PartRules {
         );
         let changed = self.filters.iter().filter(|(key, sum)| new.filters.get(*key) != Some(sum));
         lost.extend(changed.map(|(key, _)| format!("the setting {key}")));
+        lost.extend(self.released_in(new).iter().map(|name| format!("the hold on {name}")));
         lost
+    }
+
+    /// Names the tables and columns that `new` sends, and that may have waited for a review in this part.
+    fn released_in(&self, new: &Self) -> Vec<String> {
+        let Some((earlier, later)) = self.reviewed.as_ref().zip(new.reviewed.as_ref()) else {
+            return Vec::new();
+        };
+
+        let mut released = Vec::new();
+        for (table, columns) in later {
+            match earlier.get(table) {
+                // Without a hold, a table has columns here only if they have the names of ruled ones.
+                None if self.holds_new || !columns.is_empty() => released.push(table.clone()),
+                Some(known) if self.holds_new => {
+                    released.extend(columns.difference(known).map(|it| format!("{table}.{it}")));
+                }
+                _ => {}
+            }
+        }
+        released
     }
 }
 

@@ -1,5 +1,6 @@
 //! Lists a table version's proved names separately from its possible ones. [`Aliases`](super::Aliases) merges them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription};
@@ -15,6 +16,8 @@ pub(crate) struct TableAncestry {
     /// Those names, with all earlier and later ones of the table.
     pub(crate) all_names: Names,
     pub(crate) originals: Originals,
+    /// The table's first description.
+    pub(crate) first: Arc<TableDescription>,
     /// One item for each column of the description.
     pub(crate) columns: Vec<ColumnAncestry>,
     /// The names of the columns that the table is proved to get only later.
@@ -64,6 +67,7 @@ impl Lineage {
             parent_names: self.parent_aliases(table).collect(),
             all_names: self.parent_aliases(table).chain(other_names).collect(),
             originals: self.originals_of(&version),
+            first: Arc::clone(&version.first),
             columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
             added_later,
             earlier: earlier.map(|version| Arc::clone(&version.description)),
@@ -123,11 +127,17 @@ impl Lineage {
     }
 
     /// Returns the newest description of each table that has neither been dropped nor replaced.
-    pub(crate) fn existing(&self) -> impl Iterator<Item = &TableDescription> {
+    #[doc(hidden)]
+    pub fn existing(&self) -> impl Iterator<Item = &TableDescription> {
         self.newest_by_name.values().map(|version| &*version.description).filter(|table| {
             let newest = table.identity.id.as_ref().and_then(|id| self.newest(id));
             !table.identity.is_dropped && newest.is_none_or(|newest| newest.table == table.table)
         })
+    }
+
+    /// Returns the tables and columns that were described before rules stored their reviewed names, if any were.
+    pub(crate) fn described_before_reviews(&self) -> Option<&BTreeMap<String, Names>> {
+        Some(&self.before_reviews).filter(|tables| !tables.is_empty())
     }
 
     /// Returns every name that a table or partitioned table has had.

@@ -5,16 +5,20 @@
 use highwater_connector::{TableDescription, name_parts, nearest};
 use serde_json::Value;
 
+use super::coverage::review::Unreviewed;
 use super::error::{ShapeError, ShapeRule};
-use super::mask::ColumnMask;
+use super::mask::{ColumnMask, MaskSpec};
 use super::parser::{CompareOperator, RowCondition, SqlLiteral};
 use super::predicate::{RowPredicate, ValueTest};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::{BoundCondition, MemberNames, ShapedColumn, TableShape};
 use crate::rules::condition::FilterMatch;
 use crate::rules::lineage::ancestry::TableAncestry;
+use crate::rules::reviewed::EVERY_TABLE;
 use crate::rules::{Lineage, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
+use crate::source::internal::CodedWarning;
+use crate::source::internal::warning_code::NEEDS_REVIEW;
 
 impl DestinationShape {
     /// Resolves the rules for one table version, which `lineage` need not know yet. The columns in
@@ -32,11 +36,16 @@ impl DestinationShape {
             return Ok(None);
         }
 
+        if let Some(error) = self.waiting(lineage, table) {
+            return Err(error);
+        }
+
         let mut shape = self.bind_alone(lineage, table, hidden, &[])?;
         self.check_target_name(lineage, table)?;
         shape.description.identity.cascades = self.cascades(lineage, &shape);
 
         let is_concerned = !shape.entries.is_empty()
+            || shape.columns.iter().any(|column| column.mask.is_some())
             || shape.description.identity.cascades != table.identity.cascades;
         if is_concerned { Ok(Some(shape)) } else { Ok(None) }
     }
@@ -69,6 +78,7 @@ impl DestinationShape {
             facts,
             columns: columns.collect(),
             warnings: Vec::new(),
+            unreviewed: Vec::new(),
         };
 
         // A partition that is published under its root's name is described without columns.
@@ -78,6 +88,7 @@ impl DestinationShape {
             binder.apply_lists()?;
             binder.apply_masks()?;
             binder.withhold_derived()?;
+            binder.apply_review(self.unreviewed(lineage, table))?;
             binder.apply_renames()?;
         }
 
@@ -97,6 +108,7 @@ impl DestinationShape {
             columns: binder.columns,
             filter,
             warnings: binder.warnings,
+            unreviewed: binder.unreviewed,
         };
         shape.description = shape.describe();
         Ok(shape)
@@ -171,6 +183,7 @@ struct ShapeBinder<'a> {
     facts: &'a [SourceColumn],
     columns: Vec<ShapedColumn>,
     warnings: Vec<String>,
+    unreviewed: Vec<CodedWarning>,
 }
 
 impl<'a> ShapeBinder<'a> {
@@ -219,7 +232,8 @@ impl<'a> ShapeBinder<'a> {
     }
 
     fn bind_conditions(&self) -> Result<Option<BoundCondition>, ShapeError> {
-        let entries = self.entries_in_force(|entry| entry.condition.is_some());
+        let mut entries = self.entries_in_force(|entry| entry.spec.condition.is_some());
+        entries.retain(|entry| entry.condition.is_some());
         let Some(first) = entries.first() else { return Ok(None) };
 
         let mut conditions = Vec::new();
@@ -429,6 +443,46 @@ impl<'a> ShapeBinder<'a> {
                 column.target = None;
                 self.warnings.push(error.to_string());
             }
+        }
+        Ok(())
+    }
+
+    /// Empties the columns that wait for a review, and warns about them and about those that are sent without one.
+    fn apply_review(&mut self, unreviewed: Unreviewed) -> Result<(), ShapeError> {
+        let (mut later, is_held) = match unreviewed {
+            Unreviewed::Table(_) => return Ok(()),
+            Unreviewed::Held(columns) => (columns, true),
+            Unreviewed::Sent(columns) => (columns, false),
+        };
+        later.retain(|at| self.columns[*at].target.is_some() && self.columns[*at].mask.is_none());
+
+        let table = &self.table.table;
+        for at in later {
+            let column = &self.table.columns[at];
+            let name = &column.name;
+            if !is_held {
+                let text = format!(
+                    "new column {table}.{name} is sent as it is, although its table has masks; mask it, \
+                     leave it out, or write `new: send`"
+                );
+                self.unreviewed.push(CodedWarning::new(
+                    NEEDS_REVIEW,
+                    [format!("{table}.{name}")],
+                    text,
+                ));
+                continue;
+            }
+
+            let remedy = "mask it, or send it as it is: apply the pipeline's file with consent";
+            let described = self.types.column(column);
+            let mask = ColumnMask::new(&MaskSpec::Null, column, described, None).map_err(|_| {
+                let what = format!("key column {table}.{name} waits for a review");
+                ShapeRule::New.error(EVERY_TABLE, what, remedy)
+            })?;
+            self.columns[at].mask = Some(mask);
+            self.warnings.push(format!(
+                "column {table}.{name} waits for a review, and is NULL until then; {remedy}"
+            ));
         }
         Ok(())
     }

@@ -11,8 +11,11 @@ use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::TableShape;
 use crate::generated::Inputs;
 use crate::rules::catalog::describe_columns;
-use crate::rules::{Lineage, SourceCatalog, SourceColumn};
+use crate::rules::reviewed::EVERY_TABLE;
+use crate::rules::{Lineage, Rules, SourceCatalog, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
+use crate::source::internal::CodedWarning;
+use crate::source::internal::warning_code::{RULE_OUTDATED, WITHOUT_EFFECT};
 
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,16 +43,30 @@ impl DestinationShape {
         unmatched.map(|entry| entry.first_rule().error(&entry.table, what, "").what).collect()
     }
 
-    /// Returns the result of [`Self::unmatched`], and the problems of each existing table.
-    pub fn warnings(&self, lineage: &Lineage) -> Vec<String> {
-        let mut warnings = BTreeSet::from_iter(self.unmatched(lineage));
-        for table in lineage.existing() {
+    /// Returns the result of [`Self::unmatched`], and the problems of each existing table in `selection`.
+    pub fn warnings(&self, lineage: &Lineage, selection: &Rules) -> Vec<CodedWarning> {
+        let mut texts = BTreeSet::new();
+        let mut unreviewed = Vec::<CodedWarning>::new();
+        let selected = lineage.existing().filter(|table| {
+            selection.selects_table(&table.table, lineage.aliases(&table.key()).as_ref())
+        });
+
+        for table in selected {
             match self.bind(lineage, table, &[]) {
-                Ok(shape) => warnings.extend(shape.into_iter().flat_map(|shape| shape.warnings)),
-                Err(error) => warnings.extend([error.to_string()]),
+                Ok(None) => {}
+                Ok(Some(shape)) => {
+                    texts.extend(shape.warnings);
+                    unreviewed.extend(shape.unreviewed);
+                }
+                Err(error) => texts.extend([error.to_string()]),
             }
         }
-        Vec::from_iter(warnings)
+        unreviewed.sort();
+
+        let unmatched = self.unmatched(lineage).into_iter();
+        let unmatched = unmatched.map(|text| CodedWarning::general(WITHOUT_EFFECT, text));
+        let outdated = texts.into_iter().map(|text| CodedWarning::general(RULE_OUTDATED, text));
+        unmatched.chain(outdated).chain(unreviewed).collect()
     }
 
     /// Does what [`Self::bind`] does, for a table of a catalog.
@@ -69,6 +86,15 @@ impl DestinationShape {
 
     /// Checks the rules' names, types, keys and collations, and that the source logs old rows.
     pub fn check(&self, catalog: &SourceCatalog) -> Vec<ShapeFinding> {
+        self.check_selected(catalog, &Vec::from_iter(catalog.tables.keys()))
+    }
+
+    /// Does what [`Self::check`] does. A table that no rule names is checked only if it is `selected`.
+    pub fn check_selected(
+        &self,
+        catalog: &SourceCatalog,
+        selected: &[&String],
+    ) -> Vec<ShapeFinding> {
         let mut lineage = Lineage::default();
         for (table, columns) in &catalog.tables {
             lineage.add(Arc::new(describe(catalog, table, columns)));
@@ -92,18 +118,65 @@ impl DestinationShape {
             }
         }
 
-        findings.extend(self.check_relatives(catalog, &lineage));
+        findings.extend(self.check_general_condition(catalog, &lineage, selected));
+        findings.extend(self.check_relatives(catalog, &lineage, selected));
         findings.dedup();
         findings
     }
 
-    /// Checks the tables that have no rule of their own, but are covered by those of their originals.
-    fn check_relatives(&self, catalog: &SourceCatalog, lineage: &Lineage) -> Vec<ShapeFinding> {
+    /// Checks the condition for every table. The tables that lack its columns have one finding together.
+    fn check_general_condition(
+        &self,
+        catalog: &SourceCatalog,
+        lineage: &Lineage,
+        selected: &[&String],
+    ) -> Vec<ShapeFinding> {
+        let Some(general) = &self.every_table else { return Vec::new() };
         let mut findings = Vec::new();
-        for (name, facts) in &catalog.tables {
+        let mut lacking = BTreeSet::new();
+
+        for (name, facts) in selected.iter().filter_map(|it| catalog.tables.get_key_value(*it)) {
+            let table = describe(catalog, name, facts);
+            let entries = self.entries_of(&table, &lineage.ancestry(&table));
+            if entries.iter().all(|entry| entry.table != EVERY_TABLE) {
+                continue;
+            }
+
+            if general.lacking_column(&table).is_some() {
+                let root = catalog.parents.get(name).and_then(|parents| parents.last());
+                lacking.insert(root.unwrap_or(name).as_str());
+                continue;
+            }
+
+            let checked = self.check_entry(general, catalog, lineage, name, facts);
+            for mut finding in checked.unwrap_or_else(|error| vec![error.into()]) {
+                finding.error.what = format!("{}, in {name}", finding.error.what);
+                findings.push(finding);
+            }
+        }
+
+        if !lacking.is_empty() {
+            let tables = Vec::from_iter(lacking).join(", ");
+            let what = format!("these tables lack a column that it tests: {tables}");
+            let remedy = "give each a condition of its own, such as true, or leave it out";
+            findings.insert(0, ShapeRule::Where.error(EVERY_TABLE, what, remedy).into());
+        }
+        findings
+    }
+
+    /// Checks the tables that have no rule of their own, but are covered by those of their originals.
+    fn check_relatives(
+        &self,
+        catalog: &SourceCatalog,
+        lineage: &Lineage,
+        selected: &[&String],
+    ) -> Vec<ShapeFinding> {
+        let mut findings = Vec::new();
+        for (name, facts) in selected.iter().filter_map(|it| catalog.tables.get_key_value(*it)) {
             let table = describe(catalog, name, facts);
             let ancestry = lineage.ancestry(&table);
-            let entries = self.entries_of(&table, &ancestry);
+            let mut entries = self.entries_of(&table, &ancestry);
+            entries.retain(|entry| entry.table != EVERY_TABLE);
             if entries.is_empty() || entries.iter().any(|entry| entry.names(&ancestry)) {
                 continue;
             }
@@ -180,6 +253,19 @@ fn only_table<'a>(
                 "correct or remove the rule",
             ))
         }
+    }
+}
+
+impl SourceCatalog {
+    /// Returns a table as its source would describe it, without the columns that the source excludes.
+    #[doc(hidden)]
+    pub fn description(&self, name: &str) -> Option<TableDescription> {
+        let mut table = describe(self, name, self.tables.get(name)?);
+        let hidden = &table.identity.hidden;
+        table
+            .columns
+            .retain(|column| !hidden.iter().any(|it| it.is_excluded && it.name == column.name));
+        Some(table)
     }
 }
 

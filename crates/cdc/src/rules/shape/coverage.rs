@@ -1,9 +1,14 @@
 //! Decides which entries of a shape apply to a table version (rule R16).
 
+pub(super) mod review;
+#[cfg(test)]
+mod tests;
+
 use highwater_connector::TableDescription;
 
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use crate::rules::lineage::ancestry::TableAncestry;
+use crate::rules::reviewed::EVERY_TABLE;
 
 impl DestinationShape {
     /// Returns the entries of the table's originals, and then its own, whose masks therefore prevail.
@@ -16,6 +21,17 @@ impl DestinationShape {
             self.entries.iter().partition(|entry| entry.names(ancestry));
         entries.retain(|entry| entry.covers_relative(table, ancestry));
         entries.extend(own);
+        self.with_general_condition(entries)
+    }
+
+    /// Adds the condition for every table to the `entries` of a table that has none of its own.
+    pub(super) fn with_general_condition<'a>(
+        &'a self,
+        mut entries: Vec<&'a ShapeEntry>,
+    ) -> Vec<&'a ShapeEntry> {
+        if entries.iter().all(|entry| entry.spec.condition.is_none()) {
+            entries.extend(&self.every_table);
+        }
         entries
     }
 }
@@ -24,6 +40,15 @@ impl ShapeEntry {
     /// Returns true if the entry has a name that the table or its partitioned parents ever had.
     pub(super) fn names(&self, ancestry: &TableAncestry) -> bool {
         ancestry.all_names.iter().any(|name| self.matches_table(name))
+    }
+
+    /// Returns a column that the condition for every table tests, and that the table lacks.
+    pub(super) fn lacking_column(&self, table: &TableDescription) -> Option<&str> {
+        if self.table != EVERY_TABLE || table.columns.is_empty() {
+            return None;
+        }
+        let mut tested = self.condition.as_ref()?.columns().into_iter();
+        tested.find(|name| !table.columns.iter().any(|column| is_same_name(&column.name, name)))
     }
 
     fn covers_relative(&self, table: &TableDescription, ancestry: &TableAncestry) -> bool {

@@ -16,6 +16,7 @@ pub enum ShapeRule {
     Mask,
     Rename,
     MaskKey,
+    New,
 }
 
 impl ShapeRule {
@@ -27,6 +28,7 @@ impl ShapeRule {
             Self::Mask => "mask",
             Self::Rename => "rename",
             Self::MaskKey => "mask_key",
+            Self::New => "new",
         }
     }
 

@@ -10,6 +10,7 @@ use super::error::{ShapeError, ShapeRule};
 use super::mask::MaskSpec;
 use super::parser::RowCondition;
 use crate::decode::internal::JournalField;
+use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames};
 use crate::schema::new_id;
 
 /// The sink setting that has the JSON of a [`ShapeSpec`].
@@ -68,6 +69,12 @@ pub struct TableShapeSpec {
     /// The new name of each renamed column.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rename: BTreeMap<String, String>,
+    /// The treatment of later tables and columns. Only [`EVERY_TABLE`] has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new: Option<NewNames>,
+    /// The tables and columns that are not new. Only [`EVERY_TABLE`] has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reviewed: Option<ReviewedNames>,
 }
 
 impl ShapeSpec {
@@ -93,9 +100,39 @@ impl ShapeSpec {
         self.0.is_empty()
     }
 
-    /// Returns true if a column is masked.
+    /// Returns true if a column is masked, or can be NULL while it waits for a review.
     pub fn has_masks(&self) -> bool {
-        self.0.values().any(|table| !table.mask.is_empty())
+        self.holds_new() || self.0.values().any(|table| !table.mask.is_empty())
+    }
+
+    /// Returns the value of `new`.
+    pub fn new_names(&self) -> Option<NewNames> {
+        self.0.get(EVERY_TABLE)?.new
+    }
+
+    /// Returns true if every later table and column waits.
+    pub fn holds_new(&self) -> bool {
+        self.new_names() == Some(NewNames::Hold)
+    }
+
+    /// Returns the reviewed names, if a plan has stored any.
+    pub fn reviewed(&self) -> Option<&ReviewedNames> {
+        self.0.get(EVERY_TABLE)?.reviewed.as_ref()
+    }
+
+    /// Returns the rules with other reviewed names. Without any, they are as a file has them.
+    #[must_use]
+    pub fn with_reviewed(mut self, reviewed: Option<ReviewedNames>) -> Self {
+        self.0.entry(EVERY_TABLE.to_owned()).or_default().reviewed = reviewed;
+        self.0.retain(|table, rules| table != EVERY_TABLE || *rules != TableShapeSpec::default());
+        self
+    }
+
+    /// Returns the condition that selects the rows of the table with this entry: its own, or else that for every
+    /// table.
+    pub fn condition_of(&self, table: &str) -> Option<&str> {
+        let own = self.0.get(table).filter(|rules| rules.condition.is_some());
+        own.or_else(|| self.0.get(EVERY_TABLE))?.filter()
     }
 
     /// Returns true if a mask needs the key.
@@ -105,7 +142,7 @@ impl ShapeSpec {
 
     /// Returns true if a table has a condition.
     pub fn has_filters(&self) -> bool {
-        self.0.values().any(|table| table.condition.is_some())
+        self.0.values().any(|table| table.filter().is_some())
     }
 
     /// Returns true if a table has a list of columns.
@@ -120,6 +157,11 @@ impl ShapeSpec {
 }
 
 impl TableShapeSpec {
+    /// Returns the condition, unless it is `true`, which only exempts a table from that for every table.
+    pub fn filter(&self) -> Option<&str> {
+        self.condition.as_deref().filter(|text| !text.trim().eq_ignore_ascii_case("true"))
+    }
+
     fn has_hashes(&self) -> bool {
         self.mask.values().any(MaskSpec::needs_key)
     }
@@ -146,7 +188,22 @@ pub(super) struct ShapeEntry {
 
 impl ShapeEntry {
     fn new(table: &str, spec: &TableShapeSpec) -> Result<Self, ShapeError> {
-        let condition = spec.condition.as_deref().map(RowCondition::parse).transpose();
+        let general = TableShapeSpec {
+            condition: spec.condition.clone(),
+            new: spec.new,
+            reviewed: spec.reviewed.clone(),
+            ..TableShapeSpec::default()
+        };
+        if table == EVERY_TABLE && *spec != general {
+            let what = "only a condition can apply to every table";
+            return Err(ShapeRule::Where.error(table, what, "name the table in the other rules"));
+        }
+        if table != EVERY_TABLE && (spec.new.is_some() || spec.reviewed.is_some()) {
+            let what = "it applies to the whole destination";
+            return Err(ShapeRule::New.error(table, what, "move it to the entry *"));
+        }
+
+        let condition = spec.filter().map(RowCondition::parse).transpose();
         let condition =
             condition.map_err(|why| ShapeRule::Where.error(table, why, "correct the condition"))?;
         if spec.columns.as_ref().is_some_and(Vec::is_empty) {
@@ -165,7 +222,9 @@ impl ShapeEntry {
             let what = format!("the new name of {column} is empty or has a control character");
             return Err(ShapeRule::Rename.error(table, what, "choose another name").at(column));
         }
-        Ok(Self { table: table.to_owned(), spec: spec.clone(), condition })
+        // Each bound table keeps a copy of its entries, and the reviewed names can be many.
+        let spec = TableShapeSpec { reviewed: None, ..spec.clone() };
+        Ok(Self { table: table.to_owned(), spec, condition })
     }
 
     /// Returns true if the entry's name is the end of this qualified name.
@@ -192,7 +251,10 @@ impl ShapeEntry {
 pub struct DestinationShape {
     spec: ShapeSpec,
     digest: String,
+    /// The entries that name a table.
     pub(super) entries: Vec<ShapeEntry>,
+    /// The entry with the condition for every table.
+    pub(super) every_table: Option<ShapeEntry>,
     pub(super) key: Option<hmac::Key>,
 }
 
@@ -224,6 +286,9 @@ impl DestinationShape {
     pub fn new(spec: ShapeSpec, mask_key: Option<&str>) -> Result<Self, ShapeError> {
         let entries = spec.0.iter().map(|(table, spec)| ShapeEntry::new(table, spec));
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
+        let (mut general, entries): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|entry| entry.table == EVERY_TABLE);
+        let every_table = general.pop().filter(|entry| entry.condition.is_some());
 
         let key = mask_key.filter(|key| key.len() >= MIN_KEY_BYTES);
         if key.is_none()
@@ -235,13 +300,15 @@ impl DestinationShape {
         }
 
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
-        let digest = new_id(&[&spec.to_setting(), &key.as_ref().map(key_id).unwrap_or_default()]);
-        Ok(Self { spec, digest, entries, key })
+        // A review must not invalidate the positions of a stream's clients.
+        let rules = spec.clone().with_reviewed(None).to_setting();
+        let digest = new_id(&[&rules, &key.as_ref().map(key_id).unwrap_or_default()]);
+        Ok(Self { spec, digest, entries, every_table, key })
     }
 
     /// Returns true if there are no rules.
-    pub const fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.every_table.is_none() && !self.spec.holds_new()
     }
 
     /// Returns a digest of all rules and the key. Positions and dead letters store it.
@@ -258,7 +325,7 @@ impl DestinationShape {
     pub(super) fn fingerprint(&self, entries: &[&ShapeEntry]) -> String {
         let mut parts = BTreeSet::new();
         for ShapeEntry { spec, .. } in entries.iter().copied() {
-            parts.extend(spec.condition.clone());
+            parts.extend(spec.filter().map(str::to_owned));
             parts.extend(spec.mask.iter().filter_map(|mask| serde_json::to_string(&mask).ok()));
             if spec.has_hashes() {
                 parts.extend(self.key.as_ref().map(key_id));
@@ -273,8 +340,9 @@ impl DestinationShape {
     /// hidden, or they may belong to a row that fails a condition.
     pub fn withholds(&self, field: &JournalField) -> bool {
         let tables = || field.tables.iter().filter(|table| *table != JournalField::TABLE);
-        let mut entries =
+        let entries =
             self.entries.iter().filter(|it| tables().any(|table| it.matches_table(table)));
-        entries.any(|entry| entry.condition.is_some() || entry.spec.hides(&field.name))
+        let entries = self.with_general_condition(entries.collect());
+        entries.iter().any(|entry| entry.condition.is_some() || entry.spec.hides(&field.name))
     }
 }

@@ -10,6 +10,7 @@ use super::parser::RowCondition;
 use super::predicate::RowPredicate;
 use super::spec::ShapeEntry;
 use crate::rules::condition::FilterMatch;
+use crate::source::internal::CodedWarning;
 
 /// The form in which a destination receives one column.
 #[derive(Clone, Debug)]
@@ -57,6 +58,7 @@ pub struct TableShape {
     pub(super) filter: Option<BoundCondition>,
     pub(super) fingerprint: String,
     pub(super) warnings: Vec<String>,
+    pub(super) unreviewed: Vec<CodedWarning>,
 }
 
 impl TableShape {
@@ -83,6 +85,11 @@ impl TableShape {
     /// Returns the rules that match no column, and the columns that are withheld without a rule.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
+    }
+
+    /// Returns a warning for each later column that is sent although the table has masks.
+    pub fn unreviewed_columns(&self) -> &[CodedWarning] {
+        &self.unreviewed
     }
 
     /// Returns the condition, with this version's column names.

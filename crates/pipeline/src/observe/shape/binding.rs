@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_cdc::rules::internal::{ReviewedTable, ShapeReview};
 use highwater_cdc::rules::shape::{
     DestinationShape, MaskSpec, ShapeError, ShapedColumn, TableShape,
 };
@@ -124,6 +125,32 @@ impl<'a> DestinationView<'a> {
             }
         };
         self.tables.catalog.tables.keys().filter(is_selected).collect()
+    }
+
+    /// Returns true if a described table, or one of its columns, waits for a review.
+    pub(super) fn awaits_review(&self) -> bool {
+        let lineage = &self.tables.lineage;
+        let mut selected = lineage.existing().filter(|it| self.narrowing.selects(&it.table));
+        selected.any(|table| self.shape.awaits_review(lineage, table))
+    }
+
+    /// Reviews the selected tables. `earlier` is the destination before the change, unless it is new.
+    pub(super) fn review(&self, earlier: Option<&Self>, releases_all: bool) -> ShapeReview {
+        let KnownTables { catalog, lineage, newest, .. } = self.tables;
+        let received = earlier.map(Self::selected).unwrap_or_default();
+
+        let mut tables = Vec::new();
+        for name in self.selected() {
+            // Only a description knows the former names, and only the catalog is surely up to date.
+            let was_selected = received.contains(&name);
+            let described = if was_selected { newest.get(name).cloned() } else { None };
+            if let Some(description) = described.or_else(|| catalog.description(name)) {
+                tables.push(ReviewedTable { description, was_selected });
+            }
+        }
+
+        let earlier_shape = earlier.map_or(&self.shape, |view| &view.shape);
+        self.shape.review(earlier_shape, lineage, &tables, releases_all)
     }
 
     /// Returns a table's rules. Its descriptions come first, because they know its former names.

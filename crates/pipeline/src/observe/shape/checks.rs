@@ -17,7 +17,7 @@ use serde_json::json;
 use super::binding::{DestinationView, KnownTables};
 use super::constraints;
 use super::samples::PassedChecks;
-use crate::file::shape::{COLUMNS, MASK, RENAME, WHERE};
+use crate::file::shape::{COLUMNS, MASK, NEW, RENAME, WHERE};
 use crate::file::{PartSpec, Text};
 use crate::model::pipeline::Kind;
 use crate::model::selection::list_keys;
@@ -38,10 +38,20 @@ use crate::waiting::catch_up::barrier;
 type Result<T> = std::result::Result<T, CommandError>;
 
 /// Stands for a key that is not known, where no hash is computed.
-const ANY_KEY: &str = "any key of the right length";
+pub(super) const ANY_KEY: &str = "any key of the right length";
 
-fn earlier_shape(change: &Change) -> ShapeSpec {
+pub(super) fn earlier_shape(change: &Change) -> ShapeSpec {
     change.before.as_ref().map(stored_shape).unwrap_or_default()
+}
+
+/// Returns the destinations whose rules a change can affect.
+fn due_destinations<'c, 'a>(changes: &'c Changes<'a>) -> Vec<&'c DestinationChange<'a>> {
+    let due = changes.destinations.iter().filter(|it| {
+        let has_rules =
+            !stored_shape(&it.change.after).is_empty() || !earlier_shape(&it.change).is_empty();
+        has_rules && !(it.is_empty() && changes.source.is_empty())
+    });
+    due.collect()
 }
 
 /// Returns true if a finding is about a rule that the part already has. Such a rule follows its
@@ -70,27 +80,25 @@ impl Checks<'_> {
     /// Returns the tables that each sink must get again.
     pub(crate) async fn confirm_shapes(
         &self,
-        changes: &Changes<'_>,
+        changes: &mut Changes<'_>,
         unmet: &UnmetNeeds,
+        is_review_due: bool,
     ) -> Result<BTreeMap<String, Vec<String>>> {
         Box::pin(self.confirm_source_columns(&changes.source)).await?;
 
-        let is_due = |it: &&DestinationChange<'_>| {
-            let has_rules =
-                !stored_shape(&it.change.after).is_empty() || !earlier_shape(&it.change).is_empty();
-            has_rules && !(it.is_empty() && changes.source.is_empty())
-        };
-        let due: Vec<_> = changes.destinations.iter().filter(is_due).collect();
         let mut reshaped = BTreeMap::new();
-        if due.is_empty() {
+        if !is_review_due && due_destinations(changes).is_empty() {
             return Ok(reshaped);
         }
 
         let tables = Box::pin(self.known_tables(changes)).await?;
-        for destination in due {
+        self.review(changes, &tables)?;
+
+        let changes = &*changes;
+        for destination in due_destinations(changes) {
             let DestinationChange { wanted, change, .. } = destination;
             let view = self.view(&tables, destination)?;
-            let mut findings = view.shape.check(&tables.catalog);
+            let mut findings = view.shape.check_selected(&tables.catalog, &view.selected());
             if unmet.concerns(&wanted.spec.key) {
                 findings.retain(|finding| finding.sql.is_none());
             }
@@ -220,6 +228,7 @@ impl Checks<'_> {
             ShapeRule::Columns => line_of(COLUMNS),
             ShapeRule::Mask => line_of(MASK),
             ShapeRule::Rename => line_of(RENAME),
+            ShapeRule::New => line_of(NEW),
             ShapeRule::MaskKey => part.mask_key.as_ref().map(|it| it.line).or(line_of(MASK)),
         };
         self.wanted.spec.mistake(line.unwrap_or(part.line), &error.what, &error.remedy)
@@ -348,7 +357,13 @@ impl Checks<'_> {
         };
         tables.retain(|table| view.reshapes(&earlier, table, is_rekeyed) || is_respelled(table));
 
-        if !tables.is_empty() && !changes.form.is_some_and(|form| form.kind().is_comparable()) {
+        let is_comparable = changes.form.is_some_and(|form| form.kind().is_comparable());
+        if !is_comparable {
+            // The destination then reports that a released table needs a snapshot.
+            tables.retain(|table| !destination.released.contains(*table));
+        }
+
+        if !tables.is_empty() && !is_comparable {
             let what = format!(
                 "the changed rules need {} again, but this source cannot read a table for only one destination",
                 listed(&tables)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_api::lifecycle::{Effect, PlanStep};
+use highwater_cdc::rules::internal::{EVERY_TABLE, NewNames};
 use highwater_cdc::rules::shape::{RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_control::kind::Settings;
 
@@ -24,6 +25,10 @@ pub(crate) struct ShapeDifference {
     remasked: Vec<String>,
     unmasked: Vec<String>,
     renamed: Vec<String>,
+    /// The kinds of later data that now wait for a review.
+    held: Vec<String>,
+    /// The kinds of later data that no longer wait.
+    unheld: Vec<String>,
 }
 
 impl ShapeDifference {
@@ -41,12 +46,24 @@ impl ShapeDifference {
 
         for table in before.0.keys().chain(after.0.keys()).collect::<BTreeSet<_>>() {
             let [old, new] = [before, after].map(|it| it.0.get(table).unwrap_or(&no_rules));
-            difference.compare_conditions(table, old, new);
+            difference.compare_conditions(table, before, after);
             difference.compare_columns(table, old, new);
             difference.compare_masks(table, old, new, is_rekeyed);
             difference.compare_names(table, old, new);
         }
+        difference.compare_reviews(before, after);
         difference
+    }
+
+    fn compare_reviews(&mut self, before: &ShapeSpec, after: &ShapeSpec) {
+        let later = "later tables and columns".to_owned();
+        match (before.new_names(), after.new_names()) {
+            (old, new) if old == new => {}
+            (_, Some(NewNames::Hold)) => self.held.push(later),
+            (Some(NewNames::Hold), _) => self.unheld.push(later),
+            (None, _) if before.has_masks() || before.has_filters() => self.unheld.push(later),
+            _ => {}
+        }
     }
 
     /// Returns true if the stored rules send a column's values that the next ones hide.
@@ -59,11 +76,12 @@ impl ShapeDifference {
         self.hides_values() || !self.filtered.is_empty()
     }
 
-    fn compare_conditions(&mut self, table: &str, old: &TableShapeSpec, new: &TableShapeSpec) {
-        let [old, new] = [old, new].map(|it| it.condition.as_deref().map(RowCondition::parse));
+    fn compare_conditions(&mut self, table: &str, before: &ShapeSpec, after: &ShapeSpec) {
+        let [old, new] = [before, after].map(|it| it.condition_of(table).map(RowCondition::parse));
+        let name = if table == EVERY_TABLE { "every table" } else { table };
         if old != new {
-            self.unfiltered.extend(old.map(|_| table.to_owned()));
-            self.filtered.extend(new.map(|_| table.to_owned()));
+            self.unfiltered.extend(old.map(|_| name.to_owned()));
+            self.filtered.extend(new.map(|_| name.to_owned()));
         }
     }
 
@@ -127,6 +145,8 @@ impl ShapeDifference {
             (Effect::Hide, &self.masked, "Mask", "in"),
             (Effect::Reveal, &self.remasked, "Change the mask or its key for", "in"),
             (Effect::Reveal, &self.unmasked, "Send the original values of", "to"),
+            (Effect::Hide, &self.held, "Hold", "for a review in"),
+            (Effect::Reveal, &self.unheld, "Send unreviewed", "to"),
             (Effect::Change, &self.renamed, "Write", "in"),
         ];
 

@@ -1,10 +1,12 @@
 //! Converts between a part's rules and its stored settings.
 
+use highwater_cdc::rules::internal::ReviewedNames;
 use highwater_cdc::rules::shape::{MASK_KEY, MASK_KEY_ID, SETTING, ShapeSpec, mask_key_id};
 use highwater_connector::name_parts;
 use highwater_control::kind::{Settings, setting};
 
 use crate::file::{MASK, PartSpec, Text, WrittenShape};
+use crate::plan::changes::Change;
 
 /// A stream's attribute for [`MASK_KEY`]. Its rules are under [`SETTING`], like those of a sink.
 pub(crate) const STREAM_MASK_KEY: &str = "maskKey";
@@ -12,6 +14,29 @@ pub(crate) const STREAM_MASK_KEY: &str = "maskKey";
 /// Returns the rules of a sink or a stream. The part's own check reports invalid ones.
 pub(crate) fn stored_shape(config: &Settings) -> ShapeSpec {
     ShapeSpec::parse(setting(config, SETTING)).unwrap_or_default()
+}
+
+/// Gives a part's next rules these reviewed names. If they equal the stored rules, so does their text.
+pub(crate) fn set_reviewed(change: &mut Change, reviewed: Option<ReviewedNames>) {
+    let written = stored_shape(&change.after);
+    if written.is_empty() {
+        return;
+    }
+
+    let spec = written.clone().with_reviewed(reviewed);
+    if let Some(before) = change.before.as_ref().filter(|before| stored_shape(before) == spec) {
+        change.after.insert(SETTING.to_owned(), setting(before, SETTING).to_owned());
+    } else if spec != written {
+        change.after.insert(SETTING.to_owned(), spec.to_setting());
+    }
+}
+
+/// Keeps a part's reviewed names, which no file has.
+pub(crate) fn keep_reviewed(change: &mut Change) {
+    let stored = change.before.as_ref().map(stored_shape).unwrap_or_default();
+    if let Some(reviewed) = stored.reviewed() {
+        set_reviewed(change, Some(reviewed.clone()));
+    }
 }
 
 /// Returns the mask key of a sink or a stream, or the reference to it.
@@ -34,7 +59,8 @@ pub(crate) fn has_other_mask_key(before: &Settings, after: &Settings) -> bool {
 
 /// Moves the rules out of `rest`, if a file's members can express them.
 pub(crate) fn take_shape(rest: &mut Settings) -> PartSpec {
-    let shape = WrittenShape::of_stored(stored_shape(rest)).filter(|it| !it.spec.is_empty());
+    let shape = WrittenShape::of_stored(stored_shape(rest).with_reviewed(None));
+    let shape = shape.filter(|it| !it.spec.is_empty());
     let Some(shape) = shape else { return PartSpec::default() };
 
     let shown = |key: String| Text::from(if key.starts_with("${") { &key } else { MASK });

@@ -1,0 +1,251 @@
+//! Decides which tables and columns wait until somebody has reviewed them (rule R16).
+//!
+//! A plan stores the reviewed names with the rules, so every task and command decides alike, and no restart
+//! changes the result. Rules from a release that stored no names count what that release described as reviewed.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::TableDescription;
+
+use crate::rules::Lineage;
+use crate::rules::lineage::ancestry::TableAncestry;
+use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedTable, ShapeReview};
+use crate::rules::shape::error::{ShapeError, ShapeRule};
+use crate::rules::shape::spec::{DestinationShape, ShapeEntry, is_same_name};
+
+/// The part of one table version that nobody has reviewed.
+pub(crate) enum Unreviewed {
+    /// The table waits, for this reason.
+    Table(TableWait),
+    /// The columns at these indexes wait, and are NULL until then.
+    Held(Vec<usize>),
+    /// The columns at these indexes are sent with a warning. There may be none.
+    Sent(Vec<usize>),
+}
+
+/// The reason why a table waits.
+pub(crate) enum TableWait {
+    Held,
+    /// It has this column, whose name a rule masks or tests in another table.
+    Resembles(String),
+    /// It lacks this column, which the condition for every table tests.
+    Lacks(String),
+}
+
+impl TableWait {
+    fn error(&self, table: &str) -> ShapeError {
+        let release =
+            "add a rule for it, or send it as it is: apply the pipeline's file with consent";
+        let (cause, remedy) = match self {
+            Self::Held => ("`new` is hold".to_owned(), release),
+            Self::Resembles(column) => {
+                (format!("a rule masks or tests its column {column} in another table"), release)
+            }
+            Self::Lacks(column) => (
+                format!("it has no column {column}, which the condition for every table tests"),
+                "give it a condition of its own, such as true, or leave it out",
+            ),
+        };
+        ShapeError {
+            table: EVERY_TABLE.to_owned(),
+            rule: ShapeRule::New,
+            column: None,
+            what: format!("table {table} waits for a review, because {cause}"),
+            remedy: remedy.to_owned(),
+        }
+    }
+}
+
+impl DestinationShape {
+    /// Returns the reason why none of a version's rows may be sent yet.
+    pub fn waiting(&self, lineage: &Lineage, table: &TableDescription) -> Option<ShapeError> {
+        match self.unreviewed(lineage, table) {
+            Unreviewed::Table(wait) => Some(wait.error(&table.table)),
+            Unreviewed::Held(_) | Unreviewed::Sent(_) => None,
+        }
+    }
+
+    /// Returns true if a review would release the table or one of its columns.
+    pub fn awaits_review(&self, lineage: &Lineage, table: &TableDescription) -> bool {
+        match self.unreviewed(lineage, table) {
+            Unreviewed::Table(TableWait::Lacks(_)) | Unreviewed::Sent(_) => false,
+            Unreviewed::Table(_) => true,
+            Unreviewed::Held(columns) => !columns.is_empty(),
+        }
+    }
+
+    /// Reviews the selected `tables`, given the rules before a change. Whatever has waited under those continues
+    /// to wait, unless the new rules cover it or `releases_all` is true.
+    pub fn review(
+        &self,
+        earlier: &Self,
+        lineage: &Lineage,
+        tables: &[ReviewedTable],
+        releases_all: bool,
+    ) -> ShapeReview {
+        let mut review = ShapeReview::default();
+        for ReviewedTable { description: table, was_selected } in tables {
+            let before = if *was_selected {
+                earlier.unreviewed(lineage, table)
+            } else {
+                Unreviewed::Sent(Vec::new())
+            };
+
+            let mut pending = Vec::<usize>::new();
+            match (before, self.unreviewed(lineage, table)) {
+                (Unreviewed::Table(_), Unreviewed::Table(TableWait::Lacks(_))) => continue,
+                (Unreviewed::Table(_), Unreviewed::Table(_)) if !releases_all => continue,
+                (Unreviewed::Table(_), _) => review.released.push(table.table.clone()),
+                (Unreviewed::Held(old), Unreviewed::Held(new)) if !releases_all => {
+                    pending.extend(old.iter().copied().filter(|at| new.contains(at)));
+                    review.release_columns(table, old.iter().filter(|at| !new.contains(at)));
+                }
+                (Unreviewed::Held(old), _) => review.release_columns(table, old.iter()),
+                // An unrelated change must not end the warning.
+                (Unreviewed::Sent(old), Unreviewed::Sent(new)) => {
+                    pending.extend(old.into_iter().filter(|at| new.contains(at)));
+                }
+                (Unreviewed::Sent(_), _) => {}
+            }
+
+            let mut columns = self.columns_to_store(lineage, table);
+            for at in pending {
+                columns.remove(&table.columns[at].name);
+            }
+
+            // A partition is reviewed with its partitioned table, and so are later ones.
+            let root = table.identity.parents.last().map_or(&table.table, |root| &root.table);
+            review.reviewed.entry(root.clone()).or_default().extend(columns);
+        }
+        review
+    }
+
+    /// Returns true if a table or column can wait, or cause a warning, once the reviewed names are stored.
+    pub fn needs_review(&self) -> bool {
+        match self.spec().new_names() {
+            Some(new) => new == NewNames::Hold,
+            None => self.spec().has_masks() || self.spec().has_filters(),
+        }
+    }
+
+    /// Returns the columns whose review matters. The others are omitted, to keep the setting small.
+    fn columns_to_store(&self, lineage: &Lineage, table: &TableDescription) -> BTreeSet<String> {
+        let entries = self.entries_of(table, &lineage.ancestry(table));
+        let needs_all = self.spec().holds_new() || has_masks(&entries);
+        let columns = table.columns.iter().filter(|column| {
+            needs_all || self.is_masked(&column.name) || !column.key && self.is_tested(&column.name)
+        });
+        columns.map(|column| column.name.clone()).collect()
+    }
+
+    pub(crate) fn unreviewed(&self, lineage: &Lineage, table: &TableDescription) -> Unreviewed {
+        let nothing = Unreviewed::Sent(Vec::new());
+        // A description without columns has no rows.
+        if !self.needs_review() || table.columns.is_empty() {
+            return nothing;
+        }
+        let Some(all) = self.spec().reviewed().or(lineage.described_before_reviews()) else {
+            return nothing;
+        };
+
+        let ancestry = lineage.ancestry(table);
+        let entries = self.entries_of(table, &ancestry);
+        let names = ancestry.all_names.iter().chain(&ancestry.originals.resembled);
+        let lists: Vec<_> = names.filter_map(|name| all.get(name)).collect();
+
+        let mut reviewed: BTreeSet<_> = lists.iter().copied().flatten().collect();
+        if lists.is_empty() {
+            if let Some(wait) = self.later_table_wait(table, &entries) {
+                return Unreviewed::Table(wait);
+            }
+            // A rule has released the table, with the columns that it had at first.
+            reviewed.extend(ancestry.first.columns.iter().map(|column| &column.name));
+        }
+
+        let later = later_columns(table, &ancestry, &entries, &reviewed);
+        if self.spec().holds_new() {
+            Unreviewed::Held(later)
+        } else if has_masks(&entries) {
+            Unreviewed::Sent(later)
+        } else {
+            nothing
+        }
+    }
+
+    /// Decides about a table that is not among the reviewed ones.
+    fn later_table_wait(
+        &self,
+        table: &TableDescription,
+        entries: &[&ShapeEntry],
+    ) -> Option<TableWait> {
+        if let Some(column) = entries.iter().find_map(|entry| entry.lacking_column(table)) {
+            return Some(TableWait::Lacks(column.to_owned()));
+        }
+        if entries.iter().any(|entry| entry.table != EVERY_TABLE) {
+            return None;
+        }
+
+        // Only the condition for every table can be left. It decides about rows, but hides no value.
+        let is_filtered = !entries.is_empty();
+        if self.spec().holds_new() && !is_filtered {
+            return Some(TableWait::Held);
+        }
+
+        let alike = table.columns.iter().find(|column| {
+            self.is_masked(&column.name)
+                || !is_filtered && !column.key && self.is_tested(&column.name)
+        });
+        alike.map(|column| TableWait::Resembles(column.name.clone()))
+    }
+
+    /// Returns true if a column with this name is masked in any table.
+    fn is_masked(&self, column: &str) -> bool {
+        let mut masked = self.entries.iter().flat_map(|entry| entry.spec.mask.keys());
+        masked.any(|name| is_same_name(name, column))
+    }
+
+    /// Returns true if a column with this name is tested by any table's own condition.
+    fn is_tested(&self, column: &str) -> bool {
+        let conditions = self.entries.iter().flat_map(|entry| &entry.condition);
+        conditions.flat_map(|condition| condition.columns()).any(|name| is_same_name(name, column))
+    }
+}
+
+impl ShapeReview {
+    fn release_columns<'a>(
+        &mut self,
+        table: &TableDescription,
+        indexes: impl Iterator<Item = &'a usize>,
+    ) {
+        let names = indexes.map(|at| &table.columns[*at].name);
+        self.released.extend(names.map(|name| format!("{}.{name}", table.table)));
+    }
+}
+
+fn has_masks(entries: &[&ShapeEntry]) -> bool {
+    entries.iter().any(|entry| !entry.spec.mask.is_empty())
+}
+
+/// Returns the indexes of the columns that are neither reviewed nor covered by a rule, under any of their names.
+fn later_columns(
+    table: &TableDescription,
+    ancestry: &TableAncestry,
+    entries: &[&ShapeEntry],
+    reviewed: &BTreeSet<&String>,
+) -> Vec<usize> {
+    // A list of columns already leaves out all others.
+    if entries.iter().any(|entry| entry.spec.columns.is_some()) {
+        return Vec::new();
+    }
+
+    let mut later = Vec::new();
+    for (at, (column, others)) in table.columns.iter().zip(&ancestry.columns).enumerate() {
+        let mut names = others.former.iter().chain(&others.later).chain([&column.name]);
+        if !names
+            .any(|name| reviewed.contains(name) || entries.iter().any(|it| it.spec.hides(name)))
+        {
+            later.push(at);
+        }
+    }
+    later
+}

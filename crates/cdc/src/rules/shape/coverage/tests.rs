@@ -1,0 +1,199 @@
+//! Tests which rules cover a table, and which tables and columns wait.
+
+use std::sync::Arc;
+
+use highwater_connector::{Column, Dialect, TableDescription};
+use serde_json::{Value, json};
+
+use crate::generated::Inputs;
+use crate::rules::Lineage;
+use crate::rules::reviewed::ReviewedTable;
+use crate::rules::shape::{DestinationShape, ShapeRule, ShapeSpec};
+use crate::schema::described_types::DescribedTypes;
+
+/// Describes a version of the table `id` in the schema `s`. A column is `NAME` or `ID:NAME`, and the first is the key.
+fn table(id: &str, name: &str, version: u32, columns: &str) -> TableDescription {
+    let mut table = TableDescription { table: format!("s.{name}"), version, ..Default::default() };
+    table.identity.id = Some(id.into());
+    table.identity.revision = version;
+    for (at, column) in columns.split(' ').enumerate() {
+        let (column_id, name) = column.split_once(':').unwrap_or((column, column));
+        table.columns.push(Column {
+            id: Some(column_id.into()),
+            name: name.into(),
+            source_type: "text".into(),
+            type_id: "25:-1".into(),
+            key: at == 0,
+            ..Column::default()
+        });
+    }
+    DescribedTypes::new(Dialect::Postgres).reviewable().store_in(&mut table);
+    table
+}
+
+fn users() -> TableDescription {
+    table("1", "users", 1, "id email region")
+}
+
+/// Returns rules that filter and mask `users`. `general` is the entry for every table.
+fn rules(general: &Value) -> DestinationShape {
+    let users = json!({ "where": "region = 'eu'", "mask": { "email": { "constant": "x" } } });
+    let spec = ShapeSpec::parse(&json!({ "users": users, "*": general }).to_string()).unwrap();
+    DestinationShape::new(spec, None).unwrap()
+}
+
+fn reviewed(new: Option<&str>, condition: Option<&str>) -> DestinationShape {
+    let names = json!({ "s.users": ["id", "email", "region"] });
+    rules(&json!({ "new": new, "where": condition, "reviewed": names }))
+}
+
+fn lineage(versions: &[TableDescription]) -> Lineage {
+    let mut lineage = Lineage::default();
+    for version in versions {
+        lineage.add(Arc::new(version.clone()));
+    }
+    lineage
+}
+
+/// Describes the last version as the destination gets it. `*` marks a masked column, and `?` one with a warning.
+fn sent(shape: &DestinationShape, versions: &[TableDescription]) -> String {
+    let bound = match shape.bind(&lineage(versions), versions.last().unwrap(), &[]) {
+        Ok(Some(bound)) => bound,
+        Ok(None) => return "whole".to_owned(),
+        Err(error) if error.rule == ShapeRule::New => return "waits".to_owned(),
+        Err(_) => return "stopped".to_owned(),
+    };
+
+    let mut parts = Vec::new();
+    for column in bound.columns() {
+        let Some(name) = &column.target else { continue };
+        let is_unreviewed =
+            bound.unreviewed_columns().iter().any(|it| it.subjects[0].ends_with(name));
+        parts.push(match (&column.mask, is_unreviewed) {
+            (Some(_), _) => format!("{name}*"),
+            (None, true) => format!("{name}?"),
+            (None, false) => name.clone(),
+        });
+    }
+    parts.extend(bound.tested_columns().iter().map(|name| format!("({name})")));
+    parts.join(" ")
+}
+
+#[test]
+fn a_rule_covers_the_work_and_backup_tables_that_have_its_columns() {
+    let shape = reviewed(Some("send"), None);
+    for name in ["users_new", "tmp_users", "_users_old", "users_bak_2026_01", "_users_gho"] {
+        let relative = table("2", name, 1, "id email region");
+        assert_eq!(sent(&shape, &[users(), relative]), "id email* region (region)", "{name}");
+    }
+
+    for (name, columns, expected) in [
+        ("users_old", "id path size", "whole"),
+        ("users_news", "id email region", "whole"),
+        ("users_new", "id address region", "id region (region)"),
+        ("users_new", "id email", "stopped"),
+    ] {
+        let other = table("2", name, 1, columns);
+        assert_eq!(sent(&shape, &[users(), other]), expected, "{name} {columns}");
+    }
+}
+
+#[test]
+fn a_relative_has_the_former_names_of_its_original() {
+    let renamed = table("1", "people", 2, "id email:mail region");
+    let copy = table("2", "people_new", 1, "id mail region");
+    let mut child = table("3", "staff", 1, "id mail region desk");
+    let mut inputs = Inputs::default();
+    inputs.inherit_from(["s.people".to_owned()]);
+    child.notes = inputs.notes();
+
+    let shape = reviewed(Some("send"), None);
+    assert_eq!(sent(&shape, &[users(), renamed.clone(), copy]), "id mail* region (region)");
+    assert_eq!(sent(&shape, &[users(), renamed, child]), "id mail* region desk (region)");
+}
+
+#[test]
+fn a_swap_keeps_the_fingerprint() {
+    let versions = [
+        users(),
+        table("2", "users_new", 1, "id email region"),
+        table("2", "users", 2, "id email region"),
+    ];
+    let shape = reviewed(Some("hold"), None);
+
+    let before = shape.bind(&lineage(&versions[..2]), &versions[1], &[]).unwrap().unwrap();
+    let after = shape.bind(&lineage(&versions), &versions[2], &[]).unwrap().unwrap();
+    assert_eq!(before.fingerprint(), after.fingerprint());
+}
+
+#[test]
+fn a_later_table_waits_by_its_columns_and_the_policy() {
+    let tenant = Some("tenant = 'a'");
+    for (new, condition, columns, expected) in [
+        (None, None, "id body", "whole"),
+        (None, None, "id EMAIL", "waits"),
+        (None, None, "id region", "waits"),
+        (None, None, "region body", "whole"),
+        (Some("send"), None, "id email", "whole"),
+        (Some("hold"), None, "id body", "waits"),
+        (Some("hold"), tenant, "id tenant region", "id tenant region (tenant)"),
+        (Some("hold"), tenant, "id tenant email", "waits"),
+        (None, tenant, "id body", "waits"),
+        (Some("send"), tenant, "id body", "stopped"),
+    ] {
+        let versions = [users(), table("2", "notes", 1, columns)];
+        let shape = reviewed(new, condition);
+        assert_eq!(sent(&shape, &versions), expected, "{new:?} {condition:?} {columns}");
+    }
+}
+
+#[test]
+fn a_later_column_waits_or_warns_but_a_renamed_one_does_not() {
+    let versions = [users(), table("1", "users", 2, "id:key email region phone")];
+    for (new, expected) in [(None, "phone?"), (Some("hold"), "phone*"), (Some("send"), "phone")] {
+        let expected = format!("key email* region {expected} (region)");
+        assert_eq!(sent(&reviewed(new, None), &versions), expected);
+    }
+
+    let released = [table("2", "notes", 1, "id tenant"), table("2", "notes", 2, "id tenant body")];
+    let shape = reviewed(Some("hold"), Some("tenant = 'a'"));
+    assert_eq!(sent(&shape, &released), "id tenant body* (tenant)");
+}
+
+#[test]
+fn rules_of_an_earlier_release_continue_with_the_tables_that_it_described() {
+    let shape = rules(&json!({}));
+    let earlier = TableDescription { notes: None, ..table("2", "leads", 1, "id email") };
+    let later = table("3", "contacts", 1, "id email");
+
+    assert_eq!(sent(&shape, &[earlier.clone(), table("2", "leads", 2, "id email x")]), "whole");
+    assert_eq!(sent(&shape, &[earlier, later.clone()]), "waits");
+    assert_eq!(sent(&shape, &[users(), later]), "whole");
+}
+
+#[test]
+fn a_review_releases_only_on_request_and_keeps_the_digest() {
+    let versions = [
+        users(),
+        table("1", "users", 2, "id email region phone"),
+        table("2", "notes", 1, "id body"),
+    ];
+    let tables: Vec<_> = versions[1..]
+        .iter()
+        .map(|it| ReviewedTable { description: it.clone(), was_selected: true })
+        .collect();
+    let shape = reviewed(Some("hold"), None);
+
+    let kept = shape.review(&shape, &lineage(&versions), &tables, false);
+    assert_eq!(kept.released, [""; 0]);
+    assert_eq!(Some(&kept.reviewed), shape.spec().reviewed());
+
+    let review = shape.review(&shape, &lineage(&versions), &tables, true);
+    assert_eq!(review.released, ["s.users.phone", "s.notes"]);
+
+    let spec = shape.spec().clone().with_reviewed(Some(review.reviewed));
+    let released = DestinationShape::new(spec, None).unwrap();
+    assert_eq!(sent(&released, &versions), "whole");
+    assert_eq!(sent(&released, &versions[..2]), "id email* region phone (region)");
+    assert_eq!(released.digest(), shape.digest());
+}

@@ -1,0 +1,109 @@
+//! Stores with a destination's rules which tables and columns are reviewed, and releases those that wait (rule R16).
+
+use highwater_cdc::rules::SourceCatalog;
+use highwater_cdc::rules::shape::DestinationShape;
+use highwater_control::error::CommandError;
+use highwater_control::kind::Settings;
+use highwater_control::selection::versions;
+
+use super::binding::{DestinationView, KnownTables};
+use super::checks::{ANY_KEY, earlier_shape};
+use crate::model::listed;
+use crate::model::pipeline::Kind;
+use crate::model::selection::Lists;
+use crate::observe::checks::Checks;
+use crate::plan::changes::{Change, Changes, DestinationChange};
+use crate::plan::overwrite::is_takeover;
+use crate::plan::shape::settings::{set_reviewed, stored_shape};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Returns a part's rules for a review, which needs no key. Another check reports invalid ones.
+fn shape_of(config: &Settings) -> DestinationShape {
+    DestinationShape::new(stored_shape(config), Some(ANY_KEY)).unwrap_or_default()
+}
+
+/// Returns true if a part is new, or gets other rules or tables.
+fn changes_rules(change: &Change) -> bool {
+    change.before.as_ref().is_none_or(|before| {
+        stored_shape(before) != stored_shape(&change.after)
+            || Lists::of(before, None) != Lists::of(&change.after, None)
+    })
+}
+
+impl Checks<'_> {
+    /// Returns true if somebody applies a whole file. A restart releases nothing, and neither does an edit.
+    const fn releases_waiting(&self) -> bool {
+        !self.wanted.spec.is_edit && !self.wanted.spec.is_unattended
+    }
+
+    /// Returns true if this change can release a table or column that waits. It does not contact the source,
+    /// because an unchanged file must not depend on it.
+    pub(crate) async fn is_review_due(&self, changes: &Changes<'_>) -> Result<bool> {
+        let mut stored = Vec::new();
+        for DestinationChange { wanted, change, .. } in &changes.destinations {
+            if let Some(before) = &change.before
+                && wanted.kind != Kind::Sink
+                && shape_of(before).needs_review()
+            {
+                stored.push(before);
+            }
+        }
+
+        if stored.is_empty() || !self.releases_waiting() {
+            return Ok(false);
+        }
+
+        let described = versions(self.context.api, &self.pipeline.name).await?;
+        let tables = KnownTables::new(SourceCatalog::default(), Vec::new(), Vec::new(), described);
+        for config in stored {
+            if DestinationView::new(&tables, config, shape_of(config))?.awaits_review() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Stores the reviewed names of the destinations whose rules change, or in which something is released.
+    pub(super) fn review(&self, changes: &mut Changes<'_>, tables: &KnownTables) -> Result<()> {
+        let is_recovery = is_takeover(changes);
+        for DestinationChange { wanted, change, released, .. } in &mut changes.destinations {
+            let has_rules =
+                !stored_shape(&change.after).is_empty() || !earlier_shape(change).is_empty();
+            if wanted.kind == Kind::Sink || !has_rules {
+                continue;
+            }
+
+            let view = DestinationView::new(tables, &change.after, shape_of(&change.after))?;
+            let earlier = change.before.as_ref();
+            let earlier = earlier.map(|it| DestinationView::new(tables, it, shape_of(it)));
+            let review = view.review(earlier.transpose()?.as_ref(), self.releases_waiting());
+            let is_changed = changes_rules(change);
+            if !is_changed && review.released.is_empty() {
+                continue;
+            }
+
+            *released = review.released;
+            if !view.shape.needs_review() {
+                set_reviewed(change, None);
+                continue;
+            }
+
+            let key = &wanted.spec.key;
+            if is_recovery && view.shape.spec().holds_new() {
+                self.warn(format!(
+                    "{key} gets these tables with all their present columns, even if some have waited for \
+                     a review: {}",
+                    listed(&Vec::from_iter(review.reviewed.keys().cloned()))
+                ));
+            } else if is_changed && view.shape.spec().new_names().is_none() {
+                self.context.api.operator().note(&format!(
+                    "Add `new: hold` to {key}, so that later tables and columns wait until you have \
+                     reviewed them."
+                ));
+            }
+            set_reviewed(change, Some(review.reviewed));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+"""The tables and columns that a migration adds after the rules were written."""
+
+# suite: part=shaped-copies/new-tables full
+
+from typing import Any
+
+from testing.e2e.pipelines.shop import ShopTest
+from testing.support.waiting import wait_until
+
+MASK = {"mask": {"customers.card": "hidden"}}
+
+
+class NewTables(ShopTest):
+    def start(self, rules: dict[str, Any]) -> None:
+        hook = {"url": self.receiver.origin, "mode": "copy"}
+        self.write({"staging": self.login("copy") | rules, "hook": hook | rules, "app": {"stream": {}} | rules})
+        self.apply("--yes")
+
+    def fence(self, key: int) -> None:
+        """Waits until the copy and the webhook have everything that was committed before."""
+        self.sql(f"INSERT INTO orders (id, note) VALUES ({key}, 'fence-{key}')")
+        wait_until("the copy has the fence", lambda: f"fence-{key}" in self.rows("orders"))
+        wait_until("the webhook has the fence", lambda: f"fence-{key}" in self.sent())
+
+    def status(self) -> str:
+        return self.server.run(["pipeline", "show", "shop"]).stdout.split("Recent events")[0]
+
+    def test_rules_cover_a_work_table_and_an_inheriting_one(self) -> None:
+        self.sql("""CREATE TABLE staff (PRIMARY KEY (id)) INHERITS (customers);
+            INSERT INTO staff VALUES (2, 'Bo', 'CARD-2')""")
+        self.serve()
+        self.start(MASK)
+        self.expect("staff", "2|Bo|hidden")
+
+        self.sql("""CREATE TABLE customers_new (LIKE customers INCLUDING ALL);
+            INSERT INTO customers_new SELECT * FROM ONLY customers""")
+        self.expect("customers_new", "1|Ada|hidden")
+        self.sql("DROP TABLE customers CASCADE; ALTER TABLE customers_new RENAME TO customers")
+        self.fence(2)
+
+        self.expect("customers", "1|Ada|hidden")
+        self.assertNotIn("CARD", self.sent())
+        self.highwater("pipeline", "verify")
+
+    def test_a_hold_lasts_until_an_apply_with_consent(self) -> None:
+        self.serve()
+        self.start(MASK | {"new": "hold"})
+        self.assertIn("new: hold", self.export_has_empty_plan())
+        self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text); INSERT INTO notes VALUES (1, 'LATER-1');
+            ALTER TABLE customers ADD phone text NOT NULL DEFAULT 'LATER-2';
+            INSERT INTO customers VALUES (2, 'Bo', 'CARD-2', 'LATER-3')""")
+        wait_until("the status names both", lambda: all(it in self.status() for it in ("notes", "customers.phone")))
+
+        self.server.stop()
+        self.serve()
+        self.fence(2)
+        self.assertIn("Release", self.highwater("pipeline", "plan", self.file))
+        self.assertNotEqual(self.server.run(["pipeline", "apply", self.file]).returncode, 0)
+        self.expect("customers", "1|Ada|hidden\n2|Bo|hidden")
+        self.assertEqual(self.sql("SELECT count(*) FROM customers WHERE phone IS NULL", "copy"), "2")
+        self.assertNotIn("LATER", self.rows("notes") + self.sent())
+        self.highwater("pipeline", "verify")
+
+        self.apply("--yes")
+        self.expect("notes", "1|LATER-1")
+        self.expect("customers", "1|Ada|hidden|LATER-2\n2|Bo|hidden|LATER-3")
+        wait_until("the webhook has all", lambda: all(f"LATER-{it}" in self.sent() for it in (1, 2, 3)))
+        self.highwater("pipeline", "verify")
+        self.export_has_empty_plan()
+
+    def test_one_condition_covers_every_table(self) -> None:
+        self.sql("""ALTER TABLE orders ADD tenant int DEFAULT 7; ALTER TABLE orders REPLICA IDENTITY FULL;
+            INSERT INTO orders VALUES (9, 'OTHER-1', 8)""")
+        self.serve()
+        self.write({"staging": self.login("copy") | {"where": {"*": "tenant = 7"}}})
+        self.assertIn("public.customers, public.salaries", self.server.run(["pipeline", "plan", self.file]).stderr)
+
+        self.start(MASK | {"where": {"*": "tenant = 7", "customers": "true"}, "exclude_tables": ["salaries"]})
+        self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text, tenant int);
+            INSERT INTO notes VALUES (1, 'own', 7), (2, 'OTHER-2', 8);
+            CREATE TABLE cards (id int PRIMARY KEY, card text, tenant int); INSERT INTO cards VALUES (1, 'CARD-3', 7)""")
+        self.expect("notes", "1|own|7")
+        wait_until("the status names the table", lambda: "public.cards waits" in self.status())
+        self.fence(2)
+
+        self.expect("customers", "1|Ada|hidden")
+        self.assertNotRegex(self.rows("orders") + self.rows("cards") + self.sent(), "OTHER|CARD")
+
+    def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
+        self.serve()
+        self.write({"staging": self.login("copy") | MASK})
+        self.assertIn("new: hold", self.apply("--yes"))
+        self.sql("ALTER TABLE customers ADD city text; UPDATE customers SET city = 'Oslo'")
+        self.expect("customers", "1|Ada|hidden|Oslo")
+        wait_until("the status warns", lambda: "new column public.customers.city" in self.status())
+
+        subject = ["--code", "NEEDS_REVIEW", "--subject", "public.customers.city"]
+        self.highwater("pipeline", "acknowledge", "shop", "--destination", "staging", *subject)
+        wait_until("the pipeline is healthy", lambda: "degraded" not in self.status())
