@@ -24,6 +24,9 @@ pub fn may_be_masked(table: &TableIdentity, column: &Column) -> bool {
 }
 
 fn hidden_entry<'a>(table: &'a TableIdentity, column: &Column) -> Option<&'a HiddenColumn> {
-    let mut present = table.hidden.iter().filter(|hidden| hidden.position.is_some());
-    present.find(|it| it.id == column.id && (column.id.is_some() || it.name == column.name))
+    table.hidden.iter().find(|hidden| {
+        // Without ids, a missing column may have left its name to one that is delivered.
+        let is_namesake = hidden.position.is_some() && hidden.name == column.name;
+        hidden.id == column.id && (column.id.is_some() || is_namesake)
+    })
 }

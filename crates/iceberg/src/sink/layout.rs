@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use highwater_cdc::apply::{self, Images, Members, ROW_ID, row_id, runs_action};
 use highwater_cdc::decode::ChangeEvent;
-use highwater_connector::{CascadeColumn, Column, Dialect, TableDescription, TableIdentity};
+use highwater_cdc::schema::internal::is_excluded;
+use highwater_connector::{CascadeColumn, Column, Dialect, TableDescription};
 use serde_json::value::RawValue;
 
 use super::errors::{Result, bad_record};
@@ -33,16 +34,6 @@ pub(super) struct Layout {
     pub(super) names: Vec<String>,
     /// The indexes of the key columns.
     pub(super) key: Vec<usize>,
-}
-
-/// Returns true if the source describes a column, but leaves it out of its records.
-pub(super) fn is_excluded(table: &TableIdentity, column: &Column) -> bool {
-    !column.key
-        && table.hidden.iter().any(|hidden| {
-            hidden.is_excluded
-                && hidden.id == column.id
-                && (column.id.is_some() || hidden.name == column.name)
-        })
 }
 
 impl Layout {

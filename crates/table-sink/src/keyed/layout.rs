@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use highwater_cdc::apply::{Cell, Images, Members, join_keys, key_text, reached_keys, runs_action};
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::schema::internal::is_excluded;
 use highwater_connector::text::row_data;
-use highwater_connector::{CascadeColumn, Column, TableDescription, TableIdentity};
+use highwater_connector::{CascadeColumn, TableDescription};
 use serde_json::value::RawValue;
 
 use super::{Key, Table};
@@ -26,16 +27,6 @@ pub(super) struct Layout {
     pub(super) description: TableDescription,
     names: Vec<String>,
     key: Vec<usize>,
-}
-
-/// Returns true if a table's records leave out a column.
-pub(super) fn is_excluded(table: &TableIdentity, column: &Column) -> bool {
-    !column.key
-        && table.hidden.iter().any(|hidden| {
-            hidden.is_excluded
-                && hidden.id == column.id
-                && (column.id.is_some() || hidden.name == column.name)
-        })
 }
 
 impl Layout {

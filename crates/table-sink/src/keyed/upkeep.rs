@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_cdc::schema::internal::is_excluded;
 use highwater_connector::schema_topic;
 use highwater_destination::Traffic;
 use tokio::time::Instant;
 
 use super::KeyedStore;
-use super::layout::is_excluded;
 use super::writer::KeyedWriter;
 use crate::Result;
 use crate::reread::Rereads;
