@@ -98,6 +98,8 @@ class Due:
     event: RowEvent
     unchanged: frozenset[str]
     is_optional: bool
+    # The row with the table's present columns, which a poll sees if it follows the DDL.
+    altered: Row | None = None
 
     def is_met_by(self, found: RowEvent) -> bool:
         if found.operation != self.event.operation:
@@ -105,7 +107,7 @@ class Due:
         after = found.after or {}
         expected = self.event.after or {}
         omitted = {name: expected[name] for name in self.unchanged if after.get(name, UNCHANGED) == UNCHANGED}
-        return after | omitted == expected
+        return after | omitted in (expected, self.altered)
 
 
 def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
@@ -119,7 +121,7 @@ def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
     return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
 
 
-def polled_dues(rule: Rule, changes: Iterable[tuple[Change, bool]]) -> list[Due]:
+def polled_dues(model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]]) -> list[Due]:
     """Returns the events of a source that polls. Each change is paired with whether it may be missed.
 
     A poll sees only a row's present version, so only its last event is due, and an insert looks like an update. Without
@@ -131,7 +133,11 @@ def polled_dues(rule: Rule, changes: Iterable[tuple[Change, bool]]) -> list[Due]
         delete = RowEvent(rule.target_name(change.table), str(change.key), "d", None)
         if logged := due(rule, change, True):
             last[delete.table, delete.key] = len(dues), is_optional
-        dues.append(Due(as_polled(logged.event) if logged else delete, frozenset(), True))
+
+        columns = model.tables[change.table].columns
+        row = change.after and {it.id: it.default for it in columns} | change.after
+        altered = rule.shape(change.table, columns, row)
+        dues.append(Due(as_polled(logged.event) if logged else delete, frozenset(), True, altered))
 
     for index, is_optional in last.values():
         dues[index] = replace(dues[index], is_optional=is_optional)

@@ -316,7 +316,8 @@ class EventWebhook(Webhook):
         rows = [it for it in self.records if it.table in names and it.operation in records.ROW_OPERATIONS]
         found = [RowEvent(it.table, it.key, it.operation, it.after) for it in rows]
         if self.site.database.is_polled:
-            return compare.event_faults(compare.polled_dues(self.rule, changes), map(compare.as_polled, found))
+            dues = compare.polled_dues(self.model, self.rule, changes)
+            return compare.event_faults(dues, map(compare.as_polled, found))
         return compare.event_faults(filter(None, (compare.due(self.rule, *each) for each in changes)), found)
 
 

@@ -161,7 +161,7 @@ class PolledEvents(unittest.TestCase):
         tables.changes.clear()
         for values in {"title": "a"}, {"region": "us"}, {"title": "b"}, {"region": "eu"}:
             tables.write(Write(WHERE.items, 1, values))
-        self.due = compare.polled_dues(WHERE, [(change, False) for change in tables.changes])
+        self.due = compare.polled_dues(tables, WHERE, [(change, False) for change in tables.changes])
         self.events = [each.event for each in self.due]
 
     def test_every_version_but_the_last_may_be_missed(self):
