@@ -312,7 +312,7 @@ class EventWebhook(Webhook):
             if change.table in tables:
                 changes.append((change, is_announced or is_unlogged or is_early))
 
-        names = set(map(self.rule.target_name, tables))
+        names = {*map(self.rule.target_name, tables), *self.rule.waiting_tables(self.model)}
         rows = [it for it in self.records if it.table in names and it.operation in records.ROW_OPERATIONS]
         found = [RowEvent(it.table, it.key, it.operation, it.after) for it in rows]
         if self.site.database.is_polled:

@@ -4,7 +4,7 @@ import hashlib
 import shutil
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -49,6 +49,23 @@ def alter_named_column(step: Callable[[str], model.Definition], pipeline: Pipeli
     pipeline.apply()
 
 
+def add_column(added: model.Column, pipeline: Pipeline, judge: Judge) -> None:
+    for rule in pipeline.rules:
+        pipeline.define(model.AddColumn(rule.items, replace(added, is_held=rule.holds_new)))
+    if any(rule.holds_new for rule in pipeline.rules):
+        release(pipeline, judge)
+
+
+def release(pipeline: Pipeline, judge: Judge) -> None:
+    """Checks that the new tables and columns wait, and applies the file."""
+    pipeline.write_all_tables()
+    # A change during the release may arrive with or without the column, so the writes pause.
+    with pipeline.lock:
+        judge.await_data()
+        pipeline.apply()
+        judge.await_data()
+
+
 def widen(pipeline: Pipeline, _: Judge, name: str = "title") -> None:
     for rule in pipeline.rules:
         pipeline.define(model.Retype(rule.items, name, Type.WIDE))
@@ -70,13 +87,15 @@ def reject_widening(pipeline: Pipeline, judge: Judge) -> None:
         copy.run("DROP VIEW report")
 
 
-def add_table(pipeline: Pipeline, _: Judge) -> None:
+def add_table(pipeline: Pipeline, judge: Judge) -> None:
     for rule in pipeline.rules:
         with pipeline.lock:
             pipeline.define(model.CreateTable(rule.notes, pipeline.database.columns))
             pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
     if pipeline.database.is_polled:
         pipeline.apply()
+    elif any(rule.waiting_tables(pipeline.model) for rule in pipeline.rules):
+        release(pipeline, judge)
 
 
 def rebuild(pipeline: Pipeline, _: Judge) -> None:
@@ -85,8 +104,8 @@ def rebuild(pipeline: Pipeline, _: Judge) -> None:
 
 
 def keep_long_value(pipeline: Pipeline, judge: Judge) -> None:
+    add_column(column("body", Type.LONG), pipeline, judge)
     for rule in pipeline.rules:
-        pipeline.define(model.AddColumn(rule.items, column("body", Type.LONG)))
         # Row 25 enters the filter with its long value unchanged.
         pipeline.write([Write(rule.items, key, {"body": LONG_VALUE}) for key in (24, 25)])
         pipeline.write([Write(rule.items, key, pipeline.workload.values(rule, rule.items, True)) for key in (24, 25)])
@@ -224,7 +243,7 @@ EVENTS = (
     Event(
         "add-column",
         "A column with a default is added",
-        partial(alter, partial(model.AddColumn, column=column("state", default="new"))),
+        partial(add_column, column("state", default="new")),
     ),
     Event(
         "add-generated-column",

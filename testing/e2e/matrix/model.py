@@ -27,6 +27,8 @@ class Column:
     # The id of the column whose value this generated column repeats.
     repeats: str = ""
     default: str | None = None
+    # Whether `new: hold` keeps its values back until the file is applied.
+    is_held: bool = False
 
 
 def column(name: str, kind: Type = Type.SHORT, repeats: str = "", default: str | None = None) -> Column:
@@ -114,6 +116,8 @@ class Table:
     # For each row, the table's columns since its last change. A topic's record may still have any of them.
     layouts: dict[int, list[tuple[Column, ...]]] = field(default_factory=dict)
     parent: str = ""
+    # Whether it was created after the file was last applied.
+    is_new: bool = True
 
     def column(self, column_id: str) -> Column:
         return next(each for each in self.columns if each.id == column_id)
@@ -146,6 +150,21 @@ class Model:
         if after is None:
             self._cascade(step)
 
+    def review(self) -> None:
+        """Notes that a file is applied, which releases the new tables and columns."""
+        for table in self.tables.values():
+            table.is_new = False
+            for old in [each for each in table.columns if each.is_held]:
+                table.alter(old, replace(old, is_held=False))
+                self._forget_layouts(table, old.id)
+
+    @staticmethod
+    def _forget_layouts(table: Table, column_id: str) -> None:
+        """Notes that the rows with a value in this column must be sent again."""
+        for key, row in table.rows.items():
+            if row[column_id] is not None:
+                table.layouts[key] = [table.columns]
+
     def _cascade(self, delete: Write) -> None:
         for name, child in self.tables.items():
             if child.parent == delete.table:
@@ -162,9 +181,9 @@ class Model:
             case AddColumn(column=added):
                 table.columns += (added,)
                 for key, row in table.rows.items():
-                    value = row[added.repeats] if added.repeats else added.default
-                    table.rows[key] = row | {added.id: value}
-                    table.layouts[key] = [*(table.layouts[key] if value is None else []), table.columns]
+                    table.rows[key] = row | {added.id: row[added.repeats] if added.repeats else added.default}
+                    table.layouts[key].append(table.columns)
+                self._forget_layouts(table, added.id)
             case Retype():
                 old = table.column(step.column)
                 table.alter(old, replace(old, type=step.type))

@@ -100,6 +100,8 @@ class Pipeline:
     def apply(self, *flags: str) -> None:
         """Writes the file with the model's present names, and applies it."""
         self.write_file(self.targets.values())
+        with self.lock:
+            self.model.review()
         self.highwater("pipeline", "apply", str(self.file), "--yes", *flags)
         with self.lock:
             for target in self.targets.values():

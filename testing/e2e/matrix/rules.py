@@ -17,18 +17,24 @@ HIDDEN = "HIDDEN"
 MASK_KEY = "the-mask-key-of-the-matrix"
 HASH = "hash"
 HASH_DIGITS = 32
+TEMPLATE = "{hash:16}@example.com"
 SECRETS = ("secret", "pin")
 SELECTED_REGION = "eu"
 
 
 @dataclass(frozen=True)
 class Rule:
-    """Columns are given by id. A rule applies to the two first tables, and not to one that is added later."""
+    """Columns are given by id. A rule names the two first tables, and not the one that is added later."""
 
     name: str
     title: str
     excluded_in_source: tuple[str, ...] = ()
-    filters: bool = False
+    # A condition that selects the rows of SELECTED_REGION.
+    condition: str = ""
+    # Whether the condition is written once, for every table.
+    is_for_all_tables: bool = False
+    # Whether the destination has `new: hold`.
+    holds_new: bool = False
     masks: Mapping[str, str] = field(default_factory=dict)
     # The only columns that are sent, or none for all.
     listed: tuple[str, ...] = ()
@@ -55,18 +61,26 @@ class Rule:
         return f"{HIDDEN}_{self.name}"
 
     def tables(self, model: Model) -> list[str]:
-        return [name for name in (self.items, self.parts, self.notes) if name in model.tables]
+        """Returns the tables that the destination must get."""
+        names = (self.items, self.parts, self.notes)
+        return [name for name in names if name in model.tables and name not in self.waiting_tables(model)]
+
+    def waiting_tables(self, model: Model) -> list[str]:
+        """A later table waits for a review, because it has the columns that the rule masks or tests."""
+        is_new = self.notes in model.tables and model.tables[self.notes].is_new
+        return [self.notes] if is_new and (self.masks or self.condition) else []
 
     def target_name(self, table: str) -> str:
         return f"{self.name}_goods" if self.renames and table == self.items else table
 
     def selects(self, table: str, row: Row) -> bool:
-        return table == self.notes or not self.filters or row["region"] == SELECTED_REGION
+        is_filtered = self.condition and (self.is_for_all_tables or table != self.notes)
+        return not is_filtered or row["region"] == SELECTED_REGION
 
     def hides_secrets(self, table: str, row: Row) -> bool:
         """Returns whether the destination must not get this row's SECRETS."""
         hides_columns = bool(self.excluded_in_source or self.masks or self.listed)
-        return table != self.notes and (hides_columns or not self.selects(table, row))
+        return (table != self.notes and hides_columns) or not self.selects(table, row)
 
     def shape(self, table: str, columns: Iterable[Column], row: Row | None) -> Row | None:
         """Returns a row as the destination must get it, by column name, or None if it must not get the row."""
@@ -91,12 +105,15 @@ class Rule:
         return [f"{name}.{it.name}" for name, table in tables.items() for it in table.columns if not self._sends(it)]
 
     def _masked(self, column: Column, value: str | None) -> str | None:
-        if value is None or column.id not in self.masks:
-            return value
-        if self.masks[column.id] != HASH:
-            return self.masks[column.id]
-        digits = SHORT_LENGTH if column.type is Type.SHORT else HASH_DIGITS
-        return hmac.new(MASK_KEY.encode(), value.encode(), hashlib.sha256).hexdigest()[:digits]
+        if value is None or column.is_held:
+            return None
+        if (mask := self.masks.get(column.id)) not in (HASH, TEMPLATE):
+            return mask or value
+
+        digits = hmac.new(MASK_KEY.encode(), value.encode(), hashlib.sha256).hexdigest()
+        if mask == TEMPLATE:
+            return TEMPLATE.replace("{hash:16}", digits[:16])
+        return digits[: SHORT_LENGTH if column.type is Type.SHORT else HASH_DIGITS]
 
     def source_exclusions(self, model: Model) -> list[str]:
         """Returns the entries of the source's `exclude_columns`, with the present names."""
@@ -110,10 +127,13 @@ class Rule:
     def keys(self, model: Model, key_column: str = "id") -> dict[str, Any]:
         """Returns the keys of a destination in the pipeline file, with the present names."""
         keys: dict[str, Any] = {"tables": [f"{self.name}_*"]}
-        if self.filters:
-            keys["where"] = dict.fromkeys((self.items, self.parts), f"region = '{SELECTED_REGION}'")
+        if self.condition:
+            keys["where"] = dict.fromkeys(("*",) if self.is_for_all_tables else (self.items, self.parts), self.condition)
+        if self.holds_new:
+            keys["new"] = "hold"
         if self.masks:
-            keys["mask"] = {name: self.masks[it] for name, it in self._named(model, self.masks).items()}
+            masks = {it: {"template": mask} if mask == TEMPLATE else mask for it, mask in self.masks.items()}
+            keys["mask"] = {name: masks[it] for name, it in self._named(model, self.masks).items()}
             keys["mask_key"] = "${env:MASK_KEY}"
             if generated := self._unsent(model):
                 keys["exclude_columns"] = generated
@@ -136,12 +156,20 @@ class Rule:
 RULES = (
     Rule("none", "No rule"),
     Rule("exclusion", "`exclude_columns` in the source", excluded_in_source=SECRETS),
-    Rule("where", "`where` with a comparison", filters=True),
+    Rule("where", "`where` with a comparison", condition=f"region = '{SELECTED_REGION}'"),
     Rule("mask", "`mask` with a hash and a constant", masks={"secret": HASH, "pin": "redacted"}),
     Rule(
         "columns",
         "`columns` with `rename`",
         listed=("id", "item", "title", "code", "zone", "spare"),
         renames={"title": "label"},
+    ),
+    Rule(
+        "closed",
+        '`where` with `LIKE` for `"*"`, `mask` with a template, and `new: hold`',
+        condition=f"region LIKE '{SELECTED_REGION[0]}%'",
+        is_for_all_tables=True,
+        holds_new=True,
+        masks={"secret": TEMPLATE, "pin": "redacted"},
     ),
 )

@@ -16,7 +16,7 @@ from testing.e2e.matrix.rules import HIDDEN, RULES
 from testing.e2e.matrix.sources import SOURCES
 from testing.e2e.matrix.workload import CHUNK_ROWS, COLUMNS, ITEMS, PARTS, Workload
 
-NONE, EXCLUSION, WHERE, MASK, LISTED = RULES
+NONE, EXCLUSION, WHERE, MASK, LISTED, CLOSED = RULES
 
 
 def filled(rule):
@@ -83,6 +83,16 @@ class Rules(unittest.TestCase):
         self.assertEqual(row["tan"], "redacted")
         self.assertNotIn("echo", row)
         self.assertEqual(MASK.keys(tables)["mask"]["mask_items.tan"], "redacted")
+
+    def test_a_new_column_and_a_new_table_wait_until_the_file_is_applied(self):
+        tables = filled(CLOSED).model
+        tables.define(model.AddColumn(CLOSED.items, replace(column("state", default="new"), is_held=True)))
+        tables.define(model.CreateTable(CLOSED.notes, COLUMNS))
+        self.assertIsNone(right_rows(tables, CLOSED, CLOSED.items)[0]["state"])
+        self.assertNotIn(CLOSED.notes, CLOSED.tables(tables))
+        tables.review()
+        self.assertEqual(right_rows(tables, CLOSED, CLOSED.items)[0]["state"], "new")
+        self.assertIn(CLOSED.notes, CLOSED.tables(tables))
 
 
 class Tables(unittest.TestCase):
