@@ -215,8 +215,8 @@ def cascade(pipeline: Pipeline, judge: Judge) -> None:
         with pipeline.lock:
             pipeline.write(pipeline.workload.fill(rule, rule.items, PARTS))
             pipeline.define(model.AddCascade(rule.parts, rule.items))
-        # A filter selects item 11, and not item 10.
-        pipeline.write([Write(rule.items, key, None) for key in (10, 11)])
+        # A filter selects item 6, and not item 5.
+        pipeline.write([Write(rule.items, key, None) for key in (5, 6)])
 
 
 @dataclass(frozen=True)
