@@ -2,6 +2,8 @@
 
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::Fact;
+use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_destination::internal::{KeptRows, SWEPT_ROWS_FACT, kept_rows_facts};
 
 use crate::state::{CopyState, Defect};
@@ -36,15 +38,29 @@ pub fn defect_warning(copy: &str, table: &str, state: &CopyState) -> Option<Stri
 /// Collects the status of a sink's copies.
 #[derive(Default)]
 pub struct CopyStatus<'a> {
+    /// The pipeline that the warnings name in their snapshot command.
+    pipeline: Option<&'a str>,
     warnings: Vec<CodedWarning>,
     incomplete: Vec<&'a str>,
     kept: Vec<(&'a str, &'a KeptRows)>,
 }
 
 impl<'a> CopyStatus<'a> {
+    /// Starts the status of a sink that reads a table again only if it was replaced. The other defects
+    /// need a person, so their warnings end with the command.
+    pub fn with_commands(pipeline: Option<&'a str>) -> Self {
+        Self { pipeline, ..Self::default() }
+    }
+
     /// Reports a copy's defect, and lists its table among those that need a snapshot.
     pub fn add_defect(&mut self, copy: &str, table: &'a str, state: &CopyState) {
-        if let Some(warning) = defect_warning(copy, table, state) {
+        if let Some(mut warning) = defect_warning(copy, table, state) {
+            if let Some(pipeline) = self.pipeline
+                && state.lasting_defect().is_some_and(|defect| defect != Defect::Replaced)
+            {
+                warning =
+                    format!("{warning}, {DISCARDS}: {}", Action::snapshot(table).of(pipeline));
+            }
             self.warn(warning_code::COPY_INCOMPLETE, table, warning);
             self.incomplete.push(table);
         }

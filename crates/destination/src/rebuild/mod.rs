@@ -95,6 +95,11 @@ impl Rebuilds {
         Some(format!("highwater pipeline repair {}", shell_word(self.pipeline.as_ref()?)))
     }
 
+    /// Returns the name of the sink's pipeline, if it has one.
+    pub fn pipeline(&self) -> Option<&str> {
+        self.pipeline.as_deref()
+    }
+
     /// Offers a rebuild of a table that an error has stopped, or that ignores a setting.
     pub fn note_stop(&self, table: &str) {
         if self.pipeline.is_some() {

@@ -3,6 +3,7 @@
 use highwater_cdc::source::internal::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW};
 use highwater_connector::Fact;
 use highwater_destination::Reporter;
+use highwater_destination::internal::rebuilds_of;
 use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT, defect_warning};
 
 use super::topics::TopicSet;
@@ -13,7 +14,8 @@ const RECREATE: &str = "delete the topic, which the sink then creates and fills 
 
 pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> Vec<Fact> {
     let departed = reporter.departed_tables();
-    let mut status = CopyStatus::default();
+    let rebuilds = rebuilds_of(reporter);
+    let mut status = CopyStatus::with_commands(rebuilds.pipeline());
 
     for (topic, state) in topics.states() {
         let table = state.content.table.as_str();
