@@ -125,14 +125,14 @@ def polled_dues(model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]]
     """Returns the events of a source that polls. Each change is paired with whether it may be missed.
 
     A poll sees only a row's present version, so only its last event is due, and an insert looks like an update. Without
-    old values, any change of a row outside the filter can arrive as a delete.
+    old values, any change of a row outside the filter can arrive as a delete. A table is polled once the file names it.
     """
     dues = []
     last = {}
     for change, is_optional in changes:
         delete = RowEvent(rule.target_name(change.table), str(change.key), "d", None)
         if logged := due(rule, change, True):
-            last[delete.table, delete.key] = len(dues), is_optional
+            last[delete.table, delete.key] = len(dues), is_optional or change.is_of_new_table
 
         columns = model.tables[change.table].columns
         row = change.after and {it.id: it.default for it in columns} | change.after
@@ -142,6 +142,15 @@ def polled_dues(model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]]
     for index, is_optional in last.values():
         dues[index] = replace(dues[index], is_optional=is_optional)
     return dues
+
+
+def polled_events(found: Iterable[RowEvent]) -> Iterator[RowEvent]:
+    """Yields the events without those that repeat their row's previous one, as a restart of the source does."""
+    latest: dict[tuple[str, str], RowEvent] = {}
+    for event in map(as_polled, found):
+        if latest.get((event.table, event.key)) != event:
+            latest[event.table, event.key] = event
+            yield event
 
 
 def as_polled(event: RowEvent) -> RowEvent:

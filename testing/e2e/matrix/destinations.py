@@ -316,8 +316,10 @@ class EventWebhook(Webhook):
         rows = [it for it in self.records if it.table in names and it.operation in records.ROW_OPERATIONS]
         found = [RowEvent(it.table, it.key, it.operation, it.after) for it in rows]
         if self.site.database.is_polled:
-            dues = compare.polled_dues(self.model, self.rule, changes)
-            return compare.event_faults(dues, map(compare.as_polled, found))
+            # A restart of the source can repeat the latest version of any row.
+            earlier = {(it.table, it.key): it for it in self.model.changes[: self.first_possible]}
+            dues = compare.polled_dues(self.model, self.rule, [*((it, True) for it in earlier.values()), *changes])
+            return compare.event_faults(dues, compare.polled_events(found))
         return compare.event_faults(filter(None, (compare.due(self.rule, *each) for each in changes)), found)
 
 

@@ -93,7 +93,8 @@ def add_table(pipeline: Pipeline, judge: Judge) -> None:
             pipeline.define(model.CreateTable(rule.notes, pipeline.database.columns))
             pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
     if pipeline.database.is_polled:
-        pipeline.apply()
+        with pipeline.lock:
+            pipeline.apply()
     elif any(rule.waiting_tables(pipeline.model) for rule in pipeline.rules):
         release(pipeline, judge)
 

@@ -28,6 +28,7 @@ NEEDS_CONSENT = re.compile(r"highwater pipeline (apply|recover|repair)\b")
 PROSE_AFTER_COMMAND = re.compile(r"^(highwater (?:pipeline (?:recover|repair)|connector \w+) \S+)(?: [a-z]+)+$")
 # Words of the warning with which a webhook reports a gap to the operator.
 MISSED_CHANGES = "missed changes"
+REPAIRED = "--repaired"
 LAG = "the lag is not shrinking"
 
 Faults = dict[Slot, list[Fault]]
@@ -63,13 +64,17 @@ class Concern:
         return self.part + re.sub(r"[\d.,]+ ?\w{0,3}\b", "", self.text)
 
     def commands(self) -> list[tuple[str, str]]:
-        """Returns the kind and text of the acknowledgement, or else of each command of the first alternative."""
-        if self.acknowledgement:
-            return [("shell", self.acknowledgement)]
+        """Returns the kind and text of the acknowledgement, or else of each command of the first alternative.
+
+        The statement that a receiver was repaired follows those commands.
+        """
+        acknowledgement = [("shell", self.acknowledgement)] if self.acknowledgement else []
+        if acknowledgement and REPAIRED not in self.acknowledgement:
+            return acknowledgement
 
         parts = [*remedy.SEPARATOR.split(self.advice), *remedy.SEPARATOR.split(self.text)]
         steps: list[tuple[str, str]] = next(filter(None, (list(remedy.steps(it, PIPELINE)) for it in parts)), [])
-        return [(kind, PROSE_AFTER_COMMAND.sub(r"\1", text)) for kind, text in steps]
+        return [(kind, PROSE_AFTER_COMMAND.sub(r"\1", text)) for kind, text in steps] + acknowledgement
 
 
 class Judge:

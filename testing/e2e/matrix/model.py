@@ -107,6 +107,8 @@ class Change:
     after: Row | None
     columns: tuple[Column, ...]
     is_cascaded: bool = False
+    # Whether the file had not been applied since the table was created.
+    is_of_new_table: bool = False
 
 
 @dataclass
@@ -145,7 +147,7 @@ class Model:
             after |= {each.id: after[each.repeats] for each in table.columns if each.repeats}
             table.rows[step.key] = after
             table.layouts[step.key] = [table.columns]
-        self.changes.append(Change(step.table, step.key, before, after, table.columns, is_cascaded))
+        self.changes.append(Change(step.table, step.key, before, after, table.columns, is_cascaded, table.is_new))
 
         if after is None:
             self._cascade(step)

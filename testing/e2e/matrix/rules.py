@@ -128,7 +128,9 @@ class Rule:
         """Returns the keys of a destination in the pipeline file, with the present names."""
         keys: dict[str, Any] = {"tables": [f"{self.name}_*"]}
         if self.condition:
-            keys["where"] = dict.fromkeys(("*",) if self.is_for_all_tables else (self.items, self.parts), self.condition)
+            keys["where"] = dict.fromkeys(
+                ("*",) if self.is_for_all_tables else (self.items, self.parts), self.condition
+            )
         if self.holds_new:
             keys["new"] = "hold"
         if self.masks:
