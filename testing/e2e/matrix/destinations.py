@@ -330,6 +330,8 @@ class Stream(Target):
         super().__init__(site)
         self.replica = records.Replica(removes_at_end=True)
         self.position = "snapshot"
+        # The tables that the stream has last reported as stale.
+        self.stale: set[str] = set()
 
     def keys(self) -> dict[str, Any]:
         return {"stream": {}}
@@ -349,10 +351,13 @@ class Stream(Target):
         except Closed as end:
             return [Fault(Check.DATA, f"the stream ends its connection: {end}")]
 
-        faults = self.table_faults(tables, self.replica.tables())
-        if faults and allowance.are_cascades_unlogged:
-            self.start_over()
-        return faults
+        found = dict(self.replica.tables())
+        # A client may keep the rows of an unlogged cascade, but only while it is told that their table is stale.
+        for change in self.model.changes if allowance.are_cascades_unlogged else ():
+            if change.is_cascaded and change.table in self.stale:
+                name = self.rule.target_name(change.table)
+                found[name] = [row for row in found.get(name, ()) if row["id"] != str(change.key)]
+        return self.table_faults(tables, found)
 
     def catch_up(self) -> None:
         path = f"/services/v2/stream/{PIPELINE}-{self.name}?begin={self.position}&heartbeat=60"
@@ -362,6 +367,8 @@ class Stream(Target):
                 for sent in json.loads(message):
                     self.position = sent.get("pos") or self.position
                     if sent.get("op_type") == "CAUGHT_UP":
+                        stale = (sent.get("capture") or {}).get("stale", ())
+                        self.stale = {name.rpartition(".")[2].lower() for name in stale}
                         return
                     if "qual_table" in sent:
                         self.replica.apply(records.from_stream(sent))

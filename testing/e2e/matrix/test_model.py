@@ -169,6 +169,7 @@ class PolledEvents(unittest.TestCase):
     def setUp(self):
         tables = filled(WHERE).model
         tables.changes.clear()
+        tables.review()
         for values in {"title": "a"}, {"region": "us"}, {"title": "b"}, {"region": "eu"}:
             tables.write(Write(WHERE.items, 1, values))
         self.due = compare.polled_dues(tables, WHERE, [(change, False) for change in tables.changes])
@@ -179,9 +180,9 @@ class PolledEvents(unittest.TestCase):
         for found in self.events, self.events[-1:]:
             self.assertEqual(compare.event_faults(self.due, found), [])
 
-    def test_a_missing_last_version_a_repeat_or_another_order_is_found(self):
-        for found in self.events[:-1], self.events[-1:] * 2, self.events[::-1]:
-            self.assertTrue(compare.event_faults(self.due, found), found)
+    def test_a_missing_last_version_or_a_return_to_an_earlier_one_is_found(self):
+        for found in self.events[:-1], self.events * 2, self.events[::-1]:
+            self.assertTrue(compare.event_faults(self.due, compare.polled_events(found)), found)
 
 
 class Receivers(unittest.TestCase):
