@@ -231,7 +231,7 @@ class Pipelines(ShopTest):
         self.sql("CREATE VIEW report AS TABLE orders", "copy")
         self.sql("ALTER TABLE orders DROP note; INSERT INTO orders VALUES (2); UPDATE salaries SET amount = 'raised'")
         self.expect("salaries", "1|raised")
-        self.says("VIEW report")
+        self.says("is read again when this cause is gone")
 
         for command in (["verify"], ["repair", "--yes"]):
             result = self.server.run(["pipeline", *command, "shop", "--recheck=0s"])

@@ -13,7 +13,7 @@ use highwater_verify::{CopiedTable, CopyOptions, Engine, Listed, Sessions};
 use super::ledger::{Gap, ListedTable};
 use super::meter::BusyMeter;
 use super::{Hindrance, Observation, scope};
-use crate::verify::stops::{TableStops, table_stops};
+use crate::verify::stops::{TableStops, stop_of, table_stops};
 
 /// The most tables without a comparison that are listed, so that the ledger fits into one record.
 const MAX_GAPS: usize = 1_000;
@@ -97,7 +97,7 @@ impl AuditPlan {
             let name = qualified(table.source());
             if let Some(reason) = exemptions.get(table.source()) {
                 gaps.insert(name, (Gap::Exempt, *reason));
-            } else if stops.contains_key(&name) {
+            } else if stop_of(&stops, &name).is_some() {
                 gaps.insert(name, (Gap::Exempt, STOPPED));
             } else {
                 tables.insert(name, table);

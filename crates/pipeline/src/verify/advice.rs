@@ -7,7 +7,7 @@ use highwater_control::selection::{qualified, selected};
 use highwater_control::text::shell_word;
 use highwater_verify::{DifferenceKind, Listed, TableReport};
 
-use super::stops::TableStops;
+use super::stops::{TableStops, stop_of};
 
 pub(crate) const SKIPS_ROWS: &str = "the settings skip existing rows";
 
@@ -73,7 +73,7 @@ pub(crate) fn obstacle(
     report: &TableReport,
     is_captured: bool,
 ) -> Option<String> {
-    if let Some(stop) = stops.get(&qualified(&report.source)) {
+    if let Some(stop) = stop_of(stops, &qualified(&report.source)) {
         return Some(stop.clone());
     }
 

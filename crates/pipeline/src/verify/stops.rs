@@ -4,12 +4,21 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::{name_parts, qualified_name};
 use highwater_control::error::CommandError;
 use highwater_control::internal::Client;
 use highwater_control::server::Server;
 
-/// The sink's report of each stopped table, with its cause, by the table's name in the source.
+/// The sink's report of each stopped table, with its cause, by its schema and name in the source.
 pub(crate) type TableStops = BTreeMap<String, String>;
+
+/// Returns the report for the source table `name`, which may begin with a container, as Oracle's do.
+pub(crate) fn stop_of<'a>(stops: &'a TableStops, name: &str) -> Option<&'a String> {
+    match &name_parts(name)[..] {
+        [.., schema, table] => stops.get(&qualified_name(schema, table)),
+        _ => stops.get(name),
+    }
+}
 
 pub(crate) async fn table_stops(api: &dyn Server, sink: &str) -> Result<TableStops, CommandError> {
     let status = Client::new(api).status(sink).await?;

@@ -265,11 +265,6 @@ impl CopyState {
         }
     }
 
-    /// Returns the full name of the source table, if it is known.
-    pub(crate) fn source(&self) -> Option<&str> {
-        self.source.as_deref()
-    }
-
     /// Returns the source's name of the table, if an error has stopped it.
     pub(crate) fn stopped_source(&self) -> Option<String> {
         self.stop.as_ref()?;

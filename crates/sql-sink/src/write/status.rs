@@ -143,11 +143,8 @@ impl WriterStatus {
     fn stops_by_source(&self) -> String {
         let mut all = serde_json::Map::new();
         for (table, state) in &self.defects {
-            if let Some((source, stop)) = state.source().zip(state.stop.as_ref()) {
-                all.insert(
-                    source.to_owned(),
-                    hide_row_data(&self.stop_warning(table, stop)).into(),
-                );
+            if let Some((source, stop)) = state.stopped_source().zip(state.stop.as_ref()) {
+                all.insert(source, hide_row_data(&self.stop_warning(table, stop)).into());
             }
         }
         serde_json::Value::Object(all).to_string()
@@ -314,7 +311,7 @@ mod tests {
 
     #[test]
     fn a_stop_is_published_under_its_source_name_without_row_data() {
-        let stored = r#"{"source":"s.a","defect":"missed_changes","stop":{"table_id":"1"}}"#;
+        let stored = r#"{"source":"db.s.a","defect":"missed_changes","stop":{"table_id":"1"}}"#;
         let mut status = WriterStatus::default();
         status.defects.insert("copy".to_owned(), serde_json::from_str(stored).unwrap());
         let cause = format!("{} is too long", highwater_connector::text::row_data("secret"));
