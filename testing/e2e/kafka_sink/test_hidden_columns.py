@@ -32,3 +32,20 @@ class HiddenColumns(BusTest):
         streamed = events_until(self.server, "shop-app", "Grace")
         self.assertIn("OBJECT_METADATA", streamed)
         self.assertNotIn("card", streamed)
+
+    def test_a_masked_date_or_decimal_is_left_out(self):
+        self.start_bus()
+        self.sql(
+            """ALTER TABLE customers ADD born date NOT NULL DEFAULT '1815-12-10', ADD pay numeric(6, 2) DEFAULT 47.11,
+            REPLICA IDENTITY FULL"""
+        )
+        masks = {"column.mask.with.3.chars": "public.customers.(born|pay|card)"}
+        self.write({"bus": self.destination()}, tables=["customers"], settings=masks)
+        self.apply("--yes")
+        self.has("customers", "1|Ada|***")
+
+        self.sql("UPDATE customers SET name = 'Grace'")
+        self.has("customers", "1|Grace|***")
+        self.verify()
+        self.sql("DELETE FROM customers")
+        self.has("customers")

@@ -1,0 +1,110 @@
+"""Templates, hashes that keep a value's shape, and masks of JSON fields."""
+
+# suite: full
+
+import hmac
+import json
+from typing import Any
+
+from testing.e2e.shaped_copies.copies import ShapedCopies
+from testing.support import iceberg_readers
+
+TABLE = """
+    CREATE TABLE users (id int PRIMARY KEY, email varchar(80) NOT NULL UNIQUE, code char(2) NOT NULL UNIQUE,
+        phone varchar(20), profile {json}, CONSTRAINT mail CHECK (email LIKE '%@%.%'),
+        CONSTRAINT dialled CHECK (phone LIKE '+49 %' OR id < 0))"""
+
+MASKS: dict[str, Any] = {
+    "users.email": {"template": "{hash}@example.com"},
+    "users.code": {"hash": "shape"},
+    "users.phone": {"hash": "shape", "keep_first": 3},
+    "users.profile": {"fields": {"phone": None, "addresses.street": "hash"}},
+}
+
+PROFILE = {"phone": "SECRET", "addresses": [{"street": "SECRET Street", "city": "Köln"}, "SECRET"], "age": 36}
+
+
+class Masks(ShapedCopies):
+    def insert(self, numbers: range) -> None:
+        profile = json.dumps(PROFILE, ensure_ascii=False)
+        rows = [f"({it}, 'SECRET{it}@shop.de', '{it}', '+49 30 9018{it}', '{profile}')" for it in numbers]
+        self.change(f"INSERT INTO users VALUES {', '.join(rows)}")
+
+    def create(self) -> None:
+        self.sql("DROP TABLE customers, orders, salaries")
+        self.change(TABLE.format(json="jsonb" if self.is_postgres else "json"))
+        self.insert(range(10, 90))
+        self.serve()
+
+    def describe(self, masks: dict[str, Any], key: str = "", **others: Any) -> None:
+        shape = {"mask": masks, "mask_key": key or self.key}
+        copy = self.login("copy") | {"schema": "full"}
+        source = self.url("shop")
+        if self.maria:
+            server = f"mysql://app@127.0.0.1:{self.maria.port}"
+            copy["url"] = f"{server}/copy"
+            source = f"{server}/shop"
+        self.write({name: it | shape for name, it in ({"staging": copy} | others).items()}, url=source)
+
+    def in_copy(self, statement: str) -> str:
+        return self.maria.run(statement, "copy") if self.maria else self.sql(statement, "copy")
+
+    def hashed(self, text: str) -> str:
+        return hmac.new(self.key.encode(), text.encode(), "sha256").hexdigest()[:32]
+
+    def plans_and_copies(self) -> None:
+        self.create()
+        for mask, cause in [
+            ({"users.email": "hash"}, "fails the check constraint mail"),
+            ({"users.phone": {"hash": "shape"}}, "fails the check constraint dialled"),
+            ({"users.email": {"template": "{hash:8}@example.com"}}, "breaks the unique"),
+            ({"users.phone": {"template": "+49 {hash}"}}, "{hash:16} would fit"),
+        ]:
+            self.describe(mask)
+            self.assertIn(cause, " ".join(self.apply(code=3).split()))
+
+        self.describe(MASKS | {"users.profile": {"fields": {"phnoe": "{hash}"}}})
+        planned = self.server.run(["pipeline", "plan", str(self.file), "--preview"])
+        for text in "has the path phnoe", "is a constant", self.hashed("SECRET10@shop.de"):
+            self.assertIn(text, " ".join((planned.stdout + planned.stderr).split()))
+
+        self.describe(MASKS, lake={"url": f"iceberg:{self.folder}/lake", "settings": {"iceberg.commit.interval.ms": 1000}})
+        self.apply("--yes")
+        self.highwater("pipeline", "verify", "shop")
+        self.insert(range(90, 100))
+        self.highwater("pipeline", "verify", "shop")
+
+        self.assertEqual(self.in_copy("SELECT count(DISTINCT code) FROM users WHERE phone LIKE '+49 __ ______'").strip(), "90")
+        self.assertEqual(self.in_copy("SELECT count(*) FROM users WHERE phone LIKE '+49 30 9018%'").strip(), "0")
+        address = {"street": self.hashed("SECRET Street"), "city": "Köln"}
+        expected = {"phone": None, "addresses": [address, None], "age": 36}
+        for number in 10, 99:
+            self.assertEqual(json.loads(self.in_copy(f"SELECT profile FROM users WHERE id = {number}")), expected)
+            email = self.in_copy(f"SELECT email FROM users WHERE id = {number}").strip()
+            self.assertEqual(email, self.hashed(f"SECRET{number}@shop.de") + "@example.com")
+        in_lake = iceberg_readers.rows(self.folder / "lake" / self.schema / "users")
+        self.assertEqual([json.loads(row["profile"]) for row in in_lake], [expected] * 90)
+
+        self.in_copy("UPDATE users SET profile = '{}' WHERE id = 10")
+        self.highwater("pipeline", "verify", "shop", "--recheck", "1s", code=1)
+        self.highwater("pipeline", "repair", "shop", "--destination", "staging", "--yes")
+        self.highwater("pipeline", "verify", "shop")
+        self.assertIn("{hash: shape, keep_first: 3}", self.highwater("pipeline", "export", "shop"))
+
+    def test_masks_of_a_postgres_source(self):
+        self.plans_and_copies()
+
+    def test_masks_of_a_mariadb_source(self):
+        self.start_maria(is_source=True)
+        self.plans_and_copies()
+
+    def test_a_new_key_permutes_a_full_unique_column(self):
+        self.create()
+        self.insert(range(90, 100))
+        codes = set()
+        for key in self.key, "the second key of this test":
+            self.describe(MASKS, key)
+            self.apply("--yes")
+            self.highwater("pipeline", "verify", "shop")
+            codes.add(self.in_copy("SELECT code FROM users ORDER BY id"))
+        self.assertEqual(len(codes), 2)
