@@ -45,6 +45,8 @@ struct Predecessor {
     /// Whether the statement replaces another table of the same name, which must be reported to
     /// consumers as dropped.
     replaces_table: bool,
+    /// Whether the table that had the name becomes a work table, which is not captured.
+    is_rebuild: bool,
 }
 
 impl Tracker {
@@ -121,7 +123,7 @@ impl Tracker {
         cx: &mut Context,
         statement: &mut Statement<'_>,
         change: &TableChange,
-        Predecessor { known: source, jobs, replaces_table }: Predecessor,
+        Predecessor { known: source, jobs, replaces_table, is_rebuild }: Predecessor,
     ) -> Result<()> {
         let name = &change.name;
         let settled = self.settle(cx, statement.open, change, source.as_ref()).await?;
@@ -169,6 +171,9 @@ impl Tracker {
         cx.warnings.clear(code::TABLE_CHANGED, name);
         let known = cx.state.tables().get(name).cloned().unwrap_or(Known::Unknown);
         let described = self.announce(cx, statement, change, &known)?;
+        if is_rebuild && !replaces_table && described.is_some() {
+            self.drop_retired(cx, statement, name, old.as_ref(), &known)?;
+        }
         let source = source.filter(|_| is_continued);
 
         // Constant defaults in the `ddl` record can make a new snapshot unnecessary.
@@ -194,6 +199,33 @@ impl Tracker {
         };
         let Some(reason) = reason else { return Ok(()) };
         self.handle_stale(cx, name, StaleFinding::changed(cx, name, &statement.open.end, &reason))
+    }
+
+    /// Reports the end of the table that an online rebuild has retired, after `successor` has taken its name.
+    /// Consumers that know tables by name ignore that. A copy would otherwise keep the former table for good.
+    fn drop_retired(
+        &self,
+        cx: &mut Context,
+        statement: &mut Statement<'_>,
+        name: &TableName,
+        retired: Option<&Known>,
+        successor: &Known,
+    ) -> Result<()> {
+        let retired = retired.and_then(Known::definition);
+        let Some((retired, successor)) = retired.zip(successor.definition()) else { return Ok(()) };
+        let are_distinct =
+            retired.id.is_some() && successor.id.is_some() && retired.id != successor.id;
+        if cx.shared().is_per_table || !are_distinct {
+            return Ok(());
+        }
+
+        let Some(change) = self.describe_drop(cx, statement.open, name, retired, true) else {
+            return Ok(());
+        };
+        let table = Table::without_columns(cx, name)?;
+        let ddl = Ddl { logged: None, change: Some(&change) };
+        statement.open.emit_ddl(cx, &table, &ddl, statement.event)?;
+        Ok(())
     }
 
     /// Determines the definition that a statement gives a table.
@@ -514,13 +546,18 @@ fn predecessor(cx: &mut Context, plan: &DdlPlan, change: &TableChange) -> Predec
     };
 
     // An online rebuild retires the table under a name whose later drop is not captured.
-    let replaces_table = follows_ids
-        && plan
-            .successor(&change.name)
-            .is_some_and(|to| filter.is_work_table(to) && !filter.matches(to));
+    let is_rebuild = plan
+        .successor(&change.name)
+        .is_some_and(|to| filter.is_work_table(to) && !filter.matches(to));
+    let replaces_table = follows_ids && is_rebuild;
     let Some(known) = cx.state.tables().get(source).cloned() else {
         let departed = cx.state.header().own.departed.get(&source.to_string());
-        return Predecessor { known: departed.cloned().map(Known::of), jobs: None, replaces_table };
+        return Predecessor {
+            known: departed.cloned().map(Known::of),
+            jobs: None,
+            replaces_table,
+            is_rebuild,
+        };
     };
 
     let is_followed = follows_ids && change.is_renamed() && filter.matches(&change.name);
@@ -528,6 +565,7 @@ fn predecessor(cx: &mut Context, plan: &DdlPlan, change: &TableChange) -> Predec
         known: Some(known),
         jobs: is_followed.then(|| cx.jobs.remove(source)),
         replaces_table,
+        is_rebuild,
     }
 }
 
