@@ -197,7 +197,7 @@ class Acknowledgements(WarningsTest):
 
     def test_a_receiver_that_differs_is_repaired_and_never_accepted(self):
         self.serve()
-        settings = {"http.body": "row", "errors.tolerance": "all"}
+        settings = {"http.body": "row", "http.method": "PATCH", "errors.tolerance": "all"}
         self.write({"hook": {"url": self.receiver.origin, "mode": "copy", "settings": settings}})
         self.apply()
 

@@ -7,6 +7,8 @@ use axum::extract::{Path, State};
 use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::{ClientLag, StreamList, StreamSession, StreamStatus, TrailOffsets};
+use highwater_api::warnings::WarningDetails;
+use highwater_cdc::rules::Warning;
 
 use crate::api_error::ApiError;
 use crate::registry::{SessionStatus, Stream};
@@ -65,9 +67,25 @@ pub(crate) async fn show(
     let sessions = stream.sessions();
     status.sessions = Some(sessions.iter().map(|session| describe(session)).collect());
     status.trail = Some(trail(&service, &stream.resource.source()).await);
-    status.warnings =
-        Some(service.warnings(&stream).await.into_iter().map(|warning| warning.what).collect());
+    let warnings = service.warnings(&stream).await;
+    status.warnings = Some(texts(&warnings));
+    status.warning_details = details(&stream, &warnings);
     Ok(Json(status))
+}
+
+fn texts(warnings: &[Warning]) -> Vec<String> {
+    warnings.iter().map(|warning| warning.what.clone()).collect()
+}
+
+fn details(stream: &Stream, warnings: &[Warning]) -> Vec<WarningDetails> {
+    let details = warnings.iter().map(|warning| {
+        build!(WarningDetails {
+            text: warning.what.clone(),
+            code: Some(warning.code.to_owned()),
+            subjects: vec![stream.name.clone()],
+        })
+    });
+    details.collect()
 }
 
 /// Returns the retention and write rate of a stream's topic.
@@ -79,6 +97,7 @@ pub(crate) async fn retention(
 }
 
 fn summarize(stream: &Stream) -> StreamStatus {
+    let warnings = stream.checker.latest();
     let sessions = stream.sessions();
     let source = stream.resource.source();
     let mut clients: Vec<_> = sessions.iter().map(|it| (it.lag(), &it.consumer)).collect();
@@ -97,7 +116,8 @@ fn summarize(stream: &Stream) -> StreamStatus {
         connections: Some(sessions.len()),
         records_sent: Some(sent.to_string()),
         activity: activity(&sessions),
-        warnings: Some(stream.checker.latest()),
+        warnings: Some(texts(&warnings)),
+        warning_details: details(stream, &warnings),
         slowest_clients: Some(slowest.collect())
     })
 }

@@ -28,7 +28,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 #[derive(Default)]
 struct LatestCheck {
     started: Option<Instant>,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
 }
 
 /// A source's latest answer to one question, with its time.
@@ -57,8 +57,8 @@ pub(crate) struct Checker {
 }
 
 impl Checker {
-    /// Returns the texts of the latest check's warnings.
-    pub(crate) fn latest(&self) -> Vec<String> {
+    /// Returns the latest check's warnings.
+    pub(crate) fn latest(&self) -> Vec<Warning> {
         self.latest.lock().warnings.clone()
     }
 
@@ -68,7 +68,7 @@ impl Checker {
         latest.started.is_none_or(|started| started.elapsed() >= interval)
     }
 
-    /// Returns all warnings about a stream, and remembers their texts for [`Self::latest`].
+    /// Returns all warnings about a stream, and remembers them for [`Self::latest`].
     pub(crate) async fn warnings(
         &self,
         resource: &Resource,
@@ -95,8 +95,7 @@ impl Checker {
 
         found.extend(shape_warnings(resource, schemas).await.into_iter().flatten());
 
-        let warnings = found.iter().map(|warning| warning.what.clone()).collect();
-        *self.latest.lock() = LatestCheck { started, warnings };
+        *self.latest.lock() = LatestCheck { started, warnings: found.clone() };
         found
     }
 
