@@ -53,7 +53,6 @@ fn value(field: Option<&Field>, row: &Row) -> ReadValue {
         (Err(_), _) => ReadValue::Unread,
         (Ok(None), _) => ReadValue::Null,
         (Ok(Some(text)), FieldType::Boolean) => ReadValue::Text((text == "t").to_string()),
-        (Ok(Some(text)), FieldType::Instant) => ReadValue::Text(format!("{text}:00")),
         (Ok(Some(text)), _) => ReadValue::Text(text.into_owned()),
     }
 }
