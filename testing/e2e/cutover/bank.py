@@ -54,8 +54,8 @@ class Host:
 
 
 class BankTest(unittest.TestCase):
-    def start(self, engine: str, more: str = "", reports: bool = False, **moved: Any) -> None:
-        """Applies the file. `reports` adds a second copy, on the old server."""
+    def start(self, engine: str, more: str = "", reports: bool = False, applies: bool = True, **moved: Any) -> None:
+        """Writes and applies the file. `reports` adds a second copy, on the old server."""
         self.old = Host(engine)
         self.addCleanup(self.old.server.stop)
         self.new = Host(engine)
@@ -73,9 +73,11 @@ class BankTest(unittest.TestCase):
         if reports:
             self.old.run("CREATE DATABASE reports")
             destinations["reports"] = self.old.login("reports")
-        spec = {"name": "bank", "source": self.old.login(), "destinations": destinations}
-        (folder / "bank.yaml").write_text(json.dumps(spec))
-        self.shell("highwater pipeline apply bank.yaml --yes")
+        self.spec: dict[str, Any] = {"name": "bank", "source": self.old.login(), "destinations": destinations}
+        self.file = folder / "bank.yaml"
+        self.file.write_text(json.dumps(self.spec))
+        if applies:
+            self.shell("highwater pipeline apply bank.yaml --yes")
 
     def export_passwords(self) -> None:
         self.environment |= dict.fromkeys(["PGPASSWORD", "MYSQL_PWD"], PASSWORD)

@@ -87,6 +87,17 @@ class Kills(BankTest):
         print(f"{len(seen)} kills in {command}")
         return {phase for phase, _ in seen}
 
+    def test_a_promotion(self) -> None:
+        self.start("postgres", reports=True, mask={"entries.amount": None})
+        self.export_passwords()
+        phases = self.run_with_kills("highwater pipeline promote bank --destination moved --yes", self.new)
+        self.assertEqual(phases, {"", "verified", "stopped", "done"})
+
+        self.shell("highwater pipeline apply bank.yaml")
+        self.old.run(PAY + PAY)
+        self.expect(COUNTS, "3 3", "reports")
+        self.assertEqual(self.new.run(PAY + COUNTS), "2 2")
+
     def there_and_back(self, engine: str, reports: bool) -> None:
         self.start(engine, reports=reports)
         self.export_passwords()

@@ -602,6 +602,15 @@ impl Target for SqlTarget {
         if draft.stored_sink.is_none() {
             self.offer_choices(api.operator(), draft, &draft.sink_config);
         }
+
+        let shape = schema::shape_of(&draft.sink_config);
+        if !shape.is_empty() && draft.stored_sink.as_ref().map(schema::shape_of) != Some(shape) {
+            self.narrowing = Narrowing::load(api, &draft.name, &draft.sink_config).await?;
+            if let Some(schema) = self.schema_of(draft, [&draft.source_config, &draft.sink_config])
+            {
+                Box::pin(schema.note_left_out(api.operator())).await;
+            }
+        }
         Ok(())
     }
 

@@ -449,6 +449,21 @@ impl SchemaCopySteps {
         }
     }
 
+    /// Names the objects that a full copy does not get because of its rules.
+    pub(super) async fn note_left_out(&self, operator: &dyn Operator) {
+        if self.shaped_source.is_none() {
+            return;
+        }
+
+        // A failure is left to the steps that create the schema.
+        if let Ok(copier) = self.copier(operator).await
+            && let Ok(omissions) = Box::pin(copier.expected_omissions()).await
+            && let Some(sentence) = left_out_by_rules(&omissions)
+        {
+            operator.note(&sentence);
+        }
+    }
+
     /// Returns the SQL that a new pipeline would run in the target database.
     pub(super) async fn preview(&self, operator: &dyn Operator) -> Result<String, CommandError> {
         let copier = self.copier(operator).await?;
@@ -633,14 +648,14 @@ async fn dump_without(pg_dump: &PgDump, excluded: &[&TableName]) -> Result<Strin
 /// Names the objects that a shaped copy never gets.
 fn left_out_by_rules(omissions: &[Omission]) -> Option<String> {
     let left_out = omissions.iter().filter(|it| it.reason == Reason::Unsupported);
-    let names: Vec<_> = left_out.map(|it| format!("{} {}", it.kind, it.name)).collect();
+    let names: BTreeSet<_> = left_out.map(|it| format!("{} {}", it.kind, it.name)).collect();
     if names.is_empty() {
         return None;
     }
 
-    let names = printable(names.join(", ").as_bytes());
+    let names = printable(Vec::from_iter(names).join(", ").as_bytes());
     Some(format!(
-        "These need something that the copy lacks, or would show a hidden value: {names}."
+        "The copy does not get these, which need something that it lacks or would show a hidden value: {names}."
     ))
 }
 

@@ -2,10 +2,11 @@
 //! they describe the rows which the sink receives. No I/O.
 //!
 //! `gaps` chooses the views, routines and triggers that fit such a copy, and `literals` finds the
-//! values that a definition would show.
+//! values that a definition would show. `losses` names what the tables lose.
 
 pub(super) mod gaps;
 mod literals;
+mod losses;
 
 use std::collections::BTreeMap;
 
@@ -41,12 +42,16 @@ struct TableRules {
     is_filtered: bool,
     values: BTreeMap<String, CopiedValues>,
     names: BTreeMap<String, String>,
+    /// The columns that the condition reads.
+    tested: Vec<String>,
 }
 
 impl TableRules {
     fn of(table: &DefinedTable, shape: &TableShape, is_folded: bool) -> Self {
         let mut rules = Self { is_filtered: shape.condition().is_some(), ..Self::default() };
         let folded = |name: &String| if is_folded { name.to_lowercase() } else { name.clone() };
+
+        rules.tested.extend(shape.tested_columns().into_iter().map(str::to_owned));
 
         for column in &table.columns {
             let shaped = shape.columns().iter().find(|it| folded(&it.source) == column.name);

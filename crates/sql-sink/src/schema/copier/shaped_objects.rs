@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::record::TableName;
 use crate::schema::changes::DdlChange;
 use crate::schema::dump::{self, DumpEntry, DumpPhase};
-use crate::schema::model::{DefinitionCatalog, OtherObject, Reason};
+use crate::schema::model::{DefinitionCatalog, Omission, OtherObject, Reason};
 use crate::schema::reader::CatalogSession;
 use crate::schema::runner::DdlRunner;
 use crate::schema::script::{Script, is_portable_partitioning};
@@ -192,6 +192,14 @@ impl Copier {
         runner.create_all(changes).await
     }
 
+    /// Lists the objects that the copy will lack even after its promotion. Changes nothing.
+    pub(crate) async fn expected_omissions(&self) -> Result<Vec<Omission>> {
+        let Some(objects) = &self.shaped_objects else { return Ok(Vec::new()) };
+        let others = self.source(&[]).await?.others;
+        let copies = self.original_tables().await?;
+        Ok(self.plan_objects(objects, &copies, &others, &BTreeSet::new()).await?.omissions)
+    }
+
     /// Plans the objects of a copy whose tables are `copies`. MySQL's are the `others`.
     pub(super) async fn plan_objects(
         &self,
@@ -202,11 +210,13 @@ impl Copier {
     ) -> Result<Script> {
         let source = self.original_tables().await?;
         let gaps = CopyGaps::new([&source, copies], &self.settings.selection, &objects.unselected);
+        let losses = source.losses(&self.settings.selection);
+        let mut script = Script { omissions: losses, ..Script::default() };
         if source.engine == Engine::MySql {
-            return self.plan_mysql_objects(&source, &gaps, others).await;
+            script.append(self.plan_mysql_objects(&source, &gaps, others).await?);
+            return Ok(script);
         }
 
-        let mut script = Script::default();
         let [early, late, never] = objects.divide(&gaps);
         for (entries, changes) in [(early, &mut script.after), (late, &mut script.at_cutover)] {
             for entry in entries {

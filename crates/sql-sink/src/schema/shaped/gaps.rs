@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use highwater_destination::selection::Selection;
 
 use super::literals::matches_with_value;
+use super::{CopiedValues, TableRules};
 use crate::record::TableName;
-use crate::schema::model::{DefinedTable, DefinitionCatalog};
+use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
 use crate::schema::text::mentions;
 use crate::types::Engine;
 
@@ -90,14 +91,19 @@ impl CopyGaps {
 
 impl TableGaps {
     fn new(table: &DefinedTable, copy: &DefinedTable, selection: &Selection) -> Self {
-        let names = table.columns.iter().map(|column| column.name.clone());
-        let absent = names.filter(|name| copy.column(name).is_none()).collect();
+        let rules = TableRules::expected(table, selection);
+        let mut absent = Vec::new();
+        let mut hidden = rules.tested.clone();
 
-        let mut hidden = Vec::new();
-        if let Some(Ok(shape)) = selection.shape_of(&table.name.to_string()) {
-            let masked = shape.columns().iter().filter(|column| column.mask.is_some());
-            hidden.extend(masked.map(|column| column.source.clone()));
-            hidden.extend(shape.tested_columns().into_iter().map(str::to_owned));
+        for DefinedColumn { name, generated, .. } in &table.columns {
+            let values = rules.values_of(name);
+            // A promoted copy can compute a generated column that the rules leave out.
+            let is_left_out = values == CopiedValues::Absent && generated.is_empty();
+            if is_left_out || copy.column(name).is_none() || rules.names.contains_key(name) {
+                absent.push(name.clone());
+            } else if values != CopiedValues::Original {
+                hidden.push(name.clone());
+            }
         }
         Self { table: table.name.table.clone(), absent, hidden }
     }

@@ -1,0 +1,128 @@
+"""`highwater pipeline promote`, and the schema of a shaped copy."""
+
+# suite: part=cutover/promotion full
+
+import json
+import re
+
+from testing.e2e.cutover.bank import COUNTS, PASSWORD, BankTest
+from testing.e2e.verify.test_reverse import PAY
+from testing.support.postgres_source import cheap_verifier
+from testing.support.waiting import wait_until
+
+PROMOTE = "highwater pipeline promote bank --destination moved"
+KEY = "the mask key of this test"
+RULES = {"mask": {"users.email": "hash", "users.city": "nowhere"}, "mask_key": KEY}
+
+VIEWS = """
+    CREATE VIEW large AS SELECT id, amount FROM payments WHERE amount > 1;
+    CREATE VIEW mail AS SELECT id, email FROM users;
+    CREATE VIEW boss AS SELECT id FROM users WHERE email = 'PRIVATE-1';
+    CREATE VIEW of_boss AS SELECT id FROM boss;
+    CREATE TABLE salaries (id int PRIMARY KEY, amount int);
+    CREATE VIEW pay AS SELECT amount FROM salaries;
+    INSERT INTO users (email) VALUES ('PRIVATE-1'), ('PRIVATE-2');"""
+
+POSTGRES = f"""
+    CREATE TABLE users (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email text NOT NULL,
+        city text DEFAULT 'PRIVATE-city', size int GENERATED ALWAYS AS (length(email)) STORED);
+    CREATE UNIQUE INDEX ON users (lower(email));
+    ALTER TABLE entries ADD owner int REFERENCES users;
+    CREATE SEQUENCE tickets; SELECT setval('tickets', 70);
+    CREATE MATERIALIZED VIEW total AS SELECT sum(amount) FROM payments; CREATE INDEX ON total (sum);
+    CREATE TABLE visits (id int PRIMARY KEY, page text) PARTITION BY RANGE (id); CREATE INDEX pages ON visits (page);
+    CREATE TABLE first_visits PARTITION OF visits FOR VALUES FROM (0) TO (10);
+    CREATE TABLE notes (tenant text PRIMARY KEY) PARTITION BY LIST (tenant);
+    CREATE TABLE own_notes PARTITION OF notes FOR VALUES IN ('own');
+    CREATE TABLE other_notes PARTITION OF notes FOR VALUES IN ('PRIVATE-tenant');
+    INSERT INTO visits VALUES (1, 'a'); INSERT INTO notes VALUES ('own'), ('PRIVATE-tenant'); {VIEWS}"""
+
+MYSQL = f"""
+    CREATE TABLE users (id int AUTO_INCREMENT PRIMARY KEY, email varchar(80) NOT NULL UNIQUE,
+        city varchar(80) DEFAULT 'PRIVATE-city', size int AS (length(email)) STORED);
+    CREATE FUNCTION twice(n int) RETURNS int DETERMINISTIC RETURN 2 * n;
+    CREATE TABLE visits (id int PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 2; {VIEWS}"""
+
+DEFINITIONS = """SELECT definition FROM pg_views WHERE schemaname = 'public';
+    SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef; SELECT pg_get_expr(relpartbound, oid) FROM pg_class"""
+
+
+class Promotion(BankTest):
+    def expect_views(self, wanted: str) -> None:
+        sql = """SELECT table_name FROM information_schema.views WHERE table_schema IN ('public', 'bank') ORDER BY 1"""
+        wait_until(
+            f"the copy has the views {wanted}",
+            lambda: self.new.run(sql).split() == wanted.split(),
+            details=lambda: self.new.run(sql) + self.server.run(["status"]).stdout,
+        )
+
+    def follow_views_and_promote(self) -> None:
+        self.expect_views("large mail")
+        self.old.run("""DROP VIEW large; DROP VIEW mail; CREATE VIEW large AS SELECT amount FROM payments;
+            INSERT INTO users (email) VALUES ('PRIVATE-3'); DELETE FROM users WHERE id = 3""")
+
+        self.assertIn("needs consent", self.shell(PROMOTE, 3))
+        self.assertRegex(self.shell(f"{PROMOTE} --yes"), r"hidden value: .*default \w+.users.city.*view \S*of_boss")
+        self.expect_views("large")
+        self.assertEqual(self.new.run("SELECT * FROM large"), "5")
+
+        # The sequences continue after the source's, and the trigger and the generated column work.
+        self.assertEqual(self.new.run(f"{PAY} {PAY} {COUNTS}"), "3 3")
+        self.new.run("INSERT INTO users (email) VALUES ('new')")
+        sizes = self.new.run("SELECT CONCAT(id, ' ', size) FROM users ORDER BY id")
+        self.assertEqual(sizes, "1 32\n2 32\n4 3")
+
+    def test_postgres_without_a_superuser(self) -> None:
+        self.start("postgres", POSTGRES, reports=True, applies=False)
+        self.new.run(f"""CREATE ROLE staging LOGIN PASSWORD '{cheap_verifier(PASSWORD)}';
+            ALTER DATABASE bank OWNER TO staging; ALTER SCHEMA public OWNER TO staging""")
+        rules = RULES | {"where": {"notes": "tenant = 'own'"}, "exclude_tables": ["salaries"]}
+        self.spec["destinations"]["moved"] |= rules | {"url": self.new.login()["url"].replace("app@", "staging@")}
+        self.file.write_text(json.dumps(self.spec))
+
+        [named] = re.findall("hidden value: (.*)", self.shell("highwater pipeline plan bank.yaml"))
+        lost = "default public.users.city, partitioning public.notes, view public.boss, view public.of_boss"
+        self.assertEqual(named, f"{lost}, view public.pay.")
+        self.shell("highwater pipeline apply bank.yaml --yes")
+        self.follow_views_and_promote()
+
+        self.assertNotIn("PRIVATE", self.new.run(DEFINITIONS))
+        self.assertEqual(self.new.run("SELECT nextval('tickets'); TABLE total; TABLE first_visits"), "71\n5\n1|a")
+        self.assertEqual(self.new.run("SELECT to_regclass('pages'), to_regclass('total_sum_idx')"), "pages|total_sum_idx")
+        self.new.run("INSERT INTO users (email) VALUES ('NEW') ON CONFLICT (lower(email)) DO NOTHING")
+        with self.assertRaisesRegex(RuntimeError, "foreign key"):
+            self.new.run("INSERT INTO entries (owner) VALUES (99)")
+
+        # The rest of the pipeline continues, and neither its file nor another one writes to the copy.
+        self.assertIn("is promoted", self.shell(PROMOTE))
+        self.assertIn("was promoted", self.shell("highwater pipeline apply bank.yaml"))
+        self.old.run(PAY)
+        self.expect(COUNTS, "2 2", "reports")
+        self.assertEqual([it["name"] for it in self.status()["destinations"]], ["reports"])
+        wait_until("no attention is needed", lambda: not self.status()["needs_attention"], details=lambda: str(self.status()))
+
+        self.spec["destinations"]["again"] = self.spec["destinations"].pop("moved") | {"overwrite": True}
+        self.file.write_text(json.dumps(self.spec))
+        self.assertIn("allow-overwrite", self.shell("highwater pipeline apply bank.yaml --yes", 3))
+        self.assertEqual(self.new.run(COUNTS), "3 3")
+
+    def test_mysql(self) -> None:
+        self.start("mysql", MYSQL, exclude_tables=["salaries"], **RULES)
+        self.follow_views_and_promote()
+        self.assertEqual(self.new.run("SELECT twice(2)"), "4")
+        self.assertIn("PARTITION BY HASH", self.new.run("SHOW CREATE TABLE visits"))
+        self.assertNotIn("PRIVATE", self.new.run("SHOW CREATE TABLE users"))
+        self.assertIn("was promoted", self.shell("highwater pipeline apply bank.yaml"))
+
+    def test_an_unreadable_sequence_is_refused_while_the_copy_still_follows(self) -> None:
+        self.start("postgres", applies=False, mask={"entries.amount": None})
+        self.old.run("""ALTER ROLE app NOSUPERUSER REPLICATION; GRANT SELECT ON ALL TABLES IN SCHEMA public TO app;
+            CREATE PUBLICATION own FOR TABLE payments, entries""")
+        self.spec["source"]["settings"] = {"publication.name": "own", "publication.autocreate.mode": "disabled"}
+        self.file.write_text(json.dumps(self.spec))
+        self.shell("highwater pipeline apply bank.yaml --yes")
+
+        grants = re.findall("GRANT SELECT ON SEQUENCE .*", self.shell(f"{PROMOTE} --yes", 4))
+        self.old.run(PAY + "".join(grants))
+        self.shell(f"{PROMOTE} --yes")
+        self.assertEqual(self.new.run(PAY + COUNTS), "3 3")
