@@ -132,11 +132,14 @@ fn column_value(input: &[u8]) {
 
 /// Fuzzes a destination's `where`: its parser, its type checks and its evaluation.
 fn row_condition(input: &[u8]) {
-    const ROW: [(&str, &str, &str); 4] = [
+    const ROW: [(&str, &str, &str); 7] = [
         ("a", "text", "x"),
         ("b", "numeric", "-10.50"),
         ("c", "timestamp with time zone", "2026-07-13 04:00:00+00"),
         ("d", "boolean", "true"),
+        ("e", "jsonb", r#"{"k": "1"}"#),
+        ("f", "text[]", r#"[0:2]={x,NULL,"y \"z"}"#),
+        ("g", "character(3)", "x  "),
     ];
 
     let condition = Some(String::from_utf8_lossy(input).into_owned());
@@ -148,13 +151,18 @@ fn row_condition(input: &[u8]) {
     let columns = ROW.map(|(name, source_type, _)| Column {
         name: name.into(),
         source_type: source_type.into(),
+        // An OID marks the column as one of PostgreSQL's.
+        type_id: "25:-1".into(),
         ..Column::default()
     });
     let table =
         TableDescription { table: "s.t".into(), columns: columns.into(), ..Default::default() };
     if let Ok(Some(bound)) = shape.bind(&Lineage::default(), &table, &[]) {
         let value = |name: &str| ROW.iter().find(|column| column.0 == name).map(|column| column.2);
-        assert!(bound.matches(value).is_ok(), "an accepted condition must decide a valid row");
+        // As in the source, the cast of a JSON member fails if the member is of another type.
+        let has_member = bound.tested_columns().contains(&"e");
+        let is_decided = bound.matches(value).is_ok();
+        assert!(is_decided || has_member, "an accepted condition must decide a valid row");
     }
 }
 

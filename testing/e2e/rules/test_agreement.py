@@ -16,7 +16,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from testing.e2e.rules import samples
+from testing.e2e.rules import forms, samples
 from testing.support.barrier import await_barrier
 from testing.support.mysql import Database
 from testing.support.postgres_source import Cluster
@@ -100,13 +100,28 @@ class Agreement:
         self.assertFalse(differences, "\n".join(map(str, differences)))
         self.check_generated_copies()
 
-    def test_a_shape_agrees_or_stops(self):
-        differences, answered = [], 0
+    def shape_conditions(self):
         for kind, operator, operand in [*ANSWERED, *self.draw()]:
             # Text is compared by code points, which only these collations do.
-            if self.samples[kind] is samples.WORDS and not kind.endswith('"C"'):
-                continue
-            condition = f"NOT ({self.columns[kind]} {OPERATORS[operator]} {literal(operand)})"
+            if self.samples[kind] is not samples.WORDS or kind.endswith('"C"'):
+                yield kind, f"NOT ({self.columns[kind]} {OPERATORS[operator]} {literal(operand)})"
+
+        chance = random.Random(SEED)
+        for kind, form, fields in forms.draw(chance, self.samples, CASES):
+            condition = form.format(C=self.columns[kind], **{name: literal(it) for name, it in fields.items()})
+            # The parser rejects a divisor of zero, and a cast that changes its value.
+            if (fields["D"] != 0 or "{D}" not in form) and self.is_parsed(condition):
+                yield kind, chance.choice([condition, f"NOT ({condition})"])
+
+    def is_parsed(self, condition):
+        if "CAST" not in condition and "::" not in condition:
+            return True
+        body = {"source": {"trail": "shop"}, "shape": {"t": {"where": condition}}}
+        return self.server.request("POST", "/highwater/v1/topics/shop/stream-preview", body).status == 200
+
+    def test_a_shape_agrees_or_stops(self):
+        differences, answered = [], 0
+        for kind, condition in self.shape_conditions():
             # The subset has no exponents, and only a plan knows PostgreSQL's labels.
             if "e+" in condition or (kind == "mood" and "'OK'" in condition):
                 continue

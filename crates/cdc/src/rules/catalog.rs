@@ -51,6 +51,9 @@ pub struct SourceColumn {
     pub has_own_order: bool,
     /// Whether a PostgreSQL collation finds different texts equal.
     pub has_own_equality: bool,
+    /// Whether a PostgreSQL locale changes the case of `I` or `i` to a letter outside ASCII.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_case: bool,
     /// Whether an update can lack the column's unchanged value, unless the old row is logged.
     #[serde(default)]
     pub may_be_omitted: bool,

@@ -156,7 +156,7 @@ impl WrittenShape {
 
         rules.filter().map(RowCondition::parse).transpose().map_err(|cause| {
             let suggestion = "compare columns with constants, as in region = 'eu' and total >= 10; \
-                              in, is null, or and not work too";
+                              in, like, between, is null, or and not work too";
             Mistake::new(line, format!("{subject} is invalid: {cause}"), suggestion)
         })?;
         Ok(())

@@ -24,7 +24,8 @@ const COLUMNS: &str = "
         UNION ALL SELECT domain, typbasetype, typtypmod FROM base JOIN pg_type USING (oid)
                   WHERE typtype = 'd'),
     own AS MATERIALIZED (
-        SELECT coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') AS provider, datcollate::text AS locale
+        SELECT coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') AS provider, datcollate::text AS locale,
+            coalesce(to_jsonb(d) ->> 'datlocale', to_jsonb(d) ->> 'daticulocale', datctype::text) AS ctype
         FROM pg_database d WHERE datname = current_database())
     SELECT a.attrelid, a.attname::text, format_type(a.atttypid, a.atttypmod),
         EXISTS (SELECT FROM pg_index WHERE indrelid = a.attrelid AND (indisprimary OR indisreplident)
@@ -38,7 +39,9 @@ const COLUMNS: &str = "
         c.collisdeterministic IS FALSE,
         a.attlen = -1 AND EXISTS (SELECT FROM pg_class t WHERE t.oid = a.attrelid
                                   AND (t.reltoastrelid <> 0 OR t.relkind = 'p')),
-        EXISTS (SELECT FROM pg_type WHERE oid = coalesce(b.oid, a.atttypid) AND typtype = 'c')
+        EXISTS (SELECT FROM pg_type WHERE oid = coalesce(b.oid, a.atttypid) AND typtype = 'c'),
+        ((CASE c.collprovider WHEN 'd' THEN own.ctype ELSE coalesce(to_jsonb(c) ->> 'colllocale',
+          to_jsonb(c) ->> 'colliculocale', c.collctype::text) END) ~* '^(tr|az|turkish)([^a-z]|$)') IS TRUE
     FROM pg_attribute a CROSS JOIN own LEFT JOIN pg_collation c ON c.oid = a.attcollation
     LEFT JOIN (SELECT base.* FROM base JOIN pg_type USING (oid) WHERE typtype <> 'd') b
            ON b.domain = a.atttypid
@@ -91,5 +94,6 @@ fn column(row: &Row) -> SourceColumn {
     column.has_own_equality = row.get(10);
     column.may_be_omitted = row.get(11);
     column.has_null_like_values = row.get(12);
+    column.has_own_case = row.get(13);
     column
 }

@@ -1,38 +1,57 @@
 //! Prints a parsed condition as SQL that compares text by code points, whatever the column's collation.
 
-use highwater_cdc::rules::shape::{RowCondition, SqlLiteral};
+use highwater_cdc::rules::shape::{RowCondition, SqlLiteral, ValueCheck};
 
+use super::value::{computed, constant, uncollated};
 use crate::column::{Column, Kind};
-use crate::report::incomplete;
 use crate::{Engine, Error};
 
 pub(super) fn sql(condition: &RowCondition, columns: &[Column]) -> Result<String, Error> {
-    let column = |name: &str| {
-        let found = columns.iter().find(|column| column.name == name);
-        found
-            .ok_or_else(|| incomplete(format!("the condition tests {name}, which the table lacks")))
-    };
-    let joined = |parts: &[RowCondition], separator: &str| {
-        let parts = parts.iter().map(|part| sql(part, columns));
-        parts.collect::<Result<Vec<_>, _>>().map(|parts| parts.join(separator))
-    };
-
     let text = match condition {
-        RowCondition::And(parts) => joined(parts, " AND ")?,
-        RowCondition::Or(parts) => joined(parts, " OR ")?,
+        RowCondition::Constant(result) => result.to_string(),
+        RowCondition::And(parts) => joined(parts, " AND ", columns)?,
+        RowCondition::Or(parts) => joined(parts, " OR ", columns)?,
         RowCondition::Not(part) => format!("NOT {}", sql(part, columns)?),
-        RowCondition::IsNull(name) => column(name)?.null_test(),
-        RowCondition::Compare(name, operator, value) => {
-            let column = column(name)?;
+        RowCondition::Is(part, None) => format!("{} IS NULL", sql(part, columns)?),
+        RowCondition::Is(part, Some(result)) => format!("{} IS {result}", sql(part, columns)?),
+        RowCondition::Test(value, check) => test(&computed(value, columns)?, check),
+    };
+    Ok(format!("({text})"))
+}
+
+fn joined(parts: &[RowCondition], separator: &str, columns: &[Column]) -> Result<String, Error> {
+    let parts = parts.iter().map(|part| sql(part, columns));
+    Ok(parts.collect::<Result<Vec<_>, _>>()?.join(separator))
+}
+
+fn test(column: &Column, check: &ValueCheck) -> String {
+    let engine = column.engine;
+    match check {
+        ValueCheck::IsNull => column.null_test(),
+        ValueCheck::Truth => format!("{} <> false", column.sql()),
+        ValueCheck::Compare(operator, value) => {
             format!("{} {} {}", operand(column), operator.sql(), literal(column, value))
         }
-        RowCondition::In(name, values) => {
-            let column = column(name)?;
+        ValueCheck::In(values) => {
             let values: Vec<_> = values.iter().map(|value| literal(column, value)).collect();
             format!("{} IN ({})", operand(column), values.join(", "))
         }
-    };
-    Ok(format!("({text})"))
+        ValueCheck::Like(pattern) => {
+            let text = uncollated(column);
+            let text = if pattern.ignores_case() { format!("LOWER({text})") } else { text };
+            format!("{text} LIKE {} ESCAPE '!'", engine.literal(&pattern.escaped()))
+        }
+        ValueCheck::HasKey(key) => format!("{} ? {}", column.sql(), engine.literal(key)),
+        ValueCheck::HasElement { element, is_null_unknown } => {
+            let array = column.sql();
+            let any = format!("{} = ANY ({array})", constant(engine, element));
+            if *is_null_unknown {
+                any
+            } else {
+                format!("CASE WHEN {array} IS NOT NULL THEN ({any}) IS TRUE END")
+            }
+        }
+    }
 }
 
 fn is_text(column: &Column) -> bool {
@@ -57,22 +76,18 @@ fn operand(column: &Column) -> String {
 
 fn literal(column: &Column, value: &SqlLiteral) -> String {
     let engine = column.engine;
-    match (value, column.kind) {
-        (SqlLiteral::Boolean(value), _) => value.to_string(),
-        // The parser admits only digits, a sign, a point and an exponent.
-        (SqlLiteral::Number(number), _) => number.clone(),
-        (SqlLiteral::Text(text), Kind::Char(_)) => {
-            utf8(engine, &engine.literal(text.trim_end_matches(' ')))
-        }
-        (SqlLiteral::Text(text), _) if is_text(column) => utf8(engine, &engine.literal(text)),
-        (SqlLiteral::Text(text), Kind::Temporal { .. }) if matches!(engine, Engine::MySql) => {
+    let Some(text) = value.as_text() else { return constant(engine, value) };
+    match column.kind {
+        Kind::Char(_) => utf8(engine, &engine.literal(text.trim_end_matches(' '))),
+        _ if is_text(column) => utf8(engine, &engine.literal(text)),
+        Kind::Temporal { .. } if matches!(engine, Engine::MySql) => {
             // The session is in UTC, and MariaDB ignores an offset in a literal.
             match split_offset(text) {
                 (local, 0) => engine.literal(local),
                 (local, east) => format!("({} - INTERVAL {east} SECOND)", engine.literal(local)),
             }
         }
-        (SqlLiteral::Text(text), _) => column.literal(text),
+        _ => column.literal(text),
     }
 }
 

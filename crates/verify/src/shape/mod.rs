@@ -6,6 +6,7 @@
 //! a statement, and so in the database's logs.
 
 mod condition;
+mod value;
 
 use std::fmt::Debug;
 use std::panic::RefUnwindSafe;

@@ -8,11 +8,10 @@ use serde_json::Value;
 use super::coverage::review::Unreviewed;
 use super::error::{ShapeError, ShapeRule};
 use super::mask::{ColumnMask, MaskSpec};
-use super::parser::{CompareOperator, RowCondition, SqlLiteral};
-use super::predicate::{RowPredicate, ValueTest};
+use super::parser::RowCondition;
+use super::predicate::{ConditionScope, RowPredicate};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::{BoundCondition, MemberNames, ShapedColumn, TableShape};
-use crate::rules::condition::FilterMatch;
 use crate::rules::lineage::ancestry::TableAncestry;
 use crate::rules::reviewed::EVERY_TABLE;
 use crate::rules::{Lineage, SourceColumn};
@@ -281,57 +280,16 @@ impl<'a> ShapeBinder<'a> {
         entry: &ShapeEntry,
         condition: &mut RowCondition,
     ) -> Result<RowPredicate, ShapeError> {
-        let each = |terms: &mut Vec<RowCondition>| {
-            terms.iter_mut().map(|term| self.predicate(entry, term)).collect::<Result<Vec<_>, _>>()
-        };
-        match condition {
-            RowCondition::And(terms) => each(terms).map(RowPredicate::And),
-            RowCondition::Or(terms) => each(terms).map(RowPredicate::Or),
-            RowCondition::Not(term) => Ok(RowPredicate::Not(self.predicate(entry, term)?.into())),
-            RowCondition::IsNull(name) => {
-                let column = self.tested_column(entry, name)?;
-                // A column that is added only later is NULL in this version's rows.
-                Ok(column.map_or(RowPredicate::Fixed(FilterMatch::Yes), RowPredicate::IsNull))
-            }
-            RowCondition::Compare(name, operator, value) => {
-                self.comparison(entry, name, *operator, std::slice::from_ref(value))
-            }
-            RowCondition::In(name, values) => {
-                self.comparison(entry, name, CompareOperator::Eq, values)
-            }
+        for name in condition.columns_mut() {
+            self.resolve_tested(entry, name)?;
         }
+
+        let scope = ConditionScope { table: self.table, types: &self.types, facts: self.facts };
+        RowPredicate::new(condition, scope, &entry.table)
     }
 
-    fn comparison(
-        &self,
-        entry: &ShapeEntry,
-        name: &mut String,
-        operator: CompareOperator,
-        values: &[SqlLiteral],
-    ) -> Result<RowPredicate, ShapeError> {
-        let Some(at) = self.tested_column(entry, name)? else {
-            return Ok(RowPredicate::Fixed(FilterMatch::Perhaps));
-        };
-
-        let column = &self.table.columns[at];
-        let described = self.types.column(column);
-        let test = |value| ValueTest::new(column, &described, self.facts.get(at), operator, value);
-        let tests = values.iter().map(test).collect::<Result<_, _>>().map_err(|remedy| {
-            let what = format!(
-                "the test of column {name}, whose type is {:.60}, may not give the source's answer",
-                column.source_type
-            );
-            ShapeRule::Where.error(&entry.table, what, &remedy).at(name)
-        })?;
-        Ok(RowPredicate::Any(at, tests))
-    }
-
-    /// Finds a tested column and updates its name. Returns `None` if it is added only later.
-    fn tested_column(
-        &self,
-        entry: &ShapeEntry,
-        name: &mut String,
-    ) -> Result<Option<usize>, ShapeError> {
+    /// Finds a tested column and updates its name. One that is added only later keeps its name.
+    fn resolve_tested(&self, entry: &ShapeEntry, name: &mut String) -> Result<(), ShapeError> {
         let found = self.holders(name).first().copied();
         if let Some(at) = found {
             name.clone_from(&self.columns[at].source);
@@ -347,7 +305,7 @@ impl<'a> ShapeBinder<'a> {
         if found.is_none() && !self.is_added_later(name) {
             return Err(unknown_column(ShapeRule::Where, entry, self.table, name));
         }
-        Ok(found)
+        Ok(())
     }
 
     fn apply_lists(&mut self) -> Result<(), ShapeError> {

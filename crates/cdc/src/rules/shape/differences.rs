@@ -5,23 +5,25 @@ use highwater_connector::Dialect;
 
 use super::check::ShapeFinding;
 use super::error::ShapeError;
-use super::parser::{CompareOperator, RowCondition, SqlLiteral};
+use super::parser::{RowCondition, RowValue, SqlLiteral, ValueCheck, has_offset};
+use super::predicate::{ConditionScope, ValueType};
 use super::spec::is_same_name;
 use super::table::TableShape;
 use crate::rules::SourceColumn;
 use crate::rules::comparison::{ComparisonKind, DatabaseFamily};
 use crate::rules::times::{instant, time_of_day};
 use crate::schema::LogicalType;
-use crate::schema::described_types::DescribedType;
+use crate::schema::described_types::{DescribedType, DescribedTypes};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
-/// The comparison of one of the catalog's columns with one or more values.
+/// A test of one of the catalog's columns, or of a value that is computed from it.
 struct CatalogTest<'a> {
     column: &'a SourceColumn,
-    described: DescribedType,
-    operator: CompareOperator,
-    values: &'a [SqlLiteral],
+    tested: &'a ValueType,
+    check: &'a ValueCheck,
+    /// The constants that the source converts to the tested type.
+    values: Vec<&'a SqlLiteral>,
 }
 
 impl TableShape {
@@ -52,30 +54,50 @@ impl TableShape {
         facts: &[SourceColumn],
         findings: &mut Vec<ShapeFinding>,
     ) {
-        let (name, operator, values) = match condition {
+        match condition {
+            RowCondition::Constant(_) => {}
             RowCondition::And(terms) | RowCondition::Or(terms) => {
-                return terms.iter().for_each(|it| self.find_differences(it, facts, findings));
+                terms.iter().for_each(|it| self.find_differences(it, facts, findings));
             }
-            RowCondition::Not(term) => {
-                return match &**term {
-                    RowCondition::IsNull(name) => {
-                        findings.extend(self.null_difference(name, true, facts));
-                    }
-                    term => self.find_differences(term, facts, findings),
-                };
+            RowCondition::Not(term) => match &**term {
+                RowCondition::Test(value, ValueCheck::IsNull) => {
+                    findings.extend(self.null_difference(value, true, facts));
+                }
+                term => self.find_differences(term, facts, findings),
+            },
+            RowCondition::Is(term, _) => self.find_differences(term, facts, findings),
+            RowCondition::Test(value, ValueCheck::IsNull) => {
+                findings.extend(self.null_difference(value, false, facts));
             }
-            RowCondition::IsNull(name) => {
-                return findings.extend(self.null_difference(name, false, facts));
-            }
-            RowCondition::Compare(name, operator, value) => {
-                (name, *operator, std::slice::from_ref(value))
-            }
-            RowCondition::In(name, values) => (name, CompareOperator::Eq, values.as_slice()),
-        };
-        let Some(column) = self.position(name).and_then(|at| facts.get(at)) else { return };
+            RowCondition::Test(value, check) => self.check_test(value, check, facts, findings),
+        }
+    }
 
-        let described = DescribedType::of(&self.source, &column.described);
-        let test = CatalogTest { column, described, operator, values };
+    fn type_of(&self, value: &RowValue, facts: &[SourceColumn]) -> Option<ValueType> {
+        let types = DescribedTypes::of(&self.source);
+        let scope = ConditionScope { table: &self.source, types: &types, facts };
+        scope.value(value).ok()?.map(|(_, tested)| tested)
+    }
+
+    fn check_test(
+        &self,
+        value: &RowValue,
+        check: &ValueCheck,
+        facts: &[SourceColumn],
+        findings: &mut Vec<ShapeFinding>,
+    ) {
+        let Some(tested) = self.type_of(value, facts) else { return };
+        let Some(column) = &tested.facts else { return };
+        let name = &tested.column.name;
+
+        let mut values = defaults(value);
+        match check {
+            ValueCheck::Compare(_, literal) => values.push(literal),
+            ValueCheck::In(literals) => values.extend(literals),
+            _ => {}
+        }
+
+        let test = CatalogTest { column, tested: &tested, check, values };
         if let Some(remedy) = test.conversion_remedy() {
             let what = format!("the source would convert the value that is compared with {name}");
             findings.push(self.error(what, remedy).at(name).into());
@@ -90,12 +112,13 @@ impl TableShape {
     /// Reports an `IS NULL` test on a column in which the source also treats some values as NULL.
     fn null_difference(
         &self,
-        name: &str,
+        value: &RowValue,
         is_negated: bool,
         facts: &[SourceColumn],
     ) -> Option<ShapeFinding> {
-        let column = facts.get(self.position(name)?).filter(|it| it.has_null_like_values)?;
-        let (values, remedy) = match DescribedType::of(&self.source, &column.described).dialect {
+        let tested = self.type_of(value, facts)?;
+        let name = &tested.facts.as_ref().filter(|it| it.has_null_like_values)?.described.name;
+        let (values, remedy) = match tested.described.dialect {
             // For MySQL, a zero date is both NULL and not NULL.
             Dialect::MySql if is_negated => return None,
             Dialect::MySql => ("zero dates", "compare it with '0000-00-00'"),
@@ -109,24 +132,21 @@ impl TableShape {
 
 impl CatalogTest<'_> {
     fn texts(&self) -> impl Iterator<Item = &str> {
-        self.values.iter().filter_map(|value| match value {
-            SqlLiteral::Text(text) => Some(text.as_str()),
-            SqlLiteral::Number(_) | SqlLiteral::Boolean(_) => None,
-        })
+        self.values.iter().filter_map(|value| value.as_text())
     }
 
     /// Returns the remedy if the database converts a string with a loss before it compares.
     fn conversion_remedy(&self) -> Option<&'static str> {
         self.texts().next()?;
-        let kind = ComparisonKind::of(&self.column.described, &self.described);
-        match (self.described.database?, kind) {
+        let described = &self.tested.described;
+        match (described.database?, self.tested.kind()) {
             // MySQL reads the string as a double, and a word such as 'true' as zero.
             (Dialect::MySql, ComparisonKind::Exact) => Some("write a number, without quotes"),
             (Dialect::MySql, ComparisonKind::Boolean) => {
                 Some("write true or false, without quotes")
             }
             (Dialect::SqlServer, ComparisonKind::Timestamp | ComparisonKind::Time) => {
-                let step = sql_server_step(&self.described);
+                let step = sql_server_step(described);
                 let nanos = |text: &str| instant(text).or_else(|| Some(time_of_day(text)?.0));
                 let is_rounded = self.texts().filter_map(nanos).any(|nanos| nanos % step != 0);
                 is_rounded.then_some("write a value that the column's type holds exactly")
@@ -137,16 +157,22 @@ impl CatalogTest<'_> {
 
     /// Returns the cause and the remedy of each warning.
     fn warnings(&self) -> Vec<(String, &'static str)> {
-        let Self { column, described, operator, .. } = self;
+        let Self { column, tested, check, .. } = self;
+        let described = &tested.described;
         let name = &column.described.name;
         let mut warnings = Vec::new();
 
-        let is_collated = DatabaseFamily::of(&column.described, described)
-            == DatabaseFamily::Collated
-            || ComparisonKind::of(&column.described, described) == ComparisonKind::CaselessText
-            || column.has_own_equality
-            || column.has_own_order
-                && !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
+        let is_collated = match check {
+            ValueCheck::Like(pattern) => {
+                tested.family() == DatabaseFamily::Collated && !pattern.is_binary
+            }
+            ValueCheck::Compare(operator, _) if operator.is_bound() && column.has_own_order => true,
+            _ => {
+                tested.family() == DatabaseFamily::Collated
+                    || tested.kind() == ComparisonKind::CaselessText
+                    || column.has_own_equality
+            }
+        };
         if described.logical == LogicalType::Text && is_collated {
             warnings.push((
                 format!("column {name} is compared by code points, which its collation may not do"),
@@ -191,6 +217,15 @@ fn sql_server_step(described: &DescribedType) -> i128 {
 }
 
 fn lacks_offset(time: &str) -> bool {
-    !time.ends_with("infinity")
-        && !time.split_once(':').is_some_and(|(_, rest)| rest.contains(['+', '-', 'Z']))
+    !time.ends_with("infinity") && !has_offset(time)
+}
+
+/// Returns the constants that `coalesce` puts in place of NULL.
+fn defaults(value: &RowValue) -> Vec<&SqlLiteral> {
+    match value {
+        RowValue::Column(_) => Vec::new(),
+        RowValue::Literal(literal) => vec![literal],
+        RowValue::Coalesce(values) => values.iter().flat_map(defaults).collect(),
+        RowValue::Apply(value, _) => defaults(value),
+    }
 }

@@ -29,7 +29,10 @@ mod tests;
 pub use check::ShapeFinding;
 pub use error::{STOPPED, ShapeError, ShapeRule};
 pub use mask::{ColumnMask, MaskError, MaskSpec};
-pub use parser::{CompareOperator, RowCondition, SqlLiteral};
+pub use parser::{
+    CastType, CompareOperator, JsonResult, JsonStep, LikePattern, RowCondition, RowValue,
+    SqlLiteral, ValueCheck, ValueOperation,
+};
 pub use record::{is_cascade_only, without_statements};
 pub use shaper::{ShapedRecord, TrailShaper};
 pub use spec::{

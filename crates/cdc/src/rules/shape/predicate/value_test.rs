@@ -1,68 +1,20 @@
-//! Evaluates a condition in SQL's three-valued logic, with the types of one table version.
+//! Compares a value with one constant.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use highwater_connector::{Column, Dialect};
+use highwater_connector::Dialect;
 use serde_json::Value;
 
-use super::parser::{CompareOperator, SqlLiteral};
-use crate::rules::SourceColumn;
+use super::value_type::ValueType;
 use crate::rules::agreement::{AgreementDoubt, OperandTest};
 use crate::rules::comparison::{ComparisonKind, text};
-use crate::rules::condition::{FilterMatch, Operand};
+use crate::rules::condition::Operand;
+use crate::rules::shape::parser::{CompareOperator, SqlLiteral};
 use crate::rules::times::instant;
-use crate::schema::described_types::DescribedType;
-
-/// A condition whose columns are indexes. [`FilterMatch::Perhaps`] is SQL's UNKNOWN.
-#[derive(Debug)]
-pub(super) enum RowPredicate {
-    And(Vec<Self>),
-    Or(Vec<Self>),
-    Not(Box<Self>),
-    IsNull(usize),
-    /// One of the tests holds for the column.
-    Any(usize, Vec<ValueTest>),
-    /// The result for a column that the table gets only later, and that counts as NULL until then.
-    Fixed(FilterMatch),
-}
-
-impl RowPredicate {
-    /// Tests a row. The error is the index of a column whose value is not of its type.
-    pub(super) fn test<'a>(
-        &self,
-        value: &impl Fn(usize) -> Option<Cow<'a, str>>,
-    ) -> Result<FilterMatch, usize> {
-        match self {
-            Self::And(terms) => {
-                terms.iter().try_fold(FilterMatch::Yes, |all, term| Ok(all.min(term.test(value)?)))
-            }
-            Self::Or(terms) => {
-                terms.iter().try_fold(FilterMatch::No, |any, term| Ok(any.max(term.test(value)?)))
-            }
-            Self::Not(term) => Ok(match term.test(value)? {
-                FilterMatch::Yes => FilterMatch::No,
-                FilterMatch::No => FilterMatch::Yes,
-                FilterMatch::Perhaps => FilterMatch::Perhaps,
-            }),
-            Self::IsNull(column) => Ok(value(*column).is_none().into()),
-            Self::Any(column, tests) => {
-                let Some(text) = value(*column) else { return Ok(FilterMatch::Perhaps) };
-                for test in tests {
-                    if test.holds(&text).ok_or(*column)? {
-                        return Ok(FilterMatch::Yes);
-                    }
-                }
-                Ok(FilterMatch::No)
-            }
-            Self::Fixed(result) => Ok(*result),
-        }
-    }
-}
 
 /// The comparison of a column with one value.
 #[derive(Debug)]
-pub(super) struct ValueTest {
+pub(in crate::rules::shape) struct ValueTest {
     kind: ComparisonKind,
     operator: CompareOperator,
     operand: Value,
@@ -75,17 +27,14 @@ pub(super) struct ValueTest {
 impl ValueTest {
     /// Fails with a remedy unless the test gives the database's answer, apart from collations.
     pub(super) fn new(
-        column: &Column,
-        described: &DescribedType,
-        facts: Option<&SourceColumn>,
+        tested: &ValueType,
         operator: CompareOperator,
         literal: &SqlLiteral,
     ) -> Result<Self, String> {
-        let operand = match literal {
-            SqlLiteral::Number(digits) => digits.parse().map_or(Value::Null, Value::Number),
-            SqlLiteral::Text(text) => Value::from(text.as_str()),
-            SqlLiteral::Boolean(flag) => Value::from(*flag),
-        };
+        tested.check_constant(operator, literal)?;
+        let ValueType { column, described, facts, .. } = tested;
+        let facts = facts.as_ref();
+        let operand = json_of(literal);
         if described.dialect == Dialect::Oracle && operand == "" {
             return Err("write IS NULL, because Oracle has no empty string".to_owned());
         }
@@ -102,7 +51,7 @@ impl ValueTest {
 
         let is_text =
             kind == ComparisonKind::Text || kind == ComparisonKind::PaddedText && !is_domain;
-        let is_bound = !matches!(operator, CompareOperator::Eq | CompareOperator::Ne);
+        let is_bound = operator.is_bound();
         // A comparison of a copy with its source gets its descriptions over REST, which withholds MySQL's labels.
         // The operand therefore cannot be checked against them.
         let is_label =
@@ -129,7 +78,7 @@ impl ValueTest {
         Ok(Self { kind, operator, operand, rounded, instant })
     }
 
-    fn holds(&self, value: &str) -> Option<bool> {
+    pub(super) fn holds(&self, value: &str) -> Option<bool> {
         let order = self.order(value)?;
         Some(match self.operator {
             CompareOperator::Eq => order.is_eq(),
@@ -160,6 +109,15 @@ impl ValueTest {
             }
             (kind, _) => kind.order(&Value::from(value), &self.operand),
         }
+    }
+}
+
+pub(super) fn json_of(literal: &SqlLiteral) -> Value {
+    match literal {
+        SqlLiteral::Number(digits) => digits.parse().map_or(Value::Null, Value::Number),
+        SqlLiteral::Text(text) => Value::from(text.as_str()),
+        SqlLiteral::Boolean(flag) => Value::from(*flag),
+        SqlLiteral::Typed(plain, _) => json_of(plain),
     }
 }
 

@@ -1,0 +1,260 @@
+//! Compiles a condition with the types of one table version, and evaluates it in SQL's three-valued logic.
+//!
+//! `scope` and `value_type` decide which tests give the source's answer. `expression`, `json` and
+//! `value_test` compute it.
+
+mod expression;
+mod json;
+mod scope;
+#[cfg(test)]
+mod tests;
+mod value_test;
+mod value_type;
+
+use std::borrow::Cow;
+
+use expression::{CaseMapping, TextOperation, Undecidable, ValueExpression};
+pub(super) use scope::ConditionScope;
+use scope::TypedValue;
+use value_test::ValueTest;
+pub(super) use value_type::ValueType;
+use value_type::{LetterCase, require};
+
+use super::error::{ShapeError, ShapeRule};
+use super::parser::{
+    ArrayText, CompareOperator, LikePattern, RowCondition, RowValue, SqlLiteral, ValueCheck,
+};
+use crate::rules::comparison::ComparisonKind;
+use crate::rules::condition::FilterMatch;
+
+/// A condition whose columns are indexes. [`FilterMatch::Perhaps`] is SQL's UNKNOWN.
+#[derive(Debug)]
+pub(super) enum RowPredicate {
+    And(Vec<Self>),
+    Or(Vec<Self>),
+    Not(Box<Self>),
+    Is(Box<Self>, FilterMatch),
+    Test(Box<CompiledTest>),
+    /// A constant, or the result for a column that the table gets only later.
+    Fixed(FilterMatch),
+}
+
+/// The test of one value.
+#[derive(Debug)]
+pub(super) struct CompiledTest {
+    /// The index of the column that an error names.
+    column: usize,
+    value: ValueExpression,
+    check: CompiledCheck,
+    /// The case mappings that the source may use, which must all give the same result.
+    mappings: &'static [CaseMapping],
+}
+
+#[derive(Debug)]
+enum CompiledCheck {
+    IsNull,
+    /// One of the tests holds.
+    Any(Vec<ValueTest>),
+    Like(LikePattern),
+    HasKey(String),
+    HasElement {
+        test: ValueTest,
+        is_null_unknown: bool,
+    },
+}
+
+impl RowPredicate {
+    /// Compiles a condition whose columns have this version's names. `table` is the table as the rule names it.
+    ///
+    /// Where a test's meaning depends on its type, the condition is changed to state that meaning.
+    pub(super) fn new(
+        condition: &mut RowCondition,
+        scope: ConditionScope<'_>,
+        table: &str,
+    ) -> Result<Self, ShapeError> {
+        Ok(match condition {
+            RowCondition::Constant(result) => Self::Fixed((*result).into()),
+            RowCondition::And(terms) => Self::And(Self::each(terms, scope, table)?),
+            RowCondition::Or(terms) => Self::Or(Self::each(terms, scope, table)?),
+            RowCondition::Not(term) => Self::Not(Self::new(term, scope, table)?.into()),
+            RowCondition::Is(term, result) => Self::Is(
+                Self::new(term, scope, table)?.into(),
+                result.map_or(FilterMatch::Perhaps, FilterMatch::from),
+            ),
+            RowCondition::Test(value, check) => {
+                let at = value.columns().into_iter().find_map(|name| scope.position(name));
+                Self::of_test(value, check, scope, at.unwrap_or_default())
+                    .map_err(|remedy| rejection(value, scope, table, &remedy))?
+            }
+        })
+    }
+
+    fn each(
+        terms: &mut [RowCondition],
+        scope: ConditionScope<'_>,
+        table: &str,
+    ) -> Result<Vec<Self>, ShapeError> {
+        terms.iter_mut().map(|term| Self::new(term, scope, table)).collect()
+    }
+
+    fn of_test(
+        value: &RowValue,
+        check: &mut ValueCheck,
+        scope: ConditionScope<'_>,
+        column: usize,
+    ) -> Result<Self, String> {
+        Ok(match (scope.value(value)?, check) {
+            (Some(value), check) => Self::Test(CompiledTest::new(column, value, check)?.into()),
+            (None, ValueCheck::IsNull) => Self::Fixed(FilterMatch::Yes),
+            (None, _) => Self::Fixed(FilterMatch::Perhaps),
+        })
+    }
+
+    /// Tests a row. The error is the index of a column for whose value the source's answer is not known.
+    ///
+    /// AND and OR stop at a term that decides them, so that a test can guard a cast.
+    pub(super) fn test<'a>(
+        &self,
+        row: &impl Fn(usize) -> Option<Cow<'a, str>>,
+    ) -> Result<FilterMatch, usize> {
+        match self {
+            Self::And(terms) => terms.iter().try_fold(FilterMatch::Yes, |all, term| match all {
+                FilterMatch::No => Ok(all),
+                _ => Ok(all.min(term.test(row)?)),
+            }),
+            Self::Or(terms) => terms.iter().try_fold(FilterMatch::No, |any, term| match any {
+                FilterMatch::Yes => Ok(any),
+                _ => Ok(any.max(term.test(row)?)),
+            }),
+            Self::Not(term) => Ok(match term.test(row)? {
+                FilterMatch::Yes => FilterMatch::No,
+                FilterMatch::No => FilterMatch::Yes,
+                FilterMatch::Perhaps => FilterMatch::Perhaps,
+            }),
+            Self::Is(term, expected) => Ok((term.test(row)? == *expected).into()),
+            Self::Test(test) => test.result(row).map_err(|Undecidable| test.column),
+            Self::Fixed(result) => Ok(*result),
+        }
+    }
+}
+
+fn rejection(value: &RowValue, scope: ConditionScope<'_>, table: &str, remedy: &str) -> ShapeError {
+    let name = value.columns().first().copied().unwrap_or_default();
+    let declared = scope.position(name).map(|at| scope.table.columns[at].source_type.as_str());
+    let what = format!(
+        "the test of column {name}, whose type is {:.60}, may not give the source's answer",
+        declared.unwrap_or("not known yet")
+    );
+    ShapeRule::Where.error(table, what, remedy).at(name)
+}
+
+impl CompiledTest {
+    fn new(
+        column: usize,
+        (mut value, own): TypedValue,
+        check: &mut ValueCheck,
+    ) -> Result<Self, String> {
+        let is_postgres = own.is_postgres();
+        let check = CompiledCheck::new(own, check)?;
+        if matches!(&check, CompiledCheck::Like(pattern) if pattern.ignores_case) {
+            value = value.with(TextOperation::Case(LetterCase::Lower));
+        }
+
+        // A description does not name PostgreSQL's locale.
+        let mappings: &[CaseMapping] = if is_postgres && value.changes_case() {
+            &[CaseMapping::Ascii, CaseMapping::Full]
+        } else {
+            &[]
+        };
+        Ok(Self { column, value, check, mappings })
+    }
+
+    fn result<'a>(
+        &self,
+        row: &impl Fn(usize) -> Option<Cow<'a, str>>,
+    ) -> Result<FilterMatch, Undecidable> {
+        let text = self.value.evaluate(row, CaseMapping::Simple)?;
+        let result = self.check.result(text.as_deref())?;
+        for mapping in self.mappings {
+            let other = self.value.evaluate(row, *mapping)?;
+            if other != text && self.check.result(other.as_deref())? != result {
+                return Err(Undecidable);
+            }
+        }
+        Ok(result)
+    }
+}
+
+impl CompiledCheck {
+    fn new(own: ValueType, check: &mut ValueCheck) -> Result<Self, String> {
+        Ok(match check {
+            ValueCheck::IsNull => Self::IsNull,
+            ValueCheck::Truth => {
+                // For MySQL, every number but zero is true.
+                let is_boolean = own.kind() == ComparisonKind::Boolean;
+                require(
+                    is_boolean || own.is_mysql() && own.is_plain_number(),
+                    "compare it with a value",
+                )?;
+                Self::Any(vec![ValueTest::new(
+                    &own,
+                    CompareOperator::Ne,
+                    &SqlLiteral::Boolean(false),
+                )?])
+            }
+            ValueCheck::Compare(operator, literal) => {
+                Self::Any(vec![ValueTest::new(&own, *operator, literal)?])
+            }
+            ValueCheck::In(literals) => {
+                let tests = literals.iter().map(|it| ValueTest::new(&own, CompareOperator::Eq, it));
+                Self::Any(tests.collect::<Result<_, _>>()?)
+            }
+            ValueCheck::Like(pattern) => {
+                pattern.ignores_case |= own.kind() == ComparisonKind::CaselessText;
+                own.check_pattern(pattern)?;
+                Self::Like(pattern.clone())
+            }
+            ValueCheck::HasKey(key) => {
+                let is_jsonb = own.described.has_name(&["jsonb"]);
+                require(is_jsonb, "use ? only on PostgreSQL's jsonb")?;
+                Self::HasKey(key.clone())
+            }
+            ValueCheck::HasElement { element, is_null_unknown } => Self::HasElement {
+                test: ValueTest::new(&own.element()?, CompareOperator::Eq, element)?,
+                is_null_unknown: *is_null_unknown,
+            },
+        })
+    }
+
+    fn result(&self, text: Option<&str>) -> Result<FilterMatch, Undecidable> {
+        let Some(text) = text else {
+            let is_null_test = matches!(self, Self::IsNull);
+            return Ok(if is_null_test { FilterMatch::Yes } else { FilterMatch::Perhaps });
+        };
+
+        match self {
+            Self::IsNull => Ok(FilterMatch::No),
+            Self::Any(tests) => {
+                for test in tests {
+                    if test.holds(text).ok_or(Undecidable)? {
+                        return Ok(FilterMatch::Yes);
+                    }
+                }
+                Ok(FilterMatch::No)
+            }
+            Self::Like(pattern) => Ok(pattern.matches(text).into()),
+            Self::HasKey(key) => json::has_key(text, key).map(FilterMatch::from),
+            Self::HasElement { test, is_null_unknown } => {
+                let mut result = FilterMatch::No;
+                for element in ArrayText::parse(text).ok_or(Undecidable)?.elements {
+                    result = result.max(match element {
+                        Some(element) => test.holds(&element).ok_or(Undecidable)?.into(),
+                        None if *is_null_unknown => FilterMatch::Perhaps,
+                        None => FilterMatch::No,
+                    });
+                }
+                Ok(result)
+            }
+        }
+    }
+}
