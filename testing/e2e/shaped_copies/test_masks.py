@@ -68,13 +68,15 @@ class Masks(ShapedCopies):
         for text in "has the path phnoe", "is a constant", self.hashed("SECRET10@shop.de"):
             self.assertIn(text, " ".join((planned.stdout + planned.stderr).split()))
 
-        self.describe(MASKS, lake={"url": f"iceberg:{self.folder}/lake", "settings": {"iceberg.commit.interval.ms": 1000}})
+        lake = {"url": f"iceberg:{self.folder}/lake", "settings": {"iceberg.commit.interval.ms": 1000}}
+        self.describe(MASKS, lake=lake)
         self.apply("--yes")
         self.highwater("pipeline", "verify", "shop")
         self.insert(range(90, 100))
         self.highwater("pipeline", "verify", "shop")
 
-        self.assertEqual(self.in_copy("SELECT count(DISTINCT code) FROM users WHERE phone LIKE '+49 __ ______'").strip(), "90")
+        well_formed = "SELECT count(DISTINCT code) FROM users WHERE phone LIKE '+49 __ ______'"
+        self.assertEqual(self.in_copy(well_formed).strip(), "90")
         self.assertEqual(self.in_copy("SELECT count(*) FROM users WHERE phone LIKE '+49 30 9018%'").strip(), "0")
         address = {"street": self.hashed("SECRET Street"), "city": "Köln"}
         expected = {"phone": None, "addresses": [address, None], "age": 36}
@@ -98,13 +100,36 @@ class Masks(ShapedCopies):
         self.start_maria(is_source=True)
         self.plans_and_copies()
 
-    def test_a_new_key_permutes_a_full_unique_column(self):
+    def test_a_domain_is_checked_and_a_users_function_is_not_run(self):
+        self.create()
+        self.sql(
+            """CREATE DOMAIN address AS text CHECK (VALUE LIKE '%@%');
+            CREATE FUNCTION accepts(text) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT true';
+            CREATE TABLE guests (id int PRIMARY KEY, email address, note text CHECK (accepts(note)))"""
+        )
+        for mask, cause in [
+            ({"guests.email": {"template": "guest-{hash}"}}, "fails the check constraint address_check"),
+            ({"guests.note": "hash"}, "which the plan cannot evaluate"),
+        ]:
+            self.describe(mask)
+            self.assertIn(cause, " ".join(self.apply(code=3).split()))
+
+    def test_a_new_mask_or_key_permutes_full_unique_columns(self):
         self.create()
         self.insert(range(90, 100))
+        self.change(
+            """CREATE TABLE cards (number char(2) PRIMARY KEY, serial int UNIQUE,
+                owner char(2) REFERENCES users (code));
+            INSERT INTO cards SELECT code, id, code FROM users"""
+        )
+        with_cards = MASKS | {"cards.number": {"hash": "shape"}, "cards.owner": {"hash": "shape"}}
+        first = {"users.email": MASKS["users.email"]}
+
         codes = set()
-        for key in self.key, "the second key of this test":
-            self.describe(MASKS, key)
+        for masks, key in (first, self.key), (with_cards, self.key), (with_cards, "the second key of this test"):
+            self.describe(masks, key)
             self.apply("--yes")
             self.highwater("pipeline", "verify", "shop")
-            codes.add(self.in_copy("SELECT code FROM users ORDER BY id"))
-        self.assertEqual(len(codes), 2)
+            joined = "SELECT number FROM cards JOIN users ON owner = code AND serial = id ORDER BY id"
+            codes.add(tuple(self.in_copy(joined).split()))
+        self.assertEqual([len(it) for it in codes], [90] * 3)
