@@ -29,7 +29,8 @@ PROSE_AFTER_COMMAND = re.compile(r"^(highwater (?:pipeline (?:recover|repair)|co
 # Words of the warning with which a webhook reports a gap to the operator.
 MISSED_CHANGES = "missed changes"
 REPAIRED = "--repaired"
-LAG = "the lag is not shrinking"
+# Only a simulator's own clock causes a lag of days.
+LAG = re.compile(r"\d d\b[^;]* behind|the lag is not shrinking")
 
 Faults = dict[Slot, list[Fault]]
 
@@ -188,7 +189,7 @@ class Judge:
         self.parts_with_gaps |= {it["part"] for it in status.get("concerns", ()) if MISSED_CHANGES in str(it)}
         if status["condition"] != "running" and not concerns:
             return [Concern("", status["condition"], False, "no concern explains the condition", "")]
-        return [it for it in concerns if not (self.pipeline.source.has_own_clock and LAG in it.text)]
+        return [it for it in concerns if not (self.pipeline.source.has_own_clock and LAG.search(it.text))]
 
     def is_real(self, concern: Concern) -> bool:
         return any(words in concern.text for words in self.causes)

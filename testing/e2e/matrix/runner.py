@@ -98,7 +98,8 @@ class PipelineRun:
     def results(self) -> Iterator[Result]:
         with self.stack:
             for event in self.events:
-                faults = self.pass_through(event) | self.rejected
+                judge = self.pass_through(event)
+                faults = (judge.faults if judge else {}) | self.rejected
                 for slot in self.slots:
                     cell = Cell(self.source.name, *slot, event.name)
                     if slot in faults:
@@ -106,15 +107,20 @@ class PipelineRun:
                     elif cell in self.cells:
                         yield Result(cell, Outcome.REFUSED if slot in self.refused else Outcome.PASSED)
 
-    def pass_through(self, event: Event) -> Faults:
+                if judge and self.pipeline and event is not self.events[-1]:
+                    self.prepare_next_event(self.pipeline, judge)
+
+    def pass_through(self, event: Event) -> Judge | None:
+        """Returns the event's judge, or None if the plan has refused every destination."""
         began = time.monotonic()
         is_new = self.pipeline is None
         pipeline = self.pipeline = self.pipeline or self.new_pipeline()
         if not pipeline.targets:
-            return {}
+            return None
 
         loses_changes = event.loses_changes or event.name in self.source.loses_changes_in
-        judge = Judge(pipeline, event.causes, loses_changes, self.timeout)
+        causes = event.causes + (self.source.causes_after_ddl if event.name in self.source.loses_changes_in else ())
+        judge = Judge(pipeline, causes, loses_changes, self.timeout)
         try:
             if is_new and event is not FIRST_COPY:
                 self.fill(pipeline)
@@ -125,14 +131,11 @@ class PipelineRun:
             check = Check.PLAN if isinstance(error, CommandFailed) else Check.STAGING
             judge.fail(pipeline.targets, [Fault(check, str(error).strip()[-1500:])])
             self.discard_pipeline()
-        else:
-            if event is not self.events[-1]:
-                self.prepare_next_event(pipeline, judge)
 
         place = f"{self.title} {self.events.index(event) + 1}/{len(self.events)}"
         progress = f"{place} {event.name}: {time.monotonic() - began:.0f} s, {len(judge.faults)} failed"
         print(progress, *judge.commands, sep="\n    ran ", file=sys.stderr)
-        return dict(judge.faults)
+        return judge
 
     def new_pipeline(self) -> Pipeline:
         """Starts the servers, and leaves out the destinations that the plan refuses."""

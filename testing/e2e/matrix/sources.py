@@ -20,6 +20,8 @@ class Source:
     cascade_limit: str = ""
     # The events whose DDL can make earlier changes undecodable. The source then reports a gap.
     loses_changes_in: tuple[str, ...] = ()
+    # Words of further concerns that those events justify.
+    causes_after_ddl: tuple[str, ...] = ()
     # Whether the source's clock is far behind the real one, so that any lag that the pipeline reports is meaningless.
     has_own_clock: bool = False
     # The destinations that cannot work, each with words of the plan's refusal. Any other refusal is a failure.
@@ -72,6 +74,8 @@ SOURCES = (
             "drop-column",
             "drop-hidden-column",
         ),
+        # A change that is mined after later DDL lacks a default that only the dictionary has.
+        causes_after_ddl=("without its unchanged values",),
         has_own_clock=True,
         refusals={"kafka": "debezium"},
     ),
@@ -92,7 +96,6 @@ SOURCES = (
             "gap": "there is no log to lose",
             "cascade": "the simulator does not cascade deletes",
         },
-        has_own_clock=True,
         refusals={"kafka": "debezium"},
     ),
 )
