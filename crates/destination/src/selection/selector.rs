@@ -9,7 +9,7 @@ use std::sync::Arc;
 use highwater_cdc::columns::{ColumnName, SourceTable};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::generated::Inputs;
-use highwater_cdc::internal::WithheldPart;
+use highwater_cdc::internal::{WithheldPart, excluded_column};
 use highwater_cdc::rules::Lineage;
 use highwater_cdc::rules::shape::{ShapeError, TableShape};
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
@@ -618,15 +618,7 @@ fn columns_left_out(
     };
 
     let columns = table.columns.iter().enumerate().filter(|(_, column)| is_left_out(&column.name));
-    columns
-        .map(|(position, column)| HiddenColumn {
-            id: column.id.clone(),
-            name: column.name.clone(),
-            position: Some(position),
-            is_excluded: true,
-            ..HiddenColumn::default()
-        })
-        .collect()
+    columns.map(|(position, column)| excluded_column(position, column)).collect()
 }
 
 /// Returns the table's qualified name, followed by those of its partitioned parents.
