@@ -2,9 +2,37 @@
 
 use highwater_connector::remedy::Setting;
 
-use crate::kind::SchemaLevel;
 use crate::remedy::Remedy;
 use crate::text::shell_word;
+
+/// The part of the source's schema that new tables get.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum SchemaLevel {
+    /// Columns and primary keys.
+    None,
+    /// Also types, generated columns and indexes.
+    Tables,
+    /// Every definition that can be copied.
+    Full,
+}
+
+impl SchemaLevel {
+    /// Returns the level with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        let all = [Self::None, Self::Tables, Self::Full];
+        all.into_iter().find(|level| level.name().eq_ignore_ascii_case(name.trim()))
+    }
+
+    /// Returns the level's name in `--schema`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Tables => "tables",
+            Self::Full => "full",
+        }
+    }
+}
 
 /// An option that advice names. As a part of a [`Remedy`], it is a flag or a file's member.
 #[derive(Clone, Debug)]

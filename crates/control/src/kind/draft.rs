@@ -5,6 +5,7 @@ use highwater_verify::{Database, Listed};
 use serde_json::{Map, Value};
 
 use super::{DefinitionReader, Settings, SinkMatch, Target};
+use crate::choice::SchemaLevel;
 use crate::connector::is_set;
 use crate::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use crate::error::{CommandError, Exit};
@@ -31,35 +32,6 @@ pub fn name_taken(what: String, alternative: &str) -> CommandError {
     let remedy = remedy![RENAME, " for a separate pipeline; or, ", alternative];
     CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
         .remedy(remedy.in_file("give the destination or the pipeline another `name:`"))
-}
-
-/// The part of the source's schema that new tables get.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum SchemaLevel {
-    /// Columns and primary keys.
-    None,
-    /// Also types, generated columns and indexes.
-    Tables,
-    /// Every definition that can be copied.
-    Full,
-}
-
-impl SchemaLevel {
-    /// Returns the level with this name.
-    pub fn named(name: &str) -> Option<Self> {
-        let all = [Self::None, Self::Tables, Self::Full];
-        all.into_iter().find(|level| level.name().eq_ignore_ascii_case(name.trim()))
-    }
-
-    /// Returns the level's name in `--schema`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Tables => "tables",
-            Self::Full => "full",
-        }
-    }
 }
 
 /// The operator's choices for the target of a replication.

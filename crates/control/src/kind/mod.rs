@@ -36,12 +36,13 @@ use crate::host::{Host, Permission};
 use crate::login::Login;
 use crate::operator::Operator;
 
+pub use crate::choice::SchemaLevel;
 pub use copies::{Defect, Inventory, Refill, TargetCheck, TargetState, incomplete};
 pub use cutover::{CUTOVER_REFUSED, CutoverLog, CutoverTarget, Marker, Phase, Rejected, refused};
 pub use definitions::DefinitionReader;
 pub use description::{Naming, Settings, dotted, literal_setting, origin, setting};
 pub use difference::{Difference, Impact};
-pub use draft::{Draft, REJECTED, ReplicateOptions, SchemaLevel, name_taken, rejected};
+pub use draft::{Draft, REJECTED, ReplicateOptions, name_taken, rejected};
 pub use fallback::{FallbackTarget, LostSource};
 pub use form::{Field, Form};
 pub use highwater_api::pipelines::DestinationRequest;
