@@ -6,8 +6,10 @@ import hmac
 import json
 from typing import Any
 
+from testing.e2e.pipelines.tail import events_until
 from testing.e2e.shaped_copies.copies import ShapedCopies
 from testing.support import iceberg_readers
+from testing.support.waiting import wait_until
 
 TABLE = """
     CREATE TABLE users (id int PRIMARY KEY, email varchar(80) NOT NULL UNIQUE, code char(2) NOT NULL UNIQUE,
@@ -99,6 +101,21 @@ class Masks(ShapedCopies):
     def test_masks_of_a_mariadb_source(self):
         self.start_maria(is_source=True)
         self.plans_and_copies()
+
+    def test_a_webhook_and_a_stream_get_the_same_values(self):
+        self.create()
+        key_file = self.folder / "lake" / "key"
+        key_file.write_text(self.key)
+        hook = {"url": self.receiver.origin, "mode": "events"}
+        self.describe(MASKS, f"${{file:{key_file}}}", hook=hook, app={"stream": {}})
+        self.apply("--yes")
+        self.insert(range(99, 100))
+
+        email = self.hashed("SECRET99@shop.de") + "@example.com"
+        wait_until("the webhook has the row", lambda: email in json.dumps(self.receiver.accepted()))
+        for sent in json.dumps(self.receiver.accepted()), events_until(self.server, "shop-app", email):
+            self.assertIn(self.hashed("SECRET Street"), sent)
+            self.assertNotRegex(sent, "SECRET|30 9018")
 
     def test_a_domain_is_checked_and_a_users_function_is_not_run(self):
         self.create()
