@@ -290,7 +290,8 @@ impl SinkTask for HttpTask {
             facts.push(("tables_stopped", stopped.join(", ")));
         }
 
-        for warning in self.encoder.warnings() {
+        for warning in self.encoder.warnings().into_iter().chain(self.encoder.unreviewed_columns())
+        {
             warning.report(&mut facts);
         }
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();

@@ -570,7 +570,9 @@ impl Narrower {
         let of_names = self.warnings.iter().take(MAX_WARNINGS).cloned();
         warnings.extend(of_names.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
         let shapes = selector.current().filter_map(|decision| decision.bound_shape());
-        warnings.extend(shapes.flat_map(shape::TableShape::unreviewed_columns).cloned());
+        for (column, text) in shapes.flat_map(shape::TableShape::unreviewed_columns) {
+            warnings.push(CodedWarning::new(warning_code::NEEDS_REVIEW, [column], text.clone()));
+        }
         for warning in warnings {
             warning.report(facts);
         }

@@ -29,6 +29,8 @@ pub(super) struct Schemas {
     topics: BTreeSet<String>,
     cache: HashMap<AliasCacheKey, Option<Arc<Aliases>>>,
     pub(super) warnings: Vec<String>,
+    /// The warning about each later column that is sent although its table has masks.
+    pub(super) unreviewed: BTreeMap<String, String>,
     /// The other names of each table's newest version.
     pub(super) newest: HashMap<String, Aliases>,
 }
@@ -47,6 +49,7 @@ impl Schemas {
             topics: BTreeSet::new(),
             cache: HashMap::new(),
             warnings: Vec::new(),
+            unreviewed: BTreeMap::new(),
             newest: HashMap::new(),
         }
     }
@@ -158,7 +161,9 @@ impl Schemas {
         warnings.extend(rules.passing_tables(&tables, &topics));
         self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
         let of_shape = self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules));
-        self.warnings.extend(of_shape.map(|warning| warning.text));
+        self.warnings.extend(of_shape);
+        let unreviewed = self.lineages.values().flat_map(|it| shape.unreviewed_columns(it, rules));
+        self.unreviewed = unreviewed.collect();
 
         tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);

@@ -8,6 +8,7 @@ use highwater_cdc::internal::ReadReason;
 use highwater_cdc::rules::shape::{SETTING, STOPPED, ShapeError, ShapedRecord, TrailShaper};
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_cdc::schema::SchemaAction;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{ConnectorError, LogRecord, Problem, SinkRecord};
 
 use super::{EncodeError, Encoder, decode};
@@ -112,6 +113,13 @@ impl Encoder {
                 && newest.is_none_or(|description| !description.identity.is_dropped)
         };
         self.stops.warnings().filter(|(table, _)| is_wanted(table)).collect()
+    }
+
+    /// Returns the warnings about the later columns that are sent although their tables have masks.
+    pub(crate) fn unreviewed_columns(&self) -> impl Iterator<Item = CodedWarning> {
+        let columns = self.schemas.unreviewed.iter();
+        columns
+            .map(|(name, text)| CodedWarning::new(warning_code::NEEDS_REVIEW, [name], text.clone()))
     }
 
     /// Returns the messages of a record that the rules and the mode have selected.

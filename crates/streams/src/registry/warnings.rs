@@ -172,6 +172,10 @@ async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<Ve
     let topic = schemas.of_server(&resource.source().topic).await.ok()?;
     topic.read_new_records().await.ok()?;
 
-    let warnings = topic.with_lineage(|lineage| shape.warnings(lineage, &resource.rules));
-    Some(warnings.into_iter().map(|it| Warning::new(Warning::UNMATCHED, it.text)).collect())
+    let warnings = topic.with_lineage(|lineage| {
+        let mut warnings = shape.warnings(lineage, &resource.rules);
+        warnings.extend(shape.unreviewed_columns(lineage, &resource.rules).into_values());
+        warnings
+    });
+    Some(warnings.into_iter().map(|what| Warning::new(Warning::UNMATCHED, what)).collect())
 }

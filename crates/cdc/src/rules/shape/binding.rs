@@ -2,6 +2,8 @@
 //!
 //! A *holder* of a name is a column that has, had or will have that name.
 
+use std::collections::BTreeMap;
+
 use highwater_connector::{TableDescription, name_parts, nearest};
 use serde_json::Value;
 
@@ -16,8 +18,6 @@ use crate::rules::lineage::ancestry::TableAncestry;
 use crate::rules::reviewed::EVERY_TABLE;
 use crate::rules::{Lineage, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
-use crate::source::internal::CodedWarning;
-use crate::source::internal::warning_code::NEEDS_REVIEW;
 
 impl DestinationShape {
     /// Resolves the rules for one table version, which `lineage` need not know yet. The columns in
@@ -77,7 +77,7 @@ impl DestinationShape {
             facts,
             columns: columns.collect(),
             warnings: Vec::new(),
-            unreviewed: Vec::new(),
+            unreviewed: BTreeMap::new(),
         };
 
         // A partition that is published under its root's name is described without columns.
@@ -182,7 +182,7 @@ struct ShapeBinder<'a> {
     facts: &'a [SourceColumn],
     columns: Vec<ShapedColumn>,
     warnings: Vec<String>,
-    unreviewed: Vec<CodedWarning>,
+    unreviewed: BTreeMap<String, String>,
 }
 
 impl<'a> ShapeBinder<'a> {
@@ -423,11 +423,7 @@ impl<'a> ShapeBinder<'a> {
                     "new column {table}.{name} is sent as it is, although its table has masks; mask it, \
                      leave it out, or write `new: send`"
                 );
-                self.unreviewed.push(CodedWarning::new(
-                    NEEDS_REVIEW,
-                    [format!("{table}.{name}")],
-                    text,
-                ));
+                self.unreviewed.insert(format!("{table}.{name}"), text);
                 continue;
             }
 

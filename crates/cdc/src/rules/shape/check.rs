@@ -1,6 +1,6 @@
 //! Checks rules against a source's catalog, before any table is described.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_connector::{HiddenColumn, Parent, TableDescription, nearest};
@@ -14,8 +14,6 @@ use crate::rules::catalog::describe_columns;
 use crate::rules::reviewed::EVERY_TABLE;
 use crate::rules::{Lineage, Rules, SourceCatalog, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
-use crate::source::internal::CodedWarning;
-use crate::source::internal::warning_code::{RULE_OUTDATED, WITHOUT_EFFECT};
 
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,29 +42,26 @@ impl DestinationShape {
     }
 
     /// Returns the result of [`Self::unmatched`], and the problems of each existing table in `selection`.
-    pub fn warnings(&self, lineage: &Lineage, selection: &Rules) -> Vec<CodedWarning> {
-        let mut texts = BTreeSet::new();
-        let mut unreviewed = Vec::<CodedWarning>::new();
-        let selected = lineage.existing().filter(|table| {
-            selection.selects_table(&table.table, lineage.aliases(&table.key()).as_ref())
-        });
-
-        for table in selected {
+    pub fn warnings(&self, lineage: &Lineage, selection: &Rules) -> Vec<String> {
+        let mut warnings = BTreeSet::from_iter(self.unmatched(lineage));
+        for table in selected_tables(lineage, selection) {
             match self.bind(lineage, table, &[]) {
-                Ok(None) => {}
-                Ok(Some(shape)) => {
-                    texts.extend(shape.warnings);
-                    unreviewed.extend(shape.unreviewed);
-                }
-                Err(error) => texts.extend([error.to_string()]),
+                Ok(shape) => warnings.extend(shape.into_iter().flat_map(|shape| shape.warnings)),
+                Err(error) => warnings.extend([error.to_string()]),
             }
         }
-        unreviewed.sort();
+        Vec::from_iter(warnings)
+    }
 
-        let unmatched = self.unmatched(lineage).into_iter();
-        let unmatched = unmatched.map(|text| CodedWarning::general(WITHOUT_EFFECT, text));
-        let outdated = texts.into_iter().map(|text| CodedWarning::general(RULE_OUTDATED, text));
-        unmatched.chain(outdated).chain(unreviewed).collect()
+    /// Returns [`TableShape::unreviewed_columns`] of all existing tables in `selection`.
+    pub fn unreviewed_columns(
+        &self,
+        lineage: &Lineage,
+        selection: &Rules,
+    ) -> BTreeMap<String, String> {
+        let tables = selected_tables(lineage, selection).into_iter();
+        let shapes = tables.filter_map(|table| self.bind(lineage, table, &[]).ok().flatten());
+        shapes.flat_map(|shape| shape.unreviewed).collect()
     }
 
     /// Does what [`Self::bind`] does, for a table of a catalog.
@@ -227,6 +222,13 @@ impl DestinationShape {
         }
         Ok(findings)
     }
+}
+
+fn selected_tables<'a>(lineage: &'a Lineage, selection: &Rules) -> Vec<&'a TableDescription> {
+    let selected = lineage.existing().filter(|table| {
+        selection.selects_table(&table.table, lineage.aliases(&table.key()).as_ref())
+    });
+    selected.collect()
 }
 
 /// Returns the table or partitioned table that an entry names. Fails unless there is exactly one.

@@ -1,6 +1,7 @@
 //! The rules of one table version, with their names resolved.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use highwater_connector::TableDescription;
 
@@ -10,7 +11,6 @@ use super::parser::RowCondition;
 use super::predicate::RowPredicate;
 use super::spec::ShapeEntry;
 use crate::rules::condition::FilterMatch;
-use crate::source::internal::CodedWarning;
 
 /// The form in which a destination receives one column.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub struct TableShape {
     pub(super) filter: Option<BoundCondition>,
     pub(super) fingerprint: String,
     pub(super) warnings: Vec<String>,
-    pub(super) unreviewed: Vec<CodedWarning>,
+    pub(super) unreviewed: BTreeMap<String, String>,
 }
 
 impl TableShape {
@@ -87,8 +87,8 @@ impl TableShape {
         &self.warnings
     }
 
-    /// Returns a warning for each later column that is sent although the table has masks.
-    pub fn unreviewed_columns(&self) -> &[CodedWarning] {
+    /// Returns a warning for each later column that is sent although the table has masks, by its qualified name.
+    pub const fn unreviewed_columns(&self) -> &BTreeMap<String, String> {
         &self.unreviewed
     }
 

@@ -67,8 +67,7 @@ fn sent(shape: &DestinationShape, versions: &[TableDescription]) -> String {
     let mut parts = Vec::new();
     for column in bound.columns() {
         let Some(name) = &column.target else { continue };
-        let is_unreviewed =
-            bound.unreviewed_columns().iter().any(|it| it.subjects[0].ends_with(name));
+        let is_unreviewed = bound.unreviewed_columns().keys().any(|it| it.ends_with(name));
         parts.push(match (&column.mask, is_unreviewed) {
             (Some(_), _) => format!("{name}*"),
             (None, true) => format!("{name}?"),
