@@ -233,7 +233,9 @@ impl SqlTarget {
     /// not stop the replication, because a cut-over copies them again.
     async fn copy_extension_rows(&self, operator: &dyn Operator) {
         let Some((source, pipeline)) = &self.recorded_source else { return };
-        if !is_set(&pipeline.sink.config, schema::LEVEL, "full") {
+        // These rows do not pass the sink, so its rules could not hide them.
+        let sink = &pipeline.sink.config;
+        if !is_set(sink, schema::LEVEL, "full") || !schema::shape_of(sink).is_empty() {
             return;
         }
 
