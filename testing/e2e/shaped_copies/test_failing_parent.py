@@ -4,8 +4,8 @@
 
 import json
 
+from testing.e2e.kafka_sink.bus import BusTest
 from testing.e2e.shaped_copies.copies import ShapedCopies
-from testing.support import iceberg_readers
 from testing.support.waiting import wait_until
 from testing.support.websocket import WebSocket
 
@@ -16,22 +16,23 @@ SCHEMA = """
     INSERT INTO users VALUES ('own', 1), ('guest', 2), ('STRANGER', 2);
     INSERT INTO visits VALUES (1, 1, 'own'), (2, 1, 'guest'), (3, 2, 'STRANGER')"""
 
+RULES = {"where": {"users": "tenant = 1", "visits": "tenant = 1"}}
 
-class FailingParent(ShapedCopies):
+
+class FailingParent(ShapedCopies, BusTest):
     def test_the_child_is_deleted_and_no_destination_gets_the_key(self) -> None:
         self.start_maria(is_source=True)
         assert self.maria
         self.change(SCHEMA)
         self.serve()
 
-        rules = {"where": {"users": "tenant = 1", "visits": "tenant = 1"}}
         lake = {"url": f"iceberg:{self.folder}/lake", "settings": {"iceberg.commit.interval.ms": "1000"}}
         destinations = {
-            "staging": self.login("copy") | rules,
-            "history": self.login("other") | rules | {"settings": {"write.mode": "history"}},
-            "lake": lake | rules,
-            "hook": {"url": self.receiver.origin, "mode": "copy"} | rules,
-            "app": {"stream": {}} | rules,
+            "staging": self.login("copy") | RULES,
+            "history": self.login("other") | RULES | {"settings": {"write.mode": "history"}},
+            "lake": lake | RULES,
+            "hook": {"url": self.receiver.origin, "mode": "copy"} | RULES,
+            "app": {"stream": {}} | RULES,
         }
         self.write(destinations, url=f"mysql://app@127.0.0.1:{self.maria.port}/shop")
         self.apply("--yes")
@@ -43,9 +44,7 @@ class FailingParent(ShapedCopies):
             self.assertEqual(self.logins(database), ["latest", "own"])
         self.assertEqual(self.sql("SELECT id FROM shop.visits", "copy"), "1")
 
-        tables = self.folder / "lake" / "shop"
-        wait_until("the lake has the last row", lambda: len(iceberg_readers.rows(tables / "users")) == 2, 60, 1)
-        wait_until("the lake has lost the child", lambda: len(iceberg_readers.rows(tables / "visits")) == 1, 60, 1)
+        self.highwater("pipeline", "verify", "shop", "--destination", "lake")
 
         socket = WebSocket(f"ws://{self.server.http}/services/v2/stream/shop-app?begin=earliest")
         self.addCleanup(socket.close)
@@ -58,10 +57,23 @@ class FailingParent(ShapedCopies):
         # The webhook cannot repeat the action, and the remedy must not show the other rows' keys either.
         self.shows("changed rows of shop.visits")
         self.change("INSERT INTO users VALUES ('STRANGER-2', 2)")
-        self.highwater("snapshot", "shop", "shop.users", "--wait")
-        self.change("INSERT INTO users VALUES ('the end', 1)")
-        wait_until("the webhook has the last row", lambda: "the end" in self.sent(), 60)
+        ends = self.sent().count("snapshot_end")
+        self.highwater("snapshot", "shop", "shop.users")
+        wait_until("the table is read again", lambda: self.sent().count("snapshot_end") > ends, 60, 0.5, self.status)
         self.assertNotIn("STRANGER", self.sent())
+
+    def test_a_topic_gets_neither_a_delete_nor_a_tombstone(self) -> None:
+        self.start_maria(is_source=True)
+        assert self.maria
+        self.change(SCHEMA)
+        self.start_bus()
+        self.write({"bus": self.destination() | RULES}, url=f"mysql://app@127.0.0.1:{self.maria.port}/shop")
+        self.apply("--yes")
+        wait_until("the topic has the first row", lambda: self.records("users"), 60, 0.5, self.status)
+
+        self.change("DELETE FROM users WHERE tenant = 2; INSERT INTO users VALUES ('latest', 1)")
+        wait_until("the topic has the last row", lambda: "latest" in str(self.records("users")), 60, 0.5, self.status)
+        self.assertNotRegex(str(self.records("users")), "STRANGER|guest")
 
     def logins(self, database: str) -> list[str]:
         if self.sql("SELECT to_regclass('shop.users') IS NULL", database) == "t":
