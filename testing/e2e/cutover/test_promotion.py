@@ -88,7 +88,9 @@ class Promotion(BankTest):
 
         self.assertNotIn("PRIVATE", self.new.run(DEFINITIONS))
         self.assertEqual(self.new.run("SELECT nextval('tickets'); TABLE total; TABLE first_visits"), "71\n5\n1|a")
-        self.assertEqual(self.new.run("SELECT to_regclass('pages'), to_regclass('total_sum_idx')"), "pages|total_sum_idx")
+        self.assertEqual(
+            self.new.run("SELECT to_regclass('pages'), to_regclass('total_sum_idx')"), "pages|total_sum_idx"
+        )
         self.new.run("INSERT INTO users (email) VALUES ('NEW') ON CONFLICT (lower(email)) DO NOTHING")
         with self.assertRaisesRegex(RuntimeError, "foreign key"):
             self.new.run("INSERT INTO entries (owner) VALUES (99)")
@@ -99,7 +101,9 @@ class Promotion(BankTest):
         self.old.run(PAY)
         self.expect(COUNTS, "2 2", "reports")
         self.assertEqual([it["name"] for it in self.status()["destinations"]], ["reports"])
-        wait_until("no attention is needed", lambda: not self.status()["needs_attention"], details=lambda: str(self.status()))
+        wait_until(
+            "no attention is needed", lambda: not self.status()["needs_attention"], details=lambda: str(self.status())
+        )
 
         self.spec["destinations"]["again"] = self.spec["destinations"].pop("moved") | {"overwrite": True}
         self.file.write_text(json.dumps(self.spec))
