@@ -4,7 +4,7 @@ use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_control::error::CommandError;
 use highwater_control::kind::Settings;
-use highwater_control::selection::versions;
+use highwater_control::selection::internal::versions;
 
 use super::binding::{DestinationView, KnownTables};
 use super::checks::{ANY_KEY, earlier_shape};
