@@ -6,7 +6,6 @@ use std::sync::Arc;
 use highwater_connector::TableDescription;
 
 use crate::schema::SchemaHistory;
-use crate::source::internal::{CodedWarning, warning_code};
 
 /// The longest topic name that Kafka accepts.
 const MAX_NAME_BYTES: usize = 249;
@@ -121,12 +120,6 @@ impl TopicRegistry {
                 tables.collect::<Vec<_>>().join(" and ")
             )
         })
-    }
-
-    /// Returns [`Self::warnings`] with their code.
-    #[doc(hidden)]
-    pub fn coded_warnings(&self) -> impl Iterator<Item = CodedWarning> {
-        self.warnings().map(|text| CodedWarning::general(warning_code::TOPIC_SHARED, text))
     }
 
     /// Replaces or escapes the characters that Kafka rejects in a topic name.

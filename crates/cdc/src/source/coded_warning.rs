@@ -71,6 +71,11 @@ impl CodedWarning {
         Self::new(code, None::<&str>, text)
     }
 
+    /// Creates the warning about a topic that several tables share.
+    pub fn of_shared_topic(text: String) -> Self {
+        Self::general(warning_code::TOPIC_SHARED, text)
+    }
+
     /// Creates a warning about something that has just happened to `name`. The subject includes the
     /// time, so an acknowledgement does not cover the next occurrence.
     pub fn occurrence(code: &str, name: impl Display, text: String) -> Self {

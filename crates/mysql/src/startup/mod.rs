@@ -80,9 +80,7 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     let doubt = stored.as_ref().filter(|_| is_resumed).and_then(|stored| log.doubt(stored));
     let is_suspect =
         doubt.is_some() && stored.as_ref().is_some_and(|it| log.has_gtid_mode_change_after(it));
-    let doubt =
-        doubt.map(|text| CodedWarning::occurrence(warning_code::NEEDS_REVIEW, "position", text));
-    cx.warnings.put_all("position", doubt);
+    cx.warnings.put_all("position", doubt.map(position_warning));
     let suspicion = match &stored {
         _ if is_suspect => Some(GTID_MODE_CHANGED.to_owned()),
         // After a normal restart the offset's file still exists, and shows what the log had.
@@ -209,4 +207,8 @@ fn advise_on_lost_state(error: ConnectorError) -> ConnectorError {
         "restore the topic; or forget unfinished snapshots and accept the tables as they are now: {commands}"
     );
     ConnectorError { remedy, ..error }
+}
+
+fn position_warning(text: String) -> CodedWarning {
+    CodedWarning::occurrence(warning_code::NEEDS_REVIEW, "position", text)
 }

@@ -641,7 +641,7 @@ impl Stream {
             .iter()
             .cloned()
             .chain(warnings.coded())
-            .chain(output.shared.topics.coded_warnings())
+            .chain(output.shared.topics.warnings().map(CodedWarning::of_shared_topic))
             .chain(
                 heartbeat.map(|text| CodedWarning::general(warning_code::HEARTBEAT_FAILED, text)),
             )

@@ -16,6 +16,7 @@ use super::task::{LoopMessage, TaskLinks};
 use super::{DatabaseSource, State, StoredOffset as _};
 use crate::schema::TableSchema;
 use crate::settings::{signals_topic, state_topic};
+use crate::source::internal::CodedWarning;
 use crate::source::{Jobs, Output, Result, SourceSettings, Stamp, Status, Warnings};
 use crate::task::journal::StoredRecords;
 use crate::task::vanished::Search;
@@ -394,7 +395,8 @@ impl<S: DatabaseSource> Context<S> {
 
     /// Publishes a status, with the stale tables and the warnings.
     pub(super) fn publish(&self, status: Status) {
-        let warnings = self.warnings.coded().chain(self.output.topics.coded_warnings());
+        let of_topics = self.output.topics.warnings().map(CodedWarning::of_shared_topic);
+        let warnings = self.warnings.coded().chain(of_topics);
         let mut status = status.with_coded_warnings(self.jobs.stale_tables(), warnings);
         status.facts.extend(self.warnings.events());
         self.links.shared.status.send_replace(status);
