@@ -234,6 +234,7 @@ class Event:
 
 
 INCOMPLETE = "incomplete tables"
+UNREVIEWED = "although its table has masks"
 AFTER_A_GAP = ("were lost", "instead of removing", INCOMPLETE)
 LOST_POSITION = ("PG_SLOT_LOST", "MYSQL_LOG_PURGED", "SQLSERVER_CHANGES_CLEANED", "CDC-2001", "CDC-2002")
 
@@ -245,6 +246,7 @@ EVENTS = (
         "add-column",
         "A column with a default is added",
         partial(add_column, column("state", default="new")),
+        causes=(UNREVIEWED,),
     ),
     Event(
         "add-generated-column",
@@ -291,7 +293,7 @@ EVENTS = (
         "unchanged-long-value",
         "An update leaves a long value unchanged",
         keep_long_value,
-        causes=("REPLICA IDENTITY", INCOMPLETE),
+        causes=("REPLICA IDENTITY", INCOMPLETE, UNREVIEWED),
     ),
     Event("cancelled-snapshot", "A snapshot is cancelled", cancel_snapshots, causes=("stale", INCOMPLETE)),
     # A lake's outage looks like a wrong path, which the sink does not retry.
