@@ -127,7 +127,7 @@ def polled_dues(model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]]
     A poll sees only a row's present version, so only its last event is due, and an insert looks like an update. Without
     old values, any change of a row outside the filter can arrive as a delete. A table is polled once the file names it.
     """
-    dues = []
+    dues: list[Due] = []
     last = {}
     for change, is_optional in changes:
         delete = RowEvent(rule.target_name(change.table), str(change.key), "d", None)
