@@ -341,7 +341,7 @@ impl Encoder {
                     "a foreign key may have changed rows of {table}, which the source does not log"
                 );
                 if self.settings.mode == Some(Mode::Copy) {
-                    self.drift.warn(text);
+                    self.drift.warn(format!("{text}; {}", self.stops.snapshot_remedy(table)));
                 } else {
                     self.missed.add(CodedWarning::new(error::UNLOGGED_CASCADE, [table], text));
                 }

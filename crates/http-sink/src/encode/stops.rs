@@ -90,15 +90,18 @@ impl StoppedTables {
         }
     }
 
+    /// Returns the advice to send a table's rows again, with its command.
+    pub(super) fn snapshot_remedy(&self, table: &str) -> String {
+        let source = shell_word(self.source.as_deref().unwrap_or("SOURCE"));
+        format!("take a snapshot, {DISCARDS}: highwater snapshot {source} {}", shell_word(table))
+    }
+
     /// Returns the name and the warning of each stopped table.
     pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
-        let source = self.source.as_deref().unwrap_or("SOURCE");
         self.by_name.values().map(move |StoppedTable { table, cause, .. }| {
             let warning = format!(
-                "table {table} is stopped by {STOPPED}: {cause}; if the rules stay as they are, take a \
-                 snapshot, {DISCARDS}: highwater snapshot {} {}",
-                shell_word(source),
-                shell_word(table)
+                "table {table} is stopped by {STOPPED}: {cause}; if the rules stay as they are, {}",
+                self.snapshot_remedy(table)
             );
             (table.as_str(), warning)
         })
