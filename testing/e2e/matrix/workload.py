@@ -53,8 +53,10 @@ class Workload:
         first = LAST_RESERVED if table == rule.items else len(PARTS) // 2
         keys = [key for key in self.model.tables[table].rows if key > first]
         deleted, *updated = self.random.sample(keys, 3)
+        # Each delete of a parent may cascade, which would give every warning that a remedy has ended a new cause.
+        is_parent = any(other.parent == table for other in self.model.tables.values())
         return [
             self.insert(rule, table, next(self.numbers)),
-            Write(table, deleted, None),
+            *([] if is_parent else [Write(table, deleted, None)]),
             *(Write(table, key, self.values(rule, table, self.random.random() < 0.6)) for key in updated),
         ]
