@@ -49,3 +49,24 @@ class HiddenColumns(BusTest):
         self.verify()
         self.sql("DELETE FROM customers")
         self.has("customers")
+
+    def test_no_image_has_a_masked_json_field(self):
+        self.start_bus()
+        self.sql(
+            r"""ALTER TABLE customers ADD profile json, ALTER profile SET STORAGE EXTERNAL;
+            UPDATE customers SET name = 'SECRET', profile =
+                format('{"phone": "SECRET", "ph\u006fne": "SECRET", "long": "%s"}', repeat('x', 5000))::json"""
+        )
+        masks = {"customers.name": {"template": "{hash}@example.com"}, "customers.profile": {"fields": {"phone": None}}}
+        self.write({"bus": self.destination(mask=masks, mask_key="the key of this test")}, tables=["customers"])
+        self.apply("--yes")
+        self.verify()
+
+        # The first update lacks the long value, and the second has it in its old row.
+        self.sql("UPDATE customers SET card = 'CARD-2'")
+        self.sql("ALTER TABLE customers REPLICA IDENTITY FULL")
+        self.sql("UPDATE customers SET id = 2")
+        self.verify()
+        records = json.dumps(self.records("customers"))
+        self.assertIn("@example.com", records)
+        self.assertNotIn("SECRET", records)

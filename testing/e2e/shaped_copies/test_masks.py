@@ -131,6 +131,16 @@ class Masks(ShapedCopies):
             self.describe(mask)
             self.assertIn(cause, " ".join(self.apply(code=3).split()))
 
+    def test_the_plan_names_the_checks_and_domains_that_the_copy_lacks(self):
+        self.create()
+        self.sql(
+            """CREATE DOMAIN address AS text CHECK (VALUE LIKE '%@%');
+            CREATE TABLE guests (id int PRIMARY KEY, email address, host address)"""
+        )
+        self.describe({"users.email": MASKS["users.email"], "guests.email": MASKS["users.email"]})
+        planned = self.highwater("pipeline", "plan", self.file)
+        self.assertIn("hidden value: check constraint mail of public.users, domain public.guests.email.", planned)
+
     def test_a_new_mask_or_key_permutes_full_unique_columns(self):
         self.create()
         self.insert(range(90, 100))

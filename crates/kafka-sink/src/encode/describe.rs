@@ -78,8 +78,14 @@ impl LayoutContext<'_> {
             }
         }
 
-        for &at in omittable.iter().chain(&masked) {
+        for &at in &omittable {
             columns[at].is_optional = true;
+        }
+        // A truncation may leave every value intact, so a schema that is in use does not change.
+        for &at in &masked {
+            if !self.is_stored_as_required(&topic, &description, &columns[at].name) {
+                columns[at].is_optional = true;
+            }
         }
         if let Some(state) = self.states.get(&topic) {
             relax_new_fields(&mut columns, &key, &state.content);
@@ -110,6 +116,14 @@ impl LayoutContext<'_> {
             schema,
             is_binlog,
         })
+    }
+
+    /// Returns true if a topic already has this revision of a table, and requires the column.
+    fn is_stored_as_required(&self, topic: &str, table: &TableDescription, column: &str) -> bool {
+        let Some(TopicState { content, .. }) = self.states.get(topic) else { return false };
+        content.table_id == table.identity.id
+            && content.revision == table.identity.revision
+            && content.columns.iter().any(|it| it.name == column && !it.is_optional)
     }
 
     fn column(&self, column: &Column, typed: ColumnSchema) -> ColumnSchema {

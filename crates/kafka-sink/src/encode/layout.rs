@@ -113,11 +113,7 @@ impl TopicLayout {
             apply::Cell::Missing if self.omittable.contains(&at) => Cell::Absent,
             apply::Cell::Missing => missing(column),
             apply::Cell::Null => Cell::Null,
-            apply::Cell::Text(text)
-                if self.masked.contains(&at) && !self.format.can_represent(column, text) =>
-            {
-                Cell::Absent
-            }
+            apply::Cell::Text(text) if self.is_unfit_mask(at, text) => Cell::Absent,
             apply::Cell::Text(text) => self.text_cell(text, column),
         });
         cells.collect()
@@ -125,12 +121,13 @@ impl TopicLayout {
 
     /// Returns true if a converted row has no value for a required column.
     pub(super) fn lacks_required(&self, row: &[Cell<'_>]) -> bool {
-        let mut cells = row.iter().enumerate();
-        cells.any(|(at, cell)| {
-            matches!(cell, Cell::Absent)
-                && !self.omittable.contains(&at)
-                && !self.masked.contains(&at)
-        })
+        let mut cells = row.iter().zip(self.schema.columns());
+        cells.any(|(cell, column)| matches!(cell, Cell::Absent) && !column.is_optional)
+    }
+
+    /// Returns true if the source has masked a value with a text that its type cannot hold.
+    fn is_unfit_mask(&self, at: usize, text: &str) -> bool {
+        self.masked.contains(&at) && !self.format.can_represent(&self.schema.columns()[at], text)
     }
 
     fn text_cell<'r>(&self, text: &'r str, column: &ColumnSchema) -> Cell<'r> {
@@ -156,8 +153,12 @@ impl TopicLayout {
 
     pub(super) fn schema_for(&self, rows: &ChangedRows<'_>) -> &TableSchema {
         let lacks_required = |row: &TrailRow<'_>| {
-            let mut cells = row.iter().zip(self.schema.columns());
-            cells.any(|(cell, column)| matches!(cell, apply::Cell::Null) && !column.is_optional)
+            let mut cells = row.iter().zip(self.schema.columns()).enumerate();
+            cells.any(|(at, (cell, column))| match cell {
+                apply::Cell::Missing => false,
+                apply::Cell::Null => !column.is_optional,
+                apply::Cell::Text(text) => !column.is_optional && self.is_unfit_mask(at, text),
+            })
         };
         if rows.before.iter().chain(&rows.after).any(lacks_required) {
             &self.relaxed

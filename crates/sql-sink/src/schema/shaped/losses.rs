@@ -61,7 +61,7 @@ fn written_values(written: &TableShapeSpec, column: &str) -> Option<CopiedValues
 }
 
 impl DefinitionCatalog {
-    /// Lists the defaults, indexes, checks and partitions of an unshaped catalog that a copy does not get.
+    /// Lists the defaults, domains, indexes, checks and partitions of an unshaped catalog that a copy does not get.
     pub(in crate::schema) fn losses(&self, selection: &Selection) -> Vec<Omission> {
         let mut lost = Vec::new();
         for table in &self.tables {
@@ -73,6 +73,9 @@ impl DefinitionCatalog {
                 let is_masked = !matches!(values, CopiedValues::Original | CopiedValues::Absent);
                 if is_masked && has_value(self.engine, &column.default) {
                     lost.push(("default", format!("{name}.{}", column.name)));
+                }
+                if is_masked && column.is_custom && !column.base.is_empty() {
+                    lost.push(("domain", format!("{name}.{}", column.name)));
                 }
             }
 

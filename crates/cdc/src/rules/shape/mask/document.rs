@@ -35,9 +35,14 @@ pub(super) fn check(fields: &BTreeMap<String, MaskSpec>) -> Result<(), MaskError
 
 fn is_member_name(part: &str) -> bool {
     let is_notation = |it: char| matches!(it, '[' | ']' | '*' | '"' | '\\') || it.is_control();
-    let is_index = part == "#" || part.bytes().all(|it| it.is_ascii_digit());
-    let is_plain = !is_index && !part.contains(is_notation) && !part.contains("->");
+    let is_plain =
+        part != "#" && !is_index(part) && !part.contains(is_notation) && !part.contains("->");
     part == ANY_MEMBER || is_plain && part.trim() == part
+}
+
+/// Returns true for the position of an array's item, and for an empty name.
+fn is_index(part: &str) -> bool {
+    part.bytes().all(|it| it.is_ascii_digit())
 }
 
 #[derive(Clone, Debug)]
@@ -102,6 +107,10 @@ impl FieldMask {
             Value::Object(members) => {
                 for (name, member) in members {
                     match path_below(path, &name.to_lowercase()) {
+                        // PHP writes an array with gaps as an object whose names are the indexes.
+                        None if is_index(name) && member.is_object() => {
+                            is_found |= self.apply(path, member);
+                        }
                         None => {}
                         Some("") => {
                             self.replacement.replace(member);
@@ -119,15 +128,16 @@ impl FieldMask {
 }
 
 /// Returns the rest of a path after a member's name, or `None` if the path leads elsewhere. A name
-/// with dots counts as that many members, because documents are often flattened.
+/// such as `a.b` or `a[0].b` counts as several members, because documents are often flattened.
 fn path_below<'a>(mut path: &'a str, name: &str) -> Option<&'a str> {
-    for part in name.split('.') {
+    for (at, part) in name.split(['.', '[', ']']).enumerate() {
         let (first, rest) = path.split_once('.').unwrap_or((path, ""));
         match first {
             "" => break,
             // The name may be one key with dots, such as an address, so the wildcard takes all that is left of it.
             ANY_MEMBER => return Some(rest),
             _ if first == part => path = rest,
+            _ if at > 0 && is_index(part) => {}
             _ => return None,
         }
     }

@@ -99,6 +99,11 @@ impl MaskReplacement {
             (MaskSpec::Hash, _) => {
                 Err("use null or a constant: hash needs a text, binary or UUID column".into())
             }
+            (MaskSpec::ShapeHash { keep_first }, Text)
+                if described.length.is_some_and(|length| length <= *keep_first) =>
+            {
+                Err("lower keep_first, which would keep every value whole".into())
+            }
             (MaskSpec::Template(_) | MaskSpec::ShapeHash { .. }, Text) => {
                 let hash = key.and_then(|key| TextHash::new(spec, key)).ok_or(SET_KEY)?;
                 if let (TextHash::Template(template, _), Some(limit)) = (&hash, described.length) {

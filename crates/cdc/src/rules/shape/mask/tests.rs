@@ -75,6 +75,14 @@ fn the_hashes_of_shapes_are_pinned() {
 }
 
 #[test]
+fn a_shape_hash_cannot_keep_a_whole_column() {
+    let spec = json!({"shape_hash": {"keep_first": 3}});
+
+    assert!(bind(&spec, "character varying(3)").is_none());
+    assert!(bind(&spec, "character varying(4)").is_some());
+}
+
+#[test]
 fn different_values_have_different_shape_hashes_in_any_case() {
     let numbers = (0..10).map(|it| it.to_string()).chain((0..1000).map(|it| format!("{it:03}")));
     let codes = ('a'..='z').flat_map(|letter| (0..10).map(move |it| format!("{letter}-{it}")));
@@ -105,6 +113,15 @@ fn fields_are_masked_wherever_a_path_leads() {
             json!({"Phone": null, "address.street": HASH}),
         ),
         (json!({"phone.home": "1", "phones": 2}), json!({"phone.home": null, "phones": 2})),
+        // An array may be flattened, or written as an object.
+        (
+            json!({"address.0.street": "Hi There", "address[1][street]": "Hi There", "address[1].city": "x"}),
+            json!({"address.0.street": HASH, "address[1][street]": HASH, "address[1].city": "x"}),
+        ),
+        (
+            json!({"address": {"2": {"street": "Hi There"}}, "2026": 5}),
+            json!({"address": {"2": {"street": HASH}}, "2026": 5}),
+        ),
         (json!({"address": "SECRET Street"}), json!({"address": null})),
         (json!({"address": {"street": {"SECRET": 1}}}), json!({"address": {"street": null}})),
         (json!({"address": {"street": 1.5}}), json!({"address": {"street": null}})),
