@@ -124,7 +124,9 @@ impl Narrowing {
 
     /// Keeps the tables that the sink receives.
     pub fn tables(&self, mut tables: Vec<Listed>) -> Vec<Listed> {
-        if !self.0.selection().lists_tables() {
+        // A table that waits for a review is left out too.
+        let selection = self.0.selection();
+        if !selection.lists_tables() && !selection.shape().needs_review() {
             return tables;
         }
 
