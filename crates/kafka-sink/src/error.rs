@@ -43,7 +43,7 @@ fn remedy_for(cause: &KafkaError) -> String {
             format!("if the service has no transactions, set {DELIVERY}=at_least_once")
         }
         // A write that times out has the brokers' last answer in its text, but no code.
-        _ if matches!(cause, KafkaError::Write { code: None, .. }) => {
+        _ if matches!(cause, KafkaError::Write { code: None, fatal: true, .. }) => {
             "check that all brokers are running, allowed and reachable, and that the topic has as \
              many replicas in sync as its min.insync.replicas requires"
                 .to_owned()

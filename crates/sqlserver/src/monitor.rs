@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use highwater_cdc::source::Status;
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_cdc::task::now_us;
 
 use crate::catalog::capture_job;
@@ -53,7 +53,7 @@ impl SqlServer {
                      arrive as Debezium's overflowed numbers, in the years 1754 and 1816; for exact \
                      values, set time.precision.mode=isostring"
                 );
-                let warning = CodedWarning::new(code::ADVICE, [format!("{name}:times")], warning);
+                let warning = CodedWarning::occurrence(warning_code::ROWS_DIFFER, name, warning);
                 self.context.warnings.put(WRAPPED_TIMES, name, [warning]);
             }
         }

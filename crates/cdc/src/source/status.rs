@@ -160,7 +160,8 @@ impl Warnings {
         let text = format!(
             "{table} has no key and deletes are skipped, so its new snapshot repeated rows"
         );
-        self.ask_for_review(REPEATED_ROWS, table, text);
+        let warning = CodedWarning::occurrence(warning_code::ROWS_DIFFER, &table, text);
+        self.put(REPEATED_ROWS, table, [warning]);
     }
 
     /// Raises the warning that transforms kept a new snapshot of `table` from writing tombstones.

@@ -148,7 +148,6 @@ impl Encoder {
         let of_topic = self.without_ddl.iter().cloned();
         let of_topic = of_topic.map(|text| CodedWarning::general("TOPIC_UNFIT", text));
         let of_names = self.schemas.warnings.iter().cloned();
-        let of_names = of_names.map(|text| CodedWarning::general(Warning::UNMATCHED, text));
         let undecided = self.undecided.iter();
         let undecided = undecided
             .map(|(table, text)| CodedWarning::new(Warning::UNDECIDABLE, [table], text.clone()));

@@ -7,6 +7,7 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::internal::add_later_names;
 use highwater_cdc::rules::shape::TrailShaper;
 use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
 use crate::settings::Settings;
@@ -28,7 +29,7 @@ pub(super) struct Schemas {
     /// The topics that the task has opened.
     topics: BTreeSet<String>,
     cache: HashMap<AliasCacheKey, Option<Arc<Aliases>>>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<CodedWarning>,
     /// The warning about each later column that is sent although its table has masks.
     pub(super) unreviewed: BTreeMap<String, String>,
     /// The other names of each table's newest version.
@@ -159,9 +160,11 @@ impl Schemas {
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
         let mut warnings = rules::warnings(rules, masks, &tables);
         warnings.extend(rules.passing_tables(&tables, &topics));
-        self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
+        self.warnings =
+            warnings.into_iter().map(|it| CodedWarning::general(it.code, it.what)).collect();
         let of_shape = self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules));
-        self.warnings.extend(of_shape);
+        self.warnings
+            .extend(of_shape.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
         let unreviewed = self.lineages.values().flat_map(|it| shape.unreviewed_columns(it, rules));
         self.unreviewed = unreviewed.collect();
 

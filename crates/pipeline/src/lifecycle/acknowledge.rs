@@ -54,6 +54,7 @@ pub async fn acknowledge(
                 it.in_file
                     || it.part != part
                     || it.code != request.code
+                    || !it.subject.contains('@')
                     || current.contains(&it.subject)
             });
         }

@@ -4,10 +4,12 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_connector::remedy::{Action, RESUME};
 use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::{acknowledged, history, sinks, stale};
 use crate::config::{WithoutEffect, client_overrides, masking};
@@ -25,6 +27,9 @@ const MAX_CONCURRENT_CHECKS: usize = 16;
 /// Maximum number of partitions listed in a finding.
 const MAX_LISTED_PARTITIONS: usize = 10;
 
+/// The longest wait for the history of offset moves, which an open transaction can delay.
+const MOVES_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Checks all connectors and their sources, the connector files, the offsets topic and the other
 /// workers.
 pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
@@ -37,7 +42,7 @@ pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     }
 
     found.extend(of_pipeline_files(herder));
-    found.extend(of_offsets(herder));
+    found.extend(of_offsets(herder).await);
     found.extend(of_workers(herder).await);
     // Boxed, because a future that contains a source's connection exceeds the compiler's type depth
     // limit.
@@ -63,7 +68,12 @@ pub(crate) fn of_pipeline_files(herder: &Herder) -> Vec<Finding> {
 
 /// Returns a finding if the offsets topic was lost and recreated. In that case every source starts
 /// from the beginning without any other warning.
-fn of_offsets(herder: &Herder) -> Option<Finding> {
+async fn of_offsets(herder: &Herder) -> Option<Finding> {
+    let are_restored = timeout(MOVES_TIMEOUT, Box::pin(are_offsets_restored(herder))).await;
+    if are_restored.unwrap_or(false) {
+        return None;
+    }
+
     let topic = &herder.config.offsets_topic;
     let finding = Finding::new(
         Severity::Error,
@@ -76,7 +86,25 @@ fn of_offsets(herder: &Herder) -> Option<Finding> {
          position to resume from, then highwater connector resume NAME; or restore the topic and restart the \
          server",
     );
-    herder.shared.lost_offsets.then(|| finding.about(format!("topic {topic}")))
+    Some(finding.about(format!("topic {topic}")))
+}
+
+/// Returns true if each source that has lost its offsets was deleted, or was moved by a person. The
+/// history of moves was lost with the offsets, so each move in it is a later one.
+async fn are_offsets_restored(herder: &Herder) -> bool {
+    let existing = herder.names();
+    for name in &herder.shared.lost_offsets {
+        let is_sink = herder.plan(name).is_ok_and(|plan| plan.sink().is_some());
+        if is_sink || !existing.contains(name) {
+            continue;
+        }
+
+        let moves = herder.shared.offsets.moves(name).await.unwrap_or_default();
+        if moves.iter().all(|it| it.is_automatic) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Reports the other workers of the group that this worker cannot reach.

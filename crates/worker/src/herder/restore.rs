@@ -39,8 +39,9 @@ pub(crate) async fn restore(
     let cluster_id = cluster.admin.cluster_id().await?;
     let (configs, config_tail) = read_configs(&cluster, &config.configs_topic).await?;
     let is_created = topics::ensure_internal(&cluster.admin, &config.offsets_topic).await?;
-    let lost_offsets = is_created && configs.names().next().is_some();
-    if lost_offsets {
+    let lost_offsets: Vec<String> =
+        if is_created { configs.names().map(str::to_owned).collect() } else { Vec::new() };
+    if !lost_offsets.is_empty() {
         let topic = &config.offsets_topic;
         tracing::error!(
             topic,

@@ -225,6 +225,12 @@ mod tests {
     }
 
     #[test]
+    fn secret_that_forms_a_word_with_an_escape_is_masked() {
+        assert_eq!(redactor(&["umber"]).text(r"login\number"), format!(r"login\n{MASK}"));
+        assert_eq!(redactor(&["atabase"]).text("pw%3database"), format!("pw%3d{MASK}"));
+    }
+
+    #[test]
     fn longer_secret_is_masked_before_its_substring() {
         assert_eq!(redactor(&["s3cr", "s3cret"]).text("is s3cret"), format!("is {MASK}"));
     }

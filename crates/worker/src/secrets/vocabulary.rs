@@ -18,7 +18,11 @@ pub(super) fn is_own_word(text: &str) -> bool {
 pub(super) fn is_inside_own_word(before: &str, part: &str, after: &str) -> bool {
     let start = before.rsplit(is_separator).next().unwrap_or_default();
     let end = after.split(is_separator).next().unwrap_or_default();
-    is_own_word(&format!("{start}{part}{end}"))
+
+    // The letters of an escape, as in `\n` or `%3A`, are not part of a word.
+    let ahead = &before[..before.len() - start.len()];
+    let may_be_escape = ahead.ends_with(|it: char| matches!(it, '\\' | '%' | '0'..='9'));
+    !may_be_escape && is_own_word(&format!("{start}{part}{end}"))
 }
 
 fn is_separator(char: char) -> bool {

@@ -4,6 +4,7 @@
 //! is the offset of a fictitious connector.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use highwater_api::warnings::MISSED_CHANGES;
@@ -59,31 +60,34 @@ impl Shortfall {
         let mut is_new = false;
         for (name, text) in facts.iter().filter(|(name, _)| DIFFERENCES.contains(name)) {
             let stored_text = self.facts.entry(name).or_default();
-            for clause in text.split(SEPARATOR) {
-                let known = || stored_text.split(SEPARATOR);
-                if known().count() < MAX_CLAUSES && known().all(|known| known != clause) {
-                    stored_text
-                        .extend([if stored_text.is_empty() { "" } else { SEPARATOR }, clause]);
-                    is_new = true;
-                }
-            }
+            let merged = merge_clauses(stored_text, text);
+            is_new |= merged != *stored_text;
+            *stored_text = merged;
         }
+
+        let clauses: Vec<_> = self.facts.values().flat_map(|all| all.split(SEPARATOR)).collect();
+        self.coded.retain(|text, _| clauses.contains(&text.as_str()));
 
         let coded = facts.iter().filter(|(name, _)| *name == CodedWarning::FACT);
         for warning in coded.flat_map(|(_, lines)| CodedWarning::parse(lines)) {
-            let is_clause =
-                self.facts.values().any(|all| all.split(SEPARATOR).any(|it| it == warning.text));
-            // A later occurrence has the same text and another subject.
-            if is_clause && self.coded.get(&warning.text) != Some(&warning) {
-                self.coded.insert(warning.text.clone(), warning);
-                is_new = true;
+            // A text that has the separator is stored as several clauses.
+            if !warning.text.split(SEPARATOR).all(|part| clauses.contains(&part)) {
+                continue;
+            }
+            for text in warning.text.split(SEPARATOR) {
+                let part = CodedWarning { text: text.to_owned(), ..warning.clone() };
+                // A later occurrence has the same text and another subject.
+                if self.coded.get(text) != Some(&part) {
+                    self.coded.insert(text.to_owned(), part);
+                    is_new = true;
+                }
             }
         }
         is_new
     }
 
-    /// Returns the clauses of a fact as warnings. A full fact may have dropped a clause, so none of its
-    /// warnings has a subject with which it could be acknowledged.
+    /// Returns the clauses of a fact as warnings. A full fact may have dropped older clauses, so its
+    /// warnings share one subject, which changes with each further occurrence.
     pub(crate) fn clauses(&self, fact: &str) -> Vec<CodedWarning> {
         let code = if fact == "missed_changes" { MISSED_CHANGES } else { Self::RECEIVER_DIFFERS };
         let clauses = self.facts.get(fact).into_iter().flat_map(|it| it.split(SEPARATOR));
@@ -95,7 +99,14 @@ impl Shortfall {
             .collect();
 
         if warnings.len() >= MAX_CLAUSES {
-            warnings.iter_mut().for_each(|warning| warning.subjects.clear());
+            let mut hasher = DefaultHasher::new();
+            for warning in &warnings {
+                (&warning.text, &warning.subjects).hash(&mut hasher);
+            }
+            let subject = format!("all@{:x}", hasher.finish());
+            for warning in &mut warnings {
+                *warning = CodedWarning::new(code, [&subject], warning.text.clone());
+            }
         }
         warnings
     }
@@ -130,6 +141,25 @@ impl Shortfall {
         }
         stored
     }
+}
+
+/// Appends the new clauses of `reported` to `stored`. Beyond the limit, a new clause replaces the oldest
+/// one that is no longer reported.
+fn merge_clauses(stored: &str, reported: &str) -> String {
+    let reported: Vec<_> = reported.split(SEPARATOR).collect();
+    let mut all: Vec<_> = stored.split(SEPARATOR).filter(|it| !it.is_empty()).collect();
+
+    for &clause in &reported {
+        if all.contains(&clause) {
+            continue;
+        }
+        if all.len() >= MAX_CLAUSES {
+            let Some(oldest) = all.iter().position(|it| !reported.contains(it)) else { break };
+            all.remove(oldest);
+        }
+        all.push(clause);
+    }
+    all.join(SEPARATOR)
 }
 
 /// The time up to which a source has read its database, or a sink's target has every change.
@@ -311,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_is_stored_with_its_clause_until_the_fact_is_full() {
+    fn a_code_is_stored_with_its_clause() {
         let warning = CodedWarning::new("X", ["s.t"], "a".to_owned());
         let mut facts = vec![("missed_changes", "a; b".to_owned())];
         warning.add_to(&mut facts);
@@ -328,18 +358,37 @@ mod tests {
         again.add_to(&mut facts);
         assert!(later.add_facts(&facts));
         assert_eq!(later.clauses("missed_changes")[0], again);
-
-        for number in 0..MAX_CLAUSES {
-            later.add_facts(&[("missed_changes", number.to_string())]);
-        }
-        assert!(later.clauses("missed_changes")[0].subjects.is_empty());
     }
 
     #[test]
-    fn a_fact_stops_growing() {
+    fn each_clause_of_a_warning_keeps_its_occurrence() {
+        let warning = CodedWarning::new("X", ["s.t@1"], "cause; remedy".to_owned());
+        let mut facts = vec![("receiver_differs", warning.text.clone())];
+        warning.add_to(&mut facts);
+        let mut first = Shortfall::default();
+        first.add_facts(&facts);
+        assert!(!first.add_facts(&facts));
+
+        let mut later = Shortfall::default();
+        later.add_stored(&first.write());
+        let expected = ["cause", "remedy"].map(|it| CodedWarning::new("X", ["s.t@1"], it.into()));
+        assert_eq!(later.clauses("receiver_differs"), expected);
+    }
+
+    #[test]
+    fn a_full_fact_stops_growing_and_changes_its_subject() {
         let mut shortfall = Shortfall::default();
-        let is_new =
-            |number: &usize| shortfall.add_facts(&[("missed_changes", number.to_string())]);
-        assert_eq!((0..1000).filter(is_new).count(), MAX_CLAUSES);
+        for number in 0..2 * MAX_CLAUSES {
+            assert!(shortfall.add_facts(&[("missed_changes", number.to_string())]));
+        }
+        let full = shortfall.clauses("missed_changes");
+        assert_eq!((full.len(), full[0].subjects.len()), (MAX_CLAUSES, 1));
+        assert!(full.iter().all(|it| it.subjects == full[0].subjects));
+
+        let mut later = Shortfall::default();
+        later.add_stored(&shortfall.write());
+        assert_eq!(later.clauses("missed_changes"), full);
+        later.add_facts(&[("missed_changes", "another".to_owned())]);
+        assert_ne!(later.clauses("missed_changes")[0].subjects, full[0].subjects);
     }
 }

@@ -174,8 +174,8 @@ pub(crate) struct Shared {
     pub(crate) fences: Fences,
     /// The consumer groups for which [`Self::remove_dead_members`] has already run.
     pub(crate) cleared_groups: tokio::sync::Mutex<BTreeSet<String>>,
-    /// True if the offsets topic was recreated at this start although connectors existed.
-    pub(crate) lost_offsets: bool,
+    /// The connectors that existed when the offsets topic was recreated at this start.
+    pub(crate) lost_offsets: Vec<String>,
     pub(crate) meters: MeterRegistry,
     pub(crate) freshness: parking_lot::Mutex<FreshnessBook>,
     /// The unfinished copies of sinks, by consumer group and trail. They outlive their tasks.

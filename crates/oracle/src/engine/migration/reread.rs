@@ -1,7 +1,6 @@
 //! Decides which tables are read again, and queues their snapshots.
 
 use std::collections::BTreeSet;
-
 use std::sync::Arc;
 
 use highwater_cdc::schema::CHANGES_REPLACED;
@@ -87,10 +86,10 @@ impl<O: RecordOutput> Engine<O> {
             self.warnings.clear(REPLACED, &chunk.table);
         }
 
-        if self.snapshots.progress.condition().is_none()
-            && let Some(request) = self.migrations.snapshot_requests.get_mut(&chunk.table)
-        {
-            request.has_begun |= chunk.after.is_none();
+        if let Some(request) = self.migrations.snapshot_requests.get_mut(&chunk.table) {
+            // The chunk's condition includes that of the settings, and leaves the other rows wrong.
+            request.has_begun =
+                chunk.condition.is_none() && (request.has_begun || chunk.after.is_none());
             if chunk.is_last && request.has_begun {
                 self.migrations.snapshot_requests.remove(&chunk.table);
                 self.warnings.clear(NEEDS_SNAPSHOT, &chunk.table);

@@ -46,6 +46,8 @@ pub(super) struct Starts {
     row_needs: Option<Arc<RowNeeds>>,
     pending: BTreeMap<TopicPartition, PendingSearch>,
     known: BTreeMap<TopicPartition, PartitionStart>,
+    /// The time of the latest start that may read hidden values. Each needs its own acknowledgement.
+    hidden_start_ms: i64,
     /// The newest hidden record of the current batch that ends a transaction.
     hidden_ends: BTreeMap<TopicPartition, Hw>,
 }
@@ -91,7 +93,8 @@ impl Starts {
                 "the sink delivers the history of {topics}, which may hold tables, columns or \
                  values that its source hides today"
             );
-            CodedWarning::new(warning_code::NEEDS_REVIEW, ["history"], warning).report(facts);
+            let subject = format!("history@{}", self.hidden_start_ms);
+            CodedWarning::new(warning_code::NEEDS_REVIEW, [subject], warning).report(facts);
         }
 
         if let Some(topics) = self.topics(|start| start.is_incomplete)
@@ -213,6 +216,9 @@ impl RunningSink {
             // A crash must not choose a second start.
             if start.offset.is_some() {
                 self.context.request_commit();
+            }
+            if start.reads_hidden {
+                self.starts.hidden_start_ms = jiff::Timestamp::now().as_millisecond();
             }
             self.starts.known.insert(partition, start);
         }
