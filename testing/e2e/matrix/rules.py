@@ -169,7 +169,7 @@ RULES = (
     Rule(
         "closed",
         '`where` with `LIKE` for `"*"`, `mask` with a template, and `new: hold`',
-        condition=f"lower(region) LIKE '{SELECTED_REGION[0]}%'",
+        condition=f"lower(region) LIKE BINARY '{SELECTED_REGION[0]}%'",
         is_for_all_tables=True,
         holds_new=True,
         masks={"secret": TEMPLATE, "pin": "redacted"},

@@ -89,25 +89,30 @@ PM -M   email not like '%@corp.test'
 PM -M   email like 'test\_%'
 PM -M   email like 'test!_%' escape '!'
 PM -M   country like 'DE%'
-PM      email like '%@%'
-PM      email like '100\%'
+PM -M   email like '%@%'
+PM -M   email like '100\%'
 PM      email like '____'
 M       email like binary '%@example.com'
 M       email not like binary 'Bob%'
+M       lower(email) like binary '%@example.com'
+M       lower(country) like binary 'de'
+M       coalesce(email, '') like binary ''
+M  -M   email between 'a' and 'c'
+M  -M   email <=> 'ann@example.com'
 P       email ilike '%@example.com'
 P       email not ilike 'TEST%'
-PM      lower(email) like '%@example.com'
-PM      lower(email) not like 'test\_%'
-PM      lower(email) = 'bob@example.com'
-PM      lower(country) in ('de', 'fr')
-PM      upper(country) <> 'US'
+PM -M   lower(email) like '%@example.com'
+PM -M   lower(email) not like 'test\_%'
+PM -M   lower(email) = 'bob@example.com'
+PM -M   lower(country) in ('de', 'fr')
+PM -M   upper(country) <> 'US'
 PM      coalesce(active, false)
 PM      not coalesce(active, false)
 PM      coalesce(active, true) = true
 PM      coalesce(total, 0) >= 0
-PM      coalesce(email, '') = ''
+PM -M   coalesce(email, '') = ''
 PM      coalesce(tenant, backup) = 7
-PM      lower(coalesce(email, '')) not like '%.test'
+PM -M   lower(coalesce(email, '')) not like '%.test'
 PM -M   coalesce(status, 'new') = 'new'
 PM -M   coalesce(day, '9999-12-31') > '2026-06-30'
 M       ifnull(tenant, 0) = 0
@@ -123,10 +128,11 @@ P       (profile ->> 'beta')::boolean
 P       coalesce(profile ->> 'plan', 'free') = 'free'
 P       profile ? 'plan'
 P  -P   profile @> '{"plan": "pro"}'
-M       json_value(profile, '$.plan') = 'pro'
+M  -M   json_value(profile, '$.plan') = 'pro'
+M       json_value(profile, '$.plan') like binary 'pro'
 M       json_value(profile, '$.plan') is null
-M       json_value(profile, '$.address.city') in ('Bonn', 'Bern')
-M       json_unquote(json_extract(profile, '$.beta')) = 'true'
+M       json_value(profile, '$.address.city') like binary 'Bonn'
+M       json_unquote(json_extract(profile, '$.beta')) like binary 'true'
 M       json_extract(profile, '$.address') is not null
 M  -M   json_extract(profile, '$.plan') = 'pro'
 P       'vip' = any (tags)

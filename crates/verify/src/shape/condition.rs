@@ -32,6 +32,10 @@ fn test(column: &Column, check: &ValueCheck) -> String {
         ValueCheck::Compare(operator, value) => {
             format!("{} {} {}", operand(column), operator.sql(), literal(column, value))
         }
+        ValueCheck::Between(low, high) => {
+            let [low, high] = [low, high].map(|bound| literal(column, bound));
+            format!("{} BETWEEN {low} AND {high}", operand(column))
+        }
         ValueCheck::In(values) => {
             let values: Vec<_> = values.iter().map(|value| literal(column, value)).collect();
             format!("{} IN ({})", operand(column), values.join(", "))

@@ -93,6 +93,7 @@ impl TableShape {
         let mut values = defaults(value);
         match check {
             ValueCheck::Compare(_, literal) => values.push(literal),
+            ValueCheck::Between(low, high) => values.extend([low, high]),
             ValueCheck::In(literals) => values.extend(literals),
             _ => {}
         }
@@ -163,9 +164,8 @@ impl CatalogTest<'_> {
         let mut warnings = Vec::new();
 
         let is_collated = match check {
-            ValueCheck::Like(pattern) => {
-                tested.family() == DatabaseFamily::Collated && !pattern.is_binary
-            }
+            // A pattern whose result a collation decides has been rejected.
+            ValueCheck::Like(_) => false,
             ValueCheck::Compare(operator, _) if operator.is_bound() && column.has_own_order => true,
             _ => {
                 tested.family() == DatabaseFamily::Collated

@@ -102,6 +102,10 @@ impl LikePattern {
         self.parts.contains(&PatternPart::AnyLetter)
     }
 
+    pub(in crate::rules::shape) fn has_wildcard(&self) -> bool {
+        self.counts_letters() || self.parts.contains(&PatternPart::AnyText)
+    }
+
     /// Returns true if spaces at the end of a text never change the result.
     pub(in crate::rules::shape) fn ignores_padding(&self) -> bool {
         let last = self.parts.iter().rev().find(|part| **part != PatternPart::AnyText);

@@ -165,7 +165,7 @@ impl ConditionParser<'_> {
         } else if self.consume_keyword("ilike") {
             RowCondition::Test(value, ValueCheck::Like(self.pattern(true, depth)?))
         } else if self.consume_keyword("between") {
-            self.range(&value, depth)?
+            RowCondition::Test(value, self.range(depth)?)
         } else if is_negated {
             return Err(self.expected("IN, LIKE, ILIKE or BETWEEN"));
         } else {
@@ -258,13 +258,12 @@ impl ConditionParser<'_> {
         Ok(RowCondition::Is(Box::new(equality), Some(true)))
     }
 
-    fn range(&mut self, value: &RowValue, depth: usize) -> Parsed<RowCondition> {
-        let low = compared(value.clone(), CompareOperator::Ge, self.constant(depth)?);
+    fn range(&mut self, depth: usize) -> Parsed<ValueCheck> {
+        let low = self.constant(depth)?;
         if !self.consume_keyword("and") {
             return Err(self.expected("AND"));
         }
-        let high = compared(value.clone(), CompareOperator::Le, self.constant(depth)?);
-        Ok(RowCondition::And(vec![low, high]))
+        Ok(ValueCheck::Between(low, self.constant(depth)?))
     }
 
     /// Reads the array after `@>` or `&&`, and returns a test for each of its elements.

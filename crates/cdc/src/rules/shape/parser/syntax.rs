@@ -1,7 +1,7 @@
 //! The parsed form of a condition.
 //!
-//! It has fewer forms than SQL. The parser expresses `BETWEEN`, `IS DISTINCT FROM` and the operators
-//! of lists through the others.
+//! It has fewer forms than SQL. The parser expresses `IS DISTINCT FROM` and the operators of lists
+//! through the others.
 
 use super::cast::CastType;
 use super::like::LikePattern;
@@ -32,6 +32,8 @@ pub enum ValueCheck {
     Truth,
     /// The value has this relation to the constant.
     Compare(CompareOperator, SqlLiteral),
+    /// The value is at least the first constant, and at most the second.
+    Between(SqlLiteral, SqlLiteral),
     /// The value equals one of the constants.
     In(Vec<SqlLiteral>),
     /// The text matches the pattern.

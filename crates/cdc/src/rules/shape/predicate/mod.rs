@@ -1,8 +1,9 @@
 //! Compiles a condition with the types of one table version, and evaluates it in SQL's three-valued logic.
 //!
-//! `scope` and `value_type` decide which tests give the source's answer. `expression`, `json` and
-//! `value_test` compute it.
+//! `scope`, `value_type` and `collation` decide which tests give the source's answer. `expression`,
+//! `json` and `value_test` compute it.
 
+mod collation;
 mod expression;
 mod json;
 mod scope;
@@ -55,6 +56,8 @@ enum CompiledCheck {
     IsNull,
     /// One of the tests holds.
     Any(Vec<ValueTest>),
+    /// The tests of both bounds hold.
+    Between(Box<[ValueTest; 2]>),
     Like(LikePattern),
     HasKey(String),
     HasElement {
@@ -72,13 +75,23 @@ impl RowPredicate {
         scope: ConditionScope<'_>,
         table: &str,
     ) -> Result<Self, ShapeError> {
+        let predicate = Self::compile(condition, scope, table)?;
+        collation::check_collations(condition, scope, table, false)?;
+        Ok(predicate)
+    }
+
+    fn compile(
+        condition: &mut RowCondition,
+        scope: ConditionScope<'_>,
+        table: &str,
+    ) -> Result<Self, ShapeError> {
         Ok(match condition {
             RowCondition::Constant(result) => Self::Fixed((*result).into()),
             RowCondition::And(terms) => Self::And(Self::each(terms, scope, table)?),
             RowCondition::Or(terms) => Self::Or(Self::each(terms, scope, table)?),
-            RowCondition::Not(term) => Self::Not(Self::new(term, scope, table)?.into()),
+            RowCondition::Not(term) => Self::Not(Self::compile(term, scope, table)?.into()),
             RowCondition::Is(term, result) => Self::Is(
-                Self::new(term, scope, table)?.into(),
+                Self::compile(term, scope, table)?.into(),
                 result.map_or(FilterMatch::Perhaps, FilterMatch::from),
             ),
             RowCondition::Test(value, check) => {
@@ -94,7 +107,7 @@ impl RowPredicate {
         scope: ConditionScope<'_>,
         table: &str,
     ) -> Result<Vec<Self>, ShapeError> {
-        terms.iter_mut().map(|term| Self::new(term, scope, table)).collect()
+        terms.iter_mut().map(|term| Self::compile(term, scope, table)).collect()
     }
 
     fn of_test(
@@ -205,6 +218,10 @@ impl CompiledCheck {
             ValueCheck::Compare(operator, literal) => {
                 Self::Any(vec![ValueTest::new(&own, *operator, literal)?])
             }
+            ValueCheck::Between(low, high) => Self::Between(Box::new([
+                ValueTest::new(&own, CompareOperator::Ge, low)?,
+                ValueTest::new(&own, CompareOperator::Le, high)?,
+            ])),
             ValueCheck::In(literals) => {
                 let tests = literals.iter().map(|it| ValueTest::new(&own, CompareOperator::Eq, it));
                 Self::Any(tests.collect::<Result<_, _>>()?)
@@ -241,6 +258,11 @@ impl CompiledCheck {
                     }
                 }
                 Ok(FilterMatch::No)
+            }
+            Self::Between(bounds) => {
+                let [low, high] = &**bounds;
+                let results = low.holds(text).zip(high.holds(text));
+                results.map(|both| FilterMatch::from(both == (true, true))).ok_or(Undecidable)
             }
             Self::Like(pattern) => Ok(pattern.matches(text).into()),
             Self::HasKey(key) => json::has_key(text, key).map(FilterMatch::from),

@@ -97,7 +97,7 @@ impl ValueType {
         Ok(element)
     }
 
-    fn check_exact_equality(&self) -> Result<(), String> {
+    pub(super) fn check_exact_equality(&self) -> Result<(), String> {
         require(
             self.facts.as_ref().is_none_or(|facts| !facts.has_own_equality),
             "test another column, because this one has a nondeterministic collation",
@@ -192,18 +192,29 @@ impl ValueType {
 
     pub(super) fn check_pattern(&self, pattern: &LikePattern) -> Result<(), String> {
         require(self.is_text(), "use LIKE only on text")?;
+        if self.member.is_some() && !self.is_postgres() {
+            require(!pattern.has_wildcard(), "test a JSON member only without wildcards")?;
+            self.check_constant(CompareOperator::Eq, &SqlLiteral::Text(pattern.letters()))?;
+        }
+        // MySQL removes the padding when it reads the column.
+        let is_padded = self.kind() == ComparisonKind::PaddedText && !self.is_mysql();
         require(
-            self.member.is_none() || self.is_postgres(),
-            "test a JSON member only for equality",
-        )?;
-        require(
-            self.kind() != ComparisonKind::PaddedText || pattern.ignores_padding(),
+            !is_padded || pattern.ignores_padding(),
             "end the pattern with a letter and %, because the column is padded with spaces",
         )?;
         self.check_exact_equality()?;
         self.check_escapes(pattern)?;
 
+        // A collation can find even a digit equal to another character.
         let letters = pattern.letters();
+        require(
+            self.family() != DatabaseFamily::Collated
+                || pattern.is_binary
+                || self.is_mysql() && letters.is_empty(),
+            "write LIKE BINARY to match case, or lower(column) LIKE BINARY to ignore it, because \
+             other patterns follow the column's collation",
+        )?;
+
         if pattern.ignores_case {
             self.check_case_mapping()?;
             return check_ascii_case(&letters);
@@ -212,18 +223,10 @@ impl ValueType {
             self.check_letters(&letters)?;
         }
 
-        if pattern.is_binary {
-            return require(
-                letters.is_ascii() && !pattern.counts_letters(),
-                "write the pattern in ASCII and without _, because LIKE BINARY compares bytes",
-            );
-        }
         require(
-            self.family() != DatabaseFamily::Collated
-                || self.case.is_some()
-                || !letters.contains(has_case),
-            "write lower(column) LIKE to ignore case, or LIKE BINARY to match it, because plain \
-             LIKE follows the column's collation",
+            !pattern.is_binary || letters.is_ascii() && !pattern.counts_letters(),
+            "write the pattern in ASCII, without _ or with _ escaped, because LIKE BINARY compares \
+             bytes",
         )
     }
 
