@@ -10,6 +10,7 @@
 mod cascades;
 mod drift;
 mod events;
+mod fresh_reads;
 mod omitted;
 mod rewrite;
 mod row;
@@ -241,6 +242,7 @@ impl Encoder {
             Some(Mode::Copy) => self.selection.select(rules, (record, change), aliases, is_resumed),
             None => rules.show(change, aliases).into(),
         };
+        self.note_fresh_read(record, change);
         let is_selected = selected != Selected::Nothing;
         if let (Some(Mode::Copy), Some(table)) = (self.settings.mode, &change.table)
             && self.undecided.contains_key(table)

@@ -54,10 +54,15 @@ pub(super) struct Selection {
 impl Selection {
     /// Returns true for a snapshot's row that the receiver may have from before.
     pub(super) fn is_reread(&self, record: &LogRecord, change: &ChangeEvent<'_>) -> bool {
-        let table = change.qualified_table().unwrap_or_default();
         change.operation == Operation::SnapshotRow
             && !is_baseline(&record.headers)
-            && self.in_first_snapshot.get(table) != Some(&true)
+            && !self.is_first(change)
+    }
+
+    /// Returns true if the table's open snapshot is the first that the receiver gets.
+    pub(super) fn is_first(&self, change: &ChangeEvent<'_>) -> bool {
+        let table = change.qualified_table().unwrap_or_default();
+        self.in_first_snapshot.get(table) == Some(&true)
     }
 
     /// Returns true if a receiver that gets snapshot marks has emptied the table for the open snapshot.

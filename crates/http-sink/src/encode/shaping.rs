@@ -122,6 +122,30 @@ impl Encoder {
             .map(|(name, text)| CodedWarning::new(warning_code::NEEDS_REVIEW, [name], text.clone()))
     }
 
+    /// Returns true if this run has seen that the receiver had no rows when the table's open snapshot began.
+    fn began_without_rows(&self, change: &ChangeEvent<'_>) -> bool {
+        self.selection.is_first(change)
+            || !self.settings.is_per_row() && self.selection.is_emptied(change)
+    }
+
+    /// Keeps that knowledge for later runs. `selection` must have seen the record.
+    pub(super) fn note_fresh_read(&mut self, record: &LogRecord, change: &ChangeEvent<'_>) {
+        if self.settings.mode != Some(Mode::Copy) || self.settings.shape.is_empty() {
+            return;
+        }
+
+        let Some(table) = change.qualified_table() else { return };
+        let is_changed = match change.operation {
+            Operation::SnapshotBegin => {
+                let is_fresh = self.began_without_rows(change);
+                self.stops.reads.begin(record, table, is_fresh)
+            }
+            Operation::SnapshotEnd => self.stops.reads.end(record, table),
+            _ => false,
+        };
+        self.stops.is_unstored |= is_changed;
+    }
+
     /// Returns the messages of a record that the rules and the mode have selected.
     pub(super) fn encode_selected(
         &self,
@@ -144,7 +168,8 @@ impl Encoder {
         if shaped.record.is_none()
             && self.settings.mode == Some(Mode::Copy)
             && self.selection.is_reread(original, change)
-            && (self.settings.is_per_row() || !self.selection.is_emptied(change))
+            && !self.began_without_rows(change)
+            && !self.stops.reads.covers(original, change.qualified_table().unwrap_or_default())
         {
             shaped.record = shaped.table.as_ref().and_then(|it| it.removal(original, change));
         }

@@ -8,6 +8,7 @@ use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::shell_word;
 use serde::{Deserialize, Serialize};
 
+use super::fresh_reads::FreshReads;
 use crate::settings::{Mode, Settings};
 
 /// One stopped table. Its JSON is a stored format.
@@ -25,8 +26,10 @@ struct StoppedTable {
 #[derive(Default)]
 pub(crate) struct StoppedTables {
     by_name: BTreeMap<String, StoppedTable>,
-    /// Whether the stops have changed since they were last stored.
-    is_unstored: bool,
+    /// The snapshots that need no deletes, which are stored with the stops.
+    pub(super) reads: FreshReads,
+    /// Whether the stops or the snapshots have changed since they were last stored.
+    pub(super) is_unstored: bool,
     /// The connector that writes the trail, if it is known.
     pub(crate) source: Option<String>,
 }
@@ -45,7 +48,11 @@ impl StoppedTables {
             stored.iter().filter_map(|json| serde_json::from_str::<StoppedTable>(json).ok());
         self.by_name =
             stops.filter(is_still_stopped).map(|stop| (stop.table.clone(), stop)).collect();
-        self.is_unstored = self.by_name.len() != stored.len();
+        // Without a shape, the end marks would go unnoticed.
+        if !is_events && !settings.shape.is_empty() {
+            self.reads = FreshReads::recall(stored);
+        }
+        self.is_unstored = self.by_name.len() + self.reads.stored().count() != stored.len();
     }
 
     /// Returns the stored form of all stops, if they have changed since the last call.
@@ -53,7 +60,8 @@ impl StoppedTables {
         if !std::mem::take(&mut self.is_unstored) {
             return None;
         }
-        Some(self.by_name.values().filter_map(|stop| serde_json::to_string(stop).ok()).collect())
+        let stops = self.by_name.values().filter_map(|stop| serde_json::to_string(stop).ok());
+        Some(stops.chain(self.reads.stored()).collect())
     }
 
     /// Returns true if the table was stopped before the record at `offset`.

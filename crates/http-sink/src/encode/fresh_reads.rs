@@ -1,0 +1,123 @@
+//! The snapshots at whose beginning the receiver had no rows of the table. No I/O.
+//!
+//! Such a snapshot needs no deletes for the rows that fail `where`, which would show their keys. It is
+//! stored, because a restarted task does not see the begin mark again.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::LogRecord;
+use serde::{Deserialize, Serialize};
+
+/// The most snapshots that are stored. Forgetting one only causes needless deletes.
+const MAX_READS: usize = 64;
+
+/// The offsets of one snapshot's marks. Its JSON is a stored format.
+#[derive(Serialize, Deserialize)]
+struct FreshRead {
+    trail: String,
+    read_table: String,
+    begin: i64,
+    end: Option<i64>,
+}
+
+impl FreshRead {
+    fn is_of(&self, record: &LogRecord, table: &str) -> bool {
+        self.read_table == table && self.trail.as_str() == &*record.from.topic
+    }
+
+    fn covers(&self, record: &LogRecord, table: &str) -> bool {
+        self.is_of(record, table)
+            && self.begin < record.offset
+            && self.end.is_none_or(|end| record.offset < end)
+    }
+}
+
+/// The latest such snapshot of each table, oldest first.
+#[derive(Default)]
+pub(super) struct FreshReads(Vec<FreshRead>);
+
+impl FreshReads {
+    /// Restores the snapshots among a sink's stored entries.
+    pub(super) fn recall(stored: &BTreeSet<String>) -> Self {
+        let mut reads: Vec<FreshRead> =
+            stored.iter().filter_map(|json| serde_json::from_str(json).ok()).collect();
+        reads.sort_by_key(|read| read.begin);
+        Self(reads)
+    }
+
+    pub(super) fn stored(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter_map(|read| serde_json::to_string(read).ok())
+    }
+
+    /// Notes a begin mark. Returns true if the stored form has changed.
+    pub(super) fn begin(&mut self, mark: &LogRecord, table: &str, is_fresh: bool) -> bool {
+        // A restart can repeat the mark.
+        if self.0.iter().any(|read| read.is_of(mark, table) && read.begin == mark.offset) {
+            return false;
+        }
+
+        let count = self.0.len();
+        self.0.retain(|read| !read.is_of(mark, table));
+        if !is_fresh {
+            return self.0.len() != count;
+        }
+
+        if self.0.len() >= MAX_READS {
+            self.0.remove(0);
+        }
+        self.0.push(FreshRead {
+            trail: mark.from.topic.to_string(),
+            read_table: table.to_owned(),
+            begin: mark.offset,
+            end: None,
+        });
+        true
+    }
+
+    /// Notes an end mark. Returns true if the stored form has changed.
+    pub(super) fn end(&mut self, mark: &LogRecord, table: &str) -> bool {
+        let Some(read) = self.0.iter_mut().find(|read| read.covers(mark, table)) else {
+            return false;
+        };
+        read.end = Some(mark.offset);
+        true
+    }
+
+    /// Returns true if a row lies between the marks of such a snapshot.
+    pub(super) fn covers(&self, row: &LogRecord, table: &str) -> bool {
+        self.0.iter().any(|read| read.covers(row, table))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::encode::tests::change_record;
+
+    fn at(offset: i64) -> LogRecord {
+        LogRecord { offset, ..change_record(json!({"op": "snapshot_begin"})) }
+    }
+
+    #[test]
+    fn a_restart_keeps_the_rows_between_the_marks_of_a_fresh_read() {
+        let mut before = FreshReads::default();
+        assert!(before.begin(&at(10), "s.t", true));
+        let mut reads = FreshReads::recall(&before.stored().collect());
+
+        assert!(!reads.begin(&at(10), "s.t", false));
+        assert!(reads.end(&at(20), "s.t"));
+        let covered = [9, 15, 21].map(|offset| reads.covers(&at(offset), "s.t"));
+        assert_eq!(covered, [false, true, false]);
+        assert!(!reads.covers(&at(15), "s.other"));
+    }
+
+    #[test]
+    fn a_later_read_ends_one_that_was_cancelled() {
+        let mut reads = FreshReads::default();
+        reads.begin(&at(10), "s.t", true);
+        assert!(reads.begin(&at(20), "s.t", false));
+        assert!(!reads.covers(&at(25), "s.t"));
+    }
+}
