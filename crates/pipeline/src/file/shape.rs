@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::rules::internal::{EVERY_TABLE, NewNames};
-use highwater_cdc::rules::shape::{RowCondition, ShapeSpec, TableShapeSpec};
+use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShapeSpec};
 use highwater_connector::{name_part, name_parts};
 use highwater_control::error::CommandError;
 
@@ -82,6 +82,12 @@ impl WrittenShape {
             }
         }
         Ok(shape)
+    }
+
+    /// Adds a stored mask that the file lacks. Messages about it name `line`.
+    pub(crate) fn keep_mask(&mut self, table: String, column: String, mask: MaskSpec, line: usize) {
+        self.spec.0.entry(table.clone()).or_default().mask.insert(column.clone(), mask);
+        self.lines.push(RuleLine { member: MASK, table, column: Some(column), line });
     }
 
     /// Returns the member and the line of each rule.

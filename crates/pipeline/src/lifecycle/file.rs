@@ -9,6 +9,7 @@ use highwater_control::server::{Server, url_flag};
 use highwater_control::text::shell_word;
 
 use super::apply::{plan_spec, preview_spec};
+use super::hiding::dropped_masks::keep_dropped_masks;
 use super::hiding::{confirm, hide_first, store_lists};
 use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
@@ -28,7 +29,8 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<PipelinePlan> {
     let spec = spec_of(request)?;
     let mut observed = observe_for(context, request, &spec).await?;
-    let spec = after_cutover(context, &spec, &observed);
+    let mut spec = after_cutover(context, &spec, &observed);
+    Box::pin(keep_dropped_masks(context, &mut spec, &observed)).await;
 
     Box::pin(confirm(context, &spec, &mut observed)).await?;
     let dropped = Box::pin(DroppedNames::take(context, &spec, &mut observed)).await;
@@ -97,7 +99,9 @@ async fn apply_reserved(
     spec: &PipelineSpec,
 ) -> Result<PipelinePlan> {
     let mut observed = observe_for(context, request, spec).await?;
-    let spec = &after_cutover(context, spec, &observed);
+    let mut spec = after_cutover(context, spec, &observed);
+    Box::pin(keep_dropped_masks(context, &mut spec, &observed)).await;
+    let spec = &spec;
 
     if let Some(patches) = Box::pin(confirm(context, spec, &mut observed)).await? {
         store_lists(context, &patches).await?;

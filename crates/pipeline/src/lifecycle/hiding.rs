@@ -4,6 +4,7 @@
 //! still an error, and its removal needs no consent.
 
 mod dropped;
+pub(super) mod dropped_masks;
 
 use highwater_api::lifecycle::Effect;
 use highwater_connector::definitions::Detail;

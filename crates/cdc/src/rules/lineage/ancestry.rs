@@ -22,6 +22,8 @@ pub(crate) struct TableAncestry {
     pub(crate) columns: Vec<ColumnAncestry>,
     /// The names of the columns that the table is proved to get only later.
     pub(crate) added_later: Names,
+    /// The names of the columns that the table is proved to have lost.
+    pub(crate) dropped: Names,
     /// The table's latest description, if this version is not in the schema topic yet.
     pub(crate) earlier: Option<Arc<TableDescription>>,
 }
@@ -70,8 +72,24 @@ impl Lineage {
             first: Arc::clone(&version.first),
             columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
             added_later,
+            dropped: self.dropped_names(table),
             earlier: earlier.map(|version| Arc::clone(&version.description)),
         }
+    }
+
+    fn dropped_names(&self, table: &TableDescription) -> Names {
+        let dropped = &table.identity.dropped_columns;
+        if dropped.is_empty() {
+            return Names::new();
+        }
+
+        let versions = self.versions.values().map(|version| &version.description);
+        versions
+            .filter(|other| other.identity.id == table.identity.id)
+            .flat_map(|other| &other.columns)
+            .filter(|column| column.id.as_ref().is_some_and(|id| dropped.contains(id)))
+            .map(|column| column.name.clone())
+            .collect()
     }
 
     /// Returns true if an earlier version of the table had a column with this name.

@@ -224,7 +224,11 @@ impl<'a> ShapeBinder<'a> {
     /// Returns the holders of a name, and warns if the table that the entry names has none.
     fn expected_holders(&mut self, rule: ShapeRule, entry: &ShapeEntry, name: &str) -> Vec<usize> {
         let holders = self.holders(name);
-        if holders.is_empty() && !self.is_added_later(name) && entry.names(self.ancestry) {
+        // The mask of a dropped column still applies to older records.
+        let is_expected = self.is_added_later(name)
+            || matches!(rule, ShapeRule::Mask)
+                && self.ancestry.dropped.iter().any(|dropped| is_same_name(dropped, name));
+        if holders.is_empty() && !is_expected && entry.names(self.ancestry) {
             self.warnings.push(unknown_column(rule, entry, self.table, name).to_string());
         }
         holders

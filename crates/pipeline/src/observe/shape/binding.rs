@@ -27,7 +27,7 @@ pub(super) struct KnownTables {
     pub(super) constraints: Vec<ConstrainedColumn>,
     /// Empty unless the source can be queried.
     listed: Vec<Listed>,
-    versions: Vec<TableDescription>,
+    pub(super) versions: Vec<TableDescription>,
     lineage: Lineage,
     newest: BTreeMap<String, TableDescription>,
 }

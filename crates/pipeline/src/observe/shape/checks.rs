@@ -27,6 +27,7 @@ use crate::observe::row_rules::DESCRIPTION_TIMEOUT;
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::effects::keeps_rows;
 use crate::plan::shape::constraints::{ConstrainedColumn, ConstraintKind, MaskConflict};
+use crate::plan::shape::dropped_masks::without_dropped_masks;
 use crate::plan::shape::effects::ShapeDifference;
 use crate::plan::shape::settings::{has_other_mask_key, stored_mask_key, stored_shape};
 use crate::plan::shape::source_columns::{listed_columns, remove_lists, unlisted_patterns};
@@ -98,7 +99,13 @@ impl Checks<'_> {
         for destination in due_destinations(changes) {
             let DestinationChange { wanted, change, .. } = destination;
             let view = self.view(&tables, destination)?;
-            let mut findings = view.shape.check_selected(&tables.catalog, &view.selected());
+            let mut rules = view.shape.spec().clone();
+            if matches!(wanted.kind, Kind::Stream | Kind::Webhook) {
+                rules = without_dropped_masks(&rules, &tables.versions);
+            }
+            let checked = DestinationShape::new(rules, Some(ANY_KEY))
+                .map_err(|error| self.shape_mistake(&wanted.spec.part, &error))?;
+            let mut findings = checked.check_selected(&tables.catalog, &view.selected());
             if unmet.concerns(&wanted.spec.key) {
                 findings.retain(|finding| finding.sql.is_none());
             }

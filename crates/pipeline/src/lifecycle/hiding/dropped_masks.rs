@@ -1,0 +1,60 @@
+//! Gives a file's streams and webhooks their stored masks of dropped columns back, so that older
+//! records stay masked and the plan has nothing to reveal.
+
+use std::time::Duration;
+
+use highwater_control::selection::internal::versions;
+use tokio::time::timeout;
+
+use crate::file::PipelineSpec;
+use crate::model::Context;
+use crate::model::pipeline::{Kind, ObservedPipelines};
+use crate::plan::shape::dropped_masks::{is_dropped, removed_masks};
+use crate::plan::shape::settings::stored_shape;
+use crate::waiting::catch_up::barrier;
+
+/// The longest wait for the source to describe a recent drop.
+const DROP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Adds the masks to `spec`. A removal whose drop is not proved is left to the plan, which asks for consent.
+pub(crate) async fn keep_dropped_masks(
+    context: Context<'_>,
+    spec: &mut PipelineSpec,
+    observed: &ObservedPipelines,
+) {
+    let name = spec.name().to_owned();
+    let Some(pipeline) = observed.pipelines.get(&name) else { return };
+
+    let mut removed = Vec::new();
+    for (at, destination) in spec.destinations.iter().enumerate() {
+        let member = pipeline.member(&spec.part_name(destination), destination.stream.is_some());
+        let Some(member) = member.filter(|it| matches!(it.kind, Kind::Stream | Kind::Webhook))
+        else {
+            continue;
+        };
+
+        let stored = stored_shape(&member.stored.config);
+        let part = &destination.part;
+        for (table, column) in removed_masks(&stored, &part.shape.spec, part.mask_key.is_some()) {
+            let mask = stored.0.get(table).and_then(|rules| rules.mask.get(column));
+            removed.extend(mask.map(|mask| (at, table.clone(), column.clone(), mask.clone())));
+        }
+    }
+    if removed.is_empty() {
+        return;
+    }
+
+    // A file whose drops are already described does not wait for the source.
+    let mut described = versions(context.api, &name).await.unwrap_or_default();
+    if !removed.iter().all(|(_, table, column, _)| is_dropped(&described, table, column)) {
+        drop(timeout(DROP_TIMEOUT, Box::pin(barrier(context.api, &name))).await);
+        described = versions(context.api, &name).await.unwrap_or_default();
+    }
+
+    for (at, table, column, mask) in removed {
+        if is_dropped(&described, &table, &column) {
+            let part = &mut spec.destinations[at].part;
+            part.shape.keep_mask(table, column, mask, part.line);
+        }
+    }
+}
