@@ -1,6 +1,7 @@
 //! Handles the tables that are no longer captured under their name: dropped, renamed, deselected,
 //! or without a capture instance.
 
+use highwater_cdc::schema::{At, SchemaHistory};
 use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Job, Name as _, TableJobs};
 use highwater_connector::{ConnectorError, ErrorKind};
@@ -159,6 +160,40 @@ impl SqlServer {
         Ok(())
     }
 
+    /// Reports the drops of tables whose names other captured tables have taken. Consumers that know
+    /// tables by name ignore that. A copy would otherwise keep the former table for good.
+    pub(super) async fn drop_displaced(&mut self, all: &[UserTable]) -> Result<()> {
+        let is_frozen = !self.streams() && self.context.offset.state.is_some();
+        if is_frozen || self.settings.source.is_per_table {
+            return Ok(());
+        }
+
+        for description in self.context.output.history.current() {
+            let Some(id) = &description.identity.id else { continue };
+            let Some(name) = TableName::parse(&description.table) else { continue };
+            let Some(holder) = self.tables.get(&name) else { continue };
+            if self.settings.table_id(holder.instance.source) == *id
+                || all.iter().any(|table| self.settings.table_id(table.object) == *id)
+            {
+                continue;
+            }
+
+            // Without VIEW DEFINITION, a missing table may merely be invisible to the user.
+            if !self.session.connection.one(sql::SEES_DEFINITIONS).await?.flag(0) {
+                return Ok(());
+            }
+
+            let position = self.notice_position(None);
+            let history = &mut self.context.output.history;
+            if is_displaced(history, &description.table, id, (&position, 0)) {
+                let dropped =
+                    history.drop_table(&description.table, Some(id.as_str()), (&position, 0));
+                self.notices.waiting.extend(dropped.map(|drop| Notice::new(&name, position, drop)));
+            }
+        }
+        Ok(())
+    }
+
     /// Tells consumers that no table called `name` exists any more.
     ///
     /// It is reported as dropped only if the user may see all tables. Otherwise the table might
@@ -203,5 +238,46 @@ impl SqlServer {
             self.context.warnings.ask_for_review(DEPARTED, name, text);
         }
         Ok(())
+    }
+}
+
+/// Returns true if the table with this id was last called `table`, and another had that name before `at`.
+fn is_displaced(history: &SchemaHistory, table: &str, id: &str, at: At<'_>) -> bool {
+    let holder = history.previous(table, None, at).and_then(|it| it.identity.id.clone());
+    holder.is_some_and(|holder| holder != id)
+        && history.previous(table, Some(id), at).is_some_and(|own| own.table == table)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::{TableDescription, TableIdentity};
+
+    use super::*;
+
+    fn version(version: u32, id: &str) -> TableDescription {
+        TableDescription {
+            table: "dbo.t".into(),
+            version,
+            from_position: version.to_string(),
+            identity: TableIdentity {
+                id: Some(id.into()),
+                revision: 1,
+                ..TableIdentity::default()
+            },
+            ..TableDescription::default()
+        }
+    }
+
+    #[test]
+    fn the_drop_of_a_displaced_table_leaves_its_successor_alone() {
+        let mut history = SchemaHistory::new(vec![version(1, "old"), version(2, "new")]);
+        assert!(!is_displaced(&history, "dbo.t", "old", ("2", 0)));
+        assert!(!is_displaced(&history, "dbo.t", "new", ("3", 0)));
+        assert!(is_displaced(&history, "dbo.t", "old", ("3", 0)));
+
+        let dropped = history.drop_table("dbo.t", Some("old"), ("3", 0)).unwrap();
+        assert!(dropped.description.identity.is_displaced);
+        assert_eq!(history.newest("dbo.t").unwrap().identity.id.as_deref(), Some("new"));
+        assert_eq!(history.current().len(), 1);
     }
 }

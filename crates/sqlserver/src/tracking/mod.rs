@@ -269,6 +269,7 @@ impl SqlServer {
         for name in &departed {
             self.depart(name, &all).await?;
         }
+        self.drop_displaced(&all).await?;
 
         let Session { database, catalog, .. } = &self.session;
         let first = self.context.offset.first_unread();
