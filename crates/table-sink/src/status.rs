@@ -13,15 +13,16 @@ const MAX_WARNINGS: usize = 10;
 /// The last step of most remedies.
 pub const REQUEST_SNAPSHOT: &str = "request a snapshot of the table";
 
+/// The step before the snapshot that repairs partial rows. A sink does not know the source's engine, so it
+/// names no statement.
+pub const LOG_WHOLE_ROWS: &str = "make the source log whole rows (see docs/applications/webhooks.md#replace-whole-documents), and ";
+
 /// Returns the warning of a copy's defect. `copy` names the copy, as in "topic orders".
 pub fn defect_warning(copy: &str, table: &str, state: &CopyState) -> Option<String> {
     let (cause, preparation) = match state.defect()? {
         Defect::NotAdopted => ("it had other programs' rows", "let the sink remove rows, and "),
         Defect::SkippedChange => ("a change was skipped", "fix the cause, and "),
-        Defect::PartialRow => (
-            "a row was sent without its unchanged values",
-            "make the source log whole rows, as with REPLICA IDENTITY FULL, and ",
-        ),
+        Defect::PartialRow => ("a row was sent without its unchanged values", LOG_WHOLE_ROWS),
         Defect::UnloggedCascade => ("the source ran a foreign key action without logging it", ""),
         Defect::Replaced => (
             "the copy, the table, some changes or the form of the rows were replaced",

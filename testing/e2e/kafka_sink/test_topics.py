@@ -221,12 +221,12 @@ class Topics(BusTest):
         self.sql("UPDATE customers SET card = 'new'")
         self.has("customers", "1|__debezium_unavailable_value|new")
         self.reports("without its unchanged values")
-        self.assertIn("REPLICA IDENTITY FULL", self.verify(code=1))
+        self.assertIn("log whole rows", self.verify(code=1))
 
         self.sql("ALTER TABLE customers REPLICA IDENTITY FULL")
         self.highwater("snapshot", "shop", "public.customers")
         self.mirrors("customers")
-        self.assertNotIn("REPLICA IDENTITY FULL", self.verify() + self.status())
+        self.assertNotIn("log whole rows", self.verify() + self.status())
 
     def test_verify_reads_every_encoding(self):
         registry = start_registry()

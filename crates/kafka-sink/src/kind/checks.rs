@@ -65,7 +65,7 @@ impl<'a> ClusterCheck<'a> {
             self.report_limit(limit, topic);
         }
 
-        for unused in self.settings.adopted_topics.iter().filter(|it| !topics.contains(it)) {
+        for unused in unused_topics(&self.settings.adopted_topics, &topics) {
             self.operator
                 .warn(&format!("{ADOPTED_TOPICS} lists {unused}, which is no table's topic"));
         }
@@ -173,5 +173,26 @@ impl<'a> ClusterCheck<'a> {
         } else {
             self.operator.detail(&text)
         }
+    }
+}
+
+/// Returns the adopted topics that belong to no table. Without `topics`, the source has not listed its
+/// tables, so nothing is known.
+fn unused_topics<'a>(adopted: &'a [String], topics: &[String]) -> Vec<&'a String> {
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    adopted.iter().filter(|topic| !topics.contains(topic)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::unused_topics;
+
+    #[test]
+    fn a_topic_is_unused_only_if_the_tables_are_known() {
+        let adopted = ["orders", "typo"].map(str::to_owned);
+        assert!(unused_topics(&adopted, &[]).is_empty());
+        assert_eq!(unused_topics(&adopted, &adopted[..1]), [&adopted[1]]);
     }
 }

@@ -13,6 +13,7 @@ use highwater_control::kind::{
 };
 use highwater_control::operator::Operator;
 use highwater_control::selection::qualified;
+use highwater_table_sink::internal::LOG_WHOLE_ROWS;
 use highwater_verify::{
     Cause, CopyOptions, Error, Listed, RowTarget, StreamedColumn, StreamedTarget, TableName,
 };
@@ -136,8 +137,8 @@ impl ComparedTopics {
             }
             if findings.has_partial_rows.load(Ordering::Relaxed) {
                 lines.push(format!(
-                    "{table}: the unchanged long values that updates in topic {topic} lack; make the \
-                     source log whole rows, as with REPLICA IDENTITY FULL, and request a snapshot"
+                    "{table}: the unchanged long values that updates in topic {topic} lack; \
+                     {LOG_WHOLE_ROWS}request a snapshot"
                 ));
             }
         }
