@@ -24,40 +24,6 @@ class Cell(NamedTuple):
         return " ".join(self)
 
 
-class KnownFault(NamedTuple):
-    """Cells that fail because of the product. An empty tuple stands for all names."""
-
-    sources: tuple[str, ...]
-    destinations: tuple[str, ...]
-    rules: tuple[str, ...]
-    event: str
-    # A sentence for the manual.
-    effect: str
-
-    def covers(self, cell: Cell) -> bool:
-        lists = zip((self.sources, self.destinations, self.rules), cell, strict=False)
-        return cell.event == self.event and all(not names or name in names for names, name in lists)
-
-
-KNOWN_FAULTS = (
-    KnownFault(
-        (),
-        ("stream",),
-        ("mask", "closed"),
-        "drop-hidden-column",
-        "If you remove the dropped column's mask from a stream, a client that begins again gets the column's earlier "
-        "values. The plan shows this as `reveal`, and needs consent.",
-    ),
-    KnownFault(
-        ("sqlserver",),
-        ("postgres", "mariadb"),
-        (),
-        "rebuild-table",
-        "A database copy of SQL Server keeps the former table as `NAME__old_HASH`, without a warning. Drop it.",
-    ),
-)
-
-
 def all_cells() -> list[Cell]:
     """Returns the combinations whose events can be staged, in the order in which they run."""
     return [

@@ -7,7 +7,7 @@ import unittest
 from contextlib import ExitStack
 
 from testing.e2e.matrix import runner
-from testing.e2e.matrix.cells import KNOWN_FAULTS, all_cells, ci_cells
+from testing.e2e.matrix.cells import all_cells, ci_cells
 from testing.e2e.matrix.clock import TIMEOUT
 from testing.e2e.matrix.compare import Check
 from testing.e2e.matrix.destinations import DESTINATIONS
@@ -23,9 +23,9 @@ def assert_none_failed(results):
 
 
 class Selection(unittest.TestCase):
-    def test_only_the_known_faults_fail_in_the_selection(self):
+    def test_no_cell_fails_in_the_selection(self):
         results = runner.run(ci_cells(), file=runner.RESULTS.with_stem("matrix-selection"))
-        assert_none_failed(it for it in results if not any(fault.covers(it.cell) for fault in KNOWN_FAULTS))
+        assert_none_failed(results)
 
 
 class Cells(unittest.TestCase):

@@ -237,7 +237,5 @@ class Selection(unittest.TestCase):
         for source in SOURCES:
             self.assertLessEqual(source.lacks.keys(), events)
             self.assertLessEqual(source.refusals.keys(), destinations)
-        for fault in cells.KNOWN_FAULTS:
-            self.assertTrue(any(map(fault.covers, cells.all_cells())), fault)
         for event in EVENTS:
             self.assertLessEqual(set(event.destinations), destinations)
