@@ -28,6 +28,9 @@ POSTGRES = f"""
         city text DEFAULT 'PRIVATE-city', size int GENERATED ALWAYS AS (length(email)) STORED);
     CREATE UNIQUE INDEX ON users (lower(email));
     ALTER TABLE entries ADD owner int REFERENCES users;
+    CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS
+        $$BEGIN IF NEW.email = 'PRIVATE-1' THEN RETURN OLD; END IF; RETURN NEW; END$$;
+    CREATE TRIGGER guard BEFORE UPDATE ON users FOR EACH ROW EXECUTE FUNCTION guard();
     CREATE SEQUENCE tickets; SELECT setval('tickets', 70);
     CREATE MATERIALIZED VIEW total AS SELECT sum(amount) FROM payments; CREATE INDEX ON total (sum);
     CREATE TABLE visits (id int PRIMARY KEY, page text) PARTITION BY RANGE (id); CREATE INDEX pages ON visits (page);
@@ -44,7 +47,8 @@ MYSQL = f"""
     CREATE TABLE visits (id int PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 2; {VIEWS}"""
 
 DEFINITIONS = """SELECT definition FROM pg_views WHERE schemaname = 'public';
-    SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef; SELECT pg_get_expr(relpartbound, oid) FROM pg_class"""
+    SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef; SELECT pg_get_expr(relpartbound, oid) FROM pg_class;
+    SELECT prosrc FROM pg_proc WHERE pronamespace = 'public'::regnamespace"""
 
 
 class Promotion(BankTest):
@@ -81,8 +85,9 @@ class Promotion(BankTest):
         self.file.write_text(json.dumps(self.spec))
 
         [named] = re.findall("hidden value: (.*)", self.shell("highwater pipeline plan bank.yaml"))
-        lost = "default public.users.city, partitioning public.notes, view public.boss, view public.of_boss"
-        self.assertEqual(named, f"{lost}, view public.pay.")
+        lost = "default public.users.city, function public.guard(), partitioning public.notes"
+        views = "view public.boss, view public.of_boss, view public.pay"
+        self.assertEqual(named, f"{lost}, trigger guard of public.users, {views}.")
         self.shell("highwater pipeline apply bank.yaml --yes")
         self.follow_views_and_promote()
 
@@ -117,6 +122,12 @@ class Promotion(BankTest):
         self.assertIn("PARTITION BY HASH", self.new.run("SHOW CREATE TABLE visits"))
         self.assertNotIn("PRIVATE", self.new.run("SHOW CREATE TABLE users"))
         self.assertIn("was promoted", self.shell("highwater pipeline apply bank.yaml"))
+
+    def test_a_copy_that_only_excludes_columns_gains_its_views(self) -> None:
+        users = "CREATE TABLE users (id serial PRIMARY KEY, email text);"
+        self.start("postgres", users + VIEWS, exclude_columns=["users.email"])
+        self.assertRegex(self.shell(f"{PROMOTE} --yes"), r"hidden value: .*view public.mail")
+        self.expect_views("large pay")
 
     def test_an_unreadable_sequence_is_refused_while_the_copy_still_follows(self) -> None:
         self.start("postgres", applies=False, mask={"entries.amount": None})

@@ -62,6 +62,25 @@ pub(super) fn refuse_cutover(pipeline: &Pipeline, promotions: &[Marker]) -> Resu
     Ok(())
 }
 
+/// Fails unless the command can read the source's definitions and sequences itself.
+fn require_readable_source(status: &PipelineStatus) -> Result<()> {
+    let url = status.source.as_ref().and_then(|source| source.place.as_deref());
+    let scheme = url.and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
+    if matches!(scheme, Some("postgres" | "postgresql" | "mysql" | "mariadb")) {
+        return Ok(());
+    }
+
+    let what = format!(
+        "a promotion needs the URL of a PostgreSQL, MySQL or MariaDB source, and pipeline {} has none",
+        status.name
+    );
+    Err(refused(
+        &what,
+        "remove the destination from the pipeline, which keeps its tables; then add its triggers and \
+         foreign keys, and set its sequences, by hand",
+    ))
+}
+
 /// The copy that a promotion names.
 pub enum PromotedCopy {
     /// Its promotion is complete.
@@ -83,6 +102,7 @@ impl PromotedCopy {
             return Ok(Self::Done);
         }
 
+        require_readable_source(&status)?;
         options.name = Some(name.to_owned());
         options.destination = Some(destination.to_owned());
         // The target's marker tells whether a cut-over concerns this copy.

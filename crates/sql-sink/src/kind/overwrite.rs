@@ -218,10 +218,16 @@ pub(super) async fn refuse_resumption(
 }
 
 fn stopped_sink_error(endpoint: &Endpoint, protection: &Protection, sink: &str) -> CommandError {
+    let (cause, keeping) = if protection.is_promoted(sink) {
+        ("a promotion", crate::protection::KEEP_PROMOTED)
+    } else {
+        ("a cut-over", "to remove the pipeline, run highwater cutover with --finish")
+    };
     let what =
-        format!("a cut-over has stopped connector {sink}, so applications may be using the target");
-    let advice = "to remove the pipeline, run highwater cutover with --finish; to let the source replace the \
-                  applications' rows, run this line, and then ";
+        format!("{cause} has stopped connector {sink}, so applications may be using the target");
+    let advice = format!(
+        "{keeping}; to let the source replace the applications' rows, run this line, and then "
+    );
     refused(&what, remedy![advice, RETRY, "\n    ", allowing_command(endpoint, protection)])
 }
 

@@ -227,6 +227,8 @@ pub(crate) struct SchemaCopySteps {
     pg_dump: Option<PgDump>,
     /// The way to the views, routines and triggers of a full copy that has shaping rules.
     shaped_source: Option<ShapedSource>,
+    /// The same for a copy that only leaves columns out. It gets those objects when it is promoted.
+    promoted_source: Option<ShapedSource>,
     /// The statement that lets the sink bypass triggers and foreign keys in a PostgreSQL target.
     grant: Option<String>,
 }
@@ -271,13 +273,15 @@ impl SchemaCopySteps {
 
         // The columns that a connector's own rules mask are unknown here, so any object could quote them.
         let is_altered = [config, sink].into_iter().any(|it| has_any_setting(it, &ALTERING_RULES));
-        let shaped_source = match source.engine {
-            _ if !is_full_mirror || shape.is_empty() || is_altered => None,
+        let has_rules = has_column_rules || !shape.is_empty();
+        let mut shaped_source = match source.engine {
+            _ if !is_full_mirror || !has_rules || is_altered => None,
             Engine::Postgres => {
                 Some(ShapedSource::Dump(Box::new(PgDump::of(source).with_roles_of(sink))))
             }
             Engine::MySql => Some(ShapedSource::Catalog),
         };
+        let promoted_source = if shape.is_empty() { shaped_source.take() } else { None };
 
         Some(Self {
             narrowing: narrowing.clone(),
@@ -287,8 +291,17 @@ impl SchemaCopySteps {
                 && table_format(sink).is_none(),
             pg_dump: if is_dumped { Some(PgDump::of(source).with_roles_of(sink)) } else { None },
             shaped_source,
+            promoted_source,
             ..schema
         })
+    }
+
+    /// Lets a copy that only leaves columns out get the views, routines and triggers that fit it.
+    pub(super) fn for_promotion(mut self) -> Self {
+        if self.shaped_source.is_none() {
+            self.shaped_source = self.promoted_source.take();
+        }
+        self
     }
 
     /// Like [`Self::of`], for a source whose connector reads its definitions.
@@ -330,6 +343,7 @@ impl SchemaCopySteps {
             has_database_as_schema: false,
             pg_dump: None,
             shaped_source: None,
+            promoted_source: None,
             grant: if lacks_role { Some(grant) } else { None },
         })
     }

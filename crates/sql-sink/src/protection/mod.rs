@@ -24,6 +24,10 @@ use crate::types::Engine;
 /// The time within which a sink must use a grant.
 const GRANT_LIFETIME: Duration = Duration::from_hours(1);
 
+/// The remedy for a promoted copy's sink that keeps the applications' rows.
+pub(crate) const KEEP_PROMOTED: &str = "repeat highwater pipeline promote if it was interrupted, and otherwise \
+                                        remove this destination from the pipeline";
+
 /// A target table's name, in the form in which it is compared. A sink may fold names.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct ProtectedName(String);
@@ -62,6 +66,7 @@ struct CutoverRow {
     until: i64,
     /// Releases up to 0.4.0 store none.
     id: Option<String>,
+    is_promotion: bool,
 }
 
 /// The effect of a sink's own cut-over on its start.
@@ -188,6 +193,11 @@ impl Protection {
 
     pub(crate) fn own_cutover(&self, sink: &str) -> OwnCutover {
         self.sinks.get(sink).map_or(OwnCutover::None, SinkRows::own_cutover)
+    }
+
+    /// Returns true if the sink's marker is that of a promotion, which `highwater cutover` refuses.
+    pub(crate) fn is_promoted(&self, sink: &str) -> bool {
+        self.sinks.get(sink).and_then(|it| it.cutover.as_ref()).is_some_and(|row| row.is_promotion)
     }
 
     fn cut_over_sinks(&self) -> impl Iterator<Item = (&String, &SinkRows)> {

@@ -498,7 +498,7 @@ impl Copier {
     ) -> Result<Option<CopierPass>> {
         let Self { settings, selection, .. } = self;
         // A pass would mistake the effects of the sink's shaping rules for differences, and undo them.
-        if !settings.selection.shape().is_empty() {
+        if !settings.selection.shape().is_empty() || self.shaped_objects.is_some() {
             return Ok(None);
         }
 

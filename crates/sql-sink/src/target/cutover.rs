@@ -12,7 +12,7 @@ use super::Target;
 use super::checkpoint::OFFSETS;
 use crate::error::{Result, SinkError, stop};
 use crate::protection::statements::{self, ListedSinks};
-use crate::protection::{OwnCutover, Protection};
+use crate::protection::{KEEP_PROMOTED, OwnCutover, Protection};
 use crate::sql::{Statement, literal};
 
 impl Target {
@@ -51,6 +51,10 @@ impl Target {
                 self.execute(protection.first_exemption(&sink, has_run)).await?;
             }
             OwnCutover::None => {}
+            _ if protection.is_promoted(&sink) => {
+                let what = "a promotion has stopped this connector, so applications may be using the target";
+                self.use_grant(&protection, what, KEEP_PROMOTED).await?;
+            }
             _ => {
                 let what = "a cut-over has stopped this connector, so applications may be using the target";
                 let advice = "run highwater cutover with --finish or --apply-changes";

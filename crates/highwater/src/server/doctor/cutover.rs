@@ -33,7 +33,8 @@ pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &K
             NOT_RUNNING,
             "a cut-over has stopped the connector",
             "applications may be using the target, so the connector must stay stopped",
-            "to remove the pipeline, repeat the cut-over's command with --finish",
+            "to remove the pipeline, repeat the cut-over's command with --finish; if the command was \
+             highwater pipeline promote, repeat it as it was",
         );
         findings[index] = note.about(findings[index].subject.clone());
     }

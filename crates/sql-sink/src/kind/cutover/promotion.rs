@@ -63,14 +63,16 @@ impl SqlCutover<'_> {
     ) -> Result<Vec<Rejected>, CommandError> {
         let configs = [&pipeline.source.config, &pipeline.sink.config];
         let endpoints = [&self.source, &self.target];
-        let Some(schema) = SchemaCopySteps::of(endpoints, configs, &self.narrowing) else {
+        let Some(mut schema) = SchemaCopySteps::of(endpoints, configs, &self.narrowing) else {
             self.warn_once("the copy has only columns and keys, because its schema is not copied");
             return Ok(Vec::new());
         };
 
-        // The last stage needs `pg_dump`, so its absence must show while the sink still runs.
-        if stage == Stage::CaughtUp {
-            schema.copier_for(self.log.operator, Stage::Cutover).await?;
+        if stage == Stage::Cutover {
+            schema = schema.for_promotion();
+        } else if let Some(last) = SchemaCopySteps::of(endpoints, configs, &self.narrowing) {
+            // The last stage needs `pg_dump`, so its absence must show while the sink still runs.
+            last.for_promotion().copier_for(self.log.operator, Stage::Cutover).await?;
         }
 
         let mut rejected = Vec::new();

@@ -100,6 +100,9 @@ impl ShapedObjects {
         left_out.extend(self.with_users(&candidates, |entry| {
             entry.phase == DumpPhase::Never || REMOTE_KINDS.contains(&entry.kind.as_str())
         }));
+        let quoting = self.with_users(&candidates, |entry| self.quotes_row(entry, gaps, &left_out));
+        left_out.extend(quoting);
+
         // A materialized view would keep the values that a later rule hides.
         let postponed = self.with_users(&candidates, |entry| {
             entry.kind == MATERIALIZED_VIEW
@@ -117,6 +120,33 @@ impl ShapedObjects {
             }
         }
         [early, late, never]
+    }
+
+    /// Returns true for a trigger function that can show a hidden value. It reads `NEW` and `OLD`, so
+    /// only its triggers name the tables.
+    fn quotes_row(
+        &self,
+        function: &DumpEntry,
+        gaps: &CopyGaps,
+        left_out: &BTreeSet<usize>,
+    ) -> bool {
+        if function.kind != "FUNCTION" || !function.sql.contains(") RETURNS trigger") {
+            return false;
+        }
+
+        let mut has_kept_trigger = false;
+        for (at, trigger) in self.entries.iter().enumerate() {
+            if trigger.kind == "TRIGGER" && mentions(&trigger.sql, bare_name(function)) {
+                // A trigger's entry is named after its table.
+                if gaps.shows_value(&format!("{};\n{}", trigger.name, function.sql)) {
+                    return true;
+                }
+                has_kept_trigger |= !left_out.contains(&at);
+            }
+        }
+
+        // Without a trigger, it may belong to a table that the copy lacks.
+        !has_kept_trigger && gaps.has_constant(&function.sql)
     }
 
     fn with_users(
@@ -279,7 +309,16 @@ impl Copier {
         objects: &ShapedObjects,
         others: &[OtherObject],
     ) -> Result<Script> {
-        let copies = self.namesakes(session).await?;
+        let mut copies = self.namesakes(session).await?;
+        // A column that was excluded after the first copy still exists.
+        for managed in runner.store().managed().await? {
+            let name = copies.full_name(&managed.name);
+            if let Some(copy) = copies.tables.iter_mut().find(|it| it.name == name) {
+                copy.columns
+                    .retain(|it| !it.generated.is_empty() || !managed.withheld.contains(&it.name));
+            }
+        }
+
         let preexisting = runner.store().pipeline().await?.preexisting.unwrap_or_default();
         let script = self.plan_objects(objects, &copies, others, &preexisting).await?;
 

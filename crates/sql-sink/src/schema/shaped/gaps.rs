@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_destination::selection::Selection;
 
-use super::literals::matches_with_value;
+use super::literals::{has_value, matches_with_value};
 use super::{CopiedValues, TableRules};
 use crate::record::TableName;
 use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
@@ -74,12 +74,24 @@ impl CopyGaps {
     fn prevents(&self, sql: &str) -> bool {
         let lower = sql.to_lowercase();
         let is_used = |name: &String| mentions(&lower, &name.to_lowercase());
-        let is_quoted =
-            |name: &String| matches_with_value(self.engine, &lower, &name.to_lowercase());
 
         let mut used = self.tables.iter().filter(|it| is_used(&it.table));
         self.absent_tables.iter().any(is_used)
-            || used.any(|it| it.absent.iter().any(is_used) || it.hidden.iter().any(is_quoted))
+            || used.any(|it| it.absent.iter().any(is_used))
+            || self.shows_value(sql)
+    }
+
+    /// Returns true if `sql` names a table, and matches a hidden or absent column of it with a constant.
+    pub(in crate::schema) fn shows_value(&self, sql: &str) -> bool {
+        let lower = sql.to_lowercase();
+        let used = self.tables.iter().filter(|it| mentions(&lower, &it.table.to_lowercase()));
+        used.flat_map(|it| it.hidden.iter().chain(&it.absent))
+            .any(|name| matches_with_value(self.engine, &lower, &name.to_lowercase()))
+    }
+
+    /// Returns true if `sql` has any constant that could be a row's value.
+    pub(in crate::schema) fn has_constant(&self, sql: &str) -> bool {
+        has_value(self.engine, sql)
     }
 
     /// Returns the positions of the candidates that the copy cannot have.
@@ -92,13 +104,15 @@ impl CopyGaps {
 impl TableGaps {
     fn new(table: &DefinedTable, copy: &DefinedTable, selection: &Selection) -> Self {
         let rules = TableRules::expected(table, selection);
+        let names = [table.name.to_string()];
         let mut absent = Vec::new();
         let mut hidden = rules.tested.clone();
 
         for DefinedColumn { name, generated, .. } in &table.columns {
             let values = rules.values_of(name);
             // A promoted copy can compute a generated column that the rules leave out.
-            let is_left_out = values == CopiedValues::Absent && generated.is_empty();
+            let is_left_out = generated.is_empty()
+                && (values == CopiedValues::Absent || selection.excludes_column(&names, name));
             if is_left_out || copy.column(name).is_none() || rules.names.contains_key(name) {
                 absent.push(name.clone());
             } else if values != CopiedValues::Original {

@@ -11,11 +11,14 @@ const NEUTRAL: [&str; 4] = ["''", "'{}'", "'[]'", "0"];
 const TEXT_FUNCTIONS: [&str; 4] = ["lower", "upper", "btrim", "md5"];
 
 /// The operators and keywords that match a column with a value.
-const MATCHING: [&str; 6] = ["=", "~", "in", "like", "ilike", "distinct"];
+const MATCHING: [&str; 10] =
+    ["=", "~", "@", "in", "like", "ilike", "regexp", "rlike", "distinct", "when"];
 
 /// The other tokens that can be between a column and that value.
-const CONNECTING: [&str; 12] =
-    ["(", ")", "[", ":", "!", "*", "\"", "`", "any", "array", "not", "varying"];
+const CONNECTING: [&str; 22] = [
+    "(", ")", "[", ":", "!", "*", "\"", "`", ",", ".", "-", "#", "<", ">", "all", "any", "array",
+    "e", "is", "not", "operator", "varying",
+];
 
 /// Splits SQL into words, quoted texts and symbols.
 fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str> {
@@ -66,30 +69,49 @@ pub(super) fn matches_with_value(engine: Engine, sql: &str, column: &str) -> boo
 
 fn is_followed_by_value(engine: Engine, sql: &str) -> bool {
     let mut is_matched = false;
-    let mut previous = "";
+    let mut previous = ["", ""];
     for token in tokens(engine, sql) {
-        if is_constant(token) && !NEUTRAL.contains(&token) {
-            return is_matched;
+        // The body of a MySQL routine can have a text in double quotes.
+        let is_value = is_constant(token) || engine == Engine::MySql && token.starts_with('"');
+        if is_value && is_matched && !NEUTRAL.contains(&token) {
+            return true;
         }
 
-        // `<>` matches a value, but `<=` and `>=` only limit a range.
-        let is_range = token == "=" && matches!(previous, "<" | ">");
-        if is_one_of(&MATCHING, token) && !is_range || [previous, token] == ["<", ">"] {
+        // A constant before the operator selects a part of the column, as in `profile ->> 'phone'`.
+        if is_matching(previous[1], token) {
             is_matched = true;
-        } else {
-            // A type follows `::`, and MySQL names a text's character set with an underscore.
-            let is_type = previous == ":" || token.starts_with("_utf8");
-            let is_in_list = is_matched && (token == "," || NEUTRAL.contains(&token));
-            let is_connecting = is_one_of(&CONNECTING, token)
-                || is_one_of(&["<", ">", "is", "from", "all"], token)
-                    && (is_matched || token != "from");
-            if !is_type && !is_in_list && !is_connecting {
-                return false;
-            }
+        } else if !is_value && !is_connecting(previous, token) {
+            return false;
         }
-        previous = token;
+        previous = [previous[1], token];
     }
     false
+}
+
+/// Returns true if `token` completes an operator that matches a value. `<=` and `>=` only limit a range.
+fn is_matching(previous: &str, token: &str) -> bool {
+    match (previous, token) {
+        ("<" | ">", "=") => false,
+        ("<" | "=", ">") => true,
+        _ => is_one_of(&MATCHING, token),
+    }
+}
+
+/// Returns true if `token` can be between a column and its value, after the tokens `previous`.
+fn is_connecting(previous: [&str; 2], token: &str) -> bool {
+    match previous {
+        // This is a type, or the schema of an extension's operator, as in `OPERATOR(public.=)`.
+        [_, ":"] => true,
+        [word, "("] if word.eq_ignore_ascii_case("operator") => true,
+        [schema, "."] => !schema.is_empty(),
+        [_, word] if word.eq_ignore_ascii_case("distinct") => true,
+        // MySQL names a text's character set with an underscore.
+        _ => {
+            token.starts_with("_utf8")
+                || is_one_of(&CONNECTING, token)
+                || is_one_of(&TEXT_FUNCTIONS, token)
+        }
+    }
 }
 
 /// Returns true if `sql` ends with a text and `=`, apart from casts and a column's qualifiers.
@@ -115,12 +137,21 @@ mod tests {
             ("IF NEW.email IS DISTINCT FROM 'a@b' THEN", true),
             ("WHERE ('a@b'::text = u.email)", true),
             ("WHERE email IN (7, 8)", true),
+            ("WHERE (email OPERATOR(extensions.=) 'a@b'::extensions.citext)", true),
+            ("WHERE ((email ->> 'home'::text) = 'a@b'::text)", true),
+            ("WHERE (split_part(email, '@'::text, 2) = 'b'::text)", true),
+            ("WHERE email = lower(E'a@b')", true),
+            ("CASE email WHEN 'a@b' THEN 1 END", true),
+            ("USING (email = current_setting('app.user'))", false),
+            ("SET email = lower(email), kind = 'b'", false),
+            ("SELECT email ->> 'home' AS home FROM u WHERE id = 1", false),
             ("SELECT email, 'a' FROM u WHERE kind = 'b'", false),
             ("WHERE email <> '' AND kind = 'b'", false),
             ("WHERE email >= 10 OR email = other", false),
         ] {
             assert_eq!(matches_with_value(Engine::Postgres, sql, "email"), expected, "{sql}");
         }
+        assert!(matches_with_value(Engine::MySql, r#"IF NEW.email <=> "a@b" THEN"#, "email"));
     }
 
     #[test]
