@@ -17,6 +17,8 @@ pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 
 /// The largest record, whatever its topic allows. Brokers accept requests of 100 MiB by default.
 const MAX_RECORD_BYTES: usize = 64 << 20;
+const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
+
 const IN_FLIGHT_BYTES: usize = 8 << 20;
 const FETCH_BYTES: u32 = 1 << 20;
 
@@ -34,10 +36,17 @@ pub(crate) struct RemoteTopic {
     pub(crate) is_compacted: bool,
     /// Whether retention deletes old records.
     pub(crate) expires: bool,
+    /// Whether compaction is delayed, so that consumers get every change.
+    has_compaction_lag: bool,
     pub(crate) max_record_bytes: usize,
 }
 
 impl RemoteTopic {
+    /// Returns true if consumers can rely only on the last record of each key.
+    pub(crate) const fn keeps_only_latest(&self) -> bool {
+        self.is_compacted && !self.has_compaction_lag
+    }
+
     /// Fails if the topic rejects the records of `table`, which has no key.
     pub(crate) fn admit_keyless(&self, table: &str) -> Result<()> {
         if !self.is_compacted {
@@ -106,6 +115,7 @@ impl TargetCluster {
             partitions: topic.partitions,
             is_compacted: policy.contains("compact"),
             expires: policy.contains("delete"),
+            has_compaction_lag: config.get(MIN_COMPACTION_LAG).is_some_and(|lag| lag != "0"),
             max_record_bytes: max_record_bytes(&config),
         }))
     }

@@ -119,14 +119,43 @@ pub(crate) struct TopicState {
     /// The state topic of another sink whose keys the last snapshot has left in the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) other_state_topic: Option<String>,
+    /// Whether a stop of the table has left out changes since its last whole read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) needs_catch_up: bool,
 }
 
 impl TopicState {
     pub(crate) fn apply(&mut self, event: CopyEvent) {
+        if self.copy.is_reading() && matches!(event, CopyEvent::SnapshotEnded(_)) {
+            self.needs_catch_up = false;
+        }
         self.copy.apply(event);
         if !self.copy.is_reading() {
             self.snapshot_from = None;
         }
+    }
+
+    /// Returns true if the end of a later read would remove the keys of deleted rows. A command may be
+    /// waiting for a running read, and must show its error, unless that read is a catch-up.
+    pub(crate) fn can_stop_alone(&self) -> bool {
+        self.owned_until.is_some()
+            && !self.content.key.is_empty()
+            && (self.needs_catch_up || !self.copy.is_reading())
+    }
+
+    /// Notes that the table's changes are left out from now on.
+    pub(crate) fn stop(&mut self) {
+        self.apply(CopyEvent::Damaged(Defect::SkippedChange));
+        self.needs_catch_up = true;
+    }
+
+    /// Returns the defect for which the sink requests a read by itself.
+    pub(crate) fn reason_to_read(&self, is_stopped: bool) -> Option<Defect> {
+        if self.copy.defect() == Some(Defect::Replaced) {
+            return Some(Defect::Replaced);
+        }
+        let is_due = self.needs_catch_up && !is_stopped && !self.content.is_dropped;
+        is_due.then_some(Defect::SkippedChange)
     }
 
     fn parse(json: &[u8]) -> serde_json::Result<Self> {
@@ -308,6 +337,33 @@ mod tests {
 
         state.apply(CopyEvent::Damaged(Defect::SkippedChange));
         assert_eq!(state.snapshot_from, None);
+    }
+
+    #[test]
+    fn only_a_whole_read_after_the_stop_catches_up() {
+        let mut state = reading_under_an_earlier_release("null");
+        state.stop();
+        state.apply(CopyEvent::SnapshotEnded(None));
+        assert_eq!(state.snapshot_from, None);
+        assert_eq!(state.reason_to_read(true), None);
+
+        let mut state = TopicState::parse(&serde_json::to_vec(&state).unwrap()).unwrap();
+        state.apply(CopyEvent::SnapshotBegan);
+        assert_eq!(state.reason_to_read(false), Some(Defect::SkippedChange));
+
+        state.apply(CopyEvent::SnapshotEnded(None));
+        assert_eq!(state.reason_to_read(false), None);
+        assert!(state.copy.is_complete());
+    }
+
+    #[test]
+    fn a_table_stops_alone_only_if_a_read_can_remove_its_keys() {
+        let mut state = after(|_| {});
+        assert!(state.can_stop_alone());
+        assert!(!reading_under_an_earlier_release("null").can_stop_alone());
+        state.owned_until = None;
+        assert!(!state.can_stop_alone());
+        assert!(!after(|it| it.key.clear()).can_stop_alone());
     }
 
     #[test]

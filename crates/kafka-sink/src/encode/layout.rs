@@ -32,6 +32,13 @@ impl ChangedRows<'_> {
     pub(crate) const fn is_partial(&self) -> bool {
         self.is_partial
     }
+
+    /// Drops the old row, which a read would not have. Returns `None` for a delete.
+    pub(crate) fn into_new_row(mut self) -> Option<Self> {
+        self.before = None;
+        self.is_key_changed = false;
+        self.after.is_some().then_some(self)
+    }
 }
 
 pub(crate) struct TopicLayout {

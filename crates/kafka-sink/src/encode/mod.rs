@@ -20,7 +20,7 @@ use highwater_connector::{
     ColumnStates, Hw, LogRecord, NEW_KEY_HEADER, OLD_KEY_HEADER, Problem, STATES_HEADER,
     SchemaAndValue, TableDescription, Value,
 };
-use highwater_data::{AvroConverter, DataError, JsonConverter, JsonOptions, Role};
+use highwater_data::{Converter, DataError, JsonConverter, JsonOptions, Role};
 use highwater_kafka::OutgoingRecord;
 
 use self::describe::LayoutContext;
@@ -55,14 +55,19 @@ pub(crate) fn plain_json() -> Result<JsonConverter> {
     JsonConverter::new(options).map_err(|error| CODES.interrupted(error.to_string()))
 }
 
+fn avro_converter(settings: &KafkaSinkSettings, role: Role) -> Result<Option<Converter>> {
+    let avro = settings.avro(role).map_err(invalid_setting)?;
+    Ok(avro.map(Box::new).map(Converter::Avro))
+}
+
 pub(crate) struct TopicEncoder {
     settings: Arc<KafkaSinkSettings>,
     format: Format,
     json: JsonEncoder,
     values: ValuesEncoder,
     plain_json: JsonConverter,
-    avro_keys: Option<AvroConverter>,
-    avro_values: Option<AvroConverter>,
+    avro_keys: Option<Converter>,
+    avro_values: Option<Converter>,
     /// The headers that every record has.
     headers: Vec<(Cow<'static, str>, Bytes)>,
 }
@@ -87,11 +92,18 @@ impl TopicEncoder {
             json: JsonEncoder::new(format.clone()),
             values: ValuesEncoder::new(format.clone()),
             plain_json: plain_json()?,
-            avro_keys: settings.avro(Role::Key).map_err(invalid_setting)?,
-            avro_values: settings.avro(Role::Value).map_err(invalid_setting)?,
+            avro_keys: avro_converter(settings, Role::Key)?,
+            avro_values: avro_converter(settings, Role::Value)?,
             headers: headers.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
             format,
         })
+    }
+
+    /// Returns true if `error` is the registry's verdict on one schema, and not on the login or the URL.
+    pub(crate) fn is_refused_schema(&self, error: &DataError) -> bool {
+        let mut converters = self.avro_keys.iter().chain(&self.avro_values);
+        matches!(error, DataError::RegistryRefused(_))
+            && !converters.any(Converter::has_misconfigured_registry)
     }
 
     pub(crate) fn layout(
@@ -226,7 +238,7 @@ impl TopicEncoder {
     }
 
     async fn key(&mut self, layout: &TopicLayout, row: &[Cell<'_>]) -> EncodeResult<Option<Bytes>> {
-        let Some(avro) = &self.avro_keys else {
+        let Some(Converter::Avro(avro)) = &self.avro_keys else {
             return self.json.key(&layout.schema, row, None).map_err(unfit);
         };
         let Some(key) = self.values.key(&layout.schema, row, None).map_err(unfit)? else {
@@ -257,8 +269,10 @@ impl TopicEncoder {
 
         let SchemaAndValue { schema, value } = self.values.value(change, states).map_err(unfit)?;
         match &self.avro_values {
-            Some(avro) => avro.from_connect(&layout.topic, schema.as_ref(), &value).await,
-            None => self.plain_json.from_connect(schema.as_ref(), &value),
+            Some(Converter::Avro(avro)) => {
+                avro.from_connect(&layout.topic, schema.as_ref(), &value).await
+            }
+            _ => self.plain_json.from_connect(schema.as_ref(), &value),
         }
     }
 
@@ -272,7 +286,7 @@ impl TopicEncoder {
         const BEFORE_ROW: &str = r#"{"before":null,"after":"#;
 
         let op = Op::Read(row);
-        let Some(avro) = &self.avro_values else {
+        let Some(Converter::Avro(avro)) = &self.avro_values else {
             let omitted =
                 row.iter().zip(&layout.names).filter(|(cell, _)| **cell == Cell::Unchanged);
             states.unchanged.extend(omitted.map(|(_, name)| name.clone()));

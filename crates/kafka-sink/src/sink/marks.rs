@@ -50,6 +50,14 @@ impl Publisher {
             return Ok(());
         }
 
+        // Each of these may have removed the cause of a stop, and a read must get all its rows.
+        if matches!(
+            kind,
+            TableEvent::SnapshotBegin | TableEvent::Truncate | TableEvent::SchemaChange
+        ) {
+            self.resume(&layout.topic);
+        }
+
         let topic = self.open(&layout).await?;
         match kind {
             TableEvent::SnapshotBegin => self.begin_snapshot(&topic, round).await,

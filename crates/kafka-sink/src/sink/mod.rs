@@ -2,11 +2,13 @@
 //!
 //! This file claims the checkpoint. `publisher` applies the trail through `transaction`, and `topics`
 //! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
-//! vanished keys. `upkeep` repairs replaced topics, and `status` reports the other defects.
+//! vanished keys. `stops` leaves out a table with a rejected row. `upkeep` repairs replaced and stopped
+//! topics, and `status` reports the defects.
 
 mod marks;
 mod publisher;
 mod status;
+mod stops;
 mod sweep;
 #[cfg(test)]
 mod tests;

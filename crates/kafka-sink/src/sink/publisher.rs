@@ -1,6 +1,6 @@
 //! Applies batches of the trail to the topics.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -18,12 +18,13 @@ use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Writte
 use highwater_kafka::{OutgoingRecord, partition_of};
 use highwater_table_sink::internal::{Defect, decode_entry, describe};
 
+use super::stops::{EncodeFailure, TableStop};
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
 use super::upkeep::TopicUpkeep;
 use super::{TrailItem, status};
 use crate::cluster::MAX_MESSAGE_BYTES;
-use crate::encode::{TopicEncoder, TopicLayout};
+use crate::encode::{ChangedRows, TopicEncoder, TopicLayout};
 use crate::error::{CODES, Result, bad_record, for_task};
 use crate::state::StateKey;
 
@@ -43,6 +44,8 @@ pub(crate) struct Publisher {
     pub(super) upkeep: TopicUpkeep,
     /// The topics that have records in the open transaction.
     pub(super) uncommitted: HashSet<Arc<str>>,
+    /// The stopped tables, by their topics.
+    pub(super) stops: BTreeMap<String, TableStop>,
     pub(super) swept_rows: u64,
     rows: u64,
     /// The error of the last record that `prepare` has taken.
@@ -69,17 +72,22 @@ fn wire_size(record: &OutgoingRecord) -> usize {
     BATCH_OVERHEAD + contents.chain(headers).sum::<usize>()
 }
 
-fn encoding_error(subject: &str, error: DataError) -> ConnectorError {
+fn encoding_failure(encoder: &TopicEncoder, subject: &str, error: &DataError) -> EncodeFailure {
     let what = format!("{subject} cannot be encoded: {error}");
     if matches!(error, DataError::Unfit(_)) {
-        return bad_record(
-            what,
-            "choose a format or value mode that can express it, or exclude its column or table",
-        );
+        let remedy =
+            "choose a format or value mode that can express it, or exclude its column or table";
+        return EncodeFailure::Row { what, remedy: remedy.to_owned() };
     }
+
     let remedy =
         format!("check the registry, its login and the subject's compatibility; {TASK_RETRIES}");
-    ConnectorError { remedy, ..CODES.interrupted(what) }
+    let retried = ConnectorError { remedy, ..CODES.interrupted(what) };
+    if encoder.is_refused_schema(error) {
+        EncodeFailure::Schema(retried)
+    } else {
+        EncodeFailure::Other(retried)
+    }
 }
 
 /// Returns the number of entries to process at once. A mark (a record without a row) may have to
@@ -119,6 +127,7 @@ impl Publisher {
             transaction,
             upkeep: TopicUpkeep::default(),
             uncommitted: HashSet::new(),
+            stops: BTreeMap::new(),
             swept_rows: 0,
             rows: 0,
             rejection: None,
@@ -210,26 +219,18 @@ impl Publisher {
                 self.topics.note_defect(Some(child), Defect::UnloggedCascade);
             }
         }
-        if is_cascade_only(record) {
+        if is_cascade_only(record) || self.leaves_out(record, event, layout) {
             return Ok(());
         }
 
-        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
-        let encoded = encoder.encode(layout, record, event, &rows).await;
-        let records = encoded.map_err(|error| encoding_error(&layout.subject(&rows), error))?;
-
         let limit = topic.remote.max_record_bytes;
-        if let Some(size) = records.iter().map(wire_size).find(|size| *size > limit) {
-            let subject = layout.subject(&rows);
-            let what = format!(
-                "{subject} needs {size} bytes, but topic {} accepts only {limit}",
-                layout.topic
-            );
-            return Err(bad_record(
-                what,
-                &format!("raise the topic's {MAX_MESSAGE_BYTES}, or exclude the large column"),
-            ));
-        }
+        let encoded = self.encode(record, event, layout, &rows, limit).await;
+        let records = match encoded {
+            Ok(records) => records,
+            Err(failure) => {
+                return Box::pin(self.stop_table(record, event.hw.clone(), &topic, failure)).await;
+            }
+        };
 
         for mut record in records {
             // Records without a key stay in one partition, and so in order.
@@ -247,6 +248,36 @@ impl Publisher {
         Ok(())
     }
 
+    /// Returns the records of one change, each of at most `limit` bytes.
+    pub(super) async fn encode(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: &TopicLayout,
+        rows: &ChangedRows<'_>,
+        limit: usize,
+    ) -> Result<Vec<OutgoingRecord>, EncodeFailure> {
+        let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)
+            .map_err(EncodeFailure::Other)?;
+        let encoded = encoder.encode(layout, record, event, rows).await;
+        let records = match encoded {
+            Ok(records) => records,
+            Err(error) => return Err(encoding_failure(encoder, &layout.subject(rows), &error)),
+        };
+
+        if let Some(size) = records.iter().map(wire_size).find(|size| *size > limit) {
+            let subject = layout.subject(rows);
+            let what = format!(
+                "{subject} needs {size} bytes, but topic {} accepts only {limit}",
+                layout.topic
+            );
+            let remedy =
+                format!("raise the topic's {MAX_MESSAGE_BYTES}, or exclude the large column");
+            return Err(EncodeFailure::Row { what, remedy });
+        }
+        Ok(records)
+    }
+
     /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that.
     async fn skip(&mut self, entry: &Entry<TrailItem>, error: ConnectorError) -> Result<()> {
         if let Err(error) = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await
@@ -260,7 +291,7 @@ impl Publisher {
     }
 
     pub(super) fn publish_status(&self) {
-        let facts = status::facts(&self.topics, &self.reporter, self.swept_rows);
+        let facts = status::facts(&self.topics, &self.stops, &self.reporter, self.swept_rows);
         self.reporter.publish(self.rows, facts);
     }
 }
@@ -337,6 +368,7 @@ impl Destination for Publisher {
     async fn check(&mut self, round: &mut Round, _traffic: Traffic) -> Result<()> {
         if !round.is_open() && self.upkeep.is_due() {
             self.find_replaced_topics().await?;
+            Box::pin(self.probe_stops()).await?;
             self.request_reads(round).await?;
             self.forget_stale_adoptions();
             if self.topics.has_changes() {

@@ -1,21 +1,32 @@
 //! The facts and warnings of the sink's status. No I/O.
 
-use highwater_cdc::source::internal::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW};
-use highwater_connector::Fact;
+use std::collections::BTreeMap;
+
+use highwater_cdc::source::internal::warning_code::{COPY_INCOMPLETE, NEEDS_REVIEW, TABLE_STOPPED};
+use highwater_connector::text::hide_row_data;
+use highwater_connector::{Fact, name_parts, qualified_name};
 use highwater_destination::Reporter;
 use highwater_destination::internal::rebuilds_of;
 use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT, defect_warning};
 
+use super::stops::TableStop;
 use super::topics::TopicSet;
 use crate::settings::keys::ADOPTED_TOPICS;
 use crate::state::TopicState;
 
 const RECREATE: &str = "delete the topic, which the sink then creates and fills again";
 
-pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> Vec<Fact> {
+pub(super) fn facts(
+    topics: &TopicSet,
+    stops: &BTreeMap<String, TableStop>,
+    reporter: &Reporter,
+    swept_rows: u64,
+) -> Vec<Fact> {
     let departed = reporter.departed_tables();
     let rebuilds = rebuilds_of(reporter);
     let mut status = CopyStatus::with_commands(rebuilds.pipeline());
+    let mut stopped = Vec::new();
+    let mut causes = serde_json::Map::new();
 
     for (topic, state) in topics.states() {
         let table = state.content.table.as_str();
@@ -23,7 +34,15 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
             continue;
         }
 
-        add_defect(&mut status, topic, state);
+        if state.needs_catch_up {
+            let text = stop_warning(table, stops.get(topic));
+            // `verify` and `repair` repeat the cause to any operator.
+            causes.insert(without_container(table), hide_row_data(&text).into());
+            stopped.push(table);
+            status.warn(TABLE_STOPPED, table, text);
+        } else {
+            add_defect(&mut status, topic, state);
+        }
         status.add_kept_rows(table, &state.copy);
         if let Some(other) = &state.other_state_topic {
             status.warn(COPY_INCOMPLETE, table, format!(
@@ -43,7 +62,38 @@ pub(super) fn facts(topics: &TopicSet, reporter: &Reporter, swept_rows: u64) -> 
             ));
         }
     }
-    status.into_facts(swept_rows)
+
+    let mut facts = status.into_facts(swept_rows);
+    if !stopped.is_empty() {
+        let list = stopped.join(", ");
+        match facts.iter_mut().find(|(name, _)| *name == "tables_incomplete") {
+            Some((_, others)) => others.extend([", ", list.as_str()]),
+            None => facts.push(("tables_incomplete", list.clone())),
+        }
+        facts.push(("tables_stopped", list));
+        facts.push(("stop_causes", serde_json::Value::Object(causes).to_string()));
+    }
+    facts
+}
+
+fn without_container(table: &str) -> String {
+    match &name_parts(table)[..] {
+        [.., schema, name] => qualified_name(schema, name),
+        _ => table.to_owned(),
+    }
+}
+
+fn stop_warning(table: &str, stop: Option<&TableStop>) -> String {
+    let Some(TableStop { cause, .. }) = stop else {
+        return format!(
+            "table {table} was stopped by an error, and is read again within an hour; to read it at \
+             once, {REQUEST_SNAPSHOT}"
+        );
+    };
+    format!(
+        "table {table} is stopped while the others continue, and is read again when this cause is \
+         gone: {cause}"
+    )
 }
 
 /// Reports a topic's defect. Its table counts as incomplete only if a snapshot would help.

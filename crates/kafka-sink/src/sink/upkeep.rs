@@ -78,13 +78,15 @@ impl Publisher {
         );
     }
 
-    /// Requests reads only for replaced topics, because consumers get every row of a read as a record.
+    /// Requests reads only for replaced and resumed topics, because consumers get every row of a read.
     pub(super) async fn request_reads(&mut self, round: &Round) -> Result<()> {
         let departed = self.reporter.departed_tables();
         let mut wanted = BTreeMap::new();
-        for TopicState { content, copy, .. } in self.topics.states().values() {
-            if copy.defect() == Some(Defect::Replaced) && !departed.contains(&content.table) {
-                wanted.insert(content.table.clone(), Defect::Replaced);
+        for (topic, state) in self.topics.states() {
+            if let Some(defect) = state.reason_to_read(self.stops.contains_key(topic))
+                && !departed.contains(&state.content.table)
+            {
+                wanted.insert(state.content.table.clone(), defect);
             }
         }
 

@@ -1,0 +1,150 @@
+//! Stops only the table whose row its compacted topic rejects, and ends the stop with its cause.
+//!
+//! The topic's state stores that it needs a catch-up: a read, whose end also removes the keys that were
+//! deleted meanwhile. The cause is kept in memory, so a new task requests that read at once.
+
+use std::sync::Arc;
+
+use highwater_cdc::decode::ChangeEvent;
+use highwater_connector::{ConnectorError, ErrorKind, Hw, LogRecord, SinkRecord};
+use highwater_destination::internal::rebuilds_of;
+use highwater_table_sink::internal::Defect;
+
+use super::publisher::Publisher;
+use super::topics::OpenTopic;
+use crate::encode::{ChangedRows, TopicLayout};
+use crate::error::{Result, bad_record};
+use crate::state::TopicState;
+
+/// The reason why a change has no records.
+pub(super) enum EncodeFailure {
+    /// The row is too large, or the format cannot express it.
+    Row { what: String, remedy: String },
+    /// The registry has refused the table's schema.
+    Schema(ConnectorError),
+    /// The cause affects all tables.
+    Other(ConnectorError),
+}
+
+/// The reason why a table's rows are left out.
+#[derive(Clone)]
+pub(super) struct TableStop {
+    /// The error and its remedy.
+    pub(super) cause: String,
+    /// The latest change of the rejected row.
+    record: LogRecord,
+    hw: Hw,
+    layout: Arc<TopicLayout>,
+}
+
+impl Publisher {
+    /// Returns true if the change's table is stopped. Keeps a later change of the rejected row, which
+    /// may have corrected it.
+    pub(super) fn leaves_out(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: &Arc<TopicLayout>,
+    ) -> bool {
+        let Some(stop) = self.stops.get_mut(&*layout.topic) else { return false };
+        if stop.record.key == record.key {
+            stop.record.clone_from(record);
+            stop.hw.clone_from(&event.hw);
+            stop.layout = Arc::clone(layout);
+        }
+        true
+    }
+
+    /// Returns true if a read can replace the changes that a stop would leave out.
+    fn can_catch_up(&self, topic: &OpenTopic) -> bool {
+        let rebuilds = rebuilds_of(&self.reporter);
+        let state = self.topics.states().get(&topic.remote.name);
+        // A rebuild applies new masks and filters, and would count as finished without its rows.
+        topic.remote.keeps_only_latest()
+            && state.is_some_and(TopicState::can_stop_alone)
+            && rebuilds.pipeline().is_some()
+            && !rebuilds.is_requested(&topic.layout.content.table)
+    }
+
+    /// Stops the table of a rejected change, unless `errors.tolerance` skips it. Fails if the table
+    /// cannot stop alone.
+    pub(super) async fn stop_table(
+        &mut self,
+        record: &LogRecord,
+        hw: Hw,
+        topic: &OpenTopic,
+        failure: EncodeFailure,
+    ) -> Result<()> {
+        let can_catch_up = self.can_catch_up(topic);
+        let cause = match failure {
+            EncodeFailure::Row { what, remedy } => {
+                let cause = format!("{what}; correct the row in the source, or {remedy}");
+                let error = bad_record(what, &remedy);
+                if !can_catch_up {
+                    return Err(error);
+                }
+
+                let reported = self.context.report(&SinkRecord::raw(record.clone()), error).await;
+                let Err(error) = reported else {
+                    self.topics
+                        .note_defect(Some(&topic.layout.content.table), Defect::SkippedChange);
+                    return Ok(());
+                };
+                if error.kind != ErrorKind::Data {
+                    return Err(error);
+                }
+                cause
+            }
+            EncodeFailure::Schema(error) if can_catch_up => {
+                format!("{}; change the subject's compatibility level, or the table", error.what)
+            }
+            EncodeFailure::Schema(error) | EncodeFailure::Other(error) => return Err(error),
+        };
+
+        let layout = Arc::clone(&topic.layout);
+        let stop = TableStop { cause, record: record.clone(), hw, layout };
+        self.stops.insert(topic.remote.name.clone(), stop);
+        self.topics.edit(&topic.remote.name, TopicState::stop);
+        Ok(())
+    }
+
+    /// Lets the rows of a stopped table pass again. Its topic is reopened, because the limit may be new.
+    pub(super) fn resume(&mut self, topic: &str) {
+        if self.stops.remove(topic).is_some() {
+            self.topics.open.remove(topic);
+        }
+    }
+
+    /// Resumes the tables whose causes are gone.
+    pub(super) async fn probe_stops(&mut self) -> Result<()> {
+        for (topic, stop) in self.stops.clone() {
+            if !self.topics.states().contains_key(&topic) || !self.is_rejected(&stop).await? {
+                self.resume(&topic);
+                self.publish_status();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if a read would still fail at the rejected row. Sends nothing.
+    async fn is_rejected(&mut self, stop: &TableStop) -> Result<bool> {
+        let TableStop { record, hw, layout, .. } = stop;
+        let Some(remote) = self.topics.cluster.describe(&layout.topic).await? else {
+            return Ok(false);
+        };
+
+        let LogRecord { offset, key, value, headers, .. } = record;
+        let decoded = ChangeEvent::decode_with(
+            hw.clone(),
+            *offset,
+            key.as_deref(),
+            value.as_deref(),
+            headers,
+        );
+        let Ok(event) = decoded else { return Ok(false) };
+        let Some(row) = layout.rows(&event).ok().and_then(ChangedRows::into_new_row) else {
+            return Ok(false);
+        };
+        Ok(self.encode(record, &event, layout, &row, remote.max_record_bytes).await.is_err())
+    }
+}

@@ -1,0 +1,53 @@
+"""A row that a compacted topic rejects stops only its table, which catches up when the cause is gone."""
+
+# suite: full
+
+from testing.e2e.kafka_sink.bus import BusTest
+from testing.support.waiting import wait_until
+
+SMALL = {"kafka.topic.config.max.message.bytes": 2000}
+STOPPED = "table public.orders is stopped while the others continue"
+
+
+class StoppedTables(BusTest):
+    def send_large_row(self, settings):
+        self.start_bus()
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
+        self.deliver(settings)
+        self.mirrors("orders")
+        self.sql("INSERT INTO orders VALUES (2, repeat('x', 3000))")
+
+    def stop_orders(self):
+        self.send_large_row(SMALL)
+        self.reports(STOPPED)
+        self.sql("DELETE FROM orders WHERE id = 1; INSERT INTO orders VALUES (3, 'later')")
+        self.sql("UPDATE salaries SET amount = 'raised'")
+        self.mirrors("salaries")
+        self.has("orders", "1|old order")
+
+    def catches_up(self):
+        self.mirrors("orders")
+        wait_until("the stop has ended", lambda: "tables_stopped" not in self.status(), 120, 0.2, self.status)
+        self.verify()
+
+    def test_a_raised_limit(self):
+        self.stop_orders()
+        self.bus.run("highwater topic set bus.orders max.message.bytes=100000").check_returncode()
+        self.catches_up()
+
+    def test_a_corrected_row(self):
+        self.stop_orders()
+        self.sql("UPDATE orders SET note = 'short' WHERE id = 2")
+        self.catches_up()
+
+    def test_a_kill_finds_the_cause_again(self):
+        self.stop_orders()
+        self.restart()
+        self.reports(STOPPED)
+        self.sql("DELETE FROM orders WHERE id = 2")
+        self.catches_up()
+
+    def test_a_topic_that_keeps_every_change_stops_the_destination(self):
+        self.send_large_row(SMALL | {"kafka.topic.config.cleanup.policy": "delete"})
+        self.reports("KAFKA_SINK_RECORD_REJECTED")
+        self.assertIn("FAILED", self.status())
