@@ -281,3 +281,23 @@ class Commands(CutoverTest):
         target.run("ALTER TABLE e DROP CONSTRAINT small_e")
         self.command("cutover", source, target)
         self.assertEqual(target.run("SELECT max(n) FROM e"), "300")
+
+    def test_the_audit_skips_a_stopped_table(self):
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        source.run(f"{TABLE.format('e')}; {TABLE.format('f')}")
+        settings = ["table.isolation.enabled=true", "audit.enabled=true", "audit.interval.ms=1000"]
+        settings.append("audit.busy.percent=100")
+        self.replicate(source, target, " --sink-set ".join(["--until-caught-up", *settings]))
+        [sink] = [name for name in self.server.rest("GET", "/connectors") if name != source.name]
+        target.run(CHECK.format("e"))
+        source.run("INSERT INTO e VALUES (3, 300)")
+
+        def audit():
+            return self.server.rest("GET", f"/highwater/v1/connectors/{sink}/overview").get("audit") or {}
+
+        # The stop restarts the task, and the audit pauses until that has run steadily.
+        wait_until("the audit skips the table", lambda: "has stopped it" in str(audit()), 180, 0.5, audit)
+        self.assertEqual(audit()["different"], 0)
+
+        target.run("ALTER TABLE e DROP CONSTRAINT small_e")
+        wait_until("both tables match", lambda: audit().get("matched") == 2, 180, 0.5, audit)
