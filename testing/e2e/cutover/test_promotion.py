@@ -129,6 +129,15 @@ class Promotion(BankTest):
         self.assertRegex(self.shell(f"{PROMOTE} --yes"), r"hidden value: .*view public.mail")
         self.expect_views("large pay")
 
+    def test_a_column_that_arrives_during_the_promotion_keeps_its_default_hidden(self) -> None:
+        self.start("postgres", mask={"entries.amount": None}, new="hold")
+        self.old.run("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
+        wait_until("the table waits", lambda: "later waits for a review" in str(self.status()["concerns"]))
+        self.old.run("ALTER TABLE payments ADD note text DEFAULT 'PRIVATE-note'")
+
+        self.assertIn("table public.later waits for a review", self.shell(f"{PROMOTE} --yes"))
+        self.assertNotIn("PRIVATE", self.new.run(DEFINITIONS))
+
     def test_an_unreadable_sequence_is_refused_while_the_copy_still_follows(self) -> None:
         self.start("postgres", applies=False, mask={"entries.amount": None})
         self.old.run("""ALTER ROLE app NOSUPERUSER REPLICATION; GRANT SELECT ON ALL TABLES IN SCHEMA public TO app;

@@ -108,6 +108,12 @@ impl PromotedCopy {
         // The target's marker tells whether a cut-over concerns this copy.
         status.cutover = None;
         let urls = select_copy(&status, destination, options)?;
+
+        // Nothing can release a waiting table or repair a row after the promotion.
+        let concerns = status.concerns.iter().filter(|it| it.part == options.sink);
+        for line in concerns.filter_map(|it| it.what.as_deref()).flat_map(str::lines) {
+            api.operator().warn(&safe(line.trim()));
+        }
         Ok(Self::Pending(CutoverEnds { urls, file: status.file }))
     }
 }
@@ -126,10 +132,9 @@ impl Cutover<'_> {
 
 impl CutoverRun<'_> {
     async fn promote(&mut self, pipeline: &Pipeline) -> Result<()> {
-        let Pipeline { source, sink, .. } = pipeline;
+        let sink = &pipeline.sink;
         decision::refuse_kept_rows(sink)?;
         self.databases.adopt(&sink.config);
-        self.databases.narrow(Narrowing::load(self.api, &source.name, &sink.config).await?);
 
         let mut markers = self.databases.markers().await?;
         markers.retain(|marker| marker.sink == sink.name && marker.phase != Phase::Removed);
@@ -178,6 +183,7 @@ impl CutoverRun<'_> {
     ) -> Result<()> {
         match step {
             PromotionStep::Prepare => {
+                self.narrow_to_sink(pipeline).await?;
                 marker.offset = self.catch_up(pipeline).await?;
                 self.prepare_promoted_copy(pipeline, false).await?;
                 self.announce_promotion(pipeline, false).await?;
@@ -203,11 +209,20 @@ impl CutoverRun<'_> {
         }
     }
 
+    /// Binds the sink's rules to the newest descriptions. With older ones, a column that has arrived
+    /// since, and waits for a review, would get its default.
+    async fn narrow_to_sink(&mut self, Pipeline { source, sink, .. }: &Pipeline) -> Result<()> {
+        let narrowing = Narrowing::load(self.api, &source.name, &sink.config).await?;
+        self.databases.narrow(narrowing);
+        Ok(())
+    }
+
     async fn prepare_promoted_copy(
         &mut self,
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<()> {
+        self.narrow_to_sink(pipeline).await?;
         let all = self.databases.source_tables().await?;
         let mut options = self.comparison_options(pipeline, &all).await?;
         let rejected =

@@ -62,7 +62,11 @@ pub async fn verify(
     if let Some(only) = only.filter(|only| copies.clone().all(|copy| copy.name != *only)) {
         let names: Vec<_> = copies.map(|copy| &copy.name).collect();
         let what = format!("pipeline {} has no copy named {}", safe(name), safe(only));
-        let remedy = format!("name one of its copies: {}", safe(listed(&names)));
+        let remedy = if names.is_empty() {
+            "add a copy to its destinations".to_owned()
+        } else {
+            format!("name one of its copies: {}", safe(listed(&names)))
+        };
         return Err(CommandError::usage(what).remedy(remedy));
     }
     let request = build!(VerifyRequest { recheck_seconds: recheck.map(|it| it.as_secs()) });
