@@ -296,8 +296,8 @@ class Commands(CutoverTest):
             return self.server.rest("GET", f"/highwater/v1/connectors/{sink}/overview").get("audit") or {}
 
         # The stop restarts the task, and the audit pauses until that has run steadily.
-        wait_until("the audit skips the table", lambda: "has stopped it" in str(audit()), 180, 0.5, audit)
+        wait_until("the audit skips the table", lambda: "has stopped it" in str(audit()), details=audit)
         self.assertEqual(audit()["different"], 0)
 
         target.run("ALTER TABLE e DROP CONSTRAINT small_e")
-        wait_until("both tables match", lambda: audit().get("matched") == 2, 180, 0.5, audit)
+        wait_until("both tables match", lambda: audit().get("matched") == 2, details=audit)
