@@ -88,12 +88,14 @@ class NewTables(ShopTest):
 
     def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
         self.serve()
-        self.write({"staging": self.login("copy") | MASK})
+        self.write({"staging": self.login("copy") | MASK, "app": {"stream": {}} | MASK})
         self.assertIn("new: hold", self.apply("--yes"))
         self.sql("ALTER TABLE customers ADD city text; UPDATE customers SET city = 'Oslo'")
         self.expect("customers", "1|Ada|hidden|Oslo")
         wait_until("the status warns", lambda: "new column public.customers.city" in self.status())
 
         subject = ["--code", "NEEDS_REVIEW", "--subject", "public.customers.city"]
-        self.highwater("pipeline", "acknowledge", "shop", "--destination", "staging", *subject)
+        for destination in "staging", "app":
+            self.highwater("pipeline", "acknowledge", "shop", "--destination", destination, *subject)
         wait_until("the pipeline is healthy", lambda: "degraded" not in self.status())
+        self.assertIn("destination: app", self.export_has_empty_plan())

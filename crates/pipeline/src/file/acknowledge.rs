@@ -72,11 +72,11 @@ fn required(members: &mut UnreadMembers, key: &str, line: usize) -> Result<Strin
 }
 
 fn connector_of(spec: &PipelineSpec, key: &str, line: usize) -> Result<String, Mistake> {
-    match spec.destinations.iter().find(|it| it.key == key && it.stream.is_none()) {
+    match spec.destinations.iter().find(|it| it.key == key) {
         Some(destination) => Ok(spec.part_name(destination)),
         None => Err(Mistake::new(
             line,
-            format!("the file has no copy, webhook or sink {}", shown(key)),
+            format!("the file has no destination {}", shown(key)),
             "name one of its destinations, or remove the entry",
         )),
     }
@@ -87,8 +87,7 @@ pub(super) fn to_lines(spec: &PipelineSpec) -> Vec<String> {
     let mut lines = Vec::new();
     let accepted = spec.acknowledged.iter().filter(|it| is_acceptable(&it.code));
     for Acknowledgement { part, code, subject, .. } in accepted {
-        let mut sinks = spec.destinations.iter().filter(|it| it.stream.is_none());
-        let destination = match sinks.find(|it| spec.part_name(it) == *part) {
+        let destination = match spec.destinations.iter().find(|it| spec.part_name(it) == *part) {
             Some(destination) => format!(", destination: {}", scalar(&destination.key)),
             None if part == spec.name() => String::new(),
             None => continue,

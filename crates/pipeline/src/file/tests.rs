@@ -132,7 +132,7 @@ fn acknowledgements_are_exported_and_need_a_listed_code_and_a_subject() {
         ("CHANGES_REPLACED", "TABLE_STALE", "cannot be acknowledged"),
         (", subject: public.t", "", "has no subject"),
         ("public.t", "''", "has no subject"),
-        ("billing}", "app}", "no copy, webhook or sink app"),
+        ("billing}", "absent}", "no destination absent"),
     ] {
         let error = read(&format!("{SHOP}{}", list.replace(old, new))).err().unwrap();
         assert!(error.what.contains("line 14") && error.what.contains(cause), "{}", error.what);

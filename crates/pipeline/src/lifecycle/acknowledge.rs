@@ -5,9 +5,10 @@ use std::time::Duration;
 use highwater_api::build;
 use highwater_api::lifecycle::{Effect, PlanStep};
 use highwater_api::overview::ConnectorOverview;
+use highwater_api::streams::StreamStatus;
 use highwater_api::warnings::{
-    AcknowledgeRequest, Acknowledgement, AcknowledgementList, has_occurrences, is_acceptable,
-    is_repairable,
+    AcknowledgeRequest, Acknowledgement, AcknowledgementList, WarningDetails, has_occurrences,
+    is_acceptable, is_repairable,
 };
 use highwater_control::error::CommandError;
 use highwater_control::server::{fetch, url_flag};
@@ -46,7 +47,7 @@ pub async fn acknowledge(
     if request.withdraw {
         withdraw(context, name, part, request, &mut record)?;
     } else {
-        let current = require_current(context, name, part, request).await?;
+        let current = require_current(context, pipeline, part, request).await?;
         // A repaired occurrence is not listed, so its entry must stay.
         if has_occurrences(&request.code) && !request.repaired {
             // An occurrence that a later one has replaced does not return.
@@ -75,20 +76,19 @@ fn show_advice(context: Context<'_>, name: &str) -> String {
     format!("to see the warnings and what is acknowledged, run {command}")
 }
 
-/// Returns the name of a destination's sink, or else of the source.
+/// Returns the name of a destination's sink or stream, or else of the source.
 fn connector_of<'a>(
     context: Context<'_>,
     pipeline: &'a Pipeline,
     destination: Option<&str>,
 ) -> Result<&'a str> {
     let Some(wanted) = destination else { return Ok(&pipeline.name) };
-    let sinks = || pipeline.members.iter().filter(|it| it.kind != Kind::Stream);
 
     // The status prints the connector's name, so that wins over another destination's key.
-    let found =
-        sinks().find(|it| it.stored.name == wanted).or_else(|| sinks().find(|it| it.key == wanted));
+    let by_name = pipeline.members.iter().find(|it| it.stored.name == wanted);
+    let found = by_name.or_else(|| pipeline.members.iter().find(|it| it.key == wanted));
     found.map(|it| it.stored.name.as_str()).ok_or_else(|| {
-        let what = format!("pipeline {} has no copy, webhook or sink {wanted}", pipeline.name);
+        let what = format!("pipeline {} has no destination {wanted}", pipeline.name);
         refused(what, show_advice(context, &pipeline.name))
     })
 }
@@ -97,10 +97,11 @@ fn connector_of<'a>(
 /// Returns all subjects of those warnings.
 async fn require_current(
     context: Context<'_>,
-    name: &str,
+    pipeline: &Pipeline,
     part: &str,
     request: &AcknowledgeRequest,
 ) -> Result<Vec<String>> {
+    let name = pipeline.name.as_str();
     let AcknowledgeRequest { code, subjects, .. } = request;
     if is_repairable(code) && !request.repaired {
         let what = format!("a warning with the code {code} cannot be acknowledged");
@@ -118,9 +119,8 @@ async fn require_current(
         return Err(refused(what, advice_for_code(code)));
     }
 
-    let path = format!("/highwater/v1/connectors/{}/overview", segment(part));
-    let entry: ConnectorOverview = fetch(context.api, &path).await?;
-    let warnings = entry.warning_details.iter().filter(|it| it.code.as_ref() == Some(code));
+    let all = warnings_of(context, pipeline, part).await?;
+    let warnings = all.iter().filter(|it| it.code.as_ref() == Some(code));
     let current: Vec<_> = warnings.flat_map(|it| it.subjects.clone()).collect();
 
     match subjects.iter().find(|subject| !current.contains(subject)) {
@@ -130,6 +130,23 @@ async fn require_current(
         )),
         None => Ok(current),
     }
+}
+
+/// Returns the current warnings of one of the pipeline's connectors or streams.
+async fn warnings_of(
+    context: Context<'_>,
+    pipeline: &Pipeline,
+    part: &str,
+) -> Result<Vec<WarningDetails>> {
+    if pipeline.members.iter().any(|it| it.kind == Kind::Stream && it.stored.name == part) {
+        let path = format!("/highwater/v1/streams/{}", segment(part));
+        let status: StreamStatus = fetch(context.api, &path).await?;
+        return Ok(status.warning_details);
+    }
+
+    let path = format!("/highwater/v1/connectors/{}/overview", segment(part));
+    let entry: ConnectorOverview = fetch(context.api, &path).await?;
+    Ok(entry.warning_details)
 }
 
 fn add(part: &str, request: &AcknowledgeRequest, all: &mut Vec<Acknowledgement>) {

@@ -160,6 +160,7 @@ async fn report(
     let mut connectors: Vec<_> =
         summaries.iter().map(|it| overview.entry(it, &files, now)).collect();
     streams.retain(|it| is_shown(Resource::Stream(&it.name)));
+    warnings::mark_acknowledged(&mut streams, &acknowledgements(&overview.worker));
     stream_lag::mark_behind(&overview.cluster, &mut streams).await;
     let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
     groups.retain(|group| is_shown(Resource::Group(&group.name)));

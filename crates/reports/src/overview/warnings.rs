@@ -2,6 +2,7 @@
 
 use highwater_api::build;
 use highwater_api::overview::{ConnectorOverview, PipelineOverview};
+use highwater_api::streams::StreamStatus;
 use highwater_api::warnings::{
     Acknowledgement, MISSED_CHANGES, WarningDetails, is_acceptable, is_repairable,
 };
@@ -45,6 +46,17 @@ pub(super) fn details(
         }));
     }
     details
+}
+
+/// Marks the acknowledged warnings of streams, which already have their codes and subjects.
+pub(super) fn mark_acknowledged(streams: &mut [StreamStatus], all: &[Acknowledgement]) {
+    for stream in streams {
+        for warning in &mut stream.warning_details {
+            let code = warning.code.as_deref().unwrap_or_default();
+            warning.acknowledged =
+                Acknowledgement::cover(all, &stream.name, code, &warning.subjects);
+        }
+    }
 }
 
 /// Returns the warning about records that retention has deleted. Only a receiver of events can accept it.

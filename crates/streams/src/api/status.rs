@@ -8,7 +8,7 @@ use highwater_api::build;
 use highwater_api::problem::ErrorObject;
 use highwater_api::streams::{ClientLag, StreamList, StreamSession, StreamStatus, TrailOffsets};
 use highwater_api::warnings::WarningDetails;
-use highwater_cdc::rules::Warning;
+use highwater_cdc::source::internal::CodedWarning;
 
 use crate::api_error::ApiError;
 use crate::registry::{SessionStatus, Stream};
@@ -63,26 +63,25 @@ pub(crate) async fn show(
     Path(name): Path<String>,
 ) -> Result<Json<StreamStatus>, ApiError> {
     let stream = service.stream(&name).await?;
+    // The summary has the warnings of the latest check.
+    service.warnings(&stream).await;
     let mut status = summarize(&stream);
     let sessions = stream.sessions();
     status.sessions = Some(sessions.iter().map(|session| describe(session)).collect());
     status.trail = Some(trail(&service, &stream.resource.source()).await);
-    let warnings = service.warnings(&stream).await;
-    status.warnings = Some(texts(&warnings));
-    status.warning_details = details(&stream, &warnings);
     Ok(Json(status))
 }
 
-fn texts(warnings: &[Warning]) -> Vec<String> {
-    warnings.iter().map(|warning| warning.what.clone()).collect()
-}
-
-fn details(stream: &Stream, warnings: &[Warning]) -> Vec<WarningDetails> {
+fn details(stream: &Stream, warnings: &[CodedWarning]) -> Vec<WarningDetails> {
     let details = warnings.iter().map(|warning| {
+        let mut subjects = warning.subjects.clone();
+        if subjects.is_empty() {
+            subjects.push(stream.name.clone());
+        }
         build!(WarningDetails {
-            text: warning.what.clone(),
-            code: Some(warning.code.to_owned()),
-            subjects: vec![stream.name.clone()],
+            text: warning.text.clone(),
+            code: Some(warning.code.clone()),
+            subjects,
         })
     });
     details.collect()
@@ -116,7 +115,7 @@ fn summarize(stream: &Stream) -> StreamStatus {
         connections: Some(sessions.len()),
         records_sent: Some(sent.to_string()),
         activity: activity(&sessions),
-        warnings: Some(texts(&warnings)),
+        warnings: Some(warnings.iter().map(|warning| warning.text.clone()).collect()),
         warning_details: details(stream, &warnings),
         slowest_clients: Some(slowest.collect())
     })

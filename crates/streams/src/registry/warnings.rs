@@ -1,11 +1,12 @@
 //! Checks a stream's masks and rules against its tables and its source (rule U5 in
 //! `docs/reference/invariants.md`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::rules::{LateColumns, OldValues, Review, RowVersions, SourceCatalog, Warning};
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -28,7 +29,15 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 #[derive(Default)]
 struct LatestCheck {
     started: Option<Instant>,
-    warnings: Vec<Warning>,
+    warnings: Vec<CodedWarning>,
+}
+
+/// The problems of a stream's shape.
+#[derive(Default)]
+struct ShapeWarnings {
+    general: Vec<String>,
+    /// The warning about each later column of a masked table, by the column's qualified name.
+    unreviewed: BTreeMap<String, String>,
 }
 
 /// A source's latest answer to one question, with its time.
@@ -58,7 +67,7 @@ pub(crate) struct Checker {
 
 impl Checker {
     /// Returns the latest check's warnings.
-    pub(crate) fn latest(&self) -> Vec<Warning> {
+    pub(crate) fn latest(&self) -> Vec<CodedWarning> {
         self.latest.lock().warnings.clone()
     }
 
@@ -93,9 +102,19 @@ impl Checker {
             }
         }
 
-        found.extend(shape_warnings(resource, schemas).await.into_iter().flatten());
+        let of_shape = shape_warnings(resource, schemas).await.unwrap_or_default();
+        for what in of_shape.general {
+            found.push(Warning::new(Warning::UNMATCHED, what));
+        }
 
-        *self.latest.lock() = LatestCheck { started, warnings: found.clone() };
+        let mut coded: Vec<_> =
+            found.iter().map(|it| CodedWarning::general(it.code, it.what.clone())).collect();
+        for (column, what) in of_shape.unreviewed {
+            coded.push(CodedWarning::new(warning_code::NEEDS_REVIEW, [column], what.clone()));
+            found.push(Warning::new(Warning::UNMATCHED, what));
+        }
+
+        *self.latest.lock() = LatestCheck { started, warnings: coded };
         found
     }
 
@@ -167,15 +186,13 @@ impl Checker {
     }
 }
 
-async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<Vec<Warning>> {
+async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<ShapeWarnings> {
     let shape = resource.trial_shape().ok().filter(|shape| !shape.is_empty())?;
     let topic = schemas.of_server(&resource.source().topic).await.ok()?;
     topic.read_new_records().await.ok()?;
 
-    let warnings = topic.with_lineage(|lineage| {
-        let mut warnings = shape.warnings(lineage, &resource.rules);
-        warnings.extend(shape.unreviewed_columns(lineage, &resource.rules).into_values());
-        warnings
-    });
-    Some(warnings.into_iter().map(|what| Warning::new(Warning::UNMATCHED, what)).collect())
+    Some(topic.with_lineage(|lineage| ShapeWarnings {
+        general: shape.warnings(lineage, &resource.rules),
+        unreviewed: shape.unreviewed_columns(lineage, &resource.rules),
+    }))
 }

@@ -57,7 +57,9 @@ pub(super) fn stream_concerns(entry: &StreamStatus) -> Vec<Concern> {
         let details = entry.warning_details.iter().find(|it| it.text == *text).cloned();
         details.unwrap_or_else(|| build!(WarningDetails { text: text.clone() }))
     });
-    concerns.extend(warnings_concern(&subject, Condition::Degraded, warnings.collect()));
+    let (acknowledged, open) = warnings.partition(|it| it.acknowledged);
+    concerns.extend(warnings_concern(&subject, Condition::Degraded, open));
+    concerns.extend(warnings_concern(&subject, Condition::Running, acknowledged));
     with_part(&entry.name, concerns)
 }
 
