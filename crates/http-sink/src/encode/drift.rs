@@ -64,12 +64,15 @@ impl Drift {
             self.warn(format!("the source could not deliver some changes of {table}"));
         }
 
-        let actions = change.schema_change().ok().flatten().map(|change| change.actions);
-        for action in actions.into_iter().flatten() {
+        let Ok(Some(schema)) = change.schema_change() else { return };
+        for action in schema.actions {
             let what = match action {
                 SchemaAction::TableRenamed { from } => format!("{from} was renamed to {table}"),
                 SchemaAction::TableReplaced { .. } => format!("another table replaced {table}"),
-                SchemaAction::TableDropped => format!("{table} was dropped"),
+                // The name of a displaced table already means another one, which still exists.
+                SchemaAction::TableDropped if !schema.is_displaced => {
+                    format!("{table} was dropped")
+                }
                 SchemaAction::PartitionDetached { .. } => format!("{table} was detached"),
                 SchemaAction::KeyChanged { .. } => format!("the key of {table} changed"),
                 SchemaAction::ColumnRenamed { from, to, .. } => {

@@ -9,7 +9,7 @@ use highwater_connector::TableDescription;
 
 use crate::rules::Lineage;
 use crate::rules::lineage::ancestry::TableAncestry;
-use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedTable, ShapeReview};
+use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 use crate::rules::shape::error::{ShapeError, ShapeRule};
 use crate::rules::shape::spec::{DestinationShape, ShapeEntry, is_same_name};
 
@@ -144,8 +144,12 @@ impl DestinationShape {
         if !self.needs_review() || table.columns.is_empty() {
             return nothing;
         }
-        let Some(all) = self.spec().reviewed().or(lineage.described_before_reviews()) else {
-            return nothing;
+        let no_names = ReviewedNames::new();
+        let all = match self.spec().reviewed().or(lineage.described_before_reviews()) {
+            Some(all) => all,
+            // A hold that no plan has stored must not let everything pass.
+            None if self.spec().holds_new() => &no_names,
+            None => return nothing,
         };
 
         let ancestry = lineage.ancestry(table);
@@ -155,7 +159,7 @@ impl DestinationShape {
 
         let mut reviewed: BTreeSet<_> = lists.iter().copied().flatten().collect();
         if lists.is_empty() {
-            if let Some(wait) = self.later_table_wait(table, &entries) {
+            if let Some(wait) = self.later_table_wait(table, &ancestry, &entries) {
                 return Unreviewed::Table(wait);
             }
             // A rule has released the table, with the columns that it had at first.
@@ -176,6 +180,7 @@ impl DestinationShape {
     fn later_table_wait(
         &self,
         table: &TableDescription,
+        ancestry: &TableAncestry,
         entries: &[&ShapeEntry],
     ) -> Option<TableWait> {
         if let Some(column) = entries.iter().find_map(|entry| entry.lacking_column(table)) {
@@ -191,11 +196,15 @@ impl DestinationShape {
             return Some(TableWait::Held);
         }
 
-        let alike = table.columns.iter().find(|column| {
-            self.is_masked(&column.name)
-                || !is_filtered && !column.key && self.is_tested(&column.name)
-        });
-        alike.map(|column| TableWait::Resembles(column.name.clone()))
+        // A renamed column still has its values, so a rename releases nothing.
+        for (column, others) in table.columns.iter().zip(&ancestry.columns) {
+            for name in others.former.iter().chain([&column.name]) {
+                if self.is_masked(name) || !is_filtered && !column.key && self.is_tested(name) {
+                    return Some(TableWait::Resembles(name.clone()));
+                }
+            }
+        }
+        None
     }
 
     /// Returns true if a column with this name is masked in any table.

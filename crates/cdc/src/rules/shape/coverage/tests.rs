@@ -147,6 +147,20 @@ fn a_later_table_waits_by_its_columns_and_the_policy() {
 }
 
 #[test]
+fn a_renamed_column_does_not_release_its_table() {
+    let versions =
+        [users(), table("2", "leads", 1, "id email"), table("2", "leads", 2, "id email:contact")];
+    assert_eq!(sent(&reviewed(None, None), &versions), "waits");
+}
+
+#[test]
+fn a_hold_without_reviewed_names_sends_only_the_tables_with_rules() {
+    let shape = rules(&json!({ "new": "hold" }));
+    assert_eq!(sent(&shape, &[users()]), "id email* region (region)");
+    assert_eq!(sent(&shape, &[users(), table("2", "notes", 1, "id body")]), "waits");
+}
+
+#[test]
 fn a_later_column_waits_or_warns_but_a_renamed_one_does_not() {
     let versions = [users(), table("1", "users", 2, "id:key email region phone")];
     for (new, expected) in [(None, "phone?"), (Some("hold"), "phone*"), (Some("send"), "phone")] {
