@@ -50,7 +50,10 @@ def from_stream(sent: Any) -> Record:
 def _record(operation: str, table: str, body: Any, unchanged: Iterable[str]) -> Record:
     after = as_text(body["after"], unchanged) if body.get("after") else None
     key = (after or as_text(body.get("before") or {})).get("id") or ""
-    return Record(operation, table.lower(), key, after, tuple((body.get("schema_change") or {}).get("actions", ())))
+    change = body.get("schema_change") or {}
+    # The name of a displaced table already means another one.
+    actions = () if change.get("is_displaced") else change.get("actions", ())
+    return Record(operation, table.lower(), key, after, tuple(actions))
 
 
 class Replica:
@@ -93,7 +96,7 @@ class Replica:
     def _alter(self, table: str, action: Any) -> None:
         rows = self.rows[table]
         match action["action"]:
-            case "table_dropped" if not action.get("is_displaced"):
+            case "table_dropped":
                 rows.clear()
             case "table_renamed":
                 self.rows[table] = self.rows.pop(action["from"].rpartition(".")[2].lower(), {})
