@@ -109,6 +109,8 @@ class Judge:
 
     def _wait(self, tables: Callable[[Rule], Sequence[str]] | None, until_running: bool) -> None:
         """Waits until all is well twice in a row, or nothing has changed for `timeout` seconds."""
+        # A destination that has failed earlier in the event would make each later wait last until the timeout.
+        failed = set(self.faults)
         differences = self._compare(self._await_each(tables), tables)
         states: set[str] = set()
         earlier: list[Concern] = []
@@ -121,7 +123,7 @@ class Judge:
                 pause, unchanged = FIRST_POLL, Stopwatch()
 
             open_concerns = concerns if until_running else []
-            is_well = not differences and not open_concerns
+            is_well = differences.keys() <= failed and not open_concerns
             if is_well and (was_well or not until_running):
                 return
             # A state that returns is no progress: the pipeline may be retrying for ever.
