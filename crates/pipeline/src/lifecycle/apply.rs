@@ -164,8 +164,20 @@ impl<'a> FileChange<'a> {
             fixed_settings::check(context.api.operator(), wanted, &changes)?;
         }
         recovery::begin_before_gaps(&mut changes);
-        let checked = Box::pin(Checks { context, wanted, pipeline }.run(&mut changes)).await;
-        let checked = checked.map_err(|error| advise_of_renamed_copy(context, &changes, error))?;
+        let checks = Checks { context, wanted, pipeline };
+        let checked = Box::pin(checks.run(&mut changes)).await;
+        let mut checked =
+            checked.map_err(|error| advise_of_renamed_copy(context, &changes, error))?;
+
+        // Only the check of a copy reads its record, so a recovery is checked again with the recorded names.
+        let reviews = recovery::RecordedReviews::find(context, name, &changes, &checked);
+        if !reviews.is_empty() {
+            changes = Changes::between(context, wanted, pipeline, observed)?;
+            recovery::begin_before_gaps(&mut changes);
+            reviews.restore(&mut changes);
+            checked = Box::pin(checks.run(&mut changes)).await?;
+            reviews.excuse_waiting(&changes, &mut checked);
+        }
 
         let mut effects = Effects::of(name, &changes, checked.catalog.as_ref())?;
         Box::pin(describe_losses(context, &changes, &mut effects.steps)).await;

@@ -19,6 +19,12 @@ pub(crate) fn is_takeover(changes: &Changes<'_>) -> bool {
     setting(&changes.source.after, RECOVERY_GAP).eq_ignore_ascii_case("true")
 }
 
+/// Returns true for each change that `--recover` makes, including the last, which removes its settings.
+pub(crate) fn is_part_of_takeover(changes: &Changes<'_>) -> bool {
+    let mut configs = changes.source.before.iter().chain([&changes.source.after]);
+    configs.any(|config| setting(config, RECOVERY_GAP).eq_ignore_ascii_case("true"))
+}
+
 /// Returns true if a file has created this sink, and the pipeline's connectors were deleted since, as
 /// `highwater cutover --finish` does. Release 0.4.0 leaves no other trace of that in the data folder.
 pub(crate) fn was_applied(pipeline: &Pipeline, sink: &str) -> bool {

@@ -4,7 +4,8 @@
 //! returns the `plan`, and with consent stores it in the pipeline's record. The leader's
 //! `supervisor` then runs the `steps`, so a recovery outlives both its client and its server.
 //! `client` is the command's side, and `takeover` the start after a lost data folder. The
-//! `recorder` keeps each pipeline's `rules` in its copies for that start. `pause` interrupts the steps.
+//! `recorder` keeps each pipeline's `rules` in its copies for that start, and `reviews` restores the
+//! reviewed names from them. `pause` interrupts the steps.
 
 mod client;
 mod incident;
@@ -12,6 +13,7 @@ mod pause;
 mod plan;
 mod policy;
 mod recorder;
+mod reviews;
 mod rules;
 mod steps;
 mod supervisor;
@@ -39,6 +41,7 @@ use crate::plan::effects::step;
 pub use client::{Recovered, record_rules, recover_and_wait, wait_for_automatic};
 pub(crate) use pause::interrupt;
 pub(crate) use recorder::warn_of_unrecorded;
+pub(crate) use reviews::RecordedReviews;
 pub(crate) use steps::{patch, resume, source_reached};
 pub use supervisor::{has_work, supervise};
 pub use takeover::{

@@ -4,11 +4,13 @@
 //! compared as text, so an equivalent one in another spelling counts as forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use highwater_cdc::filter::Patterns;
 use highwater_cdc::filter::internal::as_required;
-use highwater_cdc::rules::internal::ReviewedNames;
-use highwater_cdc::rules::shape;
+use highwater_cdc::rules::internal::{ReviewedNames, ReviewedTable};
+use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
+use highwater_cdc::rules::{Lineage, shape};
 use highwater_connector::{TableDescription, UrlForm, name_pattern, patterns, wildcard_pattern};
 use highwater_control::kind::{Settings, setting};
 use serde::{Deserialize, Serialize};
@@ -26,6 +28,9 @@ const VERSION: u32 = 1;
 /// The hexadecimal digits of a checksum. They show a change, and are too few to confirm a guess at
 /// a literal in the setting.
 const CHECKSUM_DIGITS: usize = 4;
+
+/// A review hashes nothing, so it needs no real key.
+const UNUSED_KEY: &str = "a key that no review ever uses";
 
 /// The exclusions, masks and filters of one pipeline.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -57,6 +62,9 @@ struct PartRules {
     /// Whether all others waited, and not only the tables that resemble one with a rule.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     holds_new: bool,
+    /// The shaping rules, if they have reviewed names. They can have literals, so they are never stored.
+    #[serde(skip)]
+    shape: String,
 }
 
 /// The differences between an earlier pipeline's rules and a new one's.
@@ -137,10 +145,7 @@ impl Rules {
     ) -> Self {
         let mut parts = BTreeMap::new();
         for (name, config) in destinations {
-            // A stream and a sink can have the same name.
-            let is_stream = !config.contains_key("connector.class");
-            let name = if is_stream { format!("stream {name}") } else { name.to_owned() };
-            parts.insert(name, PartRules::of(config, None));
+            parts.insert(recorded_name(name, config), PartRules::of(config, None));
         }
         let pipeline = pipeline.to_owned();
         let source = PartRules::of(source, form);
@@ -153,6 +158,17 @@ impl Rules {
         for part in self.destinations.values_mut().chain([&mut self.source]) {
             part.follow(&names);
         }
+
+        let mut lineage = Lineage::default();
+        let mut ordered = Vec::from_iter(versions);
+        ordered.sort_by_key(|it| it.version);
+        for table in ordered {
+            lineage.add(Arc::new(table.clone()));
+        }
+        for part in self.destinations.values_mut() {
+            part.add_sent_names(&lineage);
+        }
+
         // A new pipeline could not repeat the rule for a column that no longer exists.
         let is_gone = |pattern: &String| {
             let pattern = compiled(std::slice::from_ref(pattern));
@@ -163,6 +179,26 @@ impl Rules {
         for list in source.masks.values_mut().chain([&mut source.exclude_columns]) {
             list.retain(|pattern| !is_literal(pattern) || !is_gone(pattern));
         }
+    }
+
+    /// Returns the reviewed names that the `records` of `pipeline` have for one destination. If they
+    /// disagree, only the names that all of them have count.
+    pub(super) fn recorded_review(
+        records: &[String],
+        pipeline: &str,
+        (name, config): (&str, &Settings),
+    ) -> Option<ReviewedNames> {
+        let name = recorded_name(name, config);
+        let holds_new = stored_shape(config).holds_new();
+
+        let records = records.iter().filter_map(|text| serde_json::from_str::<Self>(text).ok());
+        records
+            .filter(|record| record.v == VERSION && record.pipeline == pipeline)
+            .filter_map(|mut record| record.destinations.remove(&name))
+            // Without a hold, a record omits most columns.
+            .filter(|part| part.holds_new == holds_new)
+            .filter_map(|part| part.reviewed)
+            .reduce(|names, other| common_names(names, &other))
     }
 
     /// Compares these rules with the `records` that the copies have. Every record of this pipeline
@@ -213,6 +249,7 @@ impl PartRules {
         part.holds_new = spec.holds_new();
         part.reviewed = spec.reviewed().cloned();
         if part.reviewed.is_some() {
+            part.shape = spec.to_setting();
             config.insert(shape::SETTING.to_owned(), spec.with_reviewed(None).to_setting());
         }
 
@@ -250,6 +287,22 @@ impl PartRules {
         self.exclude_tables.extend(renamed.map(|name| name_pattern(name)));
         let renamed = names.columns.iter().filter_map(|it| it.unmatched_new_name(&columns));
         self.followed.extend(renamed.filter(|name| names.present.contains(*name)).cloned());
+    }
+
+    /// Adds the names that do not wait although no plan has stored them: those that a rule has released,
+    /// and the present names of renamed ones. Only the descriptions show that, and they are lost with the folder.
+    fn add_sent_names(&mut self, lineage: &Lineage) {
+        let Some(reviewed) = &mut self.reviewed else { return };
+        let Ok(spec) = ShapeSpec::parse(&self.shape) else { return };
+        let Ok(shape) = DestinationShape::new(spec, Some(UNUSED_KEY)) else { return };
+
+        let tables: Vec<_> = lineage
+            .existing()
+            .map(|table| ReviewedTable { description: table.clone(), was_selected: true })
+            .collect();
+        for (table, columns) in shape.review(&shape, lineage, &tables, false).reviewed {
+            reviewed.entry(table).or_default().extend(columns);
+        }
     }
 
     /// Adds a mask of a webhook or a stream.
@@ -330,6 +383,20 @@ impl PartRules {
     }
 }
 
+/// Returns a destination's name in a record. A stream and a sink can have the same name.
+fn recorded_name(name: &str, config: &Settings) -> String {
+    if config.contains_key("connector.class") { name.to_owned() } else { format!("stream {name}") }
+}
+
+fn common_names(mut names: ReviewedNames, other: &ReviewedNames) -> ReviewedNames {
+    names.retain(|table, columns| {
+        let Some(known) = other.get(table) else { return false };
+        columns.retain(|column| known.contains(column));
+        true
+    });
+    names
+}
+
 /// Returns true for a setting that leaves out data in a way that no list of names describes. `common`
 /// is the key without its source's prefix.
 fn is_filter(config: &Settings, key: &str, common: &str) -> bool {
@@ -374,6 +441,31 @@ mod tests {
 
     fn compare(earlier: &Rules, new: &Rules) -> Forgotten {
         new.compare(&[json!(earlier).to_string()])
+    }
+
+    #[test]
+    fn a_recovery_restores_the_reviewed_names_that_every_record_has() {
+        let record = |reviewed: Value| {
+            let held = json!({ "*": { "new": "hold", "reviewed": reviewed } }).to_string();
+            json!(rules(&[], &[("copy", &[(shape::SETTING, held.as_str())])])).to_string()
+        };
+        let records =
+            [record(json!({ "s.t": ["a", "b"], "s.u": ["a"] })), record(json!({ "s.t": ["a"] }))];
+
+        for (pipeline, name, new, expected) in [
+            ("shop", "copy", "hold", json!({ "s.t": ["a"] })),
+            ("shop", "copy", "send", Value::Null),
+            ("shop", "other", "hold", Value::Null),
+            ("other", "copy", "hold", Value::Null),
+        ] {
+            let mut config = Settings::new();
+            config.insert("connector.class".to_owned(), "Any".to_owned());
+            config.insert(shape::SETTING.to_owned(), json!({ "*": { "new": new } }).to_string());
+            assert_eq!(
+                json!(Rules::recorded_review(&records, pipeline, (name, &config))),
+                expected
+            );
+        }
     }
 
     #[test]

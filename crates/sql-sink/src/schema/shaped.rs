@@ -10,7 +10,7 @@ mod losses;
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::shape::{MaskSpec, ShapeSpec, TableShape};
+use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShape};
 use highwater_destination::selection::Selection;
 
 use self::literals::{accepts_any_text, has_value, matches_with_value};
@@ -40,6 +40,8 @@ enum CopiedValues {
 #[derive(Default)]
 struct TableRules {
     is_filtered: bool,
+    /// `None` also for a table whose rules are stopped or not yet bound.
+    condition: Option<RowCondition>,
     values: BTreeMap<String, CopiedValues>,
     names: BTreeMap<String, String>,
     /// The columns that the condition reads.
@@ -51,6 +53,7 @@ impl TableRules {
         let mut rules = Self { is_filtered: shape.condition().is_some(), ..Self::default() };
         let folded = |name: &String| if is_folded { name.to_lowercase() } else { name.clone() };
 
+        rules.condition = shape.condition().cloned();
         rules.tested.extend(shape.tested_columns().into_iter().map(str::to_owned));
 
         for column in &table.columns {
@@ -122,6 +125,10 @@ impl TableRules {
         })
     }
 
+    fn shares_condition(&self, parent: &Self) -> bool {
+        self.condition.is_some() && self.condition == parent.condition
+    }
+
     /// Returns true if the copy's rows obey an index or a constraint.
     fn can_keep(&self, engine: Engine, object: &IndexOrConstraint, parent: &Self) -> bool {
         use CopiedValues::{Absent, Ambiguous, Nulls};
@@ -135,8 +142,8 @@ impl TableRules {
             _ if object.columns.is_empty() => !self.is_altered_in(&object.definition),
             ObjectKind::ForeignKey => {
                 let referred = object.parent_columns.iter().map(|name| parent.values_of(name));
-                // The parent must have all its rows, and both sides the same kind of distinct values.
-                !parent.is_filtered
+                // Both sides need the same kind of distinct values.
+                (!parent.is_filtered || self.shares_condition(parent))
                     && values.zip(referred).all(|(own, referred)| {
                         !matches!(referred, Absent | Ambiguous) && (own == referred || own == Nulls)
                     })
@@ -335,6 +342,11 @@ impl DefinitionCatalog {
             for object in &mut table.objects {
                 let parent = all.get(&object.parent).unwrap_or(&no_rules);
                 rules.apply_to_object(self.engine, object, parent);
+                // A row can pass the condition that its parent fails, so the key must accept the
+                // existing rows. Before PostgreSQL 18, that of a partitioned table cannot.
+                object.is_unvalidated |= object.kind == ObjectKind::ForeignKey
+                    && rules.shares_condition(parent)
+                    && table.partitioning.is_empty();
             }
 
             table.columns.retain(|column| rules.values_of(&column.name) != CopiedValues::Absent);
@@ -359,6 +371,34 @@ impl DefinitionCatalog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn filtered(condition: RowCondition) -> TableRules {
+        TableRules { is_filtered: true, condition: Some(condition), ..TableRules::default() }
+    }
+
+    #[test]
+    fn a_key_to_a_filtered_parent_is_kept_only_under_the_same_condition() {
+        let key = IndexOrConstraint {
+            kind: ObjectKind::ForeignKey,
+            columns: vec!["buyer".into()],
+            parent_columns: vec!["id".into()],
+            ..IndexOrConstraint::default()
+        };
+        let shared = filtered(RowCondition::And(Vec::new()));
+        let other = filtered(RowCondition::And(vec![RowCondition::And(Vec::new())]));
+        let whole = TableRules::default();
+        let stopped = TableRules { is_filtered: true, ..TableRules::default() };
+
+        for (child, parent, is_kept) in [
+            (&shared, &shared, true),
+            (&shared, &whole, true),
+            (&other, &shared, false),
+            (&whole, &shared, false),
+            (&whole, &stopped, false),
+        ] {
+            assert_eq!(child.can_keep(Engine::Postgres, &key, parent), is_kept);
+        }
+    }
 
     #[test]
     fn only_columns_are_renamed_in_a_definition() {

@@ -207,7 +207,9 @@ impl<'a> DestinationView<'a> {
             // A foreign key refers to the partitioned table.
             for name in self.tables.names_of(table) {
                 let sent = tables.entry(name).or_default();
-                sent.is_filtered |= shape.as_ref().is_some_and(|it| it.condition().is_some());
+                if let Some(condition) = shape.as_ref().and_then(TableShape::condition) {
+                    sent.condition = Some(condition.clone());
+                }
                 for SentColumn { source, shaped, .. } in self.columns(table, shape.as_ref()) {
                     let mask = shaped.and_then(|it| it.mask.as_ref());
                     let mask = mask.map(|it| AppliedMask {

@@ -26,7 +26,9 @@ use crate::observe::checks::Checks;
 use crate::observe::row_rules::DESCRIPTION_TIMEOUT;
 use crate::plan::changes::{Change, Changes, DestinationChange};
 use crate::plan::effects::keeps_rows;
-use crate::plan::shape::constraints::{ConstrainedColumn, ConstraintKind, MaskConflict};
+use crate::plan::shape::constraints::{
+    ConstrainedColumn, ConstraintKind, FilteredKey, MaskConflict,
+};
 use crate::plan::shape::dropped_masks::without_dropped_masks;
 use crate::plan::shape::effects::ShapeDifference;
 use crate::plan::shape::settings::{has_other_mask_key, stored_mask_key, stored_shape};
@@ -320,15 +322,35 @@ impl Checks<'_> {
             return Err(self.wanted.spec.mistake(line, cause, remedy));
         }
 
-        let lost = constraints.iter().filter(|key| sent.loses_parents(key));
-        let lost: BTreeSet<_> =
-            lost.map(|key| format!("{} of {}", key.constraint, key.table)).collect();
-        if !lost.is_empty() && destination.wanted.kind == Kind::Copy {
+        if destination.wanted.kind != Kind::Copy {
+            return Ok(());
+        }
+
+        let mut kept = BTreeSet::new();
+        let mut lost = BTreeSet::new();
+        for key in constraints {
+            let names = match sent.filtered_key(key) {
+                Some(FilteredKey::Kept) => &mut kept,
+                Some(FilteredKey::Lost) => &mut lost,
+                None => continue,
+            };
+            names.insert(format!("{} of {}", key.constraint, key.table));
+        }
+
+        if !lost.is_empty() {
             self.warn(format!(
                 "{} cannot keep these foreign keys, because where leaves out rows to which they refer: {}",
                 spec.key,
                 listed(&Vec::from_iter(lost))
             ));
+        }
+        if !kept.is_empty() && level == SchemaLevel::Full {
+            self.context.api.operator().note(&safe(format!(
+                "{} keeps these foreign keys, whose tables have the same condition: {}. A row whose \
+                 parent fails it is copied without that parent, and a promotion names its key.",
+                spec.key,
+                listed(&Vec::from_iter(kept))
+            )));
         }
         Ok(())
     }

@@ -8,12 +8,11 @@ use highwater_control::selection::internal::versions;
 
 use super::binding::{DestinationView, KnownTables};
 use super::checks::{ANY_KEY, earlier_shape};
-use crate::model::listed;
 use crate::model::pipeline::Kind;
 use crate::model::selection::Lists;
 use crate::observe::checks::Checks;
 use crate::plan::changes::{Change, Changes, DestinationChange};
-use crate::plan::overwrite::is_takeover;
+use crate::plan::overwrite::{is_part_of_takeover, is_takeover};
 use crate::plan::shape::settings::{set_reviewed, stored_shape};
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -32,9 +31,11 @@ fn changes_rules(change: &Change) -> bool {
 }
 
 impl Checks<'_> {
-    /// Returns true if somebody applies a whole file. A restart releases nothing, and neither does an edit.
-    const fn releases_waiting(&self) -> bool {
-        !self.wanted.spec.is_edit && !self.wanted.spec.is_unattended
+    /// Returns true if somebody applies a whole file. A restart, an edit and a recovery release nothing.
+    fn releases_waiting(&self, changes: &Changes<'_>) -> bool {
+        !self.wanted.spec.is_edit
+            && !self.wanted.spec.is_unattended
+            && !is_part_of_takeover(changes)
     }
 
     /// Returns true if this change can release a table or column that waits. It does not contact the source,
@@ -50,7 +51,7 @@ impl Checks<'_> {
             }
         }
 
-        if stored.is_empty() || !self.releases_waiting() {
+        if stored.is_empty() || !self.releases_waiting(changes) {
             return Ok(false);
         }
 
@@ -67,6 +68,7 @@ impl Checks<'_> {
     /// Stores the reviewed names of the destinations whose rules change, or in which something is released.
     pub(super) fn review(&self, changes: &mut Changes<'_>, tables: &KnownTables) -> Result<()> {
         let is_recovery = is_takeover(changes);
+        let releases_all = self.releases_waiting(changes);
         for DestinationChange { wanted, change, released, .. } in &mut changes.destinations {
             let has_rules =
                 !stored_shape(&change.after).is_empty() || !earlier_shape(change).is_empty();
@@ -75,9 +77,11 @@ impl Checks<'_> {
             }
 
             let view = DestinationView::new(tables, &change.after, shape_of(&change.after))?;
-            let earlier = change.before.as_ref();
+            // A recovered destination continues from the names that were recorded for it.
+            let is_restored = is_recovery && view.shape.spec().reviewed().is_some();
+            let earlier = change.before.as_ref().or(is_restored.then_some(&change.after));
             let earlier = earlier.map(|it| DestinationView::new(tables, it, shape_of(it)));
-            let review = view.review(earlier.transpose()?.as_ref(), self.releases_waiting());
+            let review = view.review(earlier.transpose()?.as_ref(), releases_all);
             let is_changed = changes_rules(change);
             if !is_changed && review.released.is_empty() {
                 continue;
@@ -90,13 +94,7 @@ impl Checks<'_> {
             }
 
             let key = &wanted.spec.key;
-            if is_recovery && view.shape.spec().holds_new() {
-                self.warn(format!(
-                    "{key} gets these tables with all their present columns, even if some have waited for \
-                     a review: {}",
-                    listed(&Vec::from_iter(review.reviewed.keys().cloned()))
-                ));
-            } else if is_changed && view.shape.spec().new_names().is_none() {
+            if !is_recovery && is_changed && view.shape.spec().new_names().is_none() {
                 self.context.api.operator().note(&format!(
                     "Add `new: hold` to {key}, so that later tables and columns wait until you have \
                      reviewed them."

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::shape::MaskSpec;
+use highwater_cdc::rules::shape::{MaskSpec, RowCondition};
 use highwater_control::kind::SchemaLevel;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,9 +38,17 @@ pub(crate) struct AppliedMask {
 /// A table as one destination receives it.
 #[derive(Default)]
 pub(crate) struct SentTable {
-    pub(crate) is_filtered: bool,
+    pub(crate) condition: Option<RowCondition>,
     /// The mask of each column that is sent, by its name in the source.
     pub(crate) columns: BTreeMap<String, Option<AppliedMask>>,
+}
+
+/// The fate of a foreign key whose parent rows can be missing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FilteredKey {
+    /// Both tables have the same condition.
+    Kept,
+    Lost,
 }
 
 /// A mask that cannot work.
@@ -63,10 +71,12 @@ impl SentTables {
         self.tables.get(table)?.columns.get(column)
     }
 
-    /// Returns true for a foreign key whose parent rows can be missing.
-    pub(crate) fn loses_parents(&self, key: &ConstrainedColumn) -> bool {
-        self.column(&key.table, &key.column).is_some()
-            && self.tables.get(&key.parent_table).is_some_and(|parent| parent.is_filtered)
+    /// Returns `None` unless `key` is a foreign key that refers to a table with a condition.
+    pub(crate) fn filtered_key(&self, key: &ConstrainedColumn) -> Option<FilteredKey> {
+        self.column(&key.table, &key.column)?;
+        let of_parent = self.tables.get(&key.parent_table)?.condition.as_ref()?;
+        let is_shared = self.tables.get(&key.table)?.condition.as_ref() == Some(of_parent);
+        Some(if is_shared { FilteredKey::Kept } else { FilteredKey::Lost })
     }
 
     pub(crate) fn conflict<'a>(&self, part: &'a ConstrainedColumn) -> Option<MaskConflict<'a>> {
@@ -175,7 +185,7 @@ mod tests {
             };
             let conflicts = |level: &SchemaLevel| {
                 let columns = [("a".into(), mask(own)), ("b".into(), mask(other))].into();
-                let tables = [("t".into(), SentTable { is_filtered: false, columns })].into();
+                let tables = [("t".into(), SentTable { condition: None, columns })].into();
                 SentTables { tables, level: *level }.conflict(&part).is_some()
             };
             assert_eq!(levels.into_iter().find(conflicts), expected, "{kind:?} {own} {other}");

@@ -14,7 +14,7 @@ use super::rehearsal::lineages;
 use super::steps::CutoverSessions;
 use super::{SqlCutover, is_essential};
 use crate::kind::config::configure_comparison;
-use crate::kind::schema::SchemaCopySteps;
+use crate::kind::schema::{SchemaCopySteps, shape_of};
 use crate::schema::{Omission, Reason, Stage};
 
 impl SqlCutover<'_> {
@@ -48,6 +48,12 @@ impl SqlCutover<'_> {
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
 
         let keys = sessions.target.foreign_keys(&copies).await?;
+        if !keys.is_empty() && shape_of(&pipeline.sink.config).has_filters() {
+            self.log.operator.note(
+                "A row whose parent fails the copy's condition is in the copy without that parent. \
+                 Each foreign key that has such rows is named below.",
+            );
+        }
         self.check_foreign_keys(&mut sessions.target, &keys, true).await?;
         self.refresh_statistics(&mut sessions.writer, &copies).await?;
 

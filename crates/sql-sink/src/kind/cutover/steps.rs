@@ -249,7 +249,11 @@ impl SqlCutover<'_> {
                 names.push(name);
                 queries.push(format!("{};", key.violations));
             } else {
-                self.log.warn(&format!("rows violate the foreign key {name}, which is NOT VALID"));
+                self.log.warn(&format!(
+                    "rows violate the foreign key {name}, which is NOT VALID; this query lists them \
+                     in the target: {};",
+                    key.violations
+                ));
             }
         }
 
