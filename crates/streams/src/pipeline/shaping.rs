@@ -13,6 +13,7 @@ use highwater_kafka::ReadRecord;
 use super::sharding::{self, Share};
 use super::stream_context::StreamContext;
 use crate::format::close_reason::{CloseCode, CloseReason};
+use crate::resource::contract::ContractHash;
 
 /// A change after the stream's shape, if it has one.
 pub(super) struct ShapedChange<'a> {
@@ -21,11 +22,19 @@ pub(super) struct ShapedChange<'a> {
     pub(super) share: Share,
 }
 
+/// Adds the rules, the key and the reviewed names to a stream's contract.
+///
+/// A review releases tables or columns, whose earlier rows a client that resumed would never get.
+fn shaped_contract(contract: ContractHash, shape: &DestinationShape) -> ContractHash {
+    let with_rules = contract.and(&shape.digest());
+    shape.spec().reviewed().map_or(with_rules, |reviewed| with_rules.and(reviewed))
+}
+
 impl StreamContext {
-    /// Adds the stream's shape. A position is valid only under the same rules and key.
+    /// Adds the stream's shape. A position is valid only under the same shape.
     pub(crate) fn shaped_by(mut self, shape: DestinationShape) -> Self {
         if !shape.is_empty() {
-            self.contract = self.contract.and(&shape.digest());
+            self.contract = shaped_contract(self.contract, &shape);
             self.shaper = Some(Arc::new(TrailShaper::new(shape)));
         }
         self
@@ -168,5 +177,31 @@ impl StreamContext {
             Some(topic) => topic.with_lineage(work),
             None => work(&Lineage::default()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::rules::shape::ShapeSpec;
+
+    use super::*;
+
+    const PLAIN: ContractHash = ContractHash([0; 8]);
+
+    fn shape(text: &str) -> DestinationShape {
+        DestinationShape::new(ShapeSpec::parse(text).unwrap(), None).unwrap()
+    }
+
+    #[test]
+    fn releasing_a_column_invalidates_positions() {
+        let held = shape(r#"{"*": {"new": "hold", "reviewed": {"s.t": ["id"]}}}"#);
+        let released = shape(r#"{"*": {"new": "hold", "reviewed": {"s.t": ["id", "state"]}}}"#);
+        assert_ne!(shaped_contract(PLAIN, &held), shaped_contract(PLAIN, &released));
+    }
+
+    #[test]
+    fn rules_from_before_reviews_keep_their_contract() {
+        let stored = shape(r#"{"t": {"where": "id > 1"}}"#);
+        assert_eq!(shaped_contract(PLAIN, &stored), PLAIN.and(&stored.digest()));
     }
 }

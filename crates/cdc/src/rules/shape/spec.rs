@@ -300,7 +300,7 @@ impl DestinationShape {
         }
 
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
-        // A review must not invalidate the positions of a stream's clients.
+        // A review changes no rule, so a webhook's dead letters stay valid.
         let rules = spec.clone().with_reviewed(None).to_setting();
         let digest = new_id(&[&rules, &key.as_ref().map(key_id).unwrap_or_default()]);
         Ok(Self { spec, digest, entries, every_table, key })
