@@ -102,7 +102,7 @@ impl ConditionParser<'_> {
                 ValueOperation::Member(_, result @ JsonResult::Json)
                 | ValueOperation::Path(_, result @ JsonResult::Json),
             ) => *result = JsonResult::Text,
-            _ => return Err(start.expected("JSON_EXTRACT")),
+            _ => return Err(start.expected("a call of json_extract")),
         }
         Ok(value)
     }
