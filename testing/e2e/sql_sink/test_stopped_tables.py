@@ -181,7 +181,8 @@ class PostgresCauses(SinkTest):
 
         self.target("DROP VIEW report")
         self.shows("SELECT count(*) FROM e", "0")
-        self.shows("SELECT attname FROM pg_attribute WHERE attrelid = 'e'::regclass AND attnum > 0 AND NOT attisdropped", "id")
+        columns = "SELECT attname FROM pg_attribute WHERE attrelid = 'e'::regclass AND attnum > 0 AND NOT attisdropped"
+        self.shows(columns, "id")
         self.has_no_warning()
 
     def test_a_revoked_privilege(self):

@@ -271,7 +271,7 @@ impl Step<'_> {
                 let grant = format!("LOCK TABLES ON {}.*", Engine::MySql.quoted(&name.database));
                 let error = preflight::denied(&mut lock, what, [grant]).await?;
                 let text = format!("{}: {}; {}", error.code, error.what, error.remedy);
-                self.source.cx.warnings.warn(LOCK_WARNING, &error.code, name, text);
+                self.source.cx.warnings.warn(LOCK_WARNING, error.code, name, text);
             }
             Err(_) => {}
         }
