@@ -162,10 +162,12 @@ impl Schemas {
         warnings.extend(rules.passing_tables(&tables, &topics));
         self.warnings =
             warnings.into_iter().map(|it| CodedWarning::general(it.code, it.what)).collect();
-        let of_shape = self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules));
+        let of_shape =
+            self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules, masks));
         self.warnings
             .extend(of_shape.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it)));
-        let unreviewed = self.lineages.values().flat_map(|it| shape.unreviewed_columns(it, rules));
+        let unreviewed =
+            self.lineages.values().flat_map(|it| shape.unreviewed_columns(it, rules, masks));
         self.unreviewed = unreviewed.collect();
 
         tables.retain(|table| !table.description.identity.is_displaced);

@@ -192,7 +192,7 @@ async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<Sh
     topic.read_new_records().await.ok()?;
 
     Some(topic.with_lineage(|lineage| ShapeWarnings {
-        general: shape.warnings(lineage, &resource.rules),
-        unreviewed: shape.unreviewed_columns(lineage, &resource.rules),
+        general: shape.warnings(lineage, &resource.rules, &resource.masks),
+        unreviewed: shape.unreviewed_columns(lineage, &resource.rules, &resource.masks),
     }))
 }

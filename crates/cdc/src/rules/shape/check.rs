@@ -12,7 +12,7 @@ use super::table::TableShape;
 use crate::generated::Inputs;
 use crate::rules::catalog::describe_columns;
 use crate::rules::reviewed::EVERY_TABLE;
-use crate::rules::{Lineage, Rules, SourceCatalog, SourceColumn};
+use crate::rules::{Lineage, Masks, Rules, SourceCatalog, SourceColumn};
 use crate::schema::described_types::DescribedTypes;
 
 /// A mistake in a rule, or something that its author should know.
@@ -42,10 +42,10 @@ impl DestinationShape {
     }
 
     /// Returns the result of [`Self::unmatched`], and the problems of each existing table in `selection`.
-    pub fn warnings(&self, lineage: &Lineage, selection: &Rules) -> Vec<String> {
+    pub fn warnings(&self, lineage: &Lineage, selection: &Rules, masks: &Masks) -> Vec<String> {
         let mut warnings = BTreeSet::from_iter(self.unmatched(lineage));
         for table in selected_tables(lineage, selection) {
-            match self.bind(lineage, table, &[]) {
+            match self.bind_without_removed(lineage, table, masks) {
                 Ok(shape) => warnings.extend(shape.into_iter().flat_map(|shape| shape.warnings)),
                 Err(error) => warnings.extend([error.to_string()]),
             }
@@ -58,10 +58,28 @@ impl DestinationShape {
         &self,
         lineage: &Lineage,
         selection: &Rules,
+        masks: &Masks,
     ) -> BTreeMap<String, String> {
         let tables = selected_tables(lineage, selection).into_iter();
-        let shapes = tables.filter_map(|table| self.bind(lineage, table, &[]).ok().flatten());
+        let shapes = tables
+            .filter_map(|table| self.bind_without_removed(lineage, table, masks).ok().flatten());
         shapes.flat_map(|shape| shape.unreviewed).collect()
+    }
+
+    /// Binds a table for its warnings, which do not concern the columns that `masks` leave out.
+    fn bind_without_removed(
+        &self,
+        lineage: &Lineage,
+        table: &TableDescription,
+        masks: &Masks,
+    ) -> Result<Option<TableShape>, ShapeError> {
+        // Records are shaped before `masks` apply, so a removed column can still stop its table.
+        self.bind(lineage, table, &[])?;
+
+        let aliases = lineage.aliases(&table.key());
+        let mut removed: Vec<_> = table.columns.iter().map(|column| column.name.as_str()).collect();
+        removed.retain(|name| masks.removes(Some(table.table.as_str()), aliases.as_ref(), name));
+        self.bind(lineage, table, &removed)
     }
 
     /// Does what [`Self::bind`] does, for a table of a catalog.

@@ -6,9 +6,9 @@ use highwater_connector::{Column, Dialect, TableDescription};
 use serde_json::{Value, json};
 
 use crate::generated::Inputs;
-use crate::rules::Lineage;
 use crate::rules::reviewed::ReviewedTable;
 use crate::rules::shape::{DestinationShape, ShapeRule, ShapeSpec};
+use crate::rules::{Lineage, Masks, Rules};
 use crate::schema::described_types::DescribedTypes;
 
 /// Describes a version of the table `id` in the schema `s`. A column is `NAME` or `ID:NAME`, and the first is the key.
@@ -209,4 +209,18 @@ fn a_review_releases_only_on_request_and_keeps_the_digest() {
     assert_eq!(sent(&released, &versions), "whole");
     assert_eq!(sent(&released, &versions[..2]), "id email* region phone (region)");
     assert_eq!(released.digest(), shape.digest());
+}
+
+#[test]
+fn a_column_that_a_webhook_or_stream_leaves_out_causes_no_warning() {
+    let lineage = lineage(&[users(), table("1", "users", 2, "id email region phone")]);
+    let all = Rules::from_json(&json!([])).unwrap();
+    let held = reviewed(Some("hold"), None);
+    let unreviewed = reviewed(None, None);
+
+    for (column, expected) in [("region", 1), ("phone", 0)] {
+        let masks = Masks::from_json(&json!([{ "column": column, "remove": true }])).unwrap();
+        assert_eq!(held.warnings(&lineage, &all, &masks).len(), expected);
+        assert_eq!(unreviewed.unreviewed_columns(&lineage, &all, &masks).len(), expected);
+    }
 }
