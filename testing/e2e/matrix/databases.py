@@ -31,6 +31,9 @@ class Database(ABC):
         """Returns the source's spelling of one of the model's names."""
         return name
 
+    def log_old_rows(self, table: str) -> None:  # noqa: B027
+        """Lets a filter tell a row that starts to match from one that has matched before."""
+
     @abstractmethod
     def keys(self) -> dict[str, Any]:
         """Returns the source's keys in the pipeline file."""
@@ -122,6 +125,9 @@ class Postgres(SqlDatabase):
 
     def run(self, sql: str) -> str:
         return self.server.run(sql, DATABASE)
+
+    def log_old_rows(self, table: str) -> None:
+        self.run(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
 
     def alteration(self, table: Table, step: Definition) -> str:
         name = step.table

@@ -25,6 +25,7 @@ LONG_VALUE = "".join(hashlib.sha256(bytes([number])).hexdigest() for number in r
 DELETED_IN_GAP = range(100, 230)
 # In seconds. The time that a source gets to notice a cancellation, in each attempt.
 CANCEL_PAUSES = (0.3, 1, 3, 10, 30, 90)
+WAITS = "for a review"
 
 
 def first_copy(pipeline: Pipeline, _: Judge) -> None:
@@ -59,6 +60,8 @@ def add_column(added: model.Column, pipeline: Pipeline, judge: Judge) -> None:
 def release(pipeline: Pipeline, judge: Judge) -> None:
     """Checks that the new tables and columns wait, and applies the file."""
     pipeline.write_all_tables()
+    wait_until("the status names what waits", lambda: any(WAITS in it.text for it in judge.concerns()), every=1)
+    pipeline.write_all_tables()
     # A change during the release may arrive with or without the column, so the writes pause.
     with pipeline.lock:
         judge.await_data()
@@ -91,6 +94,8 @@ def add_table(pipeline: Pipeline, judge: Judge) -> None:
     for rule in pipeline.rules:
         with pipeline.lock:
             pipeline.define(model.CreateTable(rule.notes, pipeline.database.columns))
+            if rule.is_for_all_tables:
+                pipeline.database.log_old_rows(rule.notes)
             pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
     if pipeline.database.is_polled:
         with pipeline.lock:
