@@ -24,6 +24,9 @@ FIRST_POLL, LAST_POLL = 1.5, 6
 QUICK_POLL, QUICK_POLLS = 0.4, 10
 # These commands ask for consent, which a test without a terminal gives with a flag.
 NEEDS_CONSENT = re.compile(r"highwater pipeline (apply|recover|repair)\b")
+RECOVER, REPAIR = "highwater pipeline recover", "highwater pipeline repair"
+# By default, a repair watches each copy's differences for 30 seconds. No rows are written meanwhile.
+SHORT_RECHECK = ["--recheck", "2s"]
 # A sentence can continue after a command, as in "highwater pipeline repair shop shows them".
 PROSE_AFTER_COMMAND = re.compile(r"^(highwater (?:pipeline (?:recover|repair)|connector \w+) \S+)(?: [a-z]+)+$")
 # Words of the warning with which a webhook reports a gap to the operator.
@@ -213,6 +216,10 @@ class Judge:
         return bool(done)
 
     def _run(self, concern: Concern, kind: str, command: str) -> None:
+        # The command would race with the server, and then only report the differences that need a repair.
+        if command.startswith(RECOVER) and self.pipeline.recovers_by_itself():
+            return
+
         self.commands.append(command)
         try:
             if kind == "sql":
@@ -221,7 +228,8 @@ class Judge:
                 self.pipeline.server.rest(*command.split())
             else:
                 consent = ["--yes"] if NEEDS_CONSENT.match(command) and "--yes" not in command else []
-                self.pipeline.highwater(*shlex.split(command)[1:], *consent)
+                recheck = SHORT_RECHECK if command.startswith(REPAIR) else []
+                self.pipeline.highwater(*shlex.split(command)[1:], *consent, *recheck)
         except (CommandFailed, RuntimeError) as error:
             self.fail(self._slots_of(concern), [Fault(Check.REMEDY, f"`{command}` fails: {str(error).strip()[-600:]}")])
 

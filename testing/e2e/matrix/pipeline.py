@@ -131,6 +131,11 @@ class Pipeline:
     def status(self) -> Any:
         return self.server.rest("GET", f"/highwater/v1/pipelines/{PIPELINE}/status")
 
+    def recovers_by_itself(self) -> bool:
+        """Returns whether the server has begun a recovery, or will begin one without consent."""
+        plan = self.server.rest("POST", f"/highwater/v1/pipelines/{PIPELINE}/recover", {})
+        return plan["state"] == "applied" or any(step.get("names") == ["automatic"] for step in plan["steps"])
+
     def define(self, step: Definition) -> None:
         with self.lock:
             self.database.define(self.model, step)
