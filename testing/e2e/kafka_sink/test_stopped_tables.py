@@ -51,3 +51,15 @@ class StoppedTables(BusTest):
         self.send_large_row(SMALL | {"kafka.topic.config.cleanup.policy": "delete"})
         self.reports("KAFKA_SINK_RECORD_REJECTED")
         self.assertIn("FAILED", self.status())
+
+    def test_a_source_that_skips_deletes_stops_the_destination(self):
+        self.start_bus()
+        self.deliver(SMALL)
+        self.mirrors("orders")
+        self.highwater("connector", "patch", "shop", "skipped.operations=d")
+        self.sql("INSERT INTO orders VALUES (3, 'later')")
+        self.mirrors("orders")
+
+        self.sql("INSERT INTO orders VALUES (2, repeat('x', 3000))")
+        self.reports("KAFKA_SINK_RECORD_REJECTED")
+        self.assertIn("FAILED", self.status())

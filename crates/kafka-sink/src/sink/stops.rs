@@ -4,17 +4,22 @@
 //! deleted meanwhile. The cause is kept in memory, so a new task requests that read at once.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_cdc::decode::ChangeEvent;
-use highwater_connector::{ConnectorError, ErrorKind, Hw, LogRecord, SinkRecord};
+use highwater_connector::{ConnectorError, ErrorKind, Hw, LogRecord, SinkContext, SinkRecord};
 use highwater_destination::internal::rebuilds_of;
 use highwater_table_sink::internal::Defect;
+use tokio::time::timeout;
 
 use super::publisher::Publisher;
 use super::topics::OpenTopic;
 use crate::encode::{ChangedRows, TopicLayout};
-use crate::error::{Result, bad_record};
+use crate::error::{CODES, Result, bad_record};
 use crate::state::TopicState;
+
+/// The time in which the source must say whether it can read tables again.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why a change has no records.
 pub(super) enum EncodeFailure {
@@ -35,6 +40,15 @@ pub(super) struct TableStop {
     record: LogRecord,
     hw: Hw,
     layout: Arc<TopicLayout>,
+}
+
+/// Returns false if the source would ignore the request for a catch-up, as when it skips deletes.
+async fn can_read_again(context: &dyn SinkContext, trail: &str) -> Result<bool> {
+    let Ok(Ok(barrier)) = timeout(SOURCE_TIMEOUT, context.source_barrier(trail)).await else {
+        let what = format!("a change was rejected, and the source of {trail} does not answer");
+        return Err(CODES.interrupted(what));
+    };
+    Ok(barrier.is_some_and(|barrier| barrier.replaces_rows))
 }
 
 impl Publisher {
@@ -76,7 +90,7 @@ impl Publisher {
         failure: EncodeFailure,
     ) -> Result<()> {
         let can_catch_up = self.can_catch_up(topic);
-        let cause = match failure {
+        let (cause, error) = match failure {
             EncodeFailure::Row { what, remedy } => {
                 let cause = format!("{what}; correct the row in the source, or {remedy}");
                 let error = bad_record(what, &remedy);
@@ -93,13 +107,21 @@ impl Publisher {
                 if error.kind != ErrorKind::Data {
                     return Err(error);
                 }
-                cause
+                (cause, error)
             }
             EncodeFailure::Schema(error) if can_catch_up => {
-                format!("{}; change the subject's compatibility level, or the table", error.what)
+                let remedy = "change the subject's compatibility level, or the table";
+                (format!("{}; {remedy}", error.what), error)
             }
             EncodeFailure::Schema(error) | EncodeFailure::Other(error) => return Err(error),
         };
+
+        // The source was asked at the first stop, and would not answer before the catch-up has ended.
+        let was_stopped =
+            self.topics.states().get(&topic.remote.name).is_some_and(|it| it.needs_catch_up);
+        if !was_stopped && !can_read_again(&*self.context, &self.trail.topic).await? {
+            return Err(error);
+        }
 
         let layout = Arc::clone(&topic.layout);
         let stop = TableStop { cause, record: record.clone(), hw, layout };
