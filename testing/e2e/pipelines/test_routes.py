@@ -24,6 +24,8 @@ OF_THE_ROUTE = {
     "consumers.apply.defaults",
     "database.server.id",
 }
+# The manual also lists this, which only a copy that a command has created lacks.
+ISOLATION = "-sink table.isolation.enabled"
 TABLES = ["orders", "people", "events"]
 COLUMNS = ["amount decimal(9, 2) DEFAULT 1.5", "code varchar(9) NOT NULL DEFAULT 'x'", "qty int CHECK (qty > 0)"]
 MIGRATIONS = [
@@ -92,6 +94,7 @@ class Route:
 
 
 class FromPostgres(LakeTest):
+    maxDiff = None
     partitioned = """PARTITION BY RANGE (id);
         CREATE TABLE events_low PARTITION OF events FOR VALUES FROM (0) TO (2);
         CREATE TABLE events_high PARTITION OF events FOR VALUES FROM (2) TO (99)"""
@@ -145,7 +148,11 @@ class FromPostgres(LakeTest):
             return "\n".join([*differences(), self.server.run(["pipeline", "show", route.name]).stdout])
 
         wait_until(f"{route.name} ends like the file alone", lambda: not differences(), 180, 3, details)
-        self.assertEqual(route.settings(), reference.settings())
+        expected = reference.settings()
+        self.assertEqual(expected[ISOLATION], "true")
+        if route.name.startswith("command_"):
+            del expected[ISOLATION]
+        self.assertEqual(route.settings(), expected)
 
 
 class FromMariaDb(FromPostgres):
