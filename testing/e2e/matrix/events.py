@@ -165,7 +165,7 @@ def outage(pipeline: Pipeline, judge: Judge) -> None:
         target.set_available(False)
     try:
         pipeline.write_all_tables()
-        wait_until("the status names every destination", all_are_reported, judge.timeout, 2)
+        wait_until("the status names every destination", all_are_reported, every=2)
     except TimeoutError:
         judge.fail(map(sinks.__getitem__, unreported), [Fault(Check.CONDITION, "the status hides the outage")])
     finally:
