@@ -47,7 +47,7 @@ class DroppedNames(ShopTest):
         self.expect("customers", "1|Ada|new")
         self.assertNotIn("CARD-1", self.highwater("topic", "read", "shop"))
 
-    def test_a_source_that_can_be_moved_back_needs_consent(self):
+    def test_a_source_that_can_be_moved_back_keeps_the_names(self):
         source = Database()
         self.addCleanup(source.stop)
         source.start()
@@ -63,9 +63,16 @@ class DroppedNames(ShopTest):
 
         source.run("ALTER TABLE public.customers DROP card, DROP pin")
         self.write(self.copy(), url=url)
+        self.assertNotRegex(self.apply(), r"(?m)^\s*(! \w+|read) ")
+        self.assertIn("No changes", self.plan())
+
+        source.run("ALTER TABLE public.customers ADD card text, ADD pin text")
+        source.run("UPDATE public.customers SET card = 'new', pin = 'later'")
         printed = self.apply(code=3)
         for column in "card", "pin":
             self.assertRegex(printed, rf"! reveal .*customers\.{column}")
+        self.apply("--yes")
+        self.expect("customers", "1|Ada|new|later")
 
     def test_a_lagging_copy_never_gets_the_older_values(self):
         self.serve()

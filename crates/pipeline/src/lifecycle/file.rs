@@ -10,6 +10,7 @@ use highwater_control::text::shell_word;
 
 use super::apply::{plan_spec, preview_spec};
 use super::hiding::dropped_masks::keep_dropped_masks;
+use super::hiding::kept::keep_dropped_exclusions;
 use super::hiding::{confirm, hide_first, store_lists};
 use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
@@ -31,6 +32,7 @@ pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<Pipelin
     let mut observed = observe_for(context, request, &spec).await?;
     let mut spec = after_cutover(context, &spec, &observed);
     Box::pin(keep_dropped_masks(context, &mut spec, &observed)).await;
+    Box::pin(keep_dropped_exclusions(context, &mut spec, &observed)).await;
 
     Box::pin(confirm(context, &spec, &mut observed)).await?;
     let dropped = Box::pin(DroppedNames::take(context, &spec, &mut observed)).await;
@@ -101,6 +103,7 @@ async fn apply_reserved(
     let mut observed = observe_for(context, request, spec).await?;
     let mut spec = after_cutover(context, spec, &observed);
     Box::pin(keep_dropped_masks(context, &mut spec, &observed)).await;
+    Box::pin(keep_dropped_exclusions(context, &mut spec, &observed)).await;
     let spec = &spec;
 
     if let Some(patches) = Box::pin(confirm(context, spec, &mut observed)).await? {

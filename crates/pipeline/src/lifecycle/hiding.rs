@@ -5,6 +5,7 @@
 
 mod dropped;
 pub(super) mod dropped_masks;
+pub(super) mod kept;
 
 use highwater_api::lifecycle::Effect;
 use highwater_connector::definitions::Detail;

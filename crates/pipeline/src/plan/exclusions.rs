@@ -2,6 +2,7 @@
 //! and whatever else is wrong in the file (rule U11). No I/O but for the resolution of references.
 
 pub(crate) mod dropped;
+pub(crate) mod kept;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -22,7 +22,7 @@ use crate::source::replica_identity::may_lack_identity;
 use crate::waiting::catch_up::{barrier, confirmed};
 
 /// The longest wait for the parts to pass a recent drop.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl DroppedNames {
     /// Finds the dropped names that the file no longer has, and removes them from `observed`.
@@ -143,7 +143,7 @@ async fn store_held(context: Context<'_>, pipeline: &Pipeline, plan: &PipelinePl
     record.store(context.platform, &pipeline.name).await
 }
 
-fn has_new_login(changes: &Changes<'_>) -> bool {
+pub(super) fn has_new_login(changes: &Changes<'_>) -> bool {
     let keys = [USER, PASSWORD].map(|key| changes.form.map_or(key, |form| form.key(key)));
     changes.source.keys().iter().any(|key| keys.contains(&key.as_str()))
 }

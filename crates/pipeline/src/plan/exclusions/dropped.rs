@@ -54,7 +54,7 @@ impl Removal {
             all.push(source);
         }
 
-        // The readers of a stream or a webhook can return to older records, and nothing would hide those.
+        // The readers of a stream or a webhook can return to older records, so those keep their names.
         for copy in changes.destinations.iter().filter(|it| it.wanted.kind == Kind::Copy) {
             let destination = Some(copy.wanted.spec.key.clone());
             let removal = Self::of(&copy.wanted.part.name, &copy.change);
@@ -184,7 +184,10 @@ impl DroppedNames {
     }
 }
 
-fn withheld_by(config: &Settings, versions: &[TableDescription]) -> Option<BTreeSet<WithheldPart>> {
+pub(super) fn withheld_by(
+    config: &Settings,
+    versions: &[TableDescription],
+) -> Option<BTreeSet<WithheldPart>> {
     Some(Narrowing::new(&json!(config), versions).ok()?.withheld())
 }
 
@@ -194,12 +197,12 @@ fn entries_of(config: &Settings, key: &str) -> Vec<String> {
 
 /// Returns true if there are `parts`, and all were dropped. An entry that has matched nothing may
 /// name something that the source has not described.
-fn are_dropped(parts: &BTreeSet<WithheldPart>, drops: &DescribedDrops<'_>) -> bool {
+pub(super) fn are_dropped(parts: &BTreeSet<WithheldPart>, drops: &DescribedDrops<'_>) -> bool {
     !parts.is_empty() && parts.iter().all(|part| drops.contains(part))
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use highwater_connector::{Column, TableIdentity};
 
     use super::*;
@@ -207,7 +210,7 @@ mod tests {
 
     /// Describes the versions of table `s.NAME`. A column is `ID:NAME`, `-ID` is a dropped one, and
     /// `-` drops the table.
-    fn history(name: &str, versions: &[&str]) -> Vec<TableDescription> {
+    pub(crate) fn history(name: &str, versions: &[&str]) -> Vec<TableDescription> {
         let describe = |(revision, text): (u32, &&str)| {
             let words = || text.split(' ');
             let columns = words().filter_map(|word| word.split_once(':')).map(|(id, name)| {
