@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::Router;
 use highwater_api::streams::StreamStatus;
+use highwater_api::warnings::Acknowledgement;
 use highwater_cdc::baseline::Baselines;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_connector::Finding;
@@ -153,7 +154,13 @@ impl Streams {
 
     /// Runs the stream health checks for `highwater doctor`.
     pub async fn examine(&self) -> Vec<Finding> {
-        doctor::examine(&self.service).await
+        self.examine_with(&[]).await
+    }
+
+    /// Does what [`Self::examine`] does, but reports the `acknowledged` warnings as notes.
+    #[doc(hidden)]
+    pub async fn examine_with(&self, acknowledged: &[Acknowledgement]) -> Vec<Finding> {
+        doctor::examine(&self.service, acknowledged).await
     }
 
     /// Closes every connection with code 1001 and returns when they are closed.

@@ -106,6 +106,8 @@ struct LineageVersion {
     description: Arc<TableDescription>,
     /// The first description of the same table.
     first: Arc<TableDescription>,
+    /// Whether the table has taken the name of another one.
+    is_replacement: bool,
     /// The current and former names of the table and of its partitioned parent tables.
     tables: Names,
     /// Those of `tables` that a rule without column tests matches.
@@ -155,6 +157,7 @@ pub struct Lineage {
     followed: FollowedNames,
     /// The column names by table name, of the descriptions that precede reviews.
     before_reviews: BTreeMap<String, Names>,
+    renames: BTreeSet<ancestry::ColumnRename>,
 }
 
 impl Lineage {
@@ -214,6 +217,8 @@ impl Lineage {
 
         self.relate(&mut version);
         version.inherit_inputs();
+
+        self.note_renames(&version);
 
         let version = Arc::new(version);
         if let Some(id) = identity.id {
@@ -429,6 +434,7 @@ impl LineageVersion {
 
         Self {
             first: Arc::clone(&description),
+            is_replacement: false,
             description,
             tables,
             followed: Names::new(),
@@ -485,6 +491,11 @@ impl LineageVersion {
         if relation == VersionRelation::SameTable {
             self.originals.add(&earlier.originals);
             self.first = Arc::clone(&earlier.first);
+            self.is_replacement |= earlier.is_replacement;
+        }
+        if relation == VersionRelation::Replaced {
+            let id = &self.description.identity.id;
+            self.is_replacement |= id.is_some() && *id != earlier.description.identity.id;
         }
 
         let old = &earlier.description;

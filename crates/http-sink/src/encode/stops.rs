@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_cdc::rules::shape::{STOPPED, ShapeError, TableShapeSpec};
+use highwater_cdc::rules::shape::{STOPPED, ShapeError, ShapeRule, TableShapeSpec};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::shell_word;
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,9 @@ struct StoppedTable {
     ruled_table: String,
     rules: Option<TableShapeSpec>,
     cause: String,
+    /// Whether the table waits for a review, which no snapshot can replace.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_waiting: bool,
 }
 
 #[derive(Default)]
@@ -82,6 +85,7 @@ impl StoppedTables {
             ruled_table: error.table.clone(),
             rules: settings.shape.spec().0.get(&error.table).cloned(),
             cause: error.to_string(),
+            is_waiting: error.rule == ShapeRule::New,
         };
         self.by_name.insert(table.to_owned(), stop);
         self.is_unstored = true;
@@ -106,12 +110,39 @@ impl StoppedTables {
 
     /// Returns the name and the warning of each stopped table.
     pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
-        self.by_name.values().map(move |StoppedTable { table, cause, .. }| {
+        self.by_name.values().map(move |StoppedTable { table, cause, is_waiting, .. }| {
+            let condition = if *is_waiting {
+                "if this warning remains after that"
+            } else {
+                "if the rules stay as they are"
+            };
             let warning = format!(
-                "table {table} is stopped by {STOPPED}: {cause}; if the rules stay as they are, {}",
+                "table {table} is stopped by {STOPPED}: {cause}; {condition}, {}",
                 self.snapshot_remedy(table)
             );
             (table.as_str(), warning)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_no_alternative_to_a_review() {
+        for (field, expected) in [
+            ("", "if the rules stay as they are, take a snapshot"),
+            (r#", "is_waiting": true"#, "if this warning remains after that, take a snapshot"),
+        ] {
+            let stored = format!(
+                r#"{{"table": "s.t", "offset": 1, "ruled_table": "*", "cause": "why"{field}}}"#
+            );
+            let mut stops = StoppedTables::default();
+            stops.by_name.insert("s.t".to_owned(), serde_json::from_str(&stored).unwrap());
+
+            let (_, warning) = stops.warnings().next().unwrap();
+            assert!(warning.contains(expected), "{warning}");
+        }
     }
 }

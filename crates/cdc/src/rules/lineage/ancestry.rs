@@ -18,6 +18,8 @@ pub(crate) struct TableAncestry {
     pub(crate) originals: Originals,
     /// The table's first description.
     pub(crate) first: Arc<TableDescription>,
+    /// Whether the table has taken the name of another one.
+    pub(crate) is_replacement: bool,
     /// One item for each column of the description.
     pub(crate) columns: Vec<ColumnAncestry>,
     /// The names of the columns that the table is proved to get only later.
@@ -37,7 +39,32 @@ pub(crate) struct ColumnAncestry {
     pub(crate) possible: Names,
 }
 
+/// A proved rename of a column, under one of its table's names.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ColumnRename {
+    pub(crate) table: String,
+    pub(crate) from: String,
+    pub(crate) to: String,
+}
+
 impl Lineage {
+    pub(super) fn note_renames(&mut self, version: &LineageVersion) {
+        for (column, former) in version.each_column() {
+            for from in &former.proved {
+                self.renames.extend(version.tables.iter().map(|table| ColumnRename {
+                    table: table.clone(),
+                    from: from.clone(),
+                    to: column.name.clone(),
+                }));
+            }
+        }
+    }
+
+    /// Returns the renames of all tables' columns.
+    pub(crate) fn column_renames(&self) -> impl Iterator<Item = &ColumnRename> {
+        self.renames.iter()
+    }
+
     /// Returns the names of a table version, which need not have been added.
     pub(crate) fn ancestry(&self, table: &TableDescription) -> TableAncestry {
         let id = table.identity.id.as_ref();
@@ -70,6 +97,7 @@ impl Lineage {
             all_names: self.parent_aliases(table).chain(other_names).collect(),
             originals: self.originals_of(&version),
             first: Arc::clone(&version.first),
+            is_replacement: version.is_replacement,
             columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
             added_later,
             dropped: self.dropped_names(table),

@@ -21,6 +21,7 @@ use highwater_log::{Log, LogError, Opening, PartitionState, TopicInfo};
 use highwater_reports::internal::{PipelineConditions, file_terms};
 use highwater_streams::Streams;
 use highwater_worker::Worker;
+use highwater_worker::internal::acknowledgements;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -89,7 +90,8 @@ impl Doctor {
         findings.extend(self.worker.examine().await);
         super::operations::add_file_problems(&self.worker, &mut findings);
         cutover::correct(&mut findings, &self.worker, &self.kinds).await;
-        findings.extend(self.streams.examine().await);
+        let acknowledged = acknowledgements(&self.worker);
+        findings.extend(self.streams.examine_with(&acknowledged).await);
 
         for file in file_terms(&self.worker, session) {
             findings.iter_mut().for_each(|finding| file.reword_finding(finding));

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::TableDescription;
+use highwater_connector::{Column, TableDescription};
 
 use crate::rules::Lineage;
-use crate::rules::lineage::ancestry::TableAncestry;
+use crate::rules::lineage::ancestry::{ColumnAncestry, TableAncestry};
 use crate::rules::reviewed::{EVERY_TABLE, NewNames, ReviewedNames, ReviewedTable, ShapeReview};
 use crate::rules::shape::error::{ShapeError, ShapeRule};
 use crate::rules::shape::spec::{DestinationShape, ShapeEntry, is_same_name};
@@ -130,12 +130,12 @@ impl DestinationShape {
 
     /// Returns the columns whose review matters. The others are omitted, to keep the setting small.
     fn columns_to_store(&self, lineage: &Lineage, table: &TableDescription) -> BTreeSet<String> {
-        let entries = self.entries_of(table, &lineage.ancestry(table));
-        let needs_all = self.spec().holds_new() || has_masks(&entries);
-        let columns = table.columns.iter().filter(|column| {
-            needs_all || self.is_masked(&column.name) || !column.key && self.is_tested(&column.name)
+        let ancestry = lineage.ancestry(table);
+        let needs_all = self.spec().holds_new() || has_masks(&self.entries_of(table, &ancestry));
+        let columns = table.columns.iter().zip(&ancestry.columns).filter(|(column, others)| {
+            needs_all || self.ruled_name(lineage, column, others, false).is_some()
         });
-        columns.map(|column| column.name.clone()).collect()
+        columns.map(|(column, _)| column.name.clone()).collect()
     }
 
     pub(crate) fn unreviewed(&self, lineage: &Lineage, table: &TableDescription) -> Unreviewed {
@@ -159,11 +159,15 @@ impl DestinationShape {
 
         let mut reviewed: BTreeSet<_> = lists.iter().copied().flatten().collect();
         if lists.is_empty() {
-            if let Some(wait) = self.later_table_wait(table, &ancestry, &entries) {
+            if let Some(wait) = self.later_table_wait(lineage, table, &ancestry, &entries) {
                 return Unreviewed::Table(wait);
             }
             // A rule has released the table, with the columns that it had at first.
             reviewed.extend(ancestry.first.columns.iter().map(|column| &column.name));
+        } else if let Some(name) =
+            self.name_in_replacement(lineage, table, &ancestry, &entries, &reviewed)
+        {
+            return Unreviewed::Table(TableWait::Resembles(name));
         }
 
         let later = later_columns(table, &ancestry, &entries, &reviewed);
@@ -179,6 +183,7 @@ impl DestinationShape {
     /// Decides about a table that is not among the reviewed ones.
     fn later_table_wait(
         &self,
+        lineage: &Lineage,
         table: &TableDescription,
         ancestry: &TableAncestry,
         entries: &[&ShapeEntry],
@@ -196,28 +201,72 @@ impl DestinationShape {
             return Some(TableWait::Held);
         }
 
-        // A renamed column still has its values, so a rename releases nothing.
-        for (column, others) in table.columns.iter().zip(&ancestry.columns) {
-            for name in others.former.iter().chain([&column.name]) {
-                if self.is_masked(name) || !is_filtered && !column.key && self.is_tested(name) {
-                    return Some(TableWait::Resembles(name.clone()));
-                }
-            }
+        let mut columns = table.columns.iter().zip(&ancestry.columns);
+        columns
+            .find_map(|(column, others)| self.ruled_name(lineage, column, others, is_filtered))
+            .map(TableWait::Resembles)
+    }
+
+    /// Returns the masked or tested name of an unreviewed column with which a table has replaced a reviewed one.
+    fn name_in_replacement(
+        &self,
+        lineage: &Lineage,
+        table: &TableDescription,
+        ancestry: &TableAncestry,
+        entries: &[&ShapeEntry],
+        reviewed: &BTreeSet<&String>,
+    ) -> Option<String> {
+        // A hold already keeps back each unreviewed column.
+        if !ancestry.is_replacement
+            || self.spec().holds_new()
+            || entries.iter().any(|entry| entry.table != EVERY_TABLE)
+        {
+            return None;
         }
-        None
+
+        later_columns(table, ancestry, entries, reviewed).into_iter().find_map(|at| {
+            let (column, others) = (&table.columns[at], &ancestry.columns[at]);
+            let mut first = ancestry.first.columns.iter();
+            if !first.any(|it| it.name == column.name || others.former.contains(&it.name)) {
+                return None;
+            }
+            self.ruled_name(lineage, column, others, !entries.is_empty())
+        })
     }
 
-    /// Returns true if a column with this name is masked in any table.
-    fn is_masked(&self, column: &str) -> bool {
-        let mut masked = self.entries.iter().flat_map(|entry| entry.spec.mask.keys());
-        masked.any(|name| is_same_name(name, column))
+    /// Returns a name of the column that a rule masks in any table, or tests unless its table `is_filtered`.
+    fn ruled_name(
+        &self,
+        lineage: &Lineage,
+        column: &Column,
+        others: &ColumnAncestry,
+        is_filtered: bool,
+    ) -> Option<String> {
+        let counts_tests = !is_filtered && !column.key;
+        // A renamed column still has its values, so a rename releases nothing.
+        let mut names = others.former.iter().chain([&column.name]);
+        names.find(|name| self.is_ruled(lineage, name, counts_tests)).cloned()
     }
 
-    /// Returns true if a column with this name is tested by any table's own condition.
-    fn is_tested(&self, column: &str) -> bool {
-        let conditions = self.entries.iter().flat_map(|entry| &entry.condition);
-        conditions.flat_map(|condition| condition.columns()).any(|name| is_same_name(name, column))
+    /// Returns true if a rule concerns a column that has this name, or has got it in a rename.
+    fn is_ruled(&self, lineage: &Lineage, name: &str, counts_tests: bool) -> bool {
+        self.entries.iter().any(|entry| {
+            let mut renames = lineage.column_renames();
+            concerns(entry, name, counts_tests)
+                || renames.any(|rename| {
+                    is_same_name(&rename.to, name)
+                        && entry.matches_table(&rename.table)
+                        && concerns(entry, &rename.from, counts_tests)
+                })
+        })
     }
+}
+
+/// Returns true if the entry masks the column or, with `counts_tests`, tests it.
+fn concerns(entry: &ShapeEntry, column: &str, counts_tests: bool) -> bool {
+    let mut tested = entry.condition.iter().flat_map(|condition| condition.columns());
+    entry.spec.mask.keys().any(|name| is_same_name(name, column))
+        || counts_tests && tested.any(|name| is_same_name(name, column))
 }
 
 impl ShapeReview {

@@ -154,6 +154,35 @@ fn a_renamed_column_does_not_release_its_table() {
 }
 
 #[test]
+fn a_later_table_waits_for_the_new_name_of_a_ruled_column() {
+    let renamed = table("1", "users", 2, "id email:mail region:zone");
+    for (columns, expected) in [("id mail", "waits"), ("id zone", "waits"), ("id body", "whole")] {
+        let versions = [users(), renamed.clone(), table("2", "leads", 1, columns)];
+        assert_eq!(sent(&reviewed(None, None), &versions), expected, "{columns}");
+    }
+}
+
+#[test]
+fn a_table_that_is_created_again_with_a_ruled_column_waits_until_its_review() {
+    let shape = rules(&json!({ "reviewed": { "s.notes": [] } }));
+    for (id, columns, expected) in [
+        ("3", "id email", "waits"),
+        ("3", "id region", "waits"),
+        ("3", "id title", "whole"),
+        ("2", "id body email", "whole"),
+    ] {
+        let newest = table(id, "notes", 2, columns);
+        let versions = [users(), table("2", "notes", 1, "id body"), newest.clone()];
+        assert_eq!(sent(&shape, &versions), expected, "{id} {columns}");
+
+        let tables = [ReviewedTable { description: newest, was_selected: true }];
+        let review = shape.review(&shape, &lineage(&versions), &tables, true);
+        let released = rules(&json!({ "reviewed": review.reviewed }));
+        assert_eq!(sent(&released, &versions), "whole", "{id} {columns}");
+    }
+}
+
+#[test]
 fn a_hold_without_reviewed_names_sends_only_the_tables_with_rules() {
     let shape = rules(&json!({ "new": "hold" }));
     assert_eq!(sent(&shape, &[users()]), "id email* region (region)");
