@@ -303,6 +303,11 @@ impl PartRules {
         for (table, columns) in shape.review(&shape, lineage, &tables, false).reviewed {
             reviewed.entry(table).or_default().extend(columns);
         }
+
+        // A table can wait under the name of a reviewed one that it has replaced.
+        for table in lineage.existing().filter(|it| shape.waiting(lineage, it).is_some()) {
+            reviewed.remove(table.identity.parents.last().map_or(&table.table, |root| &root.table));
+        }
     }
 
     /// Adds a mask of a webhook or a stream.
@@ -441,6 +446,31 @@ mod tests {
 
     fn compare(earlier: &Rules, new: &Rules) -> Forgotten {
         new.compare(&[json!(earlier).to_string()])
+    }
+
+    #[test]
+    fn a_record_omits_the_name_of_a_replacement_that_waits() {
+        let mut lineage = Lineage::default();
+        for (version, column) in [(1, "body"), (2, "email")] {
+            let mut table =
+                TableDescription { table: "s.notes".into(), version, ..Default::default() };
+            table.identity.id = Some(version.to_string());
+            table
+                .columns
+                .push(highwater_connector::Column { name: column.into(), ..Default::default() });
+            lineage.add(Arc::new(table));
+        }
+
+        let spec = json!({
+            "users": { "mask": { "email": { "constant": "x" } } },
+            "*": { "reviewed": { "s.notes": [] } },
+        });
+        let mut config = Settings::new();
+        config.insert(shape::SETTING.to_owned(), spec.to_string());
+
+        let mut part = PartRules::of(&config, None);
+        part.add_sent_names(&lineage);
+        assert_eq!(part.reviewed, Some(ReviewedNames::new()));
     }
 
     #[test]
