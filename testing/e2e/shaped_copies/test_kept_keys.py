@@ -2,7 +2,7 @@
 
 # suite: full
 
-from testing.e2e.pipelines.shop import ShopTest
+from testing.e2e.pipelines.shop import PASSWORD, ShopTest
 from testing.support.waiting import wait_until
 
 TABLES = """
@@ -29,7 +29,11 @@ class KeptKeys(ShopTest):
         self.expect("teams", "1|7")
         self.expect("members", "1|7|1\n2|7|2\n3|7|3\n4|7|2")
 
-        promotion = self.highwater("pipeline", "promote", "shop", "--destination", "staging", "--yes")
+        # The command logs in to both databases itself.
+        environment = self.server.environment() | {"PGPASSWORD": PASSWORD}
+        done = self.server.run(["pipeline", "promote", "shop", "--destination", "staging", "--yes"], env=environment)
+        promotion = done.stdout + done.stderr
+        self.assertEqual(done.returncode, 0, promotion)
         self.assertIn("rows violate the foreign key of_team", promotion)
         self.sql("DELETE FROM teams", "copy")
         self.assertEqual(self.rows("members"), "2|7|2\n3|7|3\n4|7|2")
