@@ -30,6 +30,8 @@ class RecoveredHold(ShopTest):
         shutil.rmtree(self.folder / "highwater-data")
         self.serve()
         self.apply("--recover", "--yes")
+        # A repetition, as after an interruption, releases nothing either.
+        self.apply("--recover", "--yes")
 
         self.sql("UPDATE customers SET name = 'Bo'; INSERT INTO orders VALUES (2, 'fence')")
         self.expect("orders", "1|old order\n2|fence")

@@ -75,6 +75,8 @@ async fn perform(
             request.set_replica_identity = *set_replica_identity;
             if *recover {
                 recover::with_file(api, format, spec.name(), &request, *reveal_missing).await?;
+                // As in `highwater run`, the consent to a recovery must not release what waits for a review.
+                request.unattended = true;
             }
             return conclude(format, &plans::apply(api, &terminal, &request).await?);
         }
