@@ -98,8 +98,8 @@ class Due:
     event: RowEvent
     unchanged: frozenset[str]
     is_optional: bool
-    # The row with the table's present columns, which a poll sees if it follows the DDL.
-    altered: Row | None = None
+    # The row with the other columns that a poll can find the table to have.
+    altered: tuple[Row | None, ...] = ()
 
     def is_met_by(self, found: RowEvent) -> bool:
         if found.operation != self.event.operation:
@@ -107,7 +107,7 @@ class Due:
         after = found.after or {}
         expected = self.event.after or {}
         omitted = {name: expected[name] for name in self.unchanged if after.get(name, UNCHANGED) == UNCHANGED}
-        return after | omitted in (expected, self.altered)
+        return after | omitted in (expected, *self.altered)
 
 
 def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
@@ -121,11 +121,14 @@ def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
     return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
 
 
-def polled_dues(model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]]) -> list[Due]:
+def polled_dues(
+    model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]], recent: Sequence[Change] = ()
+) -> list[Due]:
     """Returns the events of a source that polls. Each change is paired with whether it may be missed.
 
     A poll sees only a row's present version, so only its last event is due, and an insert looks like an update. Without
     old values, any change of a row outside the filter can arrive as a delete. A table is polled once the file names it.
+    A poll can follow DDL, or precede the next read of the dictionary, so a row may have any `recent` change's columns.
     """
     dues: list[Due] = []
     last = {}
@@ -134,10 +137,11 @@ def polled_dues(model: Model, rule: Rule, changes: Iterable[tuple[Change, bool]]
         if logged := due(rule, change, True):
             last[delete.table, delete.key] = len(dues), is_optional or change.is_of_new_table
 
-        columns = model.tables[change.table].columns
-        row = change.after and {it.id: it.default for it in columns} | change.after
-        altered = rule.shape(change.table, columns, row)
-        dues.append(Due(as_polled(logged.event) if logged else delete, frozenset(), True, altered))
+        altered = []
+        for columns in {model.tables[change.table].columns, *(it.columns for it in recent if it.table == change.table)}:
+            row = change.after and {it.id: it.default for it in columns} | change.after
+            altered.append(rule.shape(change.table, columns, row))
+        dues.append(Due(as_polled(logged.event) if logged else delete, frozenset(), True, tuple(altered)))
 
     for index, is_optional in last.values():
         dues[index] = replace(dues[index], is_optional=is_optional)

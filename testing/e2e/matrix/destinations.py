@@ -318,7 +318,8 @@ class EventWebhook(Webhook):
         if self.site.database.is_polled:
             # A restart of the source can repeat the latest version of any row.
             earlier = {(it.table, it.key): it for it in self.model.changes[: self.first_possible]}
-            dues = compare.polled_dues(self.model, self.rule, [*((it, True) for it in earlier.values()), *changes])
+            possible = [*((it, True) for it in earlier.values()), *changes]
+            dues = compare.polled_dues(self.model, self.rule, possible, [change for change, _ in changes])
             return compare.event_faults(dues, compare.polled_events(found))
         return compare.event_faults(filter(None, (compare.due(self.rule, *each) for each in changes)), found)
 
