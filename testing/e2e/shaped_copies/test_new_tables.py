@@ -78,7 +78,8 @@ class NewTables(ShopTest):
         self.start(MASK | {"where": {"*": "tenant = 7", "customers": "true"}, "exclude_tables": ["salaries"]})
         self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text, tenant int);
             INSERT INTO notes VALUES (1, 'own', 7), (2, 'OTHER-2', 8);
-            CREATE TABLE cards (id int PRIMARY KEY, card text, tenant int); INSERT INTO cards VALUES (1, 'CARD-3', 7)""")
+            CREATE TABLE cards (id int PRIMARY KEY, card text, tenant int);
+            INSERT INTO cards VALUES (1, 'CARD-3', 7)""")
         self.expect("notes", "1|own|7")
         wait_until("the status names the table", lambda: "public.cards waits" in self.status())
         self.fence(2)
