@@ -229,6 +229,13 @@ impl ShapeEntry {
 
     /// Returns true if the entry's name is the end of this qualified name.
     pub(super) fn matches_table(&self, table: &str) -> bool {
+        // A status compares every rule with every table, so names without quotes are not copied.
+        if !self.table.contains('"') && !table.contains('"') {
+            let mut others = table.rsplit('.');
+            let mut own = self.table.rsplit('.');
+            return own.all(|own| others.next().is_some_and(|other| is_same_name(own, other)));
+        }
+
         let own = name_parts(&self.table);
         let other = name_parts(table);
         own.len() <= other.len()
