@@ -353,7 +353,7 @@ class Stream(Target):
             return [Fault(Check.DATA, f"the stream ends its connection: {end}")]
 
         found = dict(self.replica.tables())
-        # A client may keep the rows of an unlogged cascade, but only while it is told that their table is stale.
+        # A client may keep the rows of an unlogged cascade, but only while the stream reports their table as stale.
         for change in self.model.changes if allowance.are_cascades_unlogged else ():
             if change.is_cascaded and change.table in self.stale:
                 name = self.rule.target_name(change.table)

@@ -225,7 +225,8 @@ impl DestinationShape {
         }
 
         later_columns(table, ancestry, entries, reviewed).into_iter().find_map(|at| {
-            let (column, others) = (&table.columns[at], &ancestry.columns[at]);
+            let column = &table.columns[at];
+            let others = &ancestry.columns[at];
             let mut first = ancestry.first.columns.iter();
             if !first.any(|it| it.name == column.name || others.former.contains(&it.name)) {
                 return None;

@@ -69,7 +69,7 @@ enum CompiledCheck {
 impl RowPredicate {
     /// Compiles a condition whose columns have this version's names. `table` is the table as the rule names it.
     ///
-    /// Where a test's meaning depends on its type, the condition is changed to state that meaning.
+    /// Rewrites each test whose meaning depends on its type, so that the condition states that meaning.
     pub(super) fn new(
         condition: &mut RowCondition,
         scope: ConditionScope<'_>,
