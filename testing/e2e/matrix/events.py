@@ -98,8 +98,10 @@ def add_table(pipeline: Pipeline, judge: Judge) -> None:
                 pipeline.database.log_old_rows(rule.notes)
             pipeline.write(pipeline.workload.fill(rule, rule.notes, PARTS))
     if pipeline.database.is_polled:
+        # The polls of a table begin with its snapshot, which can follow the command.
         with pipeline.lock:
             pipeline.apply()
+            judge.await_data()
     elif any(rule.waiting_tables(pipeline.model) for rule in pipeline.rules):
         release(pipeline, judge)
 
