@@ -24,7 +24,7 @@ pub(crate) struct TableAncestry {
     pub(crate) columns: Vec<ColumnAncestry>,
     /// The names of the columns that the table is proved to get only later.
     pub(crate) added_later: Names,
-    /// The names of the columns that the table is proved to have lost.
+    /// The names of the columns that the table, or one that it has replaced, is proved to have lost.
     pub(crate) dropped: Names,
     /// The table's latest description, if this version is not in the schema topic yet.
     pub(crate) earlier: Option<Arc<TableDescription>>,
@@ -90,6 +90,13 @@ impl Lineage {
             }
         }
 
+        let mut dropped = self.dropped_names(table);
+        if version.is_replacement {
+            for former in self.versions.values().filter(|it| it.description.table == table.table) {
+                dropped.extend(self.dropped_names(&former.description));
+            }
+        }
+
         let other_names = version.tables.union(&newest.tables).cloned();
         let inputs = Inputs::of(&newest.description);
         TableAncestry {
@@ -100,7 +107,7 @@ impl Lineage {
             is_replacement: version.is_replacement,
             columns: table.columns.iter().map(|it| version.ancestry(it, newest, &inputs)).collect(),
             added_later,
-            dropped: self.dropped_names(table),
+            dropped,
             earlier: earlier.map(|version| Arc::clone(&version.description)),
         }
     }

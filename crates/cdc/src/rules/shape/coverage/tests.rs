@@ -253,3 +253,17 @@ fn a_column_that_a_webhook_or_stream_leaves_out_causes_no_warning() {
         assert_eq!(unreviewed.unreviewed_columns(&lineage, &all, &masks).len(), expected);
     }
 }
+
+#[test]
+fn the_mask_of_a_dropped_column_causes_no_warning_after_a_rebuild() {
+    let shape = reviewed(Some("send"), None);
+    let all = Rules::from_json(&json!([])).unwrap();
+    let rebuilt = table("2", "users", 3, "id region");
+    let mut narrowed = table("1", "users", 2, "id region");
+    narrowed.identity.dropped_columns.extend(["email".to_owned()]);
+
+    let proved = lineage(&[users(), narrowed, rebuilt.clone()]);
+    assert_eq!(shape.warnings(&proved, &all, &Masks::default()), [""; 0]);
+    let unproved = lineage(&[users(), rebuilt]);
+    assert_ne!(shape.warnings(&unproved, &all, &Masks::default()), [""; 0]);
+}
