@@ -52,8 +52,13 @@ def leaks(received: str) -> list[Fault]:
     return [Fault(Check.LEAK, f"has values with {', '.join(found)}")] if found else []
 
 
-def table_faults(model: Model, rule: Rule, name: str, found: Tables, keeps_layouts: bool = False) -> Iterator[Fault]:
-    """Compares one table. With `keeps_layouts`, a row may have the columns of any time since its last change."""
+def table_faults(
+    model: Model, rule: Rule, name: str, found: Tables, keeps_layouts: bool = False, is_polled: bool = False
+) -> Iterator[Fault]:
+    """Compares one table. With `keeps_layouts`, a row may have the columns of any time since its last change.
+
+    A poll can precede the next read of the dictionary, so such a row may also lack the newest column if that is NULL.
+    """
     table = model.tables[name]
     rows = found.get(rule.target_name(name), [])
     by_key = {str(row.get("id")): row for row in rows}
@@ -63,6 +68,9 @@ def table_faults(model: Model, rule: Rule, name: str, found: Tables, keeps_layou
     for text in sorted(expected.keys() & by_key.keys()):
         layouts = table.layouts[expected[text]] if keeps_layouts else [table.columns]
         forms = [rule.shape(name, columns, table.rows[expected[text]]) or {} for columns in layouts]
+        newest = table.columns[-1]
+        if keeps_layouts and is_polled and table.rows[expected[text]][newest.id] is None:
+            forms.insert(0, rule.shape(name, table.columns[:-1], table.rows[expected[text]]) or {})
         if by_key[text] not in forms:
             wrong.append(f"{text} {difference(by_key[text], forms[-1])}")
 

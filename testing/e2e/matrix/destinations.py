@@ -89,9 +89,10 @@ class Target(ABC):
         """Is called when an event has been judged."""
 
     def table_faults(self, tables: Iterable[str], found: Tables, keeps_layouts: bool = False) -> list[Fault]:
+        is_polled = self.site.database.is_polled
         faults = list(compare.stray_tables(self.model, self.rule, found))
         for name in tables:
-            faults += compare.table_faults(self.model, self.rule, name, found, keeps_layouts)
+            faults += compare.table_faults(self.model, self.rule, name, found, keeps_layouts, is_polled)
         return faults
 
 
