@@ -203,7 +203,8 @@ impl<C: Cursor> TableJobs<C> {
             let last = self.baseline.as_ref().filter(|last| last.failure.is_none());
             // A baseline is queued only on an idle table, and not if the same request has already succeeded.
             // The sender asks again if the queued jobs leave no complete snapshot.
-            if self.jobs.is_empty() && last.is_none_or(|last| last.request != *request) {
+            let has_turn = self.jobs.is_empty() || self.may_follow_other_sinks(&job);
+            if has_turn && last.is_none_or(|last| last.request != *request) {
                 self.jobs.push_back(job);
             }
             return;
@@ -254,6 +255,17 @@ impl<C: Cursor> TableJobs<C> {
             }
         }
         self.jobs.push_back(job);
+    }
+
+    /// Returns true if `job` reads the whole table for one sink, and all queued jobs are for other sinks.
+    ///
+    /// Two sinks can find the table idle at the same time, and a webhook's read is requested only once.
+    fn may_follow_other_sinks(&self, job: &Job<C>) -> bool {
+        let Some(repair) = Repair::of_job(job) else { return false };
+        let mut queued = self.jobs.iter().map(Repair::of_job);
+        job.condition.is_none()
+            && self.jobs.len() < MAX_WAITING_JOBS
+            && queued.all(|other| other.is_some_and(|other| other.sink != repair.sink))
     }
 
     /// Returns true if a job is queued whose records all consumers receive.

@@ -144,7 +144,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// An initial snapshot goes to the front of the table's queue. Any other job that reads the
     /// whole table replaces all of the table's jobs, even a running one, except an initial
     /// snapshot. A job that the connector started by itself is dropped if a waiting job will read
-    /// the same rows. A baseline is dropped if the table has any job.
+    /// the same rows. A baseline is dropped if the table has any job, except that one sink's read
+    /// of the whole table follows those of other sinks.
     pub fn queue(&mut self, name: &N, job: Job<C>) {
         self.change_table(name, |table| table.queue(job));
     }

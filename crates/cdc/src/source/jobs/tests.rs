@@ -184,3 +184,18 @@ fn a_cancelled_repair_of_a_whole_table_leaves_it_stale() {
         assert_eq!(jobs.stale_tables().len(), 1, "{signals:?}");
     }
 }
+
+#[test]
+fn each_sink_that_requests_a_table_at_the_same_time_gets_one_read() {
+    let mut jobs = Jobs::new(&settings(&[]));
+    for sink in ["copy", "hook", "copy"] {
+        let repair = Repair { sink: sink.to_owned(), table: "s.t".to_owned(), ..Repair::default() };
+        send(&mut jobs, &repair.signal());
+    }
+
+    for sink in ["copy", "hook"] {
+        assert_eq!(Repair::of_job(jobs.job(&table()).unwrap()).unwrap().sink, sink);
+        jobs.end(&table(), Ending::Completed, None);
+    }
+    assert!(jobs.is_idle());
+}
