@@ -151,7 +151,7 @@ class IcebergCopy(Target):
         return {"url": self.lake.url(), "settings": settings | self.consent}
 
     def allow_takeover(self, refusal: str) -> bool:
-        cluster = re.search(rf'{self.name} of another.*iceberg\.replaced\.cluster: "([\w-]+)"', refusal, re.S)
+        cluster = re.search(rf'{self.name} of another.*iceberg\.replaced\.cluster: "?([\w-]+)', refusal, re.S)
         if self.consent or not cluster:
             return False
         self.consent = {"iceberg.replaced.cluster": cluster[1]}
