@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use highwater_api::target::{SinkTarget, TableState};
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::CommandError;
+use highwater_control::internal::Client;
 use highwater_control::server::{fetch, own_path};
 use highwater_verify::{Database, TableName, TableReport};
 
@@ -38,6 +39,12 @@ impl TargetHazards {
         let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);
         let stale = tables.filter(|it| it.state == TableState::Stale).map(|it| it.table).collect();
         let mut hazards = Self { stale, ..Self::default() };
+
+        // A Kafka destination reports its kept rows only in its status.
+        let status = Client::new(server.api()).status(sink).await?;
+        for tables in status.tasks.iter().filter_map(|task| task.fact("tables_with_kept_rows")) {
+            hazards.stale.extend(tables.split(", ").map(str::to_owned));
+        }
 
         let verifier = observation.pipeline.verifier(server.host(), &observation.settings[1])?;
         let Some(address) = verifier.address() else { return Ok(hazards) };
