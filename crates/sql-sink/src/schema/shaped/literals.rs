@@ -103,6 +103,8 @@ fn is_connecting(previous: [&str; 2], token: &str) -> bool {
         // This is a type, or the schema of an extension's operator, as in `OPERATOR(public.=)`.
         [_, ":"] => true,
         [word, "("] if word.eq_ignore_ascii_case("operator") => true,
+        // This can begin MySQL's `<=>`.
+        [_, "<"] if token == "=" => true,
         [schema, "."] => !schema.is_empty(),
         [_, word] if word.eq_ignore_ascii_case("distinct") => true,
         // MySQL names a text's character set with an underscore.
