@@ -24,11 +24,11 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "mode",
     "secret",
     "stream",
+    "new",
     "where",
     "mask",
     "mask_key",
     "rename",
-    "new",
     "topics",
     "format",
 ];

@@ -189,7 +189,7 @@ fn a_mistaken_rule_has_its_line() {
     for (old, new, line, suggestion) in [
         ("columns", "mask", 2, "below a destination"),
         ("[id, a, b]", "[]", 2, "list its key"),
-        ("a = ", "lower(a) = ", 6, "compare columns"),
+        ("a = ", "reverse(a) = ", 6, "compare columns"),
         ("it''s", "${env:A}", 6, "the value itself"),
         ("where: ", "where: # ", 6, "TABLE"),
         ("t.a: hash", "a: hash", 7, "TABLE.COLUMN"),

@@ -243,7 +243,7 @@ fn a_review_releases_only_on_request_and_keeps_the_digest() {
 #[test]
 fn a_column_that_a_webhook_or_stream_leaves_out_causes_no_warning() {
     let lineage = lineage(&[users(), table("1", "users", 2, "id email region phone")]);
-    let all = Rules::from_json(&json!([])).unwrap();
+    let all = Rules::default();
     let held = reviewed(Some("hold"), None);
     let unreviewed = reviewed(None, None);
 
@@ -257,7 +257,7 @@ fn a_column_that_a_webhook_or_stream_leaves_out_causes_no_warning() {
 #[test]
 fn the_mask_of_a_dropped_column_causes_no_warning_after_a_rebuild() {
     let shape = reviewed(Some("send"), None);
-    let all = Rules::from_json(&json!([])).unwrap();
+    let all = Rules::default();
     let rebuilt = table("2", "users", 3, "id region");
     let mut narrowed = table("1", "users", 2, "id region");
     narrowed.identity.dropped_columns.extend(["email".to_owned()]);
