@@ -44,11 +44,14 @@ pub(crate) fn original_tables(table: &str) -> BTreeSet<String> {
     let found = [table, undated].into_iter().flat_map(|name| stems(name, &affixes));
     let mut originals: BTreeSet<_> = found.map(str::to_owned).collect();
 
+    let parts: Vec<_> = table.split(['_', '!']).collect();
+    if !originals.is_empty() || parts.len() == 1 {
+        return originals;
+    }
+
     let dialects = [Dialect::MySql, Dialect::Postgres, Dialect::SqlServer];
-    let is_work_table = dialects.iter().any(|it| WorkTable::recognize(*it, "", table).is_some());
-    if originals.is_empty() && is_work_table {
+    if dialects.iter().any(|it| WorkTable::recognize(*it, "", table).is_some()) {
         // The tools add prefixes and suffixes to the original's name, so any run of its parts may be it.
-        let parts: Vec<_> = table.split(['_', '!']).collect();
         for first in 0..parts.len() {
             originals.extend((first..parts.len()).map(|last| parts[first..=last].join("_")));
         }
