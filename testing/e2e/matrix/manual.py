@@ -39,12 +39,10 @@ cover single combinations of the rest.
 | Oracle | `new: hold`; `columns` | all |
 | ServiceNow | `new: hold`; `exclude_columns` | all but the lost data folder |
 
-Not every failed case has run again since its cause was fixed. These faults remain:
+Not every failed case has run again since its cause was fixed. This fault remains:
 
 - If an Oracle table is filled and then takes another's name before its changes are mined, a webhook with `mode: events`
   gets a gap, and then those rows as inserts under the new name.
-- After an automatic recovery, a Kafka destination can warn that it keeps rows. `pipeline repair` removes the rows, but
-  the warning stays. It names a snapshot of the table as the next step.
 
 ## Sources and destinations
 
