@@ -8,6 +8,7 @@ use highwater_destination::selection;
 
 pub(crate) const SERVERS: &str = "kafka.bootstrap.servers";
 pub(crate) const TOPICS: &str = "kafka.topics";
+pub(crate) const MODE: &str = "kafka.mode";
 pub(crate) const FORMAT: &str = "kafka.format";
 pub(crate) const DELIVERY: &str = "kafka.delivery";
 pub(crate) const TRANSACTION_TIMEOUT: &str = "kafka.transaction.timeout.ms";
@@ -42,6 +43,8 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     SERVERS: List, None, High;
     /// The name of each table's topic. It must contain {table}, and can contain {schema} and {trail}.
     TOPICS: String, Some(DEFAULT_TOPICS), High;
+    /// Whether the topics are a copy of the tables, or get only the changes that the application made.
+    MODE: Choice(&["copy", "events"]), Some("copy"), High;
     /// The value of a record: Debezium's envelope, or the plain row.
     FORMAT: Choice(&["debezium", "row"]), Some("debezium"), High;
     /// Whether records commit in Kafka transactions. Without them, a restart can repeat records.
@@ -61,8 +64,8 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     PARTITIONS: Int { min: -1, max: 10_000 }, Some("-1"), Medium;
     /// The replication factor of a new topic. -1: the cluster's default.
     REPLICATION: Int { min: -1, max: 100 }, Some("-1"), Medium;
-    /// A setting of new topics, such as retention.ms. cleanup.policy defaults to compact, and is always
-    /// delete for a table without a key.
+    /// A setting of new topics, such as retention.ms. cleanup.policy defaults to compact for a copy
+    /// and to delete for events, and is always delete for a table without a key.
     "kafka.topic.config.<name>": String, None, Medium;
     /// The URL of a Confluent-compatible schema registry, under worker.allowed_urls. With it, keys and
     /// values are Avro instead of JSON.

@@ -16,7 +16,7 @@ use highwater_kafka::{Bootstrap, Compression, NewTopic, TOPIC_NAME_RULE, is_topi
 
 use self::access::{Caller, read_bootstrap, read_registry};
 use self::keys::{
-    ADOPTED_TOPICS, COMPRESSION, DEBEZIUM_KEYS, DELIVERY, FORMAT, KEY_SCHEMAS, PARTITIONS,
+    ADOPTED_TOPICS, COMPRESSION, DEBEZIUM_KEYS, DELIVERY, FORMAT, KEY_SCHEMAS, MODE, PARTITIONS,
     REGISTRY_URL, REPLICATION, STATE_TOPIC, TOPIC_CONFIG_PREFIX, TOPICS, TRANSACTION_TIMEOUT,
     VALUE_SCHEMAS,
 };
@@ -33,6 +33,8 @@ pub(crate) struct KafkaSinkSettings {
     pub(crate) bootstrap: Bootstrap,
     pub(crate) template: TopicTemplate,
     pub(crate) selection: Selection,
+    /// Whether the topics get the application's changes, and are not a copy of the tables.
+    pub(crate) is_events: bool,
     /// Debezium's representation of values. `None` in the format `row`.
     pub(crate) modes: Option<ValueModes>,
     /// `None` for at-least-once delivery.
@@ -58,6 +60,7 @@ impl KafkaSinkSettings {
             bootstrap: read_bootstrap(config, &caller)?,
             template: TopicTemplate::parse(config.text(TOPICS))?,
             selection: Selection::read(config)?,
+            is_events: is_events(config),
             modes: read_modes(config)?,
             transaction_timeout: is_transactional.then(|| config.millis(TRANSACTION_TIMEOUT)),
             compression: match config.text(COMPRESSION) {
@@ -119,13 +122,18 @@ impl KafkaSinkSettings {
     }
 }
 
+fn is_events(config: &Config) -> bool {
+    config.text(MODE) == "events"
+}
+
 fn read_new_topic(config: &Config) -> Result<NewTopic, Problem> {
     if let Some(key) = [PARTITIONS, REPLICATION].iter().find(|key| config.int(key) == 0) {
         return Err(Problem::new(key, "must be positive, or -1 for the cluster's default"));
     }
 
     let given = config.below(TOPIC_CONFIG_PREFIX);
-    let mut configs = BTreeMap::from([(CLEANUP_POLICY.to_owned(), "compact".to_owned())]);
+    let policy = if is_events(config) { "delete" } else { "compact" };
+    let mut configs = BTreeMap::from([(CLEANUP_POLICY.to_owned(), policy.to_owned())]);
     configs.extend(given.keys().map(|key| (key.to_owned(), given.text(key).to_owned())));
     Ok(NewTopic {
         name: String::new(),
