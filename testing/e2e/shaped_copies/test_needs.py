@@ -120,6 +120,30 @@ class Needs(ShapedCopies):
         self.apply("--yes")
         self.assertEqual(self.first_document(), row | {"name": "Di"})
 
+    def test_a_receiver_of_single_rows_gets_deletes_only_for_rows_that_it_had(self) -> None:
+        self.sql("""ALTER TABLE orders REPLICA IDENTITY FULL;
+            INSERT INTO orders VALUES (2, 'wide'), (3, 'hidden')""")
+        self.serve()
+        search = self.search("orders") | {"settings": REPLACING | {"http.max.concurrent.requests": "1"}}
+
+        def keys(method: str) -> list[str]:
+            return [it.path.rsplit("/", 1)[-1] for it in list(self.receiver.requests) if it.method == method]
+
+        self.write({"search": search | {"where": {"orders": "note <> 'hidden'"}}})
+        self.apply("--yes")
+        wait_until("the receiver has both rows", lambda: {"1", "2"} <= set(keys("PUT")), 60)
+
+        self.write({"search": search | {"where": {"orders": "note = 'old order'"}}})
+        self.apply("--yes")
+        wait_until("the row that no longer passes is deleted", lambda: keys("DELETE"), 60)
+        self.shows("sent no deletes")
+
+        self.sql("INSERT INTO orders VALUES (4, 'wide')")
+        self.highwater("snapshot", "shop", "public.orders", "--wait")
+        self.sql("INSERT INTO orders VALUES (5, 'old order')")
+        wait_until("the receiver has the last row", lambda: "5" in keys("PUT"), 60)
+        self.assertEqual(set(keys("DELETE")), {"2"})
+
     def search(self, table: str) -> dict[str, Any]:
         return {"url": self.receiver.origin, "mode": "copy", "settings": REPLACING, "tables": [table]}
 

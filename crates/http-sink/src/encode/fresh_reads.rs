@@ -1,6 +1,6 @@
 //! The snapshots at whose beginning the receiver had no rows of the table. No I/O.
 //!
-//! Such a snapshot needs no deletes for the rows that fail `where`, which would show their keys. It is
+//! Such a snapshot needs neither deletes nor a warning for the rows that fail `where`. It is
 //! stored, because a restarted task does not see the begin mark again.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use highwater_connector::LogRecord;
 use serde::{Deserialize, Serialize};
 
-/// The most snapshots that are stored. Forgetting one only causes needless deletes.
+/// The most snapshots that are stored. Forgetting one only causes a needless warning.
 const MAX_READS: usize = 64;
 
 /// The offsets of one snapshot's marks. Its JSON is a stored format.

@@ -16,6 +16,7 @@ mod rewrite;
 mod row;
 mod schemas;
 mod selection;
+mod sent_conditions;
 mod shaping;
 mod stops;
 mod subject;
@@ -196,6 +197,10 @@ impl Encoder {
         let messages = match self.select(original, &change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
             Selected::Record => self.encode_selected(record, topic_id, &change, aliases),
+            // The delete that replaces this row has only its key, which the condition could not test.
+            Selected::Replacement(_) if self.is_hidden_snapshot_row(original, &change) => {
+                self.encode_selected(record, topic_id, &change, aliases)
+            }
             // It also replaces the dead letter, so that a replay knows that a row must be removed.
             Selected::Replacement(replacement) => {
                 let replacement = SinkRecord::raw(replacement);

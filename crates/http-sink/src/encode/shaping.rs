@@ -5,7 +5,9 @@
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::internal::ReadReason;
-use highwater_cdc::rules::shape::{SETTING, STOPPED, ShapeError, ShapedRecord, TrailShaper};
+use highwater_cdc::rules::shape::{
+    SETTING, STOPPED, ShapeError, ShapedRecord, TableShape, TrailShaper,
+};
 use highwater_cdc::rules::{Aliases, Lineage};
 use highwater_cdc::schema::SchemaAction;
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
@@ -140,21 +142,79 @@ impl Encoder {
                 let is_fresh = self.began_without_rows(change);
                 self.stops.reads.begin(record, table, is_fresh)
             }
-            Operation::SnapshotEnd => self.stops.reads.end(record, table),
+            Operation::SnapshotEnd => {
+                self.stops.is_unstored |= self.stops.conditions.note_end(record, table);
+                self.stops.reads.end(record, table)
+            }
             _ => false,
         };
         self.stops.is_unstored |= is_changed;
     }
 
+    /// Keeps the condition under which a receiver of single rows gets a row's table.
+    fn note_condition(&mut self, change: &ChangeEvent<'_>, shape: Option<&TableShape>) {
+        if self.settings.mode == Some(Mode::Copy)
+            && self.settings.is_per_row()
+            && let Some((table, _)) = change.table_key()
+        {
+            self.stops.is_unstored |= self.stops.conditions.note_row(table, shape);
+        }
+    }
+
+    /// Returns true for a snapshot's row that the shape leaves out, or cannot be applied to.
+    pub(super) fn is_hidden_snapshot_row(
+        &self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> bool {
+        if change.operation != Operation::SnapshotRow || self.settings.shape.is_empty() {
+            return false;
+        }
+
+        let shaped = self
+            .with_shaper(record, change, |shaper, lineage| shaper.apply(lineage, record, change));
+        !matches!(shaped, Ok(ShapedRecord { record: Some(_), .. }))
+    }
+
+    /// Returns the delete of a snapshot's row that fails its condition, if the row passed the former one.
+    /// A delete shows the row's key, so any other row that the receiver may have causes only a warning.
+    fn remove_failing_row(
+        &mut self,
+        shape: &TableShape,
+        row: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Option<LogRecord> {
+        let table = change.qualified_table()?;
+        if self.settings.mode != Some(Mode::Copy)
+            || !self.selection.is_reread(row, change)
+            || self.began_without_rows(change)
+            || self.stops.reads.covers(row, table)
+        {
+            return None;
+        }
+
+        let (_, lineage) = self.schemas.shaper(&row.from.topic)?;
+        if self.stops.conditions.passed_before(lineage, row, change) {
+            return shape.removal(row, change);
+        }
+
+        self.drift.warn(format!(
+            "a snapshot of {table} sent no deletes for rows that fail `where`, so the receiver keeps \
+             any row that stopped matching without a logged change"
+        ));
+        None
+    }
+
     /// Returns the messages of a record that the rules and the mode have selected.
     pub(super) fn encode_selected(
-        &self,
+        &mut self,
         record: &SinkRecord,
         topic_id: &str,
         change: &ChangeEvent<'_>,
         aliases: Option<&Aliases>,
     ) -> Result<Vec<Message>, EncodeError> {
         if self.settings.shape.is_empty() {
+            self.note_condition(change, None);
             return self
                 .encode_change(record, topic_id, change, aliases)
                 .map_err(EncodeError::BadRecord);
@@ -164,14 +224,14 @@ impl Encoder {
         let mut shaped = self.with_shaper(original, change, |shaper, lineage| {
             shaper.apply(lineage, original, change)
         })?;
-        // A delete shows the key of a row that fails the condition, so it is sent only if the receiver may have the row.
+        // A withheld journal entry has neither a shape nor a record, and says nothing about its table's condition.
+        if shaped.table.is_some() || shaped.record.is_some() {
+            self.note_condition(change, shaped.table.as_deref());
+        }
         if shaped.record.is_none()
-            && self.settings.mode == Some(Mode::Copy)
-            && self.selection.is_reread(original, change)
-            && !self.began_without_rows(change)
-            && !self.stops.reads.covers(original, change.qualified_table().unwrap_or_default())
+            && let Some(shape) = &shaped.table
         {
-            shaped.record = shaped.table.as_ref().and_then(|it| it.removal(original, change));
+            shaped.record = self.remove_failing_row(shape, original, change);
         }
         self.encode_shaped(shaped, topic_id, aliases)
     }

@@ -9,6 +9,7 @@ use highwater_connector::text::shell_word;
 use serde::{Deserialize, Serialize};
 
 use super::fresh_reads::FreshReads;
+use super::sent_conditions::SentConditions;
 use crate::settings::{Mode, Settings};
 
 /// One stopped table. Its JSON is a stored format.
@@ -31,7 +32,9 @@ pub(crate) struct StoppedTables {
     by_name: BTreeMap<String, StoppedTable>,
     /// The snapshots that need no deletes, which are stored with the stops.
     pub(super) reads: FreshReads,
-    /// Whether the stops or the snapshots have changed since they were last stored.
+    /// The conditions of a receiver of single rows, which are stored with them too.
+    pub(super) conditions: SentConditions,
+    /// Whether any of those have changed since they were last stored.
     pub(super) is_unstored: bool,
     /// The connector that writes the trail, if it is known.
     pub(crate) source: Option<String>,
@@ -55,7 +58,12 @@ impl StoppedTables {
         if !is_events && !settings.shape.is_empty() {
             self.reads = FreshReads::recall(stored);
         }
-        self.is_unstored = self.by_name.len() + self.reads.stored().count() != stored.len();
+        if settings.mode == Some(Mode::Copy) && settings.is_per_row() {
+            self.conditions = SentConditions::recall(stored);
+        }
+
+        let others = self.reads.stored().chain(self.conditions.stored()).count();
+        self.is_unstored = self.by_name.len() + others != stored.len();
     }
 
     /// Returns the stored form of all stops, if they have changed since the last call.
@@ -64,7 +72,7 @@ impl StoppedTables {
             return None;
         }
         let stops = self.by_name.values().filter_map(|stop| serde_json::to_string(stop).ok());
-        Some(stops.chain(self.reads.stored()).collect())
+        Some(stops.chain(self.reads.stored()).chain(self.conditions.stored()).collect())
     }
 
     /// Returns true if the table was stopped before the record at `offset`.

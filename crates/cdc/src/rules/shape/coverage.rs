@@ -7,6 +7,7 @@ mod tests;
 use highwater_connector::TableDescription;
 
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
+use super::table::TableShape;
 use crate::rules::lineage::ancestry::TableAncestry;
 use crate::rules::reviewed::EVERY_TABLE;
 
@@ -33,6 +34,15 @@ impl DestinationShape {
             entries.extend(&self.every_table);
         }
         entries
+    }
+}
+
+impl TableShape {
+    /// Returns all conditions that cover the table, as one text with the names that the rules use.
+    pub fn written_condition(&self) -> Option<String> {
+        let written = self.entries.iter().filter_map(|entry| entry.spec.filter());
+        let terms: Vec<_> = written.map(|text| format!("({text})")).collect();
+        if terms.is_empty() { None } else { Some(terms.join(" AND ")) }
     }
 }
 
