@@ -4,12 +4,15 @@
 //! the [`Aliases`] of the record's table version, which a [`Lineage`] derives from the schema topic,
 //! so that renames and partitions are followed. A [`Review`] checks a configuration.
 //!
-//! `shape` has the `where`, `columns`, `mask` and `rename` of every kind of destination.
+//! `shape` has the `where`, `columns`, `mask` and `rename` of every kind of destination, and `events` the
+//! meaning of `mode: events`.
 
 mod agreement;
 mod catalog;
 mod comparison;
 mod condition;
+#[doc(hidden)]
+pub mod events;
 pub mod fields;
 pub(crate) mod filter;
 mod followed;

@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 
 use super::tree::{YamlContent, YamlNode};
 use super::{
-    DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenShape, acknowledge,
+    DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenEvents, WrittenShape,
+    acknowledge,
 };
 
 pub(super) const PIPELINE_KEYS: &[&str] =
@@ -31,6 +32,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "rename",
     "topics",
     "format",
+    "when",
 ];
 
 /// Words that people write for a key.
@@ -258,6 +260,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
         audit: members.flag("audit")?,
         mode: members.choice("mode", &["events", "copy"])?,
         secret: members.text("secret")?,
+        events: WrittenEvents::read(&mut members)?,
         stream: members.0.remove("stream").map(stream).transpose()?,
         part: part(line, &subject, &mut members)?,
     };

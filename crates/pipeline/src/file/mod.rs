@@ -2,10 +2,11 @@
 //!
 //! `tree` parses the text, and `fields` reads the tree into a [`PipelineSpec`]. `reach` finds the
 //! paths, variables and URLs that a file names, `shell_variables` those without a provider, and `write`
-//! formats a file. `shape` has the members that filter, mask and rename, and `acknowledge` the
-//! intended warnings.
+//! formats a file. `shape` has the members that filter, mask and rename, `events` those of a destination
+//! of events, and `acknowledge` the intended warnings.
 
 pub(crate) mod acknowledge;
+pub(crate) mod events;
 mod fields;
 mod mask;
 mod reach;
@@ -24,6 +25,7 @@ use highwater_control::kind::SchemaLevel;
 use highwater_control::text::safe;
 use serde_json::{Map, Value};
 
+pub(crate) use events::WrittenEvents;
 pub use reach::References;
 pub(crate) use shape::WrittenShape;
 
@@ -103,6 +105,7 @@ pub(crate) struct DestinationSpec {
     pub(crate) secret: Option<Text>,
     /// The members that only some kinds of target have.
     pub(crate) of_kind: BTreeMap<&'static str, Text>,
+    pub(crate) events: WrittenEvents,
     /// The attributes of a data stream.
     pub(crate) stream: Option<Map<String, Value>>,
 }

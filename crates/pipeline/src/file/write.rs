@@ -54,7 +54,7 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
     ];
     let of_kind =
         destination.of_kind.iter().map(|(key, it)| format!("{key}: {}", scalar(&it.value)));
-    all.into_iter().flatten().chain(of_kind).collect()
+    all.into_iter().flatten().chain(of_kind).chain(destination.events.to_lines()).collect()
 }
 
 /// Returns the lines of a source or a destination, with its `extra_members` after its login.
@@ -83,7 +83,7 @@ fn part(part: &PartSpec, extra_members: Vec<String>) -> Vec<String> {
 }
 
 /// Formats JSON as YAML on one line.
-fn flow(value: &Value) -> String {
+pub(super) fn flow(value: &Value) -> String {
     match value {
         Value::String(text) => quoted(text),
         Value::Array(items) => {

@@ -26,7 +26,7 @@ use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, default_port, password_reference, resolve_url,
 };
 use super::wanted::{AUDIT, CLASS, WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL, Wanted};
-use crate::file::{DestinationSpec, MASK, PartSpec, PipelineSpec, Selection, Text};
+use crate::file::{DestinationSpec, MASK, PartSpec, PipelineSpec, Selection, Text, WrittenEvents};
 use crate::model::pipeline::{Kind, Pipeline, StoredDestination, definition, form_of, prefix_of};
 use crate::model::selection::{
     STREAM_KEYS, WEBHOOK_KEYS, list_keys, named_tables, removed_columns, to_rules,
@@ -240,6 +240,7 @@ impl Exporter<'_> {
 
         let mut unshaped = rest.clone();
         let PartSpec { shape, mask_key, .. } = take_shape(&mut unshaped);
+        let events = WrittenEvents::take(&mut unshaped);
         let described = match member.kind {
             Kind::Copy => self.copy(&member.stored, unshaped),
             Kind::Webhook => self.webhook(unshaped),
@@ -248,7 +249,9 @@ impl Exporter<'_> {
         };
 
         match described {
-            Some(it) => DestinationSpec { part: PartSpec { shape, mask_key, ..it.part }, ..it },
+            Some(it) => {
+                DestinationSpec { part: PartSpec { shape, mask_key, ..it.part }, events, ..it }
+            }
             None => DestinationSpec { part: settings_only(rest), ..DestinationSpec::default() },
         }
     }

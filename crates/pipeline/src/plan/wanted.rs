@@ -20,6 +20,7 @@ use super::shape::source_columns::unlisted_patterns;
 use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, moved_keys, password_reference, resolve_url,
 };
+use crate::file::events::{EVENT_KEYS, EventKey};
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text};
 use crate::model::Context;
 use crate::model::pipeline::Kind;
@@ -312,7 +313,47 @@ impl<'a> SettingsDeriver<'a, '_> {
         }
 
         self.shape(&mut wanted)?;
+        for event_key in EVENT_KEYS {
+            self.event_key(&mut wanted, event_key)?;
+        }
         Ok(wanted)
+    }
+
+    /// Turns one key of a destination of events into its setting, or clears that.
+    fn event_key(&self, wanted: &mut WantedDestination<'_>, event_key: &EventKey) -> Result<()> {
+        let EventKey { key, setting, .. } = *event_key;
+        let file_keys = wanted.target_kind(self.context).map(|kind| kind.form().file_keys);
+        let has_topics = file_keys.is_some_and(|keys| keys.iter().any(|(own, _)| *own == "topics"));
+        let is_sink = has_topics || wanted.kind == Kind::Webhook;
+        let Some(Text { value, line }) = wanted.spec.events.get(key) else {
+            if is_sink {
+                wanted.part.clear_unless_given(&[setting]);
+            }
+            return Ok(());
+        };
+
+        if wanted.kind == Kind::Stream && event_key.is_for_streams {
+            let attribute = serde_json::from_str::<Value>(value).unwrap_or_default();
+            if wanted.stream.insert(setting.to_owned(), attribute).is_some() {
+                let cause = format!("this line and the stream's {setting} say the same");
+                return Err(self.spec.mistake(*line, cause, "keep one of them"));
+            }
+            return Ok(());
+        }
+
+        if !is_sink {
+            return self.forbid(&format!("a {}", wanted.kind.name()), &[(key, Some(*line))]);
+        }
+        let is_events = wanted.spec.mode.as_ref().is_some_and(|mode| mode.value == "events");
+        if event_key.needs_events && !is_events {
+            let cause = format!("{key} needs mode: events, because a copy needs every change");
+            return Err(self.spec.mistake(
+                *line,
+                cause,
+                format!("write mode: events, or remove {key}"),
+            ));
+        }
+        self.set(&mut wanted.part, setting, value, *line)
     }
 
     fn shape(&self, wanted: &mut WantedDestination<'_>) -> Result<()> {
@@ -382,6 +423,8 @@ impl<'a> SettingsDeriver<'a, '_> {
 
         if kind == Kind::Sink {
             inapplicable.extend(part.shape.members().chain([("mask_key", line(&part.mask_key))]));
+            let events = EVENT_KEYS.iter().map(|it| (it.key, spec.events.get(it.key)));
+            inapplicable.extend(events.map(|(key, text)| (key, text.map(|text| text.line))));
         }
 
         self.forbid(&format!("a {}", kind.name()), &inapplicable)?;

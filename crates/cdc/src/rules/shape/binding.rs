@@ -106,6 +106,7 @@ impl DestinationShape {
             members: members.collect(),
             columns: binder.columns,
             filter,
+            is_for_events: self.is_for_events,
             warnings: binder.warnings,
             unreviewed: binder.unreviewed,
         };

@@ -15,6 +15,7 @@ use crate::apply::internal::EnvelopeRows;
 use crate::apply::{is_source_envelope, row_id_of};
 use crate::decode::{ChangeEvent, Image, Operation, stated_format};
 use crate::header_names;
+use crate::rules::events::FilterTransition;
 use crate::schema::{SchemaAction, SchemaChange};
 
 /// The members of `source` that hold the application's statement, with its values.
@@ -144,6 +145,14 @@ impl TableShape {
             value[rest_start + at + MEMBER.len()] = if images.new.is_some() { b'c' } else { b'd' };
         }
 
+        if let Some(transition) = images.transition {
+            // The member becomes the last of the envelope.
+            let end = rest.rfind('}').ok_or_else(|| self.unreadable_error())?;
+            value.truncate(rest_start + end);
+            let member = format!(r#","{}":"{}"}}"#, FilterTransition::FIELD, transition.name());
+            value.extend_from_slice(member.as_bytes());
+        }
+
         let shaped = LogRecord {
             from: record.from.clone(),
             key: record.key.as_ref().map(|key| self.key(key, original, images)).transpose()?,
@@ -163,8 +172,10 @@ impl TableShape {
         original: &OriginalParts<'_>,
         images: &RowImages<'_>,
     ) -> Result<Bytes, ShapeError> {
-        // A row that stops matching is deleted under the key that it had.
-        let old = if images.operation == original.operation { None } else { images.old.as_ref() };
+        // A row that stops matching is reported under the key that it had.
+        let has_left = images.operation != original.operation
+            || images.transition.is_some() && images.new.is_none();
+        let old = if has_left { images.old.as_ref() } else { None };
         let text = str::from_utf8(key).map_err(|_| self.unreadable_error())?;
         if old.is_none() && self.keeps_key(text) || row_id_of(key).is_some() {
             return Ok(key.clone());
@@ -230,6 +241,10 @@ impl TableShape {
         // The row still exists in the source, and so do its children.
         if images.operation == Operation::Delete && original.operation != Operation::Delete {
             headers.push((NO_CASCADE_HEADER.to_owned(), Bytes::from_static(b"1")));
+        }
+        if let Some(transition) = images.transition {
+            let name = Bytes::from_static(transition.name().as_bytes());
+            headers.push((FilterTransition::HEADER.to_owned(), name));
         }
         if images.is_cascade_only {
             headers.push((header_names::CASCADE_ONLY.to_owned(), Bytes::from_static(b"1")));

@@ -12,6 +12,7 @@ use super::error::ShapeError;
 use super::table::TableShape;
 use crate::apply::internal::EnvelopeRows;
 use crate::decode::{ChangeEvent, Image, Operation};
+use crate::rules::events::FilterTransition;
 
 /// The default texts that sources send in place of a value.
 const PLACEHOLDERS: [&str; 2] = ["__debezium_unavailable_value", "__cdc_unavailable_value"];
@@ -29,6 +30,7 @@ pub(super) struct RowImages<'a> {
     pub(super) new: Option<JsonCells<'a>>,
     /// Whether the change is the delete of a row that failed the condition, but may have children.
     pub(super) is_cascade_only: bool,
+    pub(super) transition: Option<FilterTransition>,
 }
 
 impl<'a> RowImages<'a> {
@@ -37,7 +39,7 @@ impl<'a> RowImages<'a> {
         old: Option<JsonCells<'a>>,
         new: Option<JsonCells<'a>>,
     ) -> Self {
-        Self { operation, old, new, is_cascade_only: false }
+        Self { operation, old, new, is_cascade_only: false, transition: None }
     }
 }
 
@@ -195,6 +197,12 @@ impl TableShape {
         let old = old.or_else(|| new.clone().map(|new| self.key_only(new)));
         let old = old.ok_or_else(|| self.missing_value_error("its old row"))?;
         let old_matches = self.test_row(&old)?;
+        if self.is_for_events && operation == Operation::Update {
+            let old = has_old.then_some(old);
+            let new = if new_matches { new } else { None };
+            return Ok(self.select_event(old, old_matches, new));
+        }
+
         // If it is unknown whether the old row matched, only a key lets the destination apply the change anyway.
         if old_matches.is_none() && !has_key {
             return Err(self.missing_value_error("its old row"));
@@ -224,6 +232,24 @@ impl TableShape {
                 Some(RowImages { is_cascade_only: old_matches == Some(false), ..delete })
             }
         })
+    }
+
+    /// Keeps an update as an update, without the row that fails the condition. `new` is the new row if
+    /// it matches.
+    fn select_event<'a>(
+        &self,
+        old: Option<JsonCells<'a>>,
+        old_matches: Option<bool>,
+        new: Option<JsonCells<'a>>,
+    ) -> Option<RowImages<'a>> {
+        let (old, transition) = match (old_matches, new.is_some()) {
+            (Some(false), false) => return None,
+            (Some(false), true) => (None, Some(FilterTransition::Entered)),
+            (Some(true), true) => (old, None),
+            (Some(true), false) => (old, Some(FilterTransition::Left)),
+            (None, _) => (old.map(|old| self.key_only(old)), Some(FilterTransition::Unknown)),
+        };
+        Some(RowImages { transition, ..RowImages::new(Operation::Update, old, new) })
     }
 
     /// Tests a row. Returns `None` if it lacks a tested value.

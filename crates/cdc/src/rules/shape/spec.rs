@@ -263,6 +263,7 @@ pub struct DestinationShape {
     /// The entry with the condition for every table.
     pub(super) every_table: Option<ShapeEntry>,
     pub(super) key: Option<hmac::Key>,
+    pub(super) is_for_events: bool,
 }
 
 impl DestinationShape {
@@ -310,7 +311,14 @@ impl DestinationShape {
         // A review changes no rule, so a webhook's dead letters stay valid.
         let rules = spec.clone().with_reviewed(None).to_setting();
         let digest = new_id(&[&rules, &key.as_ref().map(key_id).unwrap_or_default()]);
-        Ok(Self { spec, digest, entries, every_table, key })
+        Ok(Self { spec, digest, entries, every_table, key, is_for_events: false })
+    }
+
+    /// Returns the rules for a destination of events. An update that enters or leaves a condition then
+    /// stays an update, with a [`FilterTransition`](crate::rules::events::FilterTransition).
+    #[must_use]
+    pub fn for_events(self) -> Self {
+        Self { is_for_events: true, ..self }
     }
 
     /// Returns true if there are no rules.

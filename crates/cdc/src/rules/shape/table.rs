@@ -56,6 +56,7 @@ pub struct TableShape {
     pub(super) columns: Vec<ShapedColumn>,
     pub(super) members: Vec<MemberNames>,
     pub(super) filter: Option<BoundCondition>,
+    pub(super) is_for_events: bool,
     pub(super) fingerprint: String,
     pub(super) warnings: Vec<String>,
     pub(super) unreviewed: BTreeMap<String, String>,

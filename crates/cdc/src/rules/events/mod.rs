@@ -1,0 +1,20 @@
+//! The decisions of `mode: events`, which webhooks and Kafka share (rule R17). No I/O. These items can
+//! change in any release.
+//!
+//! `kind` tells the application's changes from other records, and `first_rows` admits the one snapshot of
+//! `begin: snapshot`. `when` selects operations and changed columns, also for streams. `transition` marks
+//! an update that enters or leaves a `where`, for a shape that was built with
+//! [`for_events`](super::shape::DestinationShape::for_events).
+
+mod first_rows;
+mod kind;
+mod transition;
+mod when;
+
+#[cfg(test)]
+mod tests;
+
+pub use first_rows::FirstRows;
+pub use kind::{BEGIN, is_event};
+pub use transition::FilterTransition;
+pub use when::{WHEN, WHEN_KEYS, When, WhenFinding, WhenProblem};
