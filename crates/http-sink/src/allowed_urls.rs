@@ -7,12 +7,12 @@ use highwater_connector::text::shell_word;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-/// The server setting that lists the URLs to which HTTP sinks may send.
+/// The server setting that lists the URLs to which webhooks may send.
 pub const ALLOWED_URLS: &str = "worker.allowed_urls";
 
 const BROKER_SCHEME: &str = "kafka";
 
-/// The URL prefixes to which an HTTP sink may post. A URL matches a prefix if the scheme, host,
+/// The URL prefixes to which a webhook may post. A URL matches a prefix if the scheme, host,
 /// port and leading path segments are equal. The default list allows no URL.
 ///
 /// An entry `kafka://HOST:PORT` allows a broker. Its host can begin with `*.`, because managed

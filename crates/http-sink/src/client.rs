@@ -18,7 +18,7 @@ use crate::encode::attempted_row;
 use crate::error::status_text;
 use crate::message::{Message, Route, hashed_id};
 use crate::response::{ResponseOutcome, retry_after};
-use crate::settings::{Body, Settings, URL};
+use crate::settings::{Settings, URL};
 use crate::signature::Signer;
 
 /// Maximum number of bytes read from a response body. A connection can be reused only after the
@@ -46,13 +46,13 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn new(messages: &[Arc<Message>], body: Body) -> Self {
+    pub(crate) fn new(messages: &[Arc<Message>], is_batched: bool) -> Self {
         let named = messages.iter().take(NAMED_ROWS);
         let rows =
             named.filter_map(|it| attempted_row(&it.record, it.masked_key.as_deref())).collect();
 
         // A single message is sent as it is. A batch is a JSON array.
-        if let ([message], Body::Row | Body::Value | Body::Record) = (messages, body) {
+        if let ([message], false) = (messages, is_batched) {
             let Message { id, json, route, .. } = &**message;
             return Self {
                 id: id.clone(),
@@ -68,7 +68,8 @@ impl Request {
             body: [b"[", items.join(&b',').as_slice(), b"]"].concat().into(),
             records: messages.len(),
             rows,
-            route: Route::default(),
+            // The queue puts only messages with the same route into a batch.
+            route: messages.first().map(|first| first.route.clone()).unwrap_or_default(),
         }
     }
 }
@@ -131,7 +132,7 @@ impl Client {
         let retry_after = retry_after(response.headers(), SystemTime::now());
         let outcome = match status.as_u16() {
             // A repeated delete finds its row gone.
-            404 | 410 if attempt.method == "DELETE" && self.settings.has_key_in_path() => {
+            404 | 410 if attempt.method == "DELETE" && self.settings.has_key_in_delete_path() => {
                 ResponseOutcome::Delivered
             }
             status => self.settings.statuses.outcome_of(status),

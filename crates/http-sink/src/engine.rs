@@ -2,7 +2,7 @@
 //! rejected or keeps failing is split repeatedly, to find the record that causes it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_connector::{Attempt, ConnectorError, SinkContext, SinkRecord, TopicPartition};
@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::Instrument as _;
 
 use crate::client::{Client, Request, Response};
@@ -64,6 +64,8 @@ pub(crate) struct EngineState {
     pub(crate) is_paused: bool,
     /// The time before which the task sends no request, as set by the latest `Retry-After` header.
     not_before: Instant,
+    /// The time of the timer that ends the wait of a batch that is not full.
+    wake_at: Option<Instant>,
     /// The error that ends the task.
     pub(crate) failure: Option<ConnectorError>,
     pub(crate) delivered: usize,
@@ -123,6 +125,7 @@ impl Engine {
             health: ReceiverHealth::default(),
             is_paused: false,
             not_before: Instant::now(),
+            wake_at: None,
             outage: Outage::default(),
             failure: None,
             delivered: 0,
@@ -145,9 +148,10 @@ impl Engine {
     pub(crate) fn change(self: &Arc<Self>, change: impl FnOnce(&mut EngineState)) {
         let mut state = self.state();
         change(&mut state);
+        let now = Instant::now();
         while state.may_send()
             && state.first_attempts() < self.client.settings.limits.requests
-            && let Some(batch) = state.queue.take()
+            && let Some(batch) = state.queue.take(now)
         {
             state.serial += 1;
             let serial = state.serial;
@@ -155,6 +159,21 @@ impl Engine {
             let task = tokio::spawn(Arc::clone(self).run(serial, batch).in_current_span());
             let delivery = Delivery { partition, failing: None, is_in_flight: false, task };
             state.deliveries.insert(serial, delivery);
+        }
+
+        if let Some(due) = state.queue.next_due(now)
+            && state.wake_at.is_none_or(|wake_at| due < wake_at)
+        {
+            state.wake_at = Some(due);
+            tokio::spawn(Self::wake(Arc::downgrade(self), due));
+        }
+    }
+
+    /// Starts the deliveries whose wait ends at `due`, unless the task has ended by then.
+    async fn wake(engine: Weak<Self>, due: Instant) {
+        sleep_until(due).await;
+        if let Some(engine) = engine.upgrade() {
+            engine.change(|state| state.wake_at = None);
         }
     }
 
@@ -175,7 +194,7 @@ impl Engine {
         batch: &[Arc<Message>],
     ) -> Result<(), ConnectorError> {
         let settings = &self.client.settings;
-        let request = Request::new(batch, settings.body);
+        let request = Request::new(batch, settings.is_batched());
         let mut backoff = settings.backoff.clone();
         // A batch that was split continues from the earliest failure of its messages.
         let mut failures =

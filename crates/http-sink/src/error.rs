@@ -1,12 +1,14 @@
-//! The HTTP sink's errors. Their messages show only the scheme, host and port of the URL, and never
+//! The webhook's errors. Their messages show only the scheme, host and port of the URL, and never
 //! include a response body.
 
 use highwater_cdc::decode::key_columns;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
 use highwater_net::http::StatusCode;
 
+use crate::deletes::COLLECTION_REMEDY;
 use crate::encode::decode;
 use crate::settings::{MAX_REJECTIONS, RETRIED, SECRETS, URL};
 
@@ -20,6 +22,9 @@ pub(crate) const MISSED_CHANGES: &str = "WEBHOOK_MISSED_CHANGES";
 
 /// The code of the warning that a foreign key action has changed rows without a record.
 pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
+
+/// The code of the warning that a delete's URL does not name its row.
+const DELETES_COLLECTION: &str = "WEBHOOK_DELETES_COLLECTION";
 
 const MAX_KEY_CHARS: usize = 200;
 
@@ -101,6 +106,14 @@ pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
     );
     ConnectorError::stop("HTTP_SINK_RECORD_REJECTED", ErrorKind::Data, what, remedy)
         .keeping("the record, which is still in its topic")
+}
+
+pub(crate) fn deletes_collection(origin: &str) -> CodedWarning {
+    let text = format!(
+        "each deleted row sends DELETE to a URL at {origin} that has no key, which can delete a whole \
+         collection; {COLLECTION_REMEDY}"
+    );
+    CodedWarning::general(DELETES_COLLECTION, text)
 }
 
 pub(crate) fn panicked() -> ConnectorError {

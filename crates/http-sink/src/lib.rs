@@ -2,6 +2,7 @@
 //! idempotency key and a [Standard Webhooks](https://www.standardwebhooks.com) signature.
 //!
 //! `encode` applies rules and masks, `message` turns a record into JSON, and `path` gives its URL.
+//! `deletes` has the URL for deleted rows.
 //! `queue` decides which messages may be sent, `response` what a status means, and `retry` whether a
 //! failure counts. `client` sends one request, and `engine` retries and splits batches. `manual`
 //! sends replays and the test request. `outage` decides what counts as progress while requests fail.
@@ -23,6 +24,7 @@
 
 mod allowed_urls;
 mod client;
+mod deletes;
 mod encode;
 mod engine;
 mod error;
@@ -51,7 +53,13 @@ pub use allowed_urls::{ALLOWED_URLS, AllowedUrls};
 use manual::ManualSender;
 use settings::{MASKS, Mode, RULES, Settings, json_list};
 
-/// The HTTP sink plugin.
+/// Items that are public only for other Highwater crates.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::deletes::{COLLECTION_REMEDY, deletes_collection};
+}
+
+/// The webhook plugin.
 pub struct HttpSink {
     allowed: AllowedUrls,
     definition: ConfigDef,

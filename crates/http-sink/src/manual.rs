@@ -42,8 +42,8 @@ impl ManualSender {
             Body::Row => json!({}),
             Body::Value => value,
             Body::Record => record,
-            Body::Batch => json!([record]),
         };
+        let body = if self.client.settings.is_batched() { json!([body]) } else { body };
         let route =
             Route { headers: vec![("highwater-operation", "test".to_owned())], ..Route::default() };
         self.client
@@ -78,7 +78,7 @@ impl Resender for ManualSender {
         })?;
         let is_sent = !messages.is_empty();
         for message in messages {
-            let mut request = Request::new(&[Arc::new(message)], self.client.settings.body);
+            let mut request = Request::new(&[Arc::new(message)], self.client.settings.is_batched());
             request.route.headers.push(("highwater-replay", "true".to_owned()));
             if let Some(cause) =
                 self.client.send(&request, &self.client.settings.signer).await.attempt.error

@@ -58,6 +58,11 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// Returns true if one batch can have messages of both routes.
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+        self.url == other.url && self.headers == other.headers
+    }
+
     pub(crate) fn method(&self, settings: &Settings) -> Method {
         if self.is_notice { Method::POST } else { settings.method(self.is_delete) }
     }
@@ -86,7 +91,7 @@ impl Message {
         let hw = hw_header(&original.headers);
         let id = record_id(original, hw.as_ref(), topic_id);
         let mut json = to_json(stored[1], &record.value)?;
-        if matches!(body, Body::Record | Body::Batch) {
+        if body == Body::Record {
             let LogRecord { from, offset, timestamp, .. } = original;
             let topic = json!(*record.topic);
             let partition = from.partition;

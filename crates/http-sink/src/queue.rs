@@ -3,11 +3,15 @@
 //! Two messages of a partition must stay in order if they have the same `order_key`, or if either
 //! has none. The later message may be sent only after the earlier one is delivered or skipped, or
 //! after the earlier one in the same batch.
+//!
+//! A batch that is not full waits for more messages, until its oldest one is due.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_connector::{SinkOffsets, TopicPartition};
+use tokio::time::Instant;
 
 use crate::message::Message;
 
@@ -22,9 +26,11 @@ pub(crate) struct Limits {
     pub(crate) requests: usize,
     pub(crate) batch_records: usize,
     pub(crate) batch_bytes: usize,
+    /// The longest time for which a message waits for its batch to fill.
+    pub(crate) batch_wait: Duration,
 }
 
-/// A non-empty list of messages from one partition that are sent together, in offset order.
+/// A non-empty list of messages from one partition and for one URL that are sent together, in offset order.
 pub(crate) type Batch = Vec<Arc<Message>>;
 
 struct QueuedMessage {
@@ -33,6 +39,8 @@ struct QueuedMessage {
     is_taken: bool,
     /// The largest batch in which the message may be sent.
     max_batch: usize,
+    /// The time from which the message no longer waits for its batch to fill.
+    due: Instant,
 }
 
 struct PartitionQueue {
@@ -76,6 +84,7 @@ impl Queue {
             message: Arc::new(message),
             is_taken: false,
             max_batch: self.limits.batch_records,
+            due: Instant::now() + self.limits.batch_wait,
         };
         match self.partitions.iter_mut().find(|partition| partition.name == name) {
             Some(partition) => partition.entries.push_back(entry),
@@ -89,13 +98,24 @@ impl Queue {
     }
 
     /// Takes the next batch that may be sent.
-    pub(crate) fn take(&mut self) -> Option<Batch> {
+    pub(crate) fn take(&mut self, now: Instant) -> Option<Batch> {
         let limits = self.limits;
+        // A full queue accepts no message that could fill a batch.
+        let may_wait = !self.is_full();
         // Try the partitions in turn, and move each one that was tried to the back.
         (0..self.partitions.len()).find_map(|_| {
             self.partitions.rotate_left(1);
-            Some(self.partitions.back_mut()?.take(limits)).filter(|batch| !batch.is_empty())
+            let partition = self.partitions.back_mut()?;
+            if may_wait && partition.waits_until(limits, now).is_some() {
+                return None;
+            }
+            Some(partition.take(limits)).filter(|batch| !batch.is_empty())
         })
+    }
+
+    /// Returns the earliest time at which a batch stops waiting for more messages.
+    pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
+        self.partitions.iter().filter_map(|partition| partition.waits_until(self.limits, now)).min()
     }
 
     /// Removes delivered or skipped messages from the queue. All `messages` must come from the same
@@ -156,6 +176,24 @@ impl Queue {
 }
 
 impl PartitionQueue {
+    /// Returns the end of the wait for more messages, or `None` if there is no reason to wait.
+    fn waits_until(&self, limits: Limits, now: Instant) -> Option<Instant> {
+        if limits.batch_wait.is_zero() || self.is_draining {
+            return None;
+        }
+
+        let mut unsent = self.entries.iter().filter(|entry| !entry.is_taken).peekable();
+        let oldest = *unsent.peek()?;
+        let mut bytes = 1;
+        for (count, entry) in (1_usize..).zip(unsent) {
+            bytes += entry.message.json.len() + 1;
+            if count >= oldest.max_batch || bytes >= limits.batch_bytes {
+                return None;
+            }
+        }
+        (oldest.due > now).then_some(oldest.due)
+    }
+
     /// Takes the messages that need not wait for an earlier one, up to the limits of a batch.
     fn take(&mut self, limits: Limits) -> Batch {
         let mut batch = Batch::new();
@@ -164,12 +202,15 @@ impl PartitionQueue {
         // The keys of earlier messages that are in flight or waiting.
         let mut busy_keys = HashSet::new();
         let mut max_records = usize::MAX;
-        for QueuedMessage { message, is_taken, max_batch } in &mut self.entries {
+        for QueuedMessage { message, is_taken, max_batch, .. } in &mut self.entries {
             let is_free = match message.order_key {
                 Some(key) => !*is_taken && !busy_keys.contains(&key),
                 None => !*is_taken && busy_keys.is_empty(),
             };
-            if !is_free {
+            // A message for another URL belongs to a later batch.
+            let is_elsewhere =
+                batch.first().is_some_and(|first| !first.route.is_shared_with(&message.route));
+            if !is_free || is_elsewhere {
                 // Nothing may overtake a message without a key.
                 let Some(key) = message.order_key else { break };
                 busy_keys.insert(key);

@@ -15,6 +15,7 @@ use reqwest::{Method, Url};
 use serde_json::Value;
 
 use crate::allowed_urls::{AllowedUrls, has_login, http_url};
+use crate::deletes::{DeleteTarget, deletes_collection};
 use crate::path::PathTemplate;
 use crate::queue::Limits;
 use crate::response::{StatusRules, Statuses};
@@ -26,14 +27,17 @@ const HEADERS: &str = "http.headers.";
 pub(crate) const PATH: &str = "http.url.path";
 const MODE: &str = "http.mode";
 const METHOD: &str = "http.method";
-const DELETE_METHOD: &str = "http.delete.method";
+pub(crate) const DELETE_METHOD: &str = "http.delete.method";
+pub(crate) const DELETE_URL: &str = "http.delete.url";
+pub(crate) const DELETE_PATH: &str = "http.delete.url.path";
 pub(crate) const RULES: &str = "http.rules";
 pub(crate) const MASKS: &str = "http.masks";
 const TYPED_VALUES: &str = "http.typed.values";
 const MAX_ATTEMPTS: &str = "http.retry.max.attempts";
-const BODY: &str = "http.body";
+pub(crate) const BODY: &str = "http.body";
 const BATCH_RECORDS: &str = "http.batch.max.records";
 const BATCH_BYTES: &str = "http.batch.max.bytes";
+const BATCH_WAIT: &str = "http.batch.wait.ms";
 const REQUESTS: &str = "http.max.concurrent.requests";
 const TIMEOUT: &str = "http.request.timeout.ms";
 const FIRST_BACKOFF: &str = "http.retry.initial.backoff.ms";
@@ -55,13 +59,18 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     /// are sent as they are.
     MODE: Choice(&["", "events", "copy"]), Some(""), High;
     /// Path that is appended to `http.url` for each record, such as `/{table}/{key}`. The placeholders
-    /// are `{topic}`, `{schema}`, `{table}`, `{key}` and `{key.COLUMN}`. It cannot be used with batches.
+    /// are `{topic}`, `{schema}`, `{table}`, `{key}` and `{key.COLUMN}`. A key cannot be used with batches.
     PATH: Text, Some(""), Medium;
     /// HTTP method of the requests.
     METHOD: Choice(&["POST", "PUT", "PATCH"]), Some("POST"), Medium;
     /// HTTP method for a deleted row. `auto` is DELETE with `http.body=row` or a key in
-    /// `http.url.path`, and otherwise `http.method`.
+    /// a path, and otherwise `http.method`.
     DELETE_METHOD: Choice(&["auto", "DELETE", "POST", "PUT", "PATCH"]), Some("auto"), Low;
+    /// URL that receives deleted rows instead of `http.url`. It must match a prefix in
+    /// `worker.allowed_urls`, and gets the same headers and signature.
+    DELETE_URL: Text, Some(""), Low;
+    /// Path that is appended for a deleted row instead of `http.url.path`, such as `/{key}`.
+    DELETE_PATH: Text, Some(""), Low;
     /// JSON list of rules that select the changes to send, in the form of a data stream's `rules`.
     RULES: Text, Some(""), Medium;
     /// JSON list of columns whose values are hidden, in the form of a data stream's `masks`.
@@ -75,13 +84,15 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     "http.headers.<name>": Password, None, Medium;
     /// Content of the request body. `record` sends a JSON object with the record's id, topic
     /// position, key, value and headers. `value` sends only the value, and `row` only a changed row's
-    /// columns. Batches require `record`.
+    /// columns. `row` cannot be used with batches.
     BODY: Choice(&["record", "value", "row"]), Some("record"), Medium;
     /// Maximum number of records in a request. If the maximum is above 1, every request body is a
     /// JSON array.
     BATCH_RECORDS: Int { min: 1, max: 10_000 }, Some("1"), Medium;
     /// Maximum size of a batch's body, in bytes. A larger record is sent alone.
     BATCH_BYTES: Int { min: 1, max: 16 << 20 }, Some("1048576"), Low;
+    /// Maximum time for which a record waits for its batch to fill, in milliseconds.
+    BATCH_WAIT: Int { min: 0, max: 60_000 }, Some("0"), Low;
     /// Maximum number of concurrent requests of one task. Retries use at most half of them.
     /// With 1, records arrive in partition order.
     REQUESTS: Int { min: 1, max: 64 }, Some("8"), Medium;
@@ -135,13 +146,12 @@ const RESERVED_HEADERS: [&str; 14] = [
     "webhook-timestamp",
 ];
 
-/// The form of a request's body.
+/// The form of one record in a request's body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Body {
     Row,
     Value,
     Record,
-    Batch,
 }
 
 /// The value of `http.mode`: the purpose of a webhook that does more than forward records.
@@ -156,10 +166,14 @@ pub(crate) enum Mode {
 /// The sink's validated configuration. It does not implement `Debug`, because it contains secrets.
 pub(crate) struct Settings {
     pub(crate) url: Url,
-    /// The URL's scheme, host and port. Logs and error messages show only these parts of the URL.
+    /// The URL's scheme, host and port, and those of the URL for deletes if they differ. Logs and error
+    /// messages show only these parts.
     pub(crate) origin: String,
     pub(crate) allowed: AllowedUrls,
     pub(crate) path: Option<PathTemplate>,
+    pub(crate) deletes: DeleteTarget,
+    /// Whether a deleted row becomes a DELETE without its key in the URL, by default.
+    pub(crate) deletes_collection: bool,
     pub(crate) mode: Option<Mode>,
     method: Method,
     delete_method: Option<Method>,
@@ -186,23 +200,15 @@ impl Settings {
         allowed.check(&url).map_err(|why| Problem::new(URL, why))?;
         let count = |key| usize::try_from(config.int(key)).unwrap_or(1);
         let statuses = |key| Statuses::parse(&config.list(key)).map_err(|it| Problem::new(key, it));
-        let body = match (config.text(BODY), count(BATCH_RECORDS)) {
-            ("value", 1) => Body::Value,
-            ("row", 1) => Body::Row,
-            ("value" | "row", _) => {
-                let why = "must be record for batches, because each record needs its id";
-                return Err(Problem::new(BODY, why));
-            }
-            (_, 1) => Body::Record,
-            _ => Body::Batch,
+        let body = match config.text(BODY) {
+            "value" => Body::Value,
+            "row" => Body::Row,
+            _ => Body::Record,
         };
         let path = config.given(PATH).map(PathTemplate::parse).transpose();
         let path = path.map_err(|why| Problem::new(PATH, why))?;
         let method = |key| config.given(key).filter(|name| *name != "auto")?.parse::<Method>().ok();
-        if body == Body::Batch && (path.is_some() || method(DELETE_METHOD).is_some()) {
-            let key = if path.is_some() { PATH } else { DELETE_METHOD };
-            return Err(Problem::new(key, "cannot be used with batches"));
-        }
+        let deletes = DeleteTarget::read(config, &url, allowed)?;
 
         let max_attempts = u64::try_from(config.int(MAX_ATTEMPTS)).ok().filter(|limit| *limit > 0);
         if max_attempts.is_some() && count(REQUESTS) == 1 {
@@ -226,10 +232,11 @@ impl Settings {
             return Err(Problem::new(RULES, why));
         }
 
-        Ok(Self {
+        let settings = Self {
             mode,
             allowed: allowed.clone(),
             path,
+            deletes_collection: deletes_collection(|key| config.text(key)),
             method: method(METHOD).unwrap_or(Method::POST),
             delete_method: method(DELETE_METHOD),
             rules,
@@ -237,7 +244,8 @@ impl Settings {
             shape: DestinationShape::read(config)?,
             typed_values: config.flag(TYPED_VALUES),
             max_attempts,
-            origin: url.origin().ascii_serialization(),
+            origin: origins(&url, deletes.url.as_ref()),
+            deletes,
             headers: headers(config, &url)?,
             signer: Signer::parse(config.text(SECRETS)).map_err(|it| Problem::new(SECRETS, it))?,
             tls: tls(config, &url)?,
@@ -247,6 +255,7 @@ impl Settings {
                 requests: count(REQUESTS),
                 batch_records: count(BATCH_RECORDS),
                 batch_bytes: count(BATCH_BYTES),
+                batch_wait: config.millis(BATCH_WAIT),
             },
             timeout: config.millis(TIMEOUT),
             backoff: Backoff::new(config.millis(FIRST_BACKOFF), config.millis(MAX_BACKOFF))
@@ -254,7 +263,30 @@ impl Settings {
             statuses: StatusRules { retried: statuses(RETRIED)?, rejected: statuses(REJECTED)? },
             not_found_limit: config.millis(NOT_FOUND_LIMIT),
             max_rejections: config.int(MAX_REJECTIONS).try_into().unwrap_or(u64::MAX),
-        })
+        };
+        settings.batch_problem().map_or(Ok(settings), Err)
+    }
+
+    /// Returns the setting that contradicts the size of a batch.
+    fn batch_problem(&self) -> Option<Problem> {
+        const HAS_KEY: &str = "cannot have a key with batches, because a request has several rows";
+        let (key, why) = if !self.is_batched() {
+            if self.limits.batch_wait.is_zero() {
+                return None;
+            }
+            (BATCH_WAIT, "has no effect unless a batch can have more than one record")
+        } else if self.body == Body::Row {
+            (BODY, "cannot be row with batches, because a row does not name its operation")
+        } else if self.path.as_ref().is_some_and(PathTemplate::uses_key) {
+            (PATH, HAS_KEY)
+        } else if self.has_key_in_delete_path() {
+            (DELETE_PATH, HAS_KEY)
+        } else if self.delete_method.is_some() {
+            (DELETE_METHOD, "cannot be used with batches, because a request has several operations")
+        } else {
+            return None;
+        };
+        Some(Problem::new(key, why))
     }
 
     /// Returns the settings that cannot work with the worker's.
@@ -264,8 +296,13 @@ impl Settings {
             let why = "requires errors.tolerance=all and errors.deadletterqueue.topic.name";
             problems.push(Problem::new(MAX_ATTEMPTS, why));
         }
+        if self.is_batched() && self.body == Body::Value && worker.has_transforms {
+            let why = "must be record for batches with transforms, because a transformed value may \
+                       not name its operation";
+            problems.push(Problem::new(BODY, why));
+        }
         let key_needing_stored_record =
-            self.setting_that_needs_changes().or(self.path.as_ref().map(|_| PATH));
+            self.setting_that_needs_changes().or(self.routing_setting());
         if let Some(key) = key_needing_stored_record.filter(|_| worker.has_transforms) {
             let why =
                 "cannot be combined with transforms, because it uses the record as it is stored";
@@ -282,13 +319,40 @@ impl Settings {
         }
     }
 
-    pub(crate) fn has_key_in_path(&self) -> bool {
-        self.path.as_ref().is_some_and(PathTemplate::uses_key)
+    /// Returns true if each request's body is a JSON array.
+    pub(crate) const fn is_batched(&self) -> bool {
+        self.limits.batch_records > 1
+    }
+
+    /// Returns the URL for a write or a delete, and the path that is appended to it.
+    pub(crate) fn target(&self, is_delete: bool) -> (&Url, Option<&PathTemplate>) {
+        if !is_delete {
+            return (&self.url, self.path.as_ref());
+        }
+        let DeleteTarget { url, path } = &self.deletes;
+        (url.as_ref().unwrap_or(&self.url), path.as_ref().or(self.path.as_ref()))
+    }
+
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathTemplate> {
+        self.path.iter().chain(&self.deletes.path)
+    }
+
+    pub(crate) fn has_in_path(&self, key_column: &str) -> bool {
+        self.paths().any(|path| path.uses_column(key_column))
+    }
+
+    /// Returns a setting that makes a request's URL depend on its record.
+    pub(crate) fn routing_setting(&self) -> Option<&'static str> {
+        if self.path.is_some() { Some(PATH) } else { self.deletes.setting() }
+    }
+
+    pub(crate) fn has_key_in_delete_path(&self) -> bool {
+        self.target(true).1.is_some_and(PathTemplate::uses_key)
     }
 
     /// Returns true if each request carries or addresses one row.
     pub(crate) fn is_per_row(&self) -> bool {
-        self.body == Body::Row || self.has_key_in_path()
+        self.body == Body::Row || self.paths().any(PathTemplate::uses_key)
     }
 
     /// Returns true if a copy's receiver loses the values that a row lacks.
@@ -309,7 +373,7 @@ impl Settings {
     pub(crate) fn reads_changes(&self) -> bool {
         self.needs_descriptions()
             || self.body == Body::Row
-            || self.path.is_some()
+            || self.routing_setting().is_some()
             || self.delete_method.is_some()
     }
 
@@ -323,6 +387,14 @@ impl Settings {
             (MODE, self.mode.is_some()),
         ];
         used.into_iter().find_map(|(key, is_used)| is_used.then_some(key))
+    }
+}
+
+fn origins(url: &Url, for_deletes: Option<&Url>) -> String {
+    let origin = url.origin().ascii_serialization();
+    match for_deletes.map(|other| other.origin().ascii_serialization()) {
+        Some(other) if other != origin => format!("{origin} or {other}"),
+        _ => origin,
     }
 }
 

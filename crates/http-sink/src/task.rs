@@ -1,4 +1,4 @@
-//! The HTTP sink task. Its `put` method only queues records, which are sent in the background.
+//! The webhook's task. Its `put` method only queues records, which are sent in the background.
 //! Waiting for a slow request could make the task miss its consumer group's poll deadline.
 
 use std::collections::{HashMap, HashSet};
@@ -290,6 +290,10 @@ impl SinkTask for HttpTask {
             facts.push(("tables_stopped", stopped.join(", ")));
         }
 
+        let settings = &self.client.settings;
+        if settings.deletes_collection {
+            error::deletes_collection(&settings.origin).report(&mut facts);
+        }
         for warning in self.encoder.warnings().into_iter().chain(self.encoder.unreviewed_columns())
         {
             warning.report(&mut facts);

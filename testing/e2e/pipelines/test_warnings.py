@@ -198,6 +198,7 @@ class Acknowledgements(WarningsTest):
     def test_a_receiver_that_differs_is_repaired_and_never_accepted(self):
         self.serve()
         settings = {"http.body": "row", "http.method": "PATCH", "errors.tolerance": "all"}
+        settings["http.delete.method"] = "DELETE"
         self.write({"hook": {"url": self.receiver.origin, "mode": "copy", "settings": settings}})
         self.apply()
 

@@ -232,7 +232,7 @@ class Delivery(HttpSinkTest):
             ("http.headers.a", "hidden\r\nb: c", "line breaks", {}),
             ("http.headers.a", "hidden", "repeats", {"http.headers.A": "hidden"}),
             ("http.headers.authorization", "hidden", "cannot be combined", login),
-            ("http.body", "value", "needs its id", {"http.batch.max.records": "2"}),
+            ("http.body", "row", "does not name its operation", {"http.batch.max.records": "2"}),
             ("http.retry.statuses", "200", "300 to 599", {}),
             ("http.tls.key", "hidden", "no effect", {}),
         ]:

@@ -78,7 +78,7 @@ class Rows(HttpSinkTest):
             self.wait(f"the status has {text}", lambda: text in str(self.task()))
 
         self.capture()
-        self.create({"http.body": "row", "errors.tolerance": "all"})
+        self.create({"http.body": "row", "http.delete.method": "DELETE", "errors.tolerance": "all"})
         self.committed(3)
         self.assertNotIn("warnings", str(self.task()))
         self.highwater("snapshot", self.topic, "t")

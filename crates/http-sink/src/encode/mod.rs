@@ -437,8 +437,9 @@ impl Encoder {
 
         let parts = row::parts(change, settings)?;
         let is_hidden = |column: &str| settings.masks.find(table, aliases, column).is_some();
-        if let Some((path, key)) = settings.path.as_ref().zip(key_image(change.key))
-            && key.0.iter().any(|(column, _)| path.uses_column(column) && is_hidden(column))
+        if settings.paths().next().is_some()
+            && let Some(key) = key_image(change.key)
+            && key.0.iter().any(|(column, _)| settings.has_in_path(column) && is_hidden(column))
         {
             return Err(format!("has a masked key column, which cannot identify a row in {PATH}"));
         }
@@ -480,15 +481,19 @@ impl Encoder {
         table: Option<&str>,
         is_delete: bool,
     ) -> Result<Route, String> {
-        let url = self.settings.path.as_ref().map(|path| {
-            let table = table.map(name_parts).unwrap_or_default();
-            let key = key_image(record.key.as_deref());
-            let url = path
-                .url(&self.settings.url, &PathValues { topic: &record.from.topic, table, key })?;
-            let outside = |_| "has a path that could lead outside worker.allowed_urls".to_owned();
-            self.settings.allowed.check(&url).map(|()| url).map_err(outside)
-        });
-        Ok(Route { is_delete, url: url.transpose()?, ..Route::default() })
+        let (base, path) = self.settings.target(is_delete);
+        let Some(path) = path else {
+            let url = (*base != self.settings.url).then(|| base.clone());
+            return Ok(Route { is_delete, url, ..Route::default() });
+        };
+
+        let table = table.map(name_parts).unwrap_or_default();
+        let key = key_image(record.key.as_deref());
+        let url = path.url(base, &PathValues { topic: &record.from.topic, table, key })?;
+        if self.settings.allowed.check(&url).is_err() {
+            return Err("has a path that could lead outside worker.allowed_urls".to_owned());
+        }
+        Ok(Route { is_delete, url: Some(url), ..Route::default() })
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn parts(
     Ok(match change.operation {
         // A tombstone without a table follows the delete of the same row.
         Operation::Tombstone
-            if change.table.is_none() && (is_per_row || settings.path.is_some()) =>
+            if change.table.is_none() && (is_per_row || settings.routing_setting().is_some()) =>
         {
             Vec::new()
         }

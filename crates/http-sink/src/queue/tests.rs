@@ -34,6 +34,14 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+fn limits(batch_records: usize, batch_bytes: usize) -> Limits {
+    Limits { requests: 8, batch_records, batch_bytes, batch_wait: Duration::ZERO }
+}
+
+fn offsets(batch: Option<Batch>) -> Vec<i64> {
+    batch.unwrap_or_default().iter().map(|message| message.record.offset).collect()
+}
+
 fn name(partition: i32) -> TopicPartition {
     TopicPartition::new("orders", partition)
 }
@@ -118,7 +126,7 @@ impl Model {
                 self.pending.push(Pending { partition, offset, key });
                 self.partitions[partition as usize].get_or_insert((-1, false));
             }
-            Step::Take => self.check_take(queue.take(), queue.limits),
+            Step::Take => self.check_take(queue.take(Instant::now()), queue.limits),
             Step::Complete { batch, count } => {
                 let index = batch % self.in_flight.len().max(1);
                 let Some(batch) = self.in_flight.get_mut(index) else { return };
@@ -157,7 +165,7 @@ proptest! {
         batch_records in 1..5_usize,
         batch_bytes in 10..100_usize,
     ) {
-        let mut queue = Queue::new(Limits { requests: 8, batch_records, batch_bytes });
+        let mut queue = Queue::new(limits(batch_records, batch_bytes));
         let mut model = Model::default();
         for (offset, step) in (0..).zip(steps) {
             model.apply(&mut queue, offset, step);
@@ -175,10 +183,46 @@ proptest! {
 #[test]
 fn the_queue_is_bounded_in_messages_and_in_bytes() {
     for (batch_records, bytes, expected) in [(1, 1, 1000), (10_000, 1, 20_000), (1, 1 << 20, 32)] {
-        let mut queue = Queue::new(Limits { requests: 8, batch_records, batch_bytes: 1 });
+        let mut queue = Queue::new(limits(batch_records, 1));
         while !queue.is_full() {
             queue.push(message(0, 0, None, bytes));
         }
         assert_eq!(queue.len(), expected);
     }
+}
+
+#[test]
+fn a_batch_waits_until_it_is_full_or_its_oldest_message_is_due() {
+    let batch_wait = Duration::from_secs(3600);
+    let mut queue = Queue::new(Limits { batch_wait, ..limits(2, 100) });
+    let now = Instant::now();
+
+    queue.push(message(0, 0, Some(0), 1));
+    assert!(queue.take(now).is_none());
+    queue.push(message(0, 1, Some(1), 1));
+    queue.push(message(0, 2, Some(2), 1));
+    assert_eq!(offsets(queue.take(now)), [0, 1]);
+
+    assert!(queue.take(now).is_none());
+    let due = queue.next_due(now).unwrap();
+    assert_eq!(offsets(queue.take(due)), [2]);
+    assert_eq!(queue.next_due(now), None);
+
+    queue.push(message(0, 3, Some(3), 100));
+    assert_eq!(offsets(queue.take(now)), [3]);
+}
+
+#[test]
+fn a_batch_has_one_url_and_a_key_keeps_its_order_across_urls() {
+    let mut queue = Queue::new(limits(10, 1000));
+    for (offset, key, path) in [(0, 1, "a"), (1, 2, "b"), (2, 2, "a"), (3, 3, "a"), (4, 1, "b")] {
+        let mut message = message(0, offset, Some(key), 1);
+        message.route.url = format!("http://127.0.0.1/{path}").parse().ok();
+        queue.push(message);
+    }
+
+    let now = Instant::now();
+    assert_eq!(offsets(queue.take(now)), [0, 3]);
+    assert_eq!(offsets(queue.take(now)), [1]);
+    assert!(queue.take(now).is_none());
 }

@@ -103,7 +103,7 @@ class NewPipelines(unittest.TestCase):
         self.spec["destinations"]["search"] = {
             "url": self.receiver.origin,
             "mode": "copy",
-            "settings": {"http.body": "row"},
+            "settings": {"http.body": "row", "http.delete.method": "DELETE"},
         }
         self.assertIn(UNCHANGED, self.apply())
 

@@ -1,0 +1,131 @@
+//! Decides where a deleted row is sent, and whether its request could delete a whole collection. No I/O.
+
+use highwater_connector::{Config, Problem};
+use reqwest::Url;
+
+use crate::allowed_urls::{AllowedUrls, has_login, http_url};
+use crate::path::PathTemplate;
+use crate::settings::{BODY, DELETE_METHOD, DELETE_PATH, DELETE_URL, PATH, URL};
+
+/// The remedy for a webhook that sends DELETE to a URL without a key.
+pub const COLLECTION_REMEDY: &str = "put the key into the path, as in http.delete.url.path=/{key}; or, \
+                                     if the receiver finds the row in the body, set \
+                                     http.delete.method=DELETE";
+
+/// The parts of a delete's URL that differ from those of a write.
+pub(crate) struct DeleteTarget {
+    pub(crate) url: Option<Url>,
+    pub(crate) path: Option<PathTemplate>,
+}
+
+impl DeleteTarget {
+    /// Reads the settings. `base` is the URL for writes.
+    pub(crate) fn read(
+        config: &Config,
+        base: &Url,
+        allowed: &AllowedUrls,
+    ) -> Result<Self, Problem> {
+        let url = config.given(DELETE_URL).map(|text| delete_url(text, base, allowed)).transpose();
+        let path = config.given(DELETE_PATH).map(PathTemplate::parse).transpose();
+        Ok(Self {
+            url: url.map_err(|why| Problem::new(DELETE_URL, why))?,
+            path: path.map_err(|why| Problem::new(DELETE_PATH, why))?,
+        })
+    }
+
+    /// Returns a setting that gives deletes their own URL.
+    pub(crate) fn setting(&self) -> Option<&'static str> {
+        match (&self.url, &self.path) {
+            (Some(_), _) => Some(DELETE_URL),
+            (None, Some(_)) => Some(DELETE_PATH),
+            (None, None) => None,
+        }
+    }
+}
+
+/// Parses the URL for deletes. It gets the login of `base`, unless it names another server.
+fn delete_url(text: &str, base: &Url, allowed: &AllowedUrls) -> Result<Url, String> {
+    let url = http_url(text)?;
+    if text.contains('{') {
+        return Err(format!("cannot have placeholders; put them into {DELETE_PATH}"));
+    }
+    if has_login(&url) {
+        return Err(format!("cannot have a user or password; put them into {URL}"));
+    }
+    if url.scheme() != base.scheme() {
+        return Err(format!("must have the scheme of {URL}, because both get the same headers"));
+    }
+    allowed.check(&url)?;
+
+    if url.origin() != base.origin() {
+        return Ok(url);
+    }
+    let mut with_login = base.clone();
+    with_login.set_path(url.path());
+    with_login.set_query(url.query());
+    Ok(with_login)
+}
+
+/// Returns true if a deleted row becomes a DELETE of a URL without its key, although no setting names that
+/// method. Many services then delete every row. `setting` returns an empty text for a missing key.
+pub fn deletes_collection<'a>(setting: impl Fn(&str) -> &'a str) -> bool {
+    let method = setting(DELETE_METHOD).trim();
+    let is_automatic = method.is_empty() || method.eq_ignore_ascii_case("auto");
+    let is_per_row = setting(BODY).trim().eq_ignore_ascii_case("row") || has_key(setting(PATH));
+    let path = match setting(DELETE_PATH).trim() {
+        "" => setting(PATH),
+        own => own,
+    };
+
+    is_automatic && is_per_row && !has_key(path)
+}
+
+fn has_key(template: &str) -> bool {
+    PathTemplate::parse(template.trim()).is_ok_and(|path| path.uses_key())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_automatic_delete_without_a_key_addresses_a_collection() {
+        for (body, path, delete_path, method, expected) in [
+            ("row", "", "", "", true),
+            ("Row", "/{table}", "", "auto", true),
+            ("row", "/{key}", "/{table}", "", true),
+            ("record", "/{key}", "/gone", "", true),
+            ("row", "/{table}/{key}", "", "", false),
+            ("row", "", "/{key.id}", "", false),
+            ("row", "", "", "DELETE", false),
+            ("row", "", "", "POST", false),
+            ("record", "/{table}", "", "", false),
+        ] {
+            let found = deletes_collection(|key| match key {
+                BODY => body,
+                PATH => path,
+                DELETE_PATH => delete_path,
+                DELETE_METHOD => method,
+                _ => "",
+            });
+            assert_eq!(found, expected, "{body} {path} {delete_path} {method}");
+        }
+    }
+
+    #[test]
+    fn the_url_for_deletes_is_allowed_and_gets_only_the_login_of_its_own_server() {
+        let allowed = AllowedUrls::parse(["https://a.example/in", "https://b.example"]).unwrap();
+        let base = http_url("https://ann:word@a.example/in/rows?upsert").unwrap();
+        for (text, expected) in [
+            ("https://a.example/in/gone", Some("https://ann:word@a.example/in/gone")),
+            ("https://b.example/gone?now", Some("https://b.example/gone?now")),
+            ("https://a.example/out", None),
+            ("https://b.example/{key}", None),
+            ("https://bob:word@b.example/gone", None),
+            ("http://b.example/gone", None),
+        ] {
+            let url = delete_url(text, &base, &allowed).ok();
+            assert_eq!(url.as_ref().map(Url::as_str), expected, "{text}");
+        }
+    }
+}
