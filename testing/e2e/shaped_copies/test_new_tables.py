@@ -87,6 +87,23 @@ class NewTables(ShopTest):
         self.expect("customers", "1|Ada|hidden")
         self.assertNotRegex(self.rows("orders") + self.rows("cards") + self.sent(), "OTHER|CARD")
 
+    def test_a_table_that_joins_one_condition_needs_its_old_rows(self) -> None:
+        self.sql("CREATE TABLE pay (id int PRIMARY KEY, tenant int)")
+        self.serve()
+        rules = MASK | {"where": {"*": "tenant = 7", "customers": "true", "orders": "true"}}
+        self.write({"staging": self.login("copy") | rules | {"exclude_tables": ["salaries", "pay"]}})
+        self.apply("--yes")
+        self.sql("""CREATE TABLE cards (id int PRIMARY KEY, card text, tenant int);
+            INSERT INTO cards VALUES (1, 'own', 7), (2, 'other', 8)""")
+        wait_until("the status names the table", lambda: "public.cards waits" in self.status())
+
+        self.assertRegex(self.apply("--yes", code=3), r'cards"? REPLICA IDENTITY FULL')
+        self.apply("--yes", "--set-replica-identity")
+        self.expect("cards", "1|own|7")
+
+        self.write({"staging": self.login("copy") | rules | {"exclude_tables": ["salaries"]}})
+        self.assertRegex(self.apply("--yes", code=3), r'pay"? REPLICA IDENTITY FULL')
+
     def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
         self.serve()
         self.write({"staging": self.login("copy") | MASK, "app": {"stream": {}} | MASK})

@@ -211,13 +211,14 @@ impl DescribedTypes {
     }
 
     /// Returns true unless a description has the mark of [`Self::reviewable`].
-    pub(crate) fn precedes_reviews(table: &TableDescription) -> bool {
+    pub fn precedes_reviews(table: &TableDescription) -> bool {
         let types = table.notes.as_ref().and_then(|notes| notes.get(NOTES_MEMBER));
         types.and_then(|types| types.get("reviewable")).is_none()
     }
 
     /// Marks a new description. Rules that an earlier release has stored can then tell what is new to them.
-    pub(crate) fn reviewable(self) -> Self {
+    #[must_use]
+    pub fn reviewable(self) -> Self {
         Self { reviewable: true, ..self }
     }
 

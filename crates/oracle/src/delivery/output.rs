@@ -229,6 +229,7 @@ impl Delivery {
         position: &Arc<dyn Position>,
     ) -> SourceRecord {
         let description = version.description(("", 0), |name| layouts.withholds(version, name));
+        let description = self.shapes.marked(description);
         description_record(&self.own_topics().schema, &description, Arc::clone(position))
     }
 

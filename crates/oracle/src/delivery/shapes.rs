@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_connector::{TableDescription, TableKey};
 
 use super::output::DebeziumSettings;
@@ -33,13 +34,18 @@ pub(crate) struct Shapes {
 #[derive(Debug)]
 struct DescriptionSummary {
     has_id: bool,
+    precedes_reviews: bool,
     columns: Vec<String>,
 }
 
 impl DescriptionSummary {
     fn of(description: &TableDescription) -> Self {
         let columns = description.columns.iter().map(|column| column.name.clone()).collect();
-        Self { has_id: description.identity.id.is_some(), columns }
+        Self {
+            has_id: description.identity.id.is_some(),
+            precedes_reviews: DescribedTypes::precedes_reviews(description),
+            columns,
+        }
     }
 }
 
@@ -103,7 +109,7 @@ impl Shapes {
             Shape::new((Arc::clone(table), topic), database, version, is_excluded, debezium)?;
         let shape = Arc::new(shape);
         self.known.insert(name.clone(), Arc::clone(&shape));
-        let description = shape.description(version, at, debezium);
+        let description = self.marked(shape.description(version, at, debezium));
         let current = DescriptionSummary::of(&description);
         // Store the description if it is new, has more columns, or is the first with a table id. The
         // closure also records the added columns.
@@ -116,6 +122,15 @@ impl Shapes {
             self.described.insert(description.key(), current);
         }
         Ok((shape, must_store.then_some(description)))
+    }
+
+    /// Marks a description as new to the destinations' rules that an earlier release has stored (rule R16). One
+    /// that replaces a description of that release stays unmarked, or a table that is being sent would begin to wait.
+    pub(super) fn marked(&self, mut description: TableDescription) -> TableDescription {
+        if self.described.get(&description.key()).is_none_or(|stored| !stored.precedes_reviews) {
+            DescribedTypes::of(&description).reviewable().store_in(&mut description);
+        }
+        description
     }
 
     /// Forgets all versions of a table.

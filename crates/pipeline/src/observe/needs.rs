@@ -1,6 +1,8 @@
 //! Asks the source whether it logs the old and the whole rows that new or changed destinations need.
 //!
-//! A stored destination's needs are not checked again, so that they block no other edit.
+//! A stored destination's needs are checked again only for the tables that join it, so that they block no other edit.
+
+use std::collections::BTreeSet;
 
 use highwater_cdc::rules::internal::{
     LOB_MODE, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
@@ -10,7 +12,7 @@ use highwater_cdc::rules::{OldValues, Rules, SourceCatalog};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
 use highwater_control::selection::Narrowing;
-use highwater_control::selection::internal::with_present_names;
+use highwater_control::selection::internal::{versions, with_present_names};
 use serde_json::json;
 
 use super::checks::Checks;
@@ -26,6 +28,34 @@ use crate::plan::wanted::WEBHOOK_MODE;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
+/// The tables that a destination begins to get, and to which its stored conditions are therefore new.
+#[derive(Default)]
+struct JoiningTables {
+    /// Those that no longer wait for a review.
+    released: BTreeSet<String>,
+    /// The destination's stored lists of tables.
+    earlier_lists: Option<Narrowing>,
+    /// The tables that the source has described, if its selection changes.
+    captured: Option<BTreeSet<String>>,
+}
+
+impl JoiningTables {
+    /// Returns true if a table can join although the destination's own settings stay the same.
+    fn may_exist(&self) -> bool {
+        !self.released.is_empty() || self.captured.is_some()
+    }
+
+    fn contains(&self, table: &str, parents: &[String]) -> bool {
+        has_any_name(&self.released, table, parents)
+            || self.earlier_lists.as_ref().is_some_and(|it| !it.selects_partition(table, parents))
+            || self.captured.as_ref().is_some_and(|it| !has_any_name(it, table, parents))
+    }
+}
+
+fn has_any_name(names: &BTreeSet<String>, table: &str, parents: &[String]) -> bool {
+    names.contains(table) || parents.iter().any(|parent| names.contains(parent))
+}
+
 impl Checks<'_> {
     /// Returns the unmet needs of all destinations, for all tables.
     pub(super) async fn unmet_needs(&self, changes: &Changes<'_>) -> Result<UnmetNeeds> {
@@ -37,23 +67,51 @@ impl Checks<'_> {
 
     async fn check_old_rows(&self, changes: &Changes<'_>, unmet: &mut UnmetNeeds) -> Result<()> {
         let source = &changes.source.after;
-        let tests_rows = |it: &DestinationChange<'_>| {
-            !it.is_empty() && stored_shape(&it.change.after).has_filters()
-                || new_copy_rules(it).is_some()
+        let joining = Box::pin(self.joining_tables(changes)).await?;
+        let tests_rows = |(it, joining): (&DestinationChange<'_>, &JoiningTables)| {
+            let is_due = !it.is_empty() || joining.may_exist();
+            is_due && stored_shape(&it.change.after).has_filters() || new_copy_rules(it).is_some()
         };
         // A listing does not tell what the database logs.
-        if !changes.destinations.iter().any(tests_rows) || self.listing(source)?.is_some() {
+        if !changes.destinations.iter().zip(&joining).any(tests_rows)
+            || self.listing(source)?.is_some()
+        {
             return Ok(());
         }
 
         let config =
             with_present_names(self.context.api, &self.pipeline.name, &json!(source)).await?;
         let Some(catalog) = self.rule_catalog(&settings_of(&config)).await? else { return Ok(()) };
-        for destination in &changes.destinations {
-            let needs = [filter_need(destination, &catalog), rule_need(destination, &catalog)];
+        for (destination, joining) in changes.destinations.iter().zip(&joining) {
+            let needs =
+                [filter_need(destination, joining, &catalog), rule_need(destination, &catalog)];
             needs.into_iter().flatten().for_each(|need| unmet.add(source, need));
         }
         Ok(())
+    }
+
+    /// Returns one item for each destination. It does not contact the source database.
+    async fn joining_tables(&self, changes: &Changes<'_>) -> Result<Vec<JoiningTables>> {
+        let described = if changes.destinations.iter().any(has_stored_filters) {
+            versions(self.context.api, &self.pipeline.name).await?
+        } else {
+            Vec::new()
+        };
+        let has_other_tables = with_stored_selection(&changes.source).is_some();
+
+        let mut all = Vec::new();
+        for destination in &changes.destinations {
+            let mut joining = JoiningTables::default();
+            if has_stored_filters(destination) {
+                joining.released = self.released_tables(changes, &destination.change, &described);
+                joining.earlier_lists = destination.change.before.as_ref().and_then(table_lists);
+                if has_other_tables {
+                    joining.captured = Some(described.iter().map(|it| it.table.clone()).collect());
+                }
+            }
+            all.push(joining);
+        }
+        Ok(all)
     }
 
     /// Adds the webhooks that would begin to replace documents with partial rows.
@@ -100,8 +158,17 @@ impl Checks<'_> {
     }
 }
 
+fn has_stored_filters(destination: &DestinationChange<'_>) -> bool {
+    destination.change.before.as_ref().is_some_and(|config| stored_shape(config).has_filters())
+}
+
+fn table_lists(config: &Settings) -> Option<Narrowing> {
+    Narrowing::new(&Lists::of(config, None).table_settings(), &[]).ok()
+}
+
 fn filter_need<'a>(
     DestinationChange { wanted, change, .. }: &'a DestinationChange<'_>,
+    joining: &JoiningTables,
     catalog: &'a SourceCatalog,
 ) -> Option<UnmetNeed<'a>> {
     let part = &wanted.spec.part;
@@ -111,32 +178,40 @@ fn filter_need<'a>(
     spec.0.values_mut().for_each(|rules| rules.mask.clear());
     let shape = DestinationShape::new(spec, None).ok().filter(|it| it.spec().has_filters())?;
 
-    let lists = Narrowing::new(&Lists::of(&change.after, None).table_settings(), &[]).ok()?;
-    let tables =
-        unlogged_tables(catalog, |alone| blocked_rule(&shape, &earlier, &lists, alone).is_some());
-    let first = blocked_rule(&shape, &earlier, &lists, &catalog_of(tables.first()?, catalog))?;
+    let lists = table_lists(&change.after)?;
+    let tables = unlogged_tables(catalog, |alone| {
+        blocked_rule(&shape, &earlier, joining, &lists, alone).is_some()
+    });
+    let alone = catalog_of(tables.first()?, catalog);
+    let first = blocked_rule(&shape, &earlier, joining, &lists, &alone)?;
     let line = part.shape.line_of(WHERE, &first, None).unwrap_or(part.line);
     Some(UnmetNeed { destination: &wanted.spec.key, line, need: RowNeed::Filter, tables })
 }
 
-/// Returns the table, as its rule names it, of a new condition that works only after a statement.
+/// Returns the table, as its rule names it, of a condition that works only after a statement, and is
+/// new to the one table of `catalog`.
 fn blocked_rule(
     shape: &DestinationShape,
     earlier: &ShapeSpec,
+    joining: &JoiningTables,
     lists: &Narrowing,
     catalog: &SourceCatalog,
 ) -> Option<String> {
-    let selected = catalog.tables.keys().filter(|table| {
-        lists.selects_partition(table, catalog.parents.get(*table).map_or(&[][..], Vec::as_slice))
-    });
-    let findings = shape.check_selected(catalog, &Vec::from_iter(selected)).into_iter();
+    let mut selected = Vec::from_iter(catalog.tables.keys());
+    selected.retain(|table| lists.selects_partition(table, parents_of(catalog, table)));
+    let is_joining = selected.iter().any(|it| joining.contains(it, parents_of(catalog, it)));
+    let findings = shape.check_selected(catalog, &selected).into_iter();
     let mut tables =
         findings.filter(|it| it.sql.is_some() && !it.is_warning).map(|it| it.error.table);
 
     tables.find(|table| {
         let [old, new] = [earlier, shape.spec()].map(|it| it.0.get(table).map(|it| &it.condition));
-        old != new
+        is_joining || old != new
     })
+}
+
+fn parents_of<'a>(catalog: &'a SourceCatalog, table: &str) -> &'a [String] {
+    catalog.parents.get(table).map_or(&[][..], Vec::as_slice)
 }
 
 fn rule_need<'a>(

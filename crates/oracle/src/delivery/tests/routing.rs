@@ -2,6 +2,7 @@
 //! records.
 
 use bytes::Bytes;
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_connector::{OtherKey, RecordKind, TableDescription};
 
 use super::*;
@@ -230,6 +231,24 @@ fn a_version_is_described_once_and_before_its_first_row() {
     assert_eq!(description.from_position, "1/00000007.00000008.00f0.00000000");
     assert_eq!(description.from_index, 1);
     assert_eq!(run(&[description]).len(), 6);
+}
+
+#[test]
+fn only_a_version_that_no_earlier_release_described_is_marked_for_review() {
+    let version = sample::version(&["ID", "NAME"]);
+    let without_name = version.description(("", 0), |name| name == "NAME");
+    let layouts = sample::layouts(vec![version]);
+
+    for (stored, expected) in [(Vec::new(), false), (vec![without_name], true)] {
+        let mut delivery = Delivery::new(trail(), &stored);
+        let mut emission = delivery.begin(committed(history()), 1, positions());
+        let mut out = Vec::new();
+        delivery.deliver(&mut emission, &layouts, NOW_MS, &mut out).unwrap();
+
+        let written: TableDescription = serde_json::from_value(value(&out[0])).unwrap();
+        assert_eq!(written.columns.len(), 2);
+        assert_eq!(DescribedTypes::precedes_reviews(&written), expected);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Applies a destination's rules to the tables of its source, with the sinks' own code. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::rules::internal::{ReviewedTable, ShapeReview};
@@ -73,6 +73,13 @@ impl KnownTables {
             .filter(|it| is_masked(&it.column) && !is_masked(&it.constraint))
             .map(|it| it.constraint.clone())
             .collect()
+    }
+
+    /// Returns the described tables of which `shape` sends no row until a review.
+    pub(super) fn waiting(&self, shape: &DestinationShape) -> BTreeSet<String> {
+        let lineage = &self.lineage;
+        let waiting = lineage.existing().filter(|it| shape.waiting(lineage, it).is_some());
+        waiting.map(|table| table.table.clone()).collect()
     }
 
     pub(super) fn is_described(&self, table: &str) -> bool {

@@ -1,7 +1,10 @@
 //! Stores with a destination's rules which tables and columns are reviewed, and releases those that wait (rule R16).
 
+use std::collections::BTreeSet;
+
 use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::rules::shape::DestinationShape;
+use highwater_connector::TableDescription;
 use highwater_control::error::CommandError;
 use highwater_control::kind::Settings;
 use highwater_control::selection::internal::versions;
@@ -63,6 +66,25 @@ impl Checks<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Returns the tables that wait before one of the `changes`, and not after it.
+    pub(crate) fn released_tables(
+        &self,
+        changes: &Changes<'_>,
+        change: &Change,
+        described: &[TableDescription],
+    ) -> BTreeSet<String> {
+        let Some(before) = &change.before else { return BTreeSet::new() };
+        let tables =
+            KnownTables::new(SourceCatalog::default(), Vec::new(), Vec::new(), described.to_vec());
+
+        let mut released = tables.waiting(&shape_of(before));
+        if !self.releases_waiting(changes) {
+            let still_waiting = tables.waiting(&shape_of(&change.after));
+            released.retain(|table| !still_waiting.contains(table));
+        }
+        released
     }
 
     /// Stores the reviewed names of the destinations whose rules change, or in which something is released.

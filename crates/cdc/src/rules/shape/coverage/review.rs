@@ -207,7 +207,7 @@ impl DestinationShape {
             .map(TableWait::Resembles)
     }
 
-    /// Returns the masked or tested name of an unreviewed column with which a table has replaced a reviewed one.
+    /// Returns the masked or tested name of an unreviewed column in a table that has replaced a reviewed one.
     fn name_in_replacement(
         &self,
         lineage: &Lineage,
@@ -225,13 +225,7 @@ impl DestinationShape {
         }
 
         later_columns(table, ancestry, entries, reviewed).into_iter().find_map(|at| {
-            let column = &table.columns[at];
-            let others = &ancestry.columns[at];
-            let mut first = ancestry.first.columns.iter();
-            if !first.any(|it| it.name == column.name || others.former.contains(&it.name)) {
-                return None;
-            }
-            self.ruled_name(lineage, column, others, !entries.is_empty())
+            self.ruled_name(lineage, &table.columns[at], &ancestry.columns[at], !entries.is_empty())
         })
     }
 

@@ -183,6 +183,20 @@ fn a_table_that_is_created_again_with_a_ruled_column_waits_until_its_review() {
 }
 
 #[test]
+fn a_table_that_is_created_again_waits_when_it_gains_a_ruled_column() {
+    let shape = rules(&json!({ "reviewed": { "s.notes": [] } }));
+    for (columns, expected) in [("id body email", "waits"), ("id body title", "whole")] {
+        let versions = [
+            users(),
+            table("2", "notes", 1, "id body"),
+            table("3", "notes", 2, "id body"),
+            table("3", "notes", 3, columns),
+        ];
+        assert_eq!(sent(&shape, &versions), expected, "{columns}");
+    }
+}
+
+#[test]
 fn a_hold_without_reviewed_names_sends_only_the_tables_with_rules() {
     let shape = rules(&json!({ "new": "hold" }));
     assert_eq!(sent(&shape, &[users()]), "id email* region (region)");
