@@ -10,7 +10,7 @@ use highwater_net::http::StatusCode;
 
 use crate::deletes::COLLECTION_REMEDY;
 use crate::encode::decode;
-use crate::settings::{MAX_REJECTIONS, RETRIED, SECRETS, URL};
+use crate::settings::{EVENTS_VERSION, MAX_REJECTIONS, RETRIED, SECRETS, URL};
 
 const KEPT: &str = "all records; the offsets do not advance past one that was not delivered";
 
@@ -25,6 +25,9 @@ pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
 
 /// The code of the warning that a delete's URL does not name its row.
 const DELETES_COLLECTION: &str = "WEBHOOK_DELETES_COLLECTION";
+
+/// The code of the warning that a webhook of events reports some updates as inserts and deletes.
+const UPDATES_REWRITTEN: &str = "WEBHOOK_UPDATES_REWRITTEN";
 
 const MAX_KEY_CHARS: usize = 200;
 
@@ -106,6 +109,15 @@ pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
     );
     ConnectorError::stop("HTTP_SINK_RECORD_REJECTED", ErrorKind::Data, what, remedy)
         .keeping("the record, which is still in its topic")
+}
+
+pub(crate) fn updates_rewritten() -> CodedWarning {
+    let text = format!(
+        "an update that moves a row into or out of `where` is sent as an insert or a delete; to get it \
+         as an update, apply the pipeline file without {EVENTS_VERSION} and confirm the change, or set \
+         {EVENTS_VERSION}=2"
+    );
+    CodedWarning::general(UPDATES_REWRITTEN, text)
 }
 
 pub(crate) fn deletes_collection(origin: &str) -> CodedWarning {

@@ -43,7 +43,7 @@ mod signature;
 mod task;
 
 use async_trait::async_trait;
-use highwater_cdc::rules::shape;
+use highwater_cdc::rules::{events, shape};
 use highwater_connector::{
     Attempt, Config, ConfigDef, ConnectorError, Problem, Replay, RuleSettings, SinkConnector,
     SinkTask, WorkerOptions,
@@ -68,7 +68,10 @@ pub struct HttpSink {
 impl HttpSink {
     /// Creates a sink that posts only to the allowed URLs.
     pub fn new(allowed: AllowedUrls) -> Self {
-        Self { allowed, definition: ConfigDef::new([settings::KEYS, shape::KEYS].concat()) }
+        Self {
+            allowed,
+            definition: ConfigDef::new([settings::KEYS, shape::KEYS, events::WHEN_KEYS].concat()),
+        }
     }
 
     fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use highwater_cdc::rules::events::{WHEN, When};
 use highwater_cdc::rules::shape::{self, DestinationShape};
 use highwater_cdc::rules::{Masks, Rules};
 use highwater_connector::Importance::{High, Low, Medium};
@@ -26,6 +27,8 @@ pub(crate) const SECRETS: &str = "http.signing.secrets";
 const HEADERS: &str = "http.headers.";
 pub(crate) const PATH: &str = "http.url.path";
 const MODE: &str = "http.mode";
+pub(crate) const EVENTS_VERSION: &str = "http.events.version";
+const EVENTS_SNAPSHOT: &str = "http.events.snapshot";
 const METHOD: &str = "http.method";
 pub(crate) const DELETE_METHOD: &str = "http.delete.method";
 pub(crate) const DELETE_URL: &str = "http.delete.url";
@@ -54,10 +57,16 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     /// URL that receives the requests. It must match a prefix in the server setting
     /// `worker.allowed_urls`. A user and password in the URL are sent as basic authentication.
     URL: Text, None, High;
-    /// Purpose of the webhook. `events` sends only the application's changes, never a snapshot's rows,
+    /// Purpose of the webhook. `events` sends only the application's changes, without snapshots,
     /// and starts now. `copy` keeps the receiver equal to the selected rows. Empty: the topic's records
     /// are sent as they are.
     MODE: Choice(&["", "events", "copy"]), Some(""), High;
+    /// Form of an update that enters or leaves a `where`, with `http.mode=events`. With 1, it is sent as an
+    /// insert or a delete. With 2, it stays an update. A pipeline gives its new webhooks 2.
+    EVENTS_VERSION: Int { min: 1, max: 2 }, Some("1"), Medium;
+    /// Whether `http.mode=events` sends the rows of each table's first snapshot. A pipeline sets it for a
+    /// new webhook with `begin=snapshot`.
+    EVENTS_SNAPSHOT: Boolean, Some("false"), Low;
     /// Path that is appended to `http.url` for each record, such as `/{table}/{key}`. The placeholders
     /// are `{topic}`, `{schema}`, `{table}`, `{key}` and `{key.COLUMN}`. A key cannot be used with batches.
     PATH: Text, Some(""), Medium;
@@ -163,6 +172,14 @@ pub(crate) enum Mode {
     Copy,
 }
 
+/// The options of `http.mode=events`. Both are false in other modes.
+pub(crate) struct EventOptions {
+    /// Whether the receiver gets an update that crosses a `where` as an insert or a delete.
+    pub(crate) rewrites_updates: bool,
+    /// Whether the receiver gets each table's first snapshot.
+    pub(crate) sends_first_rows: bool,
+}
+
 /// The sink's validated configuration. It does not implement `Debug`, because it contains secrets.
 pub(crate) struct Settings {
     pub(crate) url: Url,
@@ -180,6 +197,8 @@ pub(crate) struct Settings {
     pub(crate) rules: Rules,
     pub(crate) masks: Masks,
     pub(crate) shape: DestinationShape,
+    pub(crate) when: When,
+    pub(crate) events: EventOptions,
     pub(crate) typed_values: bool,
     pub(crate) max_attempts: Option<u64>,
     pub(crate) headers: HeaderMap,
@@ -232,7 +251,22 @@ impl Settings {
             return Err(Problem::new(RULES, why));
         }
 
+        let is_events = mode == Some(Mode::Events);
+        let when = When::read(config)?;
+        if !is_events && !when.is_empty() {
+            return Err(Problem::new(WHEN, format!("requires {MODE}=events")));
+        }
+
+        let shape = DestinationShape::read(config)?;
+        let keeps_updates = is_events && config.int(EVENTS_VERSION) > 1;
+        let events = EventOptions {
+            rewrites_updates: is_events && !keeps_updates && shape.spec().has_filters(),
+            sends_first_rows: is_events && config.flag(EVENTS_SNAPSHOT),
+        };
+
         let settings = Self {
+            when,
+            events,
             mode,
             allowed: allowed.clone(),
             path,
@@ -241,7 +275,7 @@ impl Settings {
             delete_method: method(DELETE_METHOD),
             rules,
             masks: parsed_list(config, MASKS, Masks::from_json)?,
-            shape: DestinationShape::read(config)?,
+            shape: if keeps_updates { shape.for_events() } else { shape },
             typed_values: config.flag(TYPED_VALUES),
             max_attempts,
             origin: origins(&url, deletes.url.as_ref()),

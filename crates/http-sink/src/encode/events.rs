@@ -1,27 +1,41 @@
-//! Separates the application's changes from snapshots, and notes the changes that never reached the
+//! Selects the application's changes, and notes the changes that never reached the
 //! topic, for `http.mode=events`. No I/O.
 
 use std::collections::BTreeMap;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::Aliases;
+use highwater_cdc::rules::events::is_event;
 use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
 use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::LogRecord;
 
-use super::{MAX_WARNINGS, row};
+use super::{Encoder, MAX_WARNINGS};
 use crate::error::MISSED_CHANGES;
 use crate::message::hashed_id;
 
 /// Stands for the warnings beyond the limit, which those that are acknowledged must not hide.
 const MORE_WARNINGS: &str = "the receiver has missed more changes than these warnings name";
 
-/// Returns false for the records of a snapshot.
-pub(super) fn is_event(change: &ChangeEvent<'_>) -> bool {
-    match change.operation {
-        Operation::SnapshotRow | Operation::SnapshotBegin | Operation::SnapshotEnd => false,
-        // Only changes from the database's log have a lane, so a gap without one replaces a snapshot's row.
-        Operation::Gap => change.hw.lane.is_some() || row::is_replaced_by_snapshot(change),
-        _ => true,
+impl Encoder {
+    /// Returns true if a webhook of events gets the record, and notes the changes that it has missed.
+    pub(super) fn select_event(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> bool {
+        let settings = &*self.settings;
+        let is_first_row =
+            settings.events.sends_first_rows && self.stops.first_rows.admits(record, change);
+        let is_selected =
+            settings.rules.show(change, aliases) && settings.when.show(change, aliases);
+        if is_selected {
+            self.missed.note(record, change);
+        }
+
+        self.missed.note_merged((record, change), |gap| settings.rules.show(gap, aliases));
+        is_selected && (is_first_row || is_event(record, change))
     }
 }
 
@@ -37,7 +51,7 @@ pub(crate) struct MissedChanges {
 impl MissedChanges {
     /// Warns if a selected record is a gap. A move of the source's offset is reported by the worker instead.
     pub(super) fn note(&mut self, record: &LogRecord, change: &ChangeEvent<'_>) {
-        if change.operation == Operation::Gap && is_event(change) {
+        if change.operation == Operation::Gap && is_event(record, change) {
             let code = change.envelope.code.as_deref().unwrap_or("a gap");
             self.note_gap(record, change.qualified_table().unwrap_or("a table"), code);
         }

@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::rules::events::FilterTransition;
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns, Warning};
 use highwater_cdc::source::internal::CodedWarning;
@@ -156,7 +157,8 @@ impl Encoder {
 
         // Each list has a limit of its own, so that acknowledged warnings displace no other.
         let of_rules = of_topic.chain(of_names).chain(undecided).take(MAX_WARNINGS);
-        stops.chain(of_receiver).chain(of_rules).collect()
+        let of_updates = self.settings.events.rewrites_updates.then(error::updates_rewritten);
+        stops.chain(of_receiver).chain(of_updates).chain(of_rules).collect()
     }
 
     /// Returns a record's messages: none if it is excluded, and two if a row moves to another key.
@@ -236,14 +238,7 @@ impl Encoder {
         let rules = &self.settings.rules;
         let is_resumed = self.drift.is_resumed;
         let selected = match self.settings.mode {
-            Some(Mode::Events) => {
-                let is_selected = rules.show(change, aliases);
-                if is_selected {
-                    self.missed.note(record, change);
-                }
-                self.missed.note_merged((record, change), |gap| rules.show(gap, aliases));
-                return (is_selected && events::is_event(change)).into();
-            }
+            Some(Mode::Events) => return self.select_event(record, change, aliases).into(),
             Some(Mode::Copy) => self.selection.select(rules, (record, change), aliases, is_resumed),
             None => rules.show(change, aliases).into(),
         };
@@ -391,8 +386,14 @@ impl Encoder {
         if let (Operation::Update | Operation::Delete, Some(table), Some(aliases)) =
             (change.operation, &change.table, aliases)
         {
-            match self.settings.rules.undecided(change, aliases) {
-                Some(warning) => self.undecided.insert(table.clone(), warning.what),
+            let Settings { rules, when, .. } = &*self.settings;
+            let mut warning = rules.undecided(change, aliases).map(|warning| warning.what);
+            if warning.is_none() && !when.is_empty() && rules.show(change, Some(aliases)) {
+                warning = when.undecided(change, aliases);
+            }
+
+            match warning {
+                Some(warning) => self.undecided.insert(table.clone(), warning),
                 None => self.undecided.remove(table),
             };
         }
@@ -462,8 +463,9 @@ impl Encoder {
             }
 
             if settings.body == Body::Row {
-                message.json = part.body(change, format)?.into();
-                message.route.headers = part.headers(change);
+                let transition = FilterTransition::of(&original.headers);
+                message.json = part.body(change, transition, format)?.into();
+                message.route.headers = part.headers(change, transition);
                 if part.old_key.is_some() {
                     // A mask can make the old key equal to the new one.
                     message.id = hashed_id("msg", [message.id.as_bytes()]);

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use highwater_cdc::decode::{ChangeEvent, Image, TABLE_HEADER, key_columns};
 use highwater_cdc::rules::RowFormat;
+use highwater_cdc::rules::events::FilterTransition;
 use highwater_connector::{HW_HEADER, LogRecord, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER};
 use serde_json::Value;
 
@@ -35,7 +36,7 @@ pub(super) fn record(
     let headers = original.headers.iter().filter_map(|(name, value)| {
         let value = match name.as_str() {
             NEW_KEY_HEADER | OLD_KEY_HEADER => rewritten_key(value)?,
-            HW_HEADER | STATES_HEADER | TABLE_HEADER => value.clone(),
+            HW_HEADER | STATES_HEADER | TABLE_HEADER | FilterTransition::HEADER => value.clone(),
             // A source's transform can copy a column into a header.
             _ if has_masks => return None,
             _ => value.clone(),

@@ -2,6 +2,7 @@
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::rules::RowFormat;
+use highwater_cdc::rules::events::FilterTransition;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use serde_json::value::RawValue;
 
@@ -103,8 +104,14 @@ impl RequestPart {
     pub(super) fn body(
         &self,
         change: &ChangeEvent<'_>,
+        transition: Option<FilterTransition>,
         format: RowFormat<'_>,
     ) -> Result<String, &'static str> {
+        // The new row of this update fails the condition.
+        if transition.is_some() && change.envelope.after.is_none() {
+            return Ok("null".to_owned());
+        }
+
         let image = if self.is_delete() { change.envelope.before } else { change.envelope.after };
         let Image(columns) = image.and_then(Image::parse).ok_or("has no row")?;
         let columns = columns.iter().map(|(name, json)| (&**name, *json));
@@ -115,7 +122,11 @@ impl RequestPart {
     }
 
     /// Returns the headers with the facts that a plain row lacks.
-    pub(super) fn headers(&self, change: &ChangeEvent<'_>) -> Vec<(&'static str, String)> {
+    pub(super) fn headers(
+        &self,
+        change: &ChangeEvent<'_>,
+        transition: Option<FilterTransition>,
+    ) -> Vec<(&'static str, String)> {
         let operation = match self.operation {
             Operation::Insert => "insert",
             Operation::Update => "update",
@@ -127,6 +138,7 @@ impl RequestPart {
             ("highwater-operation", operation.to_owned()),
             ("highwater-table", encoded(change.qualified_table().unwrap_or_default())),
             ("highwater-omitted", omitted.join(",")),
+            ("highwater-filter", transition.map_or("", FilterTransition::name).to_owned()),
         ];
         headers.retain(|(_, value)| !value.is_empty());
         headers

@@ -155,13 +155,18 @@ impl Schemas {
 
     /// Recomputes the warnings about the rules, masks and shape, and the aliases of each table's newest version.
     fn review(&mut self) {
-        let Settings { rules, masks, shape, .. } = &*self.settings;
+        let Settings { rules, masks, shape, when, .. } = &*self.settings;
         let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
         let mut warnings = rules::warnings(rules, masks, &tables);
         warnings.extend(rules.passing_tables(&tables, &topics));
         self.warnings =
             warnings.into_iter().map(|it| CodedWarning::general(it.code, it.what)).collect();
+        // Only an update can show here that the source does not log old rows.
+        let of_when = when.findings(&tables, &|_| false).into_iter();
+        self.warnings
+            .extend(of_when.map(|it| CodedWarning::general(warning_code::RULE_OUTDATED, it.what)));
+
         let of_shape =
             self.lineages.values().flat_map(|lineage| shape.warnings(lineage, rules, masks));
         self.warnings

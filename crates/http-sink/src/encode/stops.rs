@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::rules::events::FirstRows;
 use highwater_cdc::rules::shape::{STOPPED, ShapeError, ShapeRule, TableShapeSpec};
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::shell_word;
@@ -34,6 +35,8 @@ pub(crate) struct StoppedTables {
     pub(super) reads: FreshReads,
     /// The conditions of a receiver of single rows, which are stored with them too.
     pub(super) conditions: SentConditions,
+    /// The first snapshots of a webhook of events, which are stored with them too.
+    pub(super) first_rows: FirstRows,
     /// Whether any of those have changed since they were last stored.
     pub(super) is_unstored: bool,
     /// The connector that writes the trail, if it is known.
@@ -61,18 +64,25 @@ impl StoppedTables {
         if settings.mode == Some(Mode::Copy) && settings.is_per_row() {
             self.conditions = SentConditions::recall(stored);
         }
+        if settings.events.sends_first_rows {
+            self.first_rows = FirstRows::recall(stored);
+        }
 
-        let others = self.reads.stored().chain(self.conditions.stored()).count();
-        self.is_unstored = self.by_name.len() + others != stored.len();
+        self.is_unstored = self.by_name.len() + self.other_entries().count() != stored.len();
+    }
+
+    fn other_entries(&self) -> impl Iterator<Item = String> {
+        self.reads.stored().chain(self.conditions.stored()).chain(self.first_rows.stored())
     }
 
     /// Returns the stored form of all stops, if they have changed since the last call.
     pub(crate) fn take_unstored(&mut self) -> Option<BTreeSet<String>> {
+        self.is_unstored |= self.first_rows.take_unstored();
         if !std::mem::take(&mut self.is_unstored) {
             return None;
         }
         let stops = self.by_name.values().filter_map(|stop| serde_json::to_string(stop).ok());
-        Some(stops.chain(self.reads.stored()).chain(self.conditions.stored()).collect())
+        Some(stops.chain(self.other_entries()).collect())
     }
 
     /// Returns true if the table was stopped before the record at `offset`.

@@ -198,7 +198,8 @@ impl TableShape {
         let old = old.ok_or_else(|| self.missing_value_error("its old row"))?;
         let old_matches = self.test_row(&old)?;
         if self.is_for_events && operation == Operation::Update {
-            let old = has_old.then_some(old);
+            // Without a new row, the old one must name the key.
+            let old = (has_old || !new_matches).then_some(old);
             let new = if new_matches { new } else { None };
             return Ok(self.select_event(old, old_matches, new));
         }

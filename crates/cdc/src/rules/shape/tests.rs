@@ -90,6 +90,35 @@ fn targets(shape: &TableShape) -> Vec<&str> {
 }
 
 #[test]
+fn an_update_that_crosses_a_condition_stays_an_update_for_events() {
+    let spec = ShapeSpec::parse(r#"{"t": {"where": "region = 'eu'"}}"#).unwrap();
+    let shape = DestinationShape::new(spec, None).unwrap().for_events();
+    let mut lineage = Lineage::default();
+    lineage.add(Arc::new(people()));
+    let shape = shape.bind(&lineage, &people(), &[]).unwrap().unwrap();
+
+    let inside = json!({"id": 1, "region": "eu", "note": "a"});
+    let outside = json!({"id": 2, "region": "us", "note": "SECRET"});
+    let unlogged = Value::Null;
+    for (before, after, expected, transition) in [
+        (&outside, &inside, json!(["u", 1, null, inside]), Some("entered")),
+        (&inside, &outside, json!(["u", 1, inside, null]), Some("left")),
+        (&inside, &inside, json!(["u", 1, inside, inside]), None),
+        (&outside, &outside, Value::Null, None),
+        (&unlogged, &outside, json!(["u", 2, {"id": 2}, null]), Some("unknown")),
+    ] {
+        let update = record("u", before, after, "");
+        assert_eq!(sent(&shape, &update).unwrap(), expected);
+
+        let LogRecord { key, value, headers, .. } = &update;
+        let event = ChangeEvent::decode(0, key.as_deref(), value.as_deref(), headers).unwrap();
+        let value = shape.apply(&update, &event).unwrap().and_then(|shaped| shaped.value);
+        let envelope = value.map_or(Value::Null, |json| serde_json::from_slice(&json).unwrap());
+        assert_eq!(envelope["filter"].as_str(), transition);
+    }
+}
+
+#[test]
 fn anything_outside_the_subset_is_rejected() {
     let deep = format!("{}a = 1{}", "(".repeat(33), ")".repeat(33));
     let long = format!("a in (1{})", ",1".repeat(9_000));
