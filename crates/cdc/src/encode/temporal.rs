@@ -106,7 +106,7 @@ pub(super) fn iso_time(micros: i128, digits: Option<usize>) -> String {
 }
 
 /// Formats microseconds since 1970 as an ISO 8601 timestamp in UTC.
-pub(super) fn iso_timestamp(micros: i128, digits: Option<usize>) -> String {
+pub(crate) fn iso_timestamp(micros: i128, digits: Option<usize>) -> String {
     format!("{}T{}Z", iso_date(micros.div_euclid(DAY)), iso_time(micros, digits))
 }
 

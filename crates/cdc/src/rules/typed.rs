@@ -68,7 +68,7 @@ fn converted(source_type: &str, kind: &LogicalType, json: &str) -> Option<String
     }
 }
 
-fn element_type(source_type: &str) -> Option<&str> {
+pub(super) fn element_type(source_type: &str) -> Option<&str> {
     let element = source_type.strip_suffix("[]")?;
     let name = element.split('(').next()?.rsplit('.').next()?;
     // Arrays of these types do not separate their elements with commas.
@@ -79,7 +79,7 @@ fn element_type(source_type: &str) -> Option<&str> {
     Some(element)
 }
 
-fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
+pub(super) fn scalar(kind: &LogicalType, text: &str) -> Option<String> {
     use LogicalType as T;
 
     match kind {
@@ -126,7 +126,7 @@ fn rfc_3339_time(text: &str) -> Option<String> {
 }
 
 /// Converts a PostgreSQL array. One with explicit bounds, such as `[0:1]={7,8}`, is not converted.
-fn array(kind: &LogicalType, text: &str) -> Option<String> {
+pub(super) fn array(kind: &LogicalType, text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     if dimension(kind, text, MAX_DEPTH, &mut out)?.is_empty() { Some(out) } else { None }
 }

@@ -4,10 +4,13 @@
 //! `kind` tells the application's changes from other records, and `first_rows` admits the one snapshot of
 //! `begin: snapshot`. `when` selects operations and changed columns, also for streams. `transition` marks
 //! an update that enters or leaves a `where`, for a shape that was built with
-//! [`for_events`](super::shape::DestinationShape::for_events).
+//! [`for_events`](super::shape::DestinationShape::for_events). `simple` writes `format: simple`, and
+//! `message_key` finds the columns that order a table's events.
 
 mod first_rows;
 mod kind;
+mod message_key;
+mod simple;
 mod transition;
 mod when;
 
@@ -16,5 +19,9 @@ mod tests;
 
 pub use first_rows::FirstRows;
 pub use kind::{BEGIN, is_event};
+pub use message_key::{
+    MESSAGE_KEY, MESSAGE_KEY_KEYS, MessageKeyError, MessageKeys, OrderColumns, is_name_of,
+};
+pub use simple::{SIMPLE, SimpleError, SimpleEvent, SimpleTable, SimpleType};
 pub use transition::FilterTransition;
 pub use when::{WHEN, WHEN_KEYS, When, WhenFinding, WhenProblem};

@@ -1,0 +1,199 @@
+//! The columns of one table version, and the rows of a change under them.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use highwater_connector::{ColumnStates, TableDescription, name_parts};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::value::SimpleType;
+use crate::decode::{ChangeEvent, Image};
+use crate::rules::{Aliases, Mask, Masks};
+use crate::schema::described_types::DescribedTypes;
+use crate::schema::internal::{is_excluded, may_be_left_out};
+
+/// The default texts that sources send in place of a value.
+const PLACEHOLDERS: [&str; 2] = ["__debezium_unavailable_value", "__cdc_unavailable_value"];
+
+/// The JSON of each column's value, or `None` where a row lacks it.
+pub(super) type Cells<'a> = Vec<Option<&'a str>>;
+
+#[derive(Debug)]
+pub(super) struct SimpleColumn {
+    pub(super) name: String,
+    /// The name as a JSON string.
+    pub(super) quoted: String,
+    pub(super) is_key: bool,
+    /// Whether a row that lacks the value lists the column. The source may hide it on purpose.
+    pub(super) is_expected: bool,
+    kind: SimpleType,
+    mask: Option<Mask>,
+}
+
+impl SimpleColumn {
+    /// Appends a value, given its JSON in the trail.
+    pub(super) fn write_value(&self, json: &str, out: &mut String) {
+        match &self.mask {
+            Some(mask) => out.push_str(&mask.apply(json).to_string()),
+            None => self.kind.write(json, out),
+        }
+    }
+
+    /// Compares two values as the reader sees them, so that a hidden change stays hidden.
+    pub(super) fn differs(&self, old: &str, new: &str) -> bool {
+        old != new && self.mask.as_ref().is_none_or(|mask| mask.apply(old) != mask.apply(new))
+    }
+}
+
+/// The old and the new row of a change, without placeholders.
+pub(super) struct ChangeRows<'a> {
+    pub(super) old: Option<Cells<'a>>,
+    pub(super) new: Option<Cells<'a>>,
+}
+
+/// The JSON of some columns in each row of a change. `None` if the row lacks one of them.
+#[derive(Default)]
+pub(crate) struct ColumnValues {
+    pub(crate) old: Option<Vec<String>>,
+    pub(crate) new: Option<Vec<String>>,
+}
+
+/// One table version, prepared for `format: simple`.
+#[derive(Debug)]
+pub struct SimpleTable {
+    /// The members `schema` and `table`, which all events share.
+    pub(super) names: String,
+    pub(super) columns: Vec<SimpleColumn>,
+}
+
+impl SimpleTable {
+    /// Prepares a table for events that have no rows. `name` is qualified.
+    pub fn undescribed(name: Option<&str>) -> Self {
+        let mut parts = name.map(name_parts).unwrap_or_default();
+        let table = Value::from(parts.pop());
+        let schema = Value::from(parts.pop());
+        Self { names: format!(r#""schema":{schema},"table":{table}"#), columns: Vec::new() }
+    }
+
+    /// Prepares a table with the qualified name and the description that it has after the destination's shape.
+    pub fn new(name: &str, description: &TableDescription) -> Self {
+        let types = DescribedTypes::of(description);
+        let identity = &description.identity;
+        let delivered = description.columns.iter().filter(|column| !is_excluded(identity, column));
+        let columns = delivered.map(|column| SimpleColumn {
+            name: column.name.clone(),
+            quoted: Value::from(column.name.as_str()).to_string(),
+            is_key: column.key,
+            is_expected: !may_be_left_out(identity, column),
+            kind: SimpleType::of(&types.column(column)),
+            mask: None,
+        });
+        Self { columns: columns.collect(), ..Self::undescribed(Some(name)) }
+    }
+
+    /// Applies a webhook's `http.masks`. `aliases` must describe the same version.
+    #[must_use]
+    pub fn with_masks(mut self, masks: &Masks, table: Option<&str>, aliases: &Aliases) -> Self {
+        self.columns.retain(|column| !masks.removes(table, Some(aliases), &column.name));
+        for column in &mut self.columns {
+            column.mask = masks.find(table, Some(aliases), &column.name).cloned();
+        }
+        self
+    }
+
+    /// Returns the values that a change has in `columns`, as the reader sees them.
+    pub(crate) fn values(&self, columns: &[String], change: &ChangeEvent<'_>) -> ColumnValues {
+        let Some(rows) = self.rows(change) else { return ColumnValues::default() };
+        ColumnValues {
+            old: rows.old.and_then(|cells| self.values_in(columns, &cells)),
+            new: rows.new.and_then(|cells| self.values_in(columns, &cells)),
+        }
+    }
+
+    fn values_in(&self, columns: &[String], cells: &[Option<&str>]) -> Option<Vec<String>> {
+        let mut values = Vec::with_capacity(columns.len());
+        for name in columns {
+            let at = self.columns.iter().position(|column| column.name == *name)?;
+            let mut json = String::new();
+            self.columns[at].write_value(cells[at]?, &mut json);
+            values.push(json);
+        }
+        Some(values)
+    }
+
+    /// Reads the rows of a change. Returns `None` if one is not a JSON object.
+    pub(super) fn rows<'a>(&self, change: &ChangeEvent<'a>) -> Option<ChangeRows<'a>> {
+        let mut rows = ChangeRows { old: None, new: None };
+        if let Some(before) = change.envelope.before {
+            rows.old = Some(self.cells(before)?);
+        }
+        if let Some(after) = change.envelope.after {
+            rows.new = Some(self.cells(after)?);
+        }
+
+        if !change.states.is_empty() {
+            self.remove_placeholders(&change.states, &mut rows);
+        }
+        // A value that an update has left alone is often only in the old row.
+        if let (Some(old), Some(new)) = (&rows.old, &mut rows.new) {
+            for ((column, old), new) in self.columns.iter().zip(old).zip(new) {
+                if new.is_none() && !change.states.unavailable.contains(&column.name) {
+                    *new = *old;
+                }
+            }
+        }
+        Some(rows)
+    }
+
+    /// Splits a row. A member without a column is dropped, because it is hidden or no rule has seen it.
+    pub(super) fn cells<'a>(&self, row: &'a RawValue) -> Option<Cells<'a>> {
+        let mut cells = vec![None; self.columns.len()];
+        let mut next = 0;
+        for (name, json) in Image::parse(row)?.0 {
+            // The members are usually in the order of the columns.
+            let mut candidates = (next..cells.len()).chain(0..next);
+            if let Some(at) = candidates.find(|at| self.columns[*at].name == name) {
+                cells[at] = Some(json);
+                next = at + 1;
+            }
+        }
+        Some(cells)
+    }
+
+    /// Clears the cells that `hw.states` lists. It has a column once for each row that lacks it, but does
+    /// not say which row, so the values decide for a single entry.
+    fn remove_placeholders(&self, states: &ColumnStates, rows: &mut ChangeRows<'_>) {
+        for (at, column) in self.columns.iter().enumerate() {
+            let listed = states.unchanged.iter().chain(&states.unavailable);
+            let entries = listed.filter(|name| **name == column.name).count();
+            let old = rows.old.as_mut().map(|row| &mut row[at]);
+            let new = rows.new.as_mut().map(|row| &mut row[at]);
+
+            match (entries, old, new) {
+                (0, ..) => {}
+                (1, Some(old), Some(new)) if states.unchanged.contains(&column.name) => {
+                    // An old row that has only its key can have NULL in place of a large value.
+                    *old = old.filter(|json| *json != "null" && !is_placeholder(json));
+                    *new = None;
+                }
+                (1, Some(old), Some(new)) => {
+                    let is_of_old_row =
+                        old.is_some() && new.is_some_and(|json| !is_placeholder(json));
+                    let lacking = if is_of_old_row { old } else { new };
+                    *lacking = None;
+                }
+                (_, old, new) => old.into_iter().chain(new).for_each(|cell| *cell = None),
+            }
+        }
+    }
+}
+
+fn is_placeholder(json: &str) -> bool {
+    let text = json.trim_matches('"');
+    PLACEHOLDERS.into_iter().any(|placeholder| {
+        let hex = base16ct::lower::encode_string(placeholder.as_bytes());
+        text == placeholder
+            || text == STANDARD.encode(placeholder)
+            || text.strip_prefix(r"\\x") == Some(hex.as_str())
+    })
+}
