@@ -1,10 +1,14 @@
 //! The settings and the address of a webhook.
 
 use highwater_control::error::CommandError;
+use highwater_http_sink::internal::deletes_collection;
 use http::Uri;
 use serde_json::Value;
 
 pub(crate) const WEBHOOK_URL: &str = "http.url";
+pub(crate) const WEBHOOK_PATH: &str = "http.url.path";
+pub(crate) const WEBHOOK_DELETE_URL: &str = "http.delete.url";
+pub(crate) const WEBHOOK_DELETE_PATH: &str = "http.delete.url.path";
 pub(crate) const WEBHOOK_MODE: &str = "http.mode";
 pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
 pub(crate) const WEBHOOK_RULES: &str = "http.rules";
@@ -36,6 +40,17 @@ impl Address {
                 .remedy("correct the URL; give placeholders as --webhook-set 'http.url.path=/{table}/{key}'")
         })
     }
+}
+
+/// Returns true if a change makes a webhook send DELETE to a collection to which it has not sent any.
+/// `before` returns empty settings for a new webhook.
+pub(crate) fn starts_deleting_collection<'a>(
+    before: impl Fn(&str) -> &'a str,
+    after: impl Fn(&str) -> &'a str,
+) -> bool {
+    let keys = [WEBHOOK_URL, WEBHOOK_PATH, WEBHOOK_DELETE_URL, WEBHOOK_DELETE_PATH];
+    let has_moved = keys.into_iter().any(|key| before(key) != after(key));
+    deletes_collection(after) && (has_moved || !deletes_collection(before))
 }
 
 pub(crate) fn has_mode(config: &Value, mode: &str) -> bool {

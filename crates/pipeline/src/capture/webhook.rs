@@ -1,4 +1,4 @@
-//! The HTTP sink that `highwater capture --webhook` adds to its source.
+//! The webhook that `highwater capture --webhook` adds to its source.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -11,6 +11,7 @@ use highwater_control::remedy;
 use highwater_control::remedy::{RENAME, RETRY, Remedy};
 use highwater_control::server::{Server, configs, url_flag};
 use highwater_control::text::{facts, plain, safe, shell_word};
+use highwater_http_sink::internal::COLLECTION_REMEDY;
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls, HttpSink};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
@@ -22,7 +23,7 @@ use crate::model::pipeline::Kind;
 use crate::plan::defaults::webhook_begin;
 use crate::webhook::{
     Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES,
-    WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, has_mode,
+    WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, has_mode, starts_deleting_collection,
 };
 
 /// The variable with a webhook's signing secret.
@@ -145,6 +146,31 @@ fn announce_changes(
     Ok(())
 }
 
+/// Warns before a webhook sends DELETE to a URL without a key, and asks on a terminal.
+fn announce_deletes(
+    operator: &dyn Operator,
+    name: &str,
+    stored: Option<&Value>,
+    config: &Value,
+) -> Result<(), CommandError> {
+    let is_new_risk = starts_deleting_collection(
+        |key| stored.and_then(|stored| stored[key].as_str()).unwrap_or_default(),
+        |key| config[key].as_str().unwrap_or_default(),
+    );
+    if !is_new_risk {
+        return Ok(());
+    }
+
+    let what =
+        format!("webhook {name} would send DELETE to a URL without a key for each deleted row");
+    let fix = format!("with --webhook-set, {COLLECTION_REMEDY}");
+    operator.warn(&format!("{what}, which can delete a whole collection; {fix}"));
+    if operator.confirm("Send these requests?")? == Some(false) {
+        return Err(CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what).remedy(fix));
+    }
+    Ok(())
+}
+
 impl Webhook {
     /// Builds and checks the sink. Creates nothing.
     pub(crate) async fn plan(
@@ -211,6 +237,7 @@ impl Webhook {
         if let Some(stored) = &stored {
             announce_changes(api.operator(), request, &name, (stored, &config))?;
         }
+        announce_deletes(api.operator(), &name, stored.as_ref(), &config)?;
         Ok(Self { name, origin, config, stored, generated_secret })
     }
 

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 
 use super::tree::{YamlContent, YamlNode};
 use super::{
-    DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenEvents, WrittenShape,
-    acknowledge,
+    DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenBatch, WrittenEvents,
+    WrittenShape, acknowledge,
 };
 
 pub(super) const PIPELINE_KEYS: &[&str] =
@@ -24,6 +24,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "audit",
     "mode",
     "secret",
+    "batch",
     "stream",
     "new",
     "where",
@@ -260,6 +261,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
         audit: members.flag("audit")?,
         mode: members.choice("mode", &["events", "copy"])?,
         secret: members.text("secret")?,
+        batch: members.take("batch").map(WrittenBatch::read).transpose()?,
         events: WrittenEvents::read(&mut members)?,
         stream: members.0.remove("stream").map(stream).transpose()?,
         part: part(line, &subject, &mut members)?,

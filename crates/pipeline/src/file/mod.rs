@@ -6,6 +6,7 @@
 //! of events, and `acknowledge` the intended warnings.
 
 pub(crate) mod acknowledge;
+mod batch;
 pub(crate) mod events;
 mod fields;
 mod mask;
@@ -25,6 +26,7 @@ use highwater_control::kind::SchemaLevel;
 use highwater_control::text::safe;
 use serde_json::{Map, Value};
 
+pub(crate) use batch::WrittenBatch;
 pub(crate) use events::WrittenEvents;
 pub use reach::References;
 pub(crate) use shape::WrittenShape;
@@ -103,6 +105,7 @@ pub(crate) struct DestinationSpec {
     pub(crate) audit: Option<bool>,
     pub(crate) mode: Option<Text>,
     pub(crate) secret: Option<Text>,
+    pub(crate) batch: Option<WrittenBatch>,
     /// The members that only some kinds of target have.
     pub(crate) of_kind: BTreeMap<&'static str, Text>,
     pub(crate) events: WrittenEvents,

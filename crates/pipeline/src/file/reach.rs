@@ -8,7 +8,7 @@ use highwater_control::kind::Kinds;
 use serde::{Deserialize, Serialize};
 
 use super::{PartSpec, PipelineSpec, Text};
-use crate::webhook::Address;
+use crate::webhook::{Address, WEBHOOK_DELETE_URL};
 
 /// The parameters of database URLs whose values are files or folders.
 const FILE_PARAMETERS: [&str; 10] = [
@@ -107,6 +107,12 @@ impl PipelineSpec {
                 path.starts_with('/') && (FILE_PARAMETERS.contains(name) || *name == "host")
             });
             found.paths.extend(files.map(|(_, path)| PathBuf::from(path)));
+        }
+
+        let for_deletes =
+            self.destinations.iter().filter_map(|it| it.part.settings.get(WEBHOOK_DELETE_URL));
+        for url in for_deletes.filter_map(|text| resolve(&text.value)) {
+            found.urls.extend(Address::parse(&url).ok().map(|it| it.origin + &it.path));
         }
 
         for url in self.destinations.iter().filter_map(|it| url_of(&it.part)) {

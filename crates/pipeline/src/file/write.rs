@@ -3,7 +3,7 @@
 use highwater_control::text::is_hidden;
 use serde_json::{Value, json};
 
-use super::{DestinationSpec, MASK, PartSpec, PipelineSpec, Text, acknowledge};
+use super::{DestinationSpec, MASK, PartSpec, PipelineSpec, Text, WrittenBatch, acknowledge};
 
 /// The words that YAML does not read as text.
 const RESERVED: [&str; 7] = ["null", "true", "false", "yes", "no", "on", "off"];
@@ -51,6 +51,7 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
         audit.map(|is_on| format!("audit: {is_on}")),
         member("mode", mode),
         member("secret", secret),
+        destination.batch.as_ref().map(WrittenBatch::to_line),
     ];
     let of_kind =
         destination.of_kind.iter().map(|(key, it)| format!("{key}: {}", scalar(&it.value)));

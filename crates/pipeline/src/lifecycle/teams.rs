@@ -16,12 +16,18 @@ use crate::model::pipeline::{
     Kind, ObservedPipelines, Pipeline, attributes, discover, source_topics,
 };
 use crate::model::{Context, StoredConnector};
-use crate::plan::wanted::WEBHOOK_URL;
+use crate::webhook::{WEBHOOK_DELETE_PATH, WEBHOOK_DELETE_URL, WEBHOOK_PATH, WEBHOOK_URL};
 
 /// The settings that only administrators see. A rule can quote values, and a URL's path or query is
 /// often the receiver's only secret.
-pub const PRIVATE_SETTINGS: [&str; 4] =
-    [WEBHOOK_URL, "http.url.path", "http.rules", shape::SETTING];
+pub const PRIVATE_SETTINGS: [&str; 6] = [
+    WEBHOOK_URL,
+    WEBHOOK_PATH,
+    WEBHOOK_DELETE_URL,
+    WEBHOOK_DELETE_PATH,
+    "http.rules",
+    shape::SETTING,
+];
 
 /// The replacement of a private value. It is invalid in all those settings, so it cannot be stored.
 const HIDDEN: &str = "[hidden]";

@@ -13,6 +13,7 @@ use highwater_connector::{name_pattern, patterns};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{SchemaLevel, Settings, origin, setting};
 use highwater_control::text::safe;
+use highwater_http_sink::internal::COLLECTION_REMEDY;
 use highwater_verify::{Listed, TableName};
 use serde_json::json;
 
@@ -28,6 +29,7 @@ use crate::model::selection::{
     Lists, STREAM_KEYS, WEBHOOK_KEYS, is_opaque, missing_from, names_of,
 };
 use crate::model::{listed, refused};
+use crate::webhook::starts_deleting_collection;
 
 /// The pattern of all tables.
 const ALL_TABLES: &str = ".*";
@@ -156,6 +158,25 @@ pub(crate) fn keeps_rows(destination: &DestinationChange<'_>) -> bool {
     setting(&destination.change.after, WEBHOOK_MODE) != "events"
 }
 
+/// Returns the step that asks for consent before a webhook sends DELETE to a URL without a key.
+fn collection_deletes(destination: &DestinationChange<'_>) -> Option<PlanStep> {
+    let DestinationChange { wanted, change, .. } = destination;
+    let is_new_risk = starts_deleting_collection(
+        |key| change.before.as_ref().map_or("", |before| setting(before, key)),
+        |key| setting(&change.after, key),
+    );
+    if !is_new_risk {
+        return None;
+    }
+
+    let sentence = format!(
+        "For each deleted row, send DELETE to a URL of {} that has no key. Many services then delete \
+         the whole collection. To avoid that, {COLLECTION_REMEDY}.",
+        wanted.spec.key
+    );
+    Some(step(Effect::Delete, &wanted.part.name, vec!["the collection".to_owned()], sentence))
+}
+
 impl Effects {
     pub(crate) fn of(
         name: &str,
@@ -180,6 +201,7 @@ impl Effects {
         planner.describe_source();
         for destination in &changes.destinations {
             planner.describe_destination(destination)?;
+            planner.effects.steps.extend(collection_deletes(destination));
 
             let DestinationChange { wanted, change, .. } = destination;
             let shaping = ShapeDifference::of(change).steps(&wanted.part.name, &wanted.spec.key);

@@ -26,7 +26,9 @@ use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, default_port, password_reference, resolve_url,
 };
 use super::wanted::{AUDIT, CLASS, WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL, Wanted};
-use crate::file::{DestinationSpec, MASK, PartSpec, PipelineSpec, Selection, Text, WrittenEvents};
+use crate::file::{
+    DestinationSpec, MASK, PartSpec, PipelineSpec, Selection, Text, WrittenBatch, WrittenEvents,
+};
 use crate::model::pipeline::{Kind, Pipeline, StoredDestination, definition, form_of, prefix_of};
 use crate::model::selection::{
     STREAM_KEYS, WEBHOOK_KEYS, list_keys, named_tables, removed_columns, to_rules,
@@ -333,9 +335,10 @@ impl Exporter<'_> {
         rest.retain(|key, value| key != NOT_FOUND_KEY || value != NOT_FOUND_MS);
 
         let secret = rest.remove(WEBHOOK_SECRET).map(Text::from);
+        let batch = WrittenBatch::take(&mut rest);
         let selection = self.take_rules(&mut rest, WEBHOOK_KEYS, &|list| Some(list));
         let part = PartSpec { url, selection, ..settings_only(rest) };
-        Some(DestinationSpec { part, mode, secret, ..DestinationSpec::default() })
+        Some(DestinationSpec { part, mode, secret, batch, ..DestinationSpec::default() })
     }
 
     fn stream(&self, mut rest: Settings) -> DestinationSpec {

@@ -412,6 +412,10 @@ impl<'a> SettingsDeriver<'a, '_> {
             inapplicable.extend([("mode", line(&spec.mode)), ("secret", line(&spec.secret))]);
         }
 
+        if kind != Kind::Webhook {
+            inapplicable.push(("batch", spec.batch.as_ref().map(|batch| batch.line)));
+        }
+
         let lists = part.selection.lists().map(|(key, list)| (key, list.first().map(|it| it.line)));
         match kind {
             Kind::Stream => {
@@ -519,6 +523,12 @@ impl<'a> SettingsDeriver<'a, '_> {
         for (key, text) in [(WEBHOOK_MODE, &spec.mode), (WEBHOOK_SECRET, &spec.secret)] {
             if let Some(text) = text {
                 self.set(part, key, &text.value, text.line)?;
+            }
+        }
+
+        if let Some(batch) = &spec.batch {
+            for (key, value) in batch.settings() {
+                self.set(part, key, &value, batch.line)?;
             }
         }
 
