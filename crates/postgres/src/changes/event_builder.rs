@@ -9,6 +9,7 @@
 
 mod attribution;
 mod errors;
+mod outbox;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -19,7 +20,9 @@ use highwater_cdc::debezium::side::Transaction;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::{ConnectorError, Position, SourceItem, SourceRecord};
 
-use self::errors::{fewer_events, message_too_large, transaction_not_resent, undescribed};
+use self::errors::{
+    fewer_events, message_too_large, outbox_message_too_large, transaction_not_resent, undescribed,
+};
 use super::relations::{KnownRelation, Uncovered};
 use crate::error::unreadable;
 use crate::name::list;
@@ -40,7 +43,7 @@ use crate::snapshot::signal;
 use crate::tracking::Tracker;
 
 /// The lane name in the identity of every PostgreSQL change event. A lane is a totally ordered
-/// sequence of events, and a PostgreSQL source has only one.
+/// sequence of events, and a PostgreSQL source has only one for its changes.
 ///
 /// See rule P5 in `docs/reference/invariants.md`.
 pub(crate) const LANE: &str = "pg";
@@ -63,6 +66,8 @@ struct CurrentTransaction {
     /// The number of leading events of this transaction to skip, because they were delivered before
     /// a restart.
     skip: u64,
+    /// The number of logical decoding messages seen so far in this transaction, for an outbox.
+    messages: u32,
     /// Whether some of this transaction's records have already been returned to the task.
     has_records: bool,
     /// Whether the server has sent a row or a truncate, of any table.
@@ -281,6 +286,13 @@ impl EventBuilder {
         if let (Some(b'M'), Some(rest)) = (tag, prefix.get(10..)) {
             let prefix =
                 String::from_utf8_lossy(rest.split(|byte| *byte == 0).next().unwrap_or(rest));
+            if self.is_outbox_prefix(&prefix) {
+                return Err(outbox_message_too_large(
+                    &self.delivery.output.settings.prefix,
+                    &prefix,
+                    size,
+                ));
+            }
             let filter = self.delivery.output.settings.messages.as_ref();
             let is_wanted = filter.is_some_and(|filter| filter.accepts(&prefix));
             return if is_wanted { Err(message_too_large(&prefix, size)) } else { Ok(()) };
@@ -420,6 +432,7 @@ impl EventBuilder {
             xid_text: xid.to_string(),
             index: 0,
             skip,
+            messages: 0,
             has_records: skip > 0,
             has_rows: false,
             metadata,
@@ -718,6 +731,10 @@ impl EventBuilder {
         message: (&str, &[u8]),
         out: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
+        if !self.delivery.output.settings.outbox_prefixes.is_empty() {
+            return self.outbox_message(is_transactional, lsn, message, out);
+        }
+
         let filter = self.delivery.output.settings.messages.as_ref();
         let floor = self.floor();
         if filter.is_none_or(|filter| !filter.accepts(message.0)) {

@@ -1,15 +1,16 @@
 //! Builds Debezium's records that are not row changes: heartbeats, metadata, notifications and
-//! messages.
+//! messages. Also builds the trail's record of a message for an outbox.
 
 use std::sync::Arc;
 
+use highwater_cdc::rules::events::outbox::message::{CARRIER_TABLE, STATEMENT, TrailMessage};
 use highwater_cdc::schema::{Key, TableSchema};
-use highwater_cdc::{Change, Op, Origin};
+use highwater_cdc::{Cell, Change, Op, Origin};
 use highwater_connector::{ConnectorError, Position, SchemaAndValue, SourceItem, SourceRecord};
 
 use super::delivery::Delivery;
 use super::row::Image;
-use super::{Output, now_us};
+use super::{Output, Source, now_us};
 use crate::error::unreadable;
 use crate::offset::lsn::Lsn;
 
@@ -52,6 +53,43 @@ impl Output {
             .factory
             .message(&change, message, position)
             .map_err(|error| unreadable(error.to_string()))
+    }
+
+    /// Builds the trail's record of a message for an outbox. `number` is its place among the messages
+    /// of its transaction.
+    ///
+    /// # Errors
+    /// When a WAL position is too large for its record field.
+    pub(crate) fn outbox_message(
+        &mut self,
+        message: &TrailMessage<'_>,
+        origin: Origin<'_>,
+        number: u32,
+        source: Source,
+        position: &Arc<dyn Position>,
+    ) -> Result<Option<SourceRecord>, ConnectorError> {
+        let table = &*self.message_table.get_or_insert_with(|| {
+            let [schema, table] = CARRIER_TABLE;
+            let trail = self.settings.prefix.as_str().into();
+            TableSchema::new([&self.database, schema, table], trail, 0, Vec::new(), Key::None)
+        });
+        let op = Op::<&[Cell<'_>]>::Ddl { statement: STATEMENT, is_inferred: true, change: None };
+        let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
+
+        let mut records = Vec::with_capacity(1);
+        let built = self.shared.factory.records(&change, |_| Arc::clone(position), &mut records);
+        built.map_err(|error| unreadable(error.to_string()))?;
+
+        for record in &mut records {
+            message.attach(record);
+            if let Some(hw) = &mut record.hw {
+                hw.part = number;
+                // No consumer may wait for a further record of this lane, or for a table's description.
+                hw.count = Some(hw.index + 1);
+                hw.table_version = None;
+            }
+        }
+        Ok(records.pop())
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use highwater_cdc::direct::SINK_KEY;
 use highwater_cdc::filter::NameFilter;
+use highwater_cdc::rules::events::outbox::message::PREFIXES_KEY;
 use highwater_cdc::schema::internal::HANDOVER_KEY;
 pub(crate) use highwater_cdc::settings::{
     ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, signals_topic, state_topic,
@@ -92,6 +93,8 @@ pub(crate) struct Settings {
     /// The filter that selects logical decoding messages by their prefix. `None` if no such
     /// messages are delivered.
     pub(crate) messages: Option<NameFilter>,
+    /// The prefixes of the logical decoding messages that the trail gets for outboxes.
+    pub(crate) outbox_prefixes: Vec<String>,
     /// Name of the slot.
     pub(crate) slot: String,
     /// Name of the publication.
@@ -168,6 +171,7 @@ impl Settings {
             types: TypeModes::read(config).map_err(key_error)?,
             heartbeat_query: config.given("heartbeat.action.query").map(str::to_owned),
             messages: debezium::messages(config).map_err(key_error)?,
+            outbox_prefixes: config.list(PREFIXES_KEY).into_iter().map(str::to_owned).collect(),
             login: login(config)?,
             state_topic_id: None,
             slot: text("slot.name"),
@@ -227,6 +231,16 @@ impl Settings {
     /// Copies need neither, and finding the last row costs queries.
     pub(crate) fn marks_snapshot_rows(&self) -> bool {
         self.options.has_defaults || self.needs_events
+    }
+
+    /// Fails if an outbox needs messages that a server of this version does not send.
+    pub(crate) fn require_outbox_messages(&self, version: i32) -> Result<(), ConnectorError> {
+        if self.outbox_prefixes.is_empty() || version >= 140_000 {
+            return Ok(());
+        }
+        Err(config_error(format!(
+            "an outbox of messages ({PREFIXES_KEY}) needs PostgreSQL 14 or later; use an outbox table"
+        )))
     }
 
     /// Returns true if captured tables are added to an existing publication.
@@ -364,6 +378,12 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
              readers that an interrupted table starts again"
                 .to_owned(),
         ));
+    }
+
+    if config.given(PREFIXES_KEY).is_some() && is_per_table(config) {
+        return Err(config_error(format!(
+            "{PREFIXES_KEY} needs topic.routing=trail; otherwise use message.prefix.include.list"
+        )));
     }
 
     let slot = config.text("slot.name");

@@ -12,6 +12,7 @@ use std::ops::ControlFlow;
 
 use highwater_cdc::decode::Image;
 use highwater_cdc::internal::DirectSinks;
+use highwater_cdc::rules::events::outbox::message;
 use highwater_cdc::source::Ending;
 use highwater_connector::{ConnectorError, Hw, LoggedRecord, TaskStore};
 use serde::Deserialize;
@@ -133,7 +134,12 @@ pub(crate) async fn catch_up_with_trail(
     // first snapshot's position is ahead of the stream.
     let is_streamed = |hw: &Hw| point.is_none() || hw.lane.is_some();
     let end = hw.filter(|hw| hw.generation == delivery.output.generation()).filter(is_streamed);
-    delivery.trail_end = end.map(|hw| (hw.position, hw.lane.map_or(0, |_| hw.index + 1)));
+    delivery.trail_end = end.map(|hw| match hw.lane.as_deref() {
+        None => (hw.position, 0),
+        // A message's index is that of the next change.
+        Some(message::LANE) => (hw.position, hw.index),
+        Some(_) => (hw.position, hw.index + 1),
+    });
     if point.is_none() && !has_job {
         return Ok(());
     }

@@ -448,8 +448,12 @@ impl Starter<'_> {
         let tracker = &mut delivery.tracker;
         let mut findings = preflight::server_warnings(settings, &self.capacity);
         findings.extend(preflight::warnings(settings, &inventory));
-        let is_streaming = catalog.version() >= 140_000 && settings.spill_limit > 0;
-        let has_messages = catalog.version() >= 140_000 && settings.messages.is_some();
+        settings.require_outbox_messages(catalog.version())?;
+        let has_outbox = !settings.outbox_prefixes.is_empty();
+        // A streamed message names its top-level transaction, so a rollback to a savepoint would not remove it.
+        let is_streaming = catalog.version() >= 140_000 && settings.spill_limit > 0 && !has_outbox;
+        let has_messages =
+            has_outbox || catalog.version() >= 140_000 && settings.messages.is_some();
         let protocol = Protocol { is_streaming, is_raw: catalog.is_raw(), has_messages };
         let opening = StreamStartup { session, protocol, running: catalog.running_xids().await? };
         let mut reader = None;

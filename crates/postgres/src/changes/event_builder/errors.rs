@@ -1,5 +1,6 @@
 //! The errors with which the event builder stops a task.
 
+use highwater_cdc::settings::raise_record_limit;
 use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::{ConnectorError, ErrorKind};
 
@@ -18,6 +19,11 @@ pub(super) fn message_too_large(prefix: &str, size: usize) -> ConnectorError {
             "raise {RECORD_LIMIT} and the topic's max.message.bytes, or add the prefix to message.prefix.exclude.list"
         ),
     )
+}
+
+pub(super) fn outbox_message_too_large(trail: &str, prefix: &str, size: usize) -> ConnectorError {
+    let remedy = raise_record_limit(trail, size);
+    ConnectorError { remedy, ..message_too_large(prefix, size) }
 }
 
 pub(super) fn undescribed(oid: u32) -> ConnectorError {

@@ -529,3 +529,41 @@ proptest! {
         prop_assert!(places.windows(2).all(|pair| pair[0] < pair[1]), "{:?}", places);
     }
 }
+
+#[test]
+fn outbox_messages_leave_the_changes_alone_and_keep_their_identity() {
+    let message = |prefix: &str| Message::Logical {
+        transactional: true,
+        lsn: Lsn(15),
+        prefix: prefix.to_owned(),
+        content: Bytes::from_static(b"{}"),
+    };
+    let stream = [
+        begin(20),
+        message("billing"),
+        relation(1, 0),
+        insert(1, 1, 0),
+        insert(1, 2, 0),
+        message("other"),
+        message("billing"),
+        commit(20, 25),
+    ];
+    let events = |offset: &StoredOffset| {
+        let mut engine = engine(offset);
+        let settings = Arc::make_mut(&mut engine.delivery.output.settings);
+        settings.outbox_prefixes = vec!["billing".to_owned()];
+        let records = records(run(&mut engine, &stream).unwrap());
+        let headers = records.into_iter().filter_map(|record| record.hw);
+        Vec::from_iter(
+            headers.map(|hw| (hw.lane.as_deref() == Some(LANE), hw.index, hw.part, hw.count)),
+        )
+    };
+
+    let whole = events(&offset(10));
+    let first = [(false, 0, 1, Some(1)), (true, 0, 0, None)];
+    let rest = [(false, 1, 3, Some(2)), (true, 1, 0, Some(2))];
+    assert_eq!(whole, [first, rest].concat());
+
+    let resumed = StoredOffset { partial: partial(Lsn(20), 1), ..offset(10) };
+    assert_eq!(events(&resumed), rest);
+}

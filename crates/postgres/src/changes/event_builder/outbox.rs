@@ -1,0 +1,127 @@
+//! Writes the logical decoding messages that an outbox destination has asked for to the trail.
+
+use bytes::Bytes;
+use highwater_cdc::Origin;
+use highwater_cdc::rules::events::outbox::message::{LANE, TrailMessage};
+use highwater_connector::{ConnectorError, SourceItem, SourceRecord};
+
+use super::errors::outbox_message_too_large;
+use super::{EventBuilder, partial};
+use crate::offset::lsn::Lsn;
+use crate::output::now_us;
+
+impl EventBuilder {
+    pub(super) fn is_outbox_prefix(&self, prefix: &str) -> bool {
+        self.delivery.output.settings.outbox_prefixes.iter().any(|wanted| wanted == prefix)
+    }
+
+    /// Processes a message that ends at `lsn`.
+    pub(super) fn outbox_message(
+        &mut self,
+        is_transactional: bool,
+        lsn: Lsn,
+        (prefix, content): (&str, &[u8]),
+        out: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        // Every prefix counts, so that a message keeps its identity when the list of prefixes changes.
+        if is_transactional && let Some(open) = &mut self.open {
+            open.messages = open.messages.saturating_add(1);
+        }
+        if !self.is_outbox_prefix(prefix) {
+            return Ok(());
+        }
+
+        let message = TrailMessage { prefix: prefix.as_bytes(), content, is_transactional };
+        let record = if is_transactional {
+            self.transactional_record(&message, lsn)?
+        } else {
+            self.immediate_record(&message, lsn)?
+        };
+        let Some(record) = record else { return Ok(()) };
+
+        let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
+        let size = value_bytes + prefix.len() + content.len();
+        if size > self.delivery.output.settings.record_limit {
+            return Err(outbox_message_too_large(
+                &self.delivery.output.settings.prefix,
+                prefix,
+                size,
+            ));
+        }
+
+        if !is_transactional {
+            // From this position the server does not send the message again.
+            self.reached(lsn)?;
+            let at = self.delivery.at;
+            let position = self.delivery.tracker.position(at);
+            out.push(SourceItem::Record(SourceRecord {
+                position,
+                boundary: at.1.is_none(),
+                ..record
+            }));
+            self.yielded = Some(at);
+        } else if let Some(open) = &mut self.open {
+            open.has_records = true;
+            out.push(SourceItem::Record(record));
+        }
+        Ok(())
+    }
+
+    /// Returns the record of a message in the open transaction, unless an earlier run delivered it.
+    ///
+    /// The record precedes the change that is held back, because only the transaction's last record may
+    /// move the position past the commit. A restart can therefore repeat it, with the same identity.
+    fn transactional_record(
+        &mut self,
+        message: &TrailMessage<'_>,
+        lsn: Lsn,
+    ) -> Result<Option<SourceRecord>, ConnectorError> {
+        let Some(open) = self.open.as_ref().filter(|open| open.index >= open.skip) else {
+            return Ok(None);
+        };
+
+        let (floor, stored) = self.delivery.at;
+        let held = self.pending.as_ref().and_then(|last| last.hw.as_ref());
+        let before_held = held.map_or(stored, |hw| partial(open.commit_lsn, hw.index));
+        let position = self.delivery.tracker.position((floor, before_held));
+
+        let origin = Origin {
+            lane: Some(LANE),
+            position: &open.position,
+            // The number of the transaction's changes that are certain to precede it in the trail.
+            index: open.index.saturating_sub(1),
+            xid: Some(&open.xid_text),
+            time_us: open.time.unix_us(),
+            sequence: Some((floor.0, open.commit_lsn.0)),
+            ..Origin::default()
+        };
+        let source = self.delivery.output.source(Some(open.xid), lsn);
+        self.delivery.output.outbox_message(message, origin, open.messages, source, &position)
+    }
+
+    /// Returns the record of a message outside a transaction, unless an earlier run delivered it. It is
+    /// no event, but its destination must be able to report it.
+    fn immediate_record(
+        &mut self,
+        message: &TrailMessage<'_>,
+        lsn: Lsn,
+    ) -> Result<Option<SourceRecord>, ConnectorError> {
+        let floor = self.floor();
+        if lsn <= floor {
+            return Ok(None);
+        }
+
+        // The next commit may start at `lsn`, and must have another position.
+        let sortable = Lsn(lsn.0 - 1).sortable();
+        let origin = Origin {
+            lane: Some(LANE),
+            position: &sortable,
+            time_us: now_us(),
+            sequence: Some((floor.0, lsn.0)),
+            ..Origin::default()
+        };
+        let position = self.delivery.tracker.position(self.delivery.at);
+        let source = self.delivery.output.source(None, lsn);
+        self.delivery.output.outbox_message(message, origin, 1, source, &position)
+    }
+}
