@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::schema::SchemaAction;
 use highwater_control::cluster::Cluster;
 use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord};
@@ -100,7 +101,9 @@ impl TrailCounts {
             && let Ok(Some(change)) = event.schema_change()
         {
             change.actions.iter().for_each(|action| self.apply_rename(&change.table, action));
-        } else if let Some(table) = event.qualified_table() {
+        } else if let Some(table) = event.qualified_table()
+            && TrailMessage::of(headers).is_none()
+        {
             self.add(table, event.operation, *timestamp);
         }
     }

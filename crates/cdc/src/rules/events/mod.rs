@@ -5,11 +5,13 @@
 //! `begin: snapshot`. `when` selects operations and changed columns, also for streams. `transition` marks
 //! an update that enters or leaves a `where`, for a shape that was built with
 //! [`for_events`](super::shape::DestinationShape::for_events). `simple` writes `format: simple`, and
-//! `message_key` finds the columns that order a table's events.
+//! `message_key` finds the columns that order a table's events. `outbox` turns rows and messages into
+//! the events that they describe.
 
 mod first_rows;
 mod kind;
 mod message_key;
+pub mod outbox;
 mod simple;
 mod transition;
 mod when;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use highwater_cdc::decode::{ChangeEvent, Operation, SOURCE_HEADER};
 use highwater_cdc::defaults;
 use highwater_cdc::repair;
+use highwater_cdc::rules::events::outbox::message;
 use highwater_connector::{
     ConnectorError, LogRecord, Retry, SinkFailure, SinkRecord, TopicPartition,
 };
@@ -34,6 +35,9 @@ impl RunningSink {
                 // A webhook that keeps a copy gets its tables again when its rules change.
                 if self.takes_repairs || self.webhook_mode == Some(WebhookMode::Copy) {
                     repair::receive(&mut record, &self.context.connector);
+                }
+                if let Some(prefix) = &self.outbox_prefix {
+                    message::receive(&mut record, prefix);
                 }
                 if self.admits(&record) {
                     self.check_default(&record);

@@ -79,6 +79,8 @@ pub(crate) struct RunningSink {
     pub(super) shortfall: KeptShortfall,
     pub(super) uncopied: UncopiedOffsets,
     pub(super) webhook_mode: Option<WebhookMode>,
+    /// The prefix of the logical decoding messages that the sink receives.
+    pub(super) outbox_prefix: Option<String>,
     pub(super) partial_rows: PartialRowWatch,
     pub(crate) generations: Generations,
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use highwater_cdc::rules::events::outbox;
 use highwater_connector::ConnectorError;
 use highwater_kafka::{Consumer, OffsetReset};
 use tokio::sync::{Mutex, watch};
@@ -98,6 +99,7 @@ pub(crate) async fn open(
         shortfall: Default::default(),
         uncopied: UncopiedOffsets::new(has_copies(pipeline)),
         webhook_mode: WebhookMode::of(pipeline),
+        outbox_prefix: outbox::prefix_of(pipeline.config.text(outbox::SETTING)),
         partial_rows: PartialRowWatch::new(pipeline),
         generations: Default::default(),
         takes_repairs: takes_repairs(&pipeline.config),

@@ -12,7 +12,7 @@ mod topic;
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{Config, Problem};
+use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys};
 use serde_json::json;
 
 pub use self::event::{OutboxEvent, Payload};
@@ -22,6 +22,13 @@ use crate::rules::{Aliases, Rules};
 
 /// The name of a destination's setting, and of its key in a pipeline file.
 pub const SETTING: &str = "outbox";
+
+/// The definition of the setting.
+pub const KEYS: &[ConfigKey] = &keys! {
+    /// The table or the messages whose payloads are sent instead of changes, as JSON, in the form of a
+    /// pipeline file's `outbox`. It requires the mode `events`.
+    SETTING: KeyType::String, Some(""), Importance::Medium;
+};
 
 /// The member that names the table.
 pub const TABLE: &str = "table";
