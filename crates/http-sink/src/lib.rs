@@ -70,7 +70,9 @@ impl HttpSink {
     pub fn new(allowed: AllowedUrls) -> Self {
         Self {
             allowed,
-            definition: ConfigDef::new([settings::KEYS, shape::KEYS, events::WHEN_KEYS].concat()),
+            definition: ConfigDef::new(
+                [settings::KEYS, shape::KEYS, events::WHEN_KEYS, events::MESSAGE_KEY_KEYS].concat(),
+            ),
         }
     }
 

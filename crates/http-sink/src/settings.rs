@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use highwater_cdc::rules::events::{WHEN, When};
+use highwater_cdc::rules::events::{MESSAGE_KEY, MessageKeys, SIMPLE, WHEN, When};
 use highwater_cdc::rules::shape::{self, DestinationShape};
 use highwater_cdc::rules::{Masks, Rules};
 use highwater_connector::Importance::{High, Low, Medium};
@@ -93,8 +93,8 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     "http.headers.<name>": Password, None, Medium;
     /// Content of the request body. `record` sends a JSON object with the record's id, topic
     /// position, key, value and headers. `value` sends only the value, and `row` only a changed row's
-    /// columns. `row` cannot be used with batches.
-    BODY: Choice(&["record", "value", "row"]), Some("record"), Medium;
+    /// columns. `simple` sends the event of `format: simple`. `row` cannot be used with batches.
+    BODY: Choice(&["record", "value", "row", SIMPLE]), Some("record"), Medium;
     /// Maximum number of records in a request. If the maximum is above 1, every request body is a
     /// JSON array.
     BATCH_RECORDS: Int { min: 1, max: 10_000 }, Some("1"), Medium;
@@ -205,6 +205,9 @@ pub(crate) struct Settings {
     pub(crate) signer: Signer,
     pub(crate) tls: ClientConfig,
     pub(crate) body: Body,
+    /// Whether the event of `format: simple` replaces each [`Body::Value`].
+    pub(crate) is_simple: bool,
+    pub(crate) message_keys: MessageKeys,
     pub(crate) limits: Limits,
     pub(crate) timeout: Duration,
     pub(crate) backoff: Backoff,
@@ -220,7 +223,7 @@ impl Settings {
         let count = |key| usize::try_from(config.int(key)).unwrap_or(1);
         let statuses = |key| Statuses::parse(&config.list(key)).map_err(|it| Problem::new(key, it));
         let body = match config.text(BODY) {
-            "value" => Body::Value,
+            "value" | SIMPLE => Body::Value,
             "row" => Body::Row,
             _ => Body::Record,
         };
@@ -276,7 +279,8 @@ impl Settings {
             rules,
             masks: parsed_list(config, MASKS, Masks::from_json)?,
             shape: if keeps_updates { shape.for_events() } else { shape },
-            typed_values: config.flag(TYPED_VALUES),
+            // The format simple has typed values of its own.
+            typed_values: config.flag(TYPED_VALUES) && config.text(BODY) != SIMPLE,
             max_attempts,
             origin: origins(&url, deletes.url.as_ref()),
             deletes,
@@ -285,6 +289,8 @@ impl Settings {
             tls: tls(config, &url)?,
             url,
             body,
+            is_simple: config.text(BODY) == SIMPLE,
+            message_keys: MessageKeys::read(config)?,
             limits: Limits {
                 requests: count(REQUESTS),
                 batch_records: count(BATCH_RECORDS),
@@ -298,7 +304,18 @@ impl Settings {
             not_found_limit: config.millis(NOT_FOUND_LIMIT),
             max_rejections: config.int(MAX_REJECTIONS).try_into().unwrap_or(u64::MAX),
         };
-        settings.batch_problem().map_or(Ok(settings), Err)
+        settings.batch_problem().or_else(|| settings.simple_problem()).map_or(Ok(settings), Err)
+    }
+
+    /// Returns the setting that contradicts the format simple.
+    fn simple_problem(&self) -> Option<Problem> {
+        const HAS_KEY: &str = "cannot have a key with the format simple, whose events are not \
+                               requests for one row; remove the key, or use http.body=row";
+        if !self.is_simple || !self.is_per_row() {
+            return None;
+        }
+        let is_in_path = self.path.as_ref().is_some_and(PathTemplate::uses_key);
+        Some(Problem::new(if is_in_path { PATH } else { DELETE_PATH }, HAS_KEY))
     }
 
     /// Returns the setting that contradicts the size of a batch.
@@ -399,8 +416,17 @@ impl Settings {
         self.typed_values || !self.masks.is_empty()
     }
 
+    /// Returns true if a message's body or order depends on the columns of its table.
+    pub(crate) fn reads_events(&self) -> bool {
+        self.is_simple || !self.message_keys.is_empty()
+    }
+
     pub(crate) fn needs_descriptions(&self) -> bool {
-        self.rewrites() || !self.rules.is_empty() || !self.shape.is_empty() || self.mode.is_some()
+        self.rewrites()
+            || self.reads_events()
+            || !self.rules.is_empty()
+            || !self.shape.is_empty()
+            || self.mode.is_some()
     }
 
     /// Returns true if a request depends on a change's table, operation or columns.
@@ -417,7 +443,8 @@ impl Settings {
             (MASKS, !self.masks.is_empty()),
             (shape::SETTING, !self.shape.is_empty()),
             (TYPED_VALUES, self.typed_values),
-            (BODY, self.body == Body::Row),
+            (BODY, self.body == Body::Row || self.is_simple),
+            (MESSAGE_KEY, !self.message_keys.is_empty()),
             (MODE, self.mode.is_some()),
         ];
         used.into_iter().find_map(|(key, is_used)| is_used.then_some(key))

@@ -6,6 +6,7 @@
 //! `omitted` finds the values that they lack.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`. `subject` names
 //! the row of an attempt. `shaping` applies the setting `shape`, and `stops` has the tables that it fails for.
+//! `simple` writes the format of that name, and applies `message.key`.
 
 mod cascades;
 mod drift;
@@ -18,6 +19,7 @@ mod schemas;
 mod selection;
 mod sent_conditions;
 mod shaping;
+mod simple;
 mod stops;
 mod subject;
 
@@ -47,6 +49,7 @@ use events::MissedChanges;
 use omitted::PartialRows;
 use schemas::Schemas;
 use selection::{Selected, Selection};
+use simple::EventTables;
 use stops::StoppedTables;
 pub(crate) use subject::attempted_row;
 
@@ -72,6 +75,7 @@ pub(crate) struct Encoder {
     pub(crate) missed: MissedChanges,
     pub(crate) stops: StoppedTables,
     partial_rows: PartialRows,
+    event_tables: EventTables,
     selection: Selection,
     /// The partitions whose next message follows DDL that was not sent. It must wait for all earlier
     /// ones, because a rename changes the order key of a row.
@@ -119,6 +123,7 @@ impl Encoder {
             missed: MissedChanges::default(),
             stops: StoppedTables::default(),
             partial_rows: PartialRows::default(),
+            event_tables: EventTables::default(),
             selection: Selection::default(),
             after_ddl: BTreeSet::new(),
             undecided: BTreeMap::new(),
@@ -150,7 +155,7 @@ impl Encoder {
 
         let of_topic = self.without_ddl.iter().cloned();
         let of_topic = of_topic.map(|text| CodedWarning::general("TOPIC_UNFIT", text));
-        let of_names = self.schemas.warnings.iter().cloned();
+        let of_names = self.schemas.warnings.iter().cloned().chain(self.event_tables.warnings());
         let undecided = self.undecided.iter();
         let undecided = undecided
             .map(|(table, text)| CodedWarning::new(Warning::UNDECIDABLE, [table], text.clone()));
@@ -184,10 +189,11 @@ impl Encoder {
                 .map_err(EncodeError::Stop)?,
             None => None,
         };
-        let aliases = JournalField::aliases(&change, aliases);
-        let aliases = aliases.as_deref();
+        let shared_aliases = JournalField::aliases(&change, aliases);
+        let aliases = shared_aliases.as_deref();
         if shaping::is_shaped(original) {
-            return self.encode_dead_letter(original, topic_id, &change, aliases);
+            let messages = self.encode_dead_letter(original, topic_id, &change, aliases)?;
+            return self.finish_events(messages, shared_aliases.as_ref());
         }
         if !self.settings.shape.is_empty() && self.is_stopped(original, &change, aliases)? {
             return Ok(Vec::new());
@@ -215,7 +221,7 @@ impl Encoder {
                 }
             }
         };
-        let mut messages = messages?;
+        let mut messages = self.finish_events(messages?, shared_aliases.as_ref())?;
 
         // The first message after unsent DDL loses its order key, so that it waits for all earlier messages.
         match messages.iter_mut().find(|message| !message.route.is_notice) {
@@ -377,7 +383,11 @@ impl Encoder {
     fn encode_own_gap(&self, record: LogRecord, topic_id: &str) -> Option<Message> {
         // `true` makes the message use the record's bytes as they are.
         let gap = (&SinkRecord::raw(record), true);
-        let message = Message::new(gap, topic_id, self.settings.body, &self.converter).ok()?;
+        let mut message = Message::new(gap, topic_id, self.settings.body, &self.converter).ok()?;
+        if self.settings.is_simple {
+            message.json = simple::own_gap(&message)?.into();
+        }
+
         let is_routed = self.settings.is_per_row() || self.settings.path.is_some();
         Some(if is_routed { message.into_notice(&self.settings.url) } else { message })
     }

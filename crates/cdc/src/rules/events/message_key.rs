@@ -11,6 +11,7 @@ use highwater_connector::{
 use super::simple::SimpleTable;
 use crate::decode::{ChangeEvent, Operation};
 use crate::rules::Lineage;
+use crate::rules::shape::TableShape;
 use crate::schema::internal::{is_excluded, may_be_left_out};
 
 /// The sink setting that has the JSON of [`MessageKeys`].
@@ -176,6 +177,36 @@ impl MessageKeys {
         }
         Ok(columns)
     }
+
+    /// Does what [`Self::columns`] does, with the names that the columns have after `shape`. `shown` is the
+    /// version as the destination sends it. Returns `None` for a table without a message key.
+    ///
+    /// # Errors
+    /// Also if the destination leaves a column out.
+    pub fn order_columns(
+        &self,
+        lineage: &Lineage,
+        table: &TableDescription,
+        shape: Option<&TableShape>,
+        shown: &SimpleTable,
+    ) -> Result<Option<OrderColumns>, MessageKeyError> {
+        let columns = self.columns(lineage, table)?;
+        if columns.is_empty() {
+            return Ok(None);
+        }
+
+        let mut names = Vec::with_capacity(columns.len());
+        for column in &columns {
+            let mut shaped = shape.into_iter().flat_map(TableShape::columns);
+            let name = match shaped.find(|it| it.source == column.name) {
+                Some(it) => it.target.clone(),
+                None => Some(column.name.clone()),
+            };
+            let name = name.filter(|name| shown.has_column(name));
+            names.push(name.ok_or_else(|| MessageKeyError::excluded(table, column))?);
+        }
+        Ok(Some(OrderColumns { names, is_in_primary_key: columns.iter().all(|column| column.key) }))
+    }
 }
 
 fn unknown_column(table: &TableDescription, name: &str) -> MessageKeyError {
@@ -195,7 +226,7 @@ pub fn is_name_of(written: &str, table: &str) -> bool {
     written.len() <= parts.len() && pairs.all(|(own, other)| own.eq_ignore_ascii_case(other))
 }
 
-/// The message key of one table version, for a destination that orders its own requests.
+/// The message key of one table version, as a destination sends it.
 #[derive(Clone, Debug)]
 pub struct OrderColumns {
     /// The names in the destination.

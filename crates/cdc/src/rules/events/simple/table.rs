@@ -101,6 +101,10 @@ impl SimpleTable {
         self
     }
 
+    pub(crate) fn has_column(&self, name: &str) -> bool {
+        self.columns.iter().any(|column| column.name == name)
+    }
+
     /// Returns the values that a change has in `columns`, as the reader sees them.
     pub(crate) fn values(&self, columns: &[String], change: &ChangeEvent<'_>) -> ColumnValues {
         let Some(rows) = self.rows(change) else { return ColumnValues::default() };

@@ -1,0 +1,211 @@
+//! Applies `http.body=simple` and `message.key` to finished messages. No I/O.
+//!
+//! Both read a message's own record, which has been shaped, so neither sees a value that a rule hides.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_cdc::apply::is_source_envelope;
+use highwater_cdc::decode::{ChangeEvent, Envelope, Operation, stated_format};
+use highwater_cdc::rules::Aliases;
+use highwater_cdc::rules::events::{
+    FilterTransition, MessageKeyError, OrderColumns, SimpleEvent, SimpleTable,
+};
+use highwater_cdc::rules::shape::{ShapeError, TableShape};
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_connector::LogRecord;
+
+use super::schemas::Schemas;
+use super::{EncodeError, Encoder, decode};
+use crate::message::Message;
+use crate::settings::{Mode, Settings};
+
+/// One table version, as the receiver sees it.
+struct EventTable {
+    /// The names from which it was built. New descriptions replace them.
+    aliases: Option<Arc<Aliases>>,
+    shape: Option<Arc<TableShape>>,
+    simple: SimpleTable,
+    /// `None` for a table without a message key.
+    order: Result<Option<OrderColumns>, MessageKeyError>,
+}
+
+/// The version of each table that was used last, by the source's name.
+#[derive(Default)]
+pub(super) struct EventTables(HashMap<String, EventTable>);
+
+impl EventTables {
+    /// Returns a warning for each table whose message key does not fit.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = CodedWarning> {
+        self.0.values().filter_map(|table| table.order.as_ref().err()).map(|error| {
+            let text = format!("{error}, so its events are sent one at a time; {}", error.remedy());
+            CodedWarning::general(warning_code::RULE_OUTDATED, text)
+        })
+    }
+}
+
+impl Encoder {
+    /// Gives the messages of one record their simple bodies and the order of their message keys.
+    pub(super) fn finish_events(
+        &mut self,
+        messages: Vec<Message>,
+        aliases: Option<&Arc<Aliases>>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        if !self.settings.reads_events() {
+            return Ok(messages);
+        }
+
+        let mut finished = Vec::with_capacity(messages.len());
+        for message in messages {
+            if message.route.is_notice {
+                finished.push(message);
+            } else {
+                finished.extend(self.finish_event(message, aliases)?);
+            }
+        }
+        Ok(finished)
+    }
+
+    /// Returns `None` for a record that the format leaves out.
+    fn finish_event(
+        &mut self,
+        mut message: Message,
+        aliases: Option<&Arc<Aliases>>,
+    ) -> Result<Option<Message>, EncodeError> {
+        let settings = &*self.settings;
+        let Some(change) = decode(&message.record) else { return Ok(Some(message)) };
+        let is_events = settings.mode == Some(Mode::Events);
+        // A tombstone repeats its delete, and a migration is no event.
+        let is_left_out = change.operation == Operation::Tombstone
+            || change.operation == Operation::Ddl && is_events;
+        if settings.is_simple && is_left_out {
+            return Ok(None);
+        }
+
+        let name = change.qualified_table().unwrap_or_default();
+        let tables = &mut self.event_tables.0;
+        if !tables.get(name).is_some_and(|table| table.is_built_from(aliases)) {
+            let table =
+                EventTable::new(settings, &self.schemas, &message.record, &change, aliases)?;
+            tables.insert(name.to_owned(), table);
+        }
+        let table = &tables[name];
+
+        if settings.is_simple {
+            let json = table.body(settings, &message.id, &message.record, &change);
+            let json = json.map_err(|why| bad_record(settings, &message.record, why))?;
+            message.json = json.into();
+        }
+
+        // A copy must also keep the order of two rows that have one primary key in turn. The first of them
+        // ends with a delete or a key change, and a key change has no order key.
+        let may_free_key = change.operation == Operation::Delete || message.order_key.is_none();
+        message.order_key = match &table.order {
+            // A tombstone has no row, so it cannot follow its delete under a message key.
+            _ if change.operation == Operation::Tombstone => None,
+            Ok(None) => message.order_key,
+            Ok(Some(columns)) if is_events || !may_free_key => {
+                columns.order_of(&table.simple, &change)
+            }
+            Ok(Some(_)) | Err(_) => None,
+        };
+        Ok(Some(message))
+    }
+}
+
+/// Returns the simple body of a gap that the sink itself reports.
+pub(super) fn own_gap(message: &Message) -> Option<String> {
+    if let Some(change) = decode(&message.record) {
+        let table = SimpleTable::undescribed(change.qualified_table());
+        return table.write(&SimpleEvent::new(&message.id, &change)).ok();
+    }
+
+    let envelope: Envelope<'_> = serde_json::from_slice(message.record.value.as_deref()?).ok()?;
+    Some(SimpleTable::undescribed(None).write_gap(&message.id, &envelope.code?, &envelope.what?))
+}
+
+fn bad_record(settings: &Settings, record: &LogRecord, why: String) -> EncodeError {
+    if settings.shape.is_empty() {
+        EncodeError::BadRecord(why)
+    } else {
+        EncodeError::BadShaped(Box::new(record.clone()), why)
+    }
+}
+
+impl EventTable {
+    fn new(
+        settings: &Settings,
+        schemas: &Schemas,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Arc<Aliases>>,
+    ) -> Result<Self, ShapeError> {
+        let trail = schemas.shaper(change.server().unwrap_or(&record.from.topic));
+        let mut shape = None;
+        if let Some((shaper, lineage)) = trail {
+            // A shaped schema change has lost the source's names, so the version in the header decides.
+            let mut rowless = change.clone();
+            rowless.key = None;
+            rowless.envelope.before = None;
+            rowless.envelope.after = None;
+            rowless.envelope.schema_change = None;
+            shape = shaper.table(lineage, &rowless)?;
+        }
+
+        let renamed = shape.as_ref().and_then(|shape| shape.qualified_target_name());
+        let name = renamed.as_deref().or(change.qualified_table());
+        let mut table = Self {
+            aliases: aliases.cloned(),
+            shape: shape.clone(),
+            simple: SimpleTable::undescribed(name),
+            order: Ok(None),
+        };
+        let Some(aliases) = aliases else { return Ok(table) };
+
+        let shown = shape.as_ref().map_or_else(|| Arc::clone(aliases), |it| it.aliases(aliases));
+        if let Some(description) = &shown.description {
+            let unmasked = SimpleTable::new(name.unwrap_or_default(), description);
+            table.simple = unmasked.with_masks(&settings.masks, name, &shown);
+        }
+        if let Some(((_, lineage), source)) = trail.zip(aliases.description.as_deref()) {
+            let shape = shape.as_deref();
+            table.order =
+                settings.message_keys.order_columns(lineage, source, shape, &table.simple);
+        }
+        Ok(table)
+    }
+
+    fn is_built_from(&self, aliases: Option<&Arc<Aliases>>) -> bool {
+        self.aliases.as_ref().zip(aliases).is_some_and(|(own, other)| Arc::ptr_eq(own, other))
+    }
+
+    /// Returns a record's JSON. The error continues a sentence about the record.
+    fn body(
+        &self,
+        settings: &Settings,
+        id: &str,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<String, String> {
+        let value = record.value.as_deref().unwrap_or_default();
+        if change.table_key().is_some()
+            && !is_source_envelope(stated_format(&record.headers), value)
+        {
+            return Err("has the values of a converter, which the format simple cannot read".into());
+        }
+
+        let mut schema_change = None;
+        if change.operation == Operation::Ddl {
+            let renamed = self.shape.as_ref().map(|shape| shape.with_target_name(record.clone()));
+            let shown = decode(renamed.as_ref().unwrap_or(record));
+            schema_change = shown.and_then(|shown| settings.masks.schema_change(&shown));
+        }
+
+        let event = SimpleEvent {
+            transition: FilterTransition::of(&record.headers),
+            schema_change: schema_change.as_deref(),
+            ..SimpleEvent::new(id, change)
+        };
+        self.simple.write(&event).map_err(|error| error.to_string())
+    }
+}
