@@ -21,6 +21,9 @@ use super::schema_topic::table_descriptions;
 use crate::plan::SinkPipeline;
 use crate::storage::{Cluster, log_error};
 
+/// The end of the JSON text that a source sends by default for a value that it does not know.
+const PLACEHOLDER_END: &str = "_unavailable_value\"";
+
 /// The offset of each table's last record that does not meet a sink's needs.
 pub(crate) type UnsuitableRecords = BTreeMap<String, i64>;
 
@@ -128,7 +131,7 @@ impl<'a> RecordSearch<'a> {
         let Some(description) = self.lineage.description(&key) else { return };
         let needs = self.needs;
         let is_unsuitable = self.fails_filter(record, &event, &description)
-            || needs.whole_rows && lacks_new_values(&event)
+            || needs.whole_rows && lacks_new_values(&event, &description)
             || needs.rules.filters_values()
                 && needs.rules.undecided(&event, self.aliases_of(&key)).is_some();
         // The source must not read a table again for a sink that ignores it.
@@ -160,15 +163,25 @@ impl<'a> RecordSearch<'a> {
     }
 }
 
-fn lacks_new_values(event: &ChangeEvent<'_>) -> bool {
-    if event.operation != Operation::Update || event.states.is_empty() {
+fn lacks_new_values(event: &ChangeEvent<'_>, description: &TableDescription) -> bool {
+    if !matches!(event.operation, Operation::Insert | Operation::Update) {
         return false;
     }
 
-    // A column can be unavailable in only the old row.
     let new = event.envelope.after.and_then(Image::parse);
-    let is_absent = |column: &String| new.as_ref().is_none_or(|row| row.value(column).is_none());
-    !event.states.unchanged.is_empty() || event.states.unavailable.iter().any(is_absent)
+    !event.states.unchanged.is_empty()
+        || new.is_some_and(|row| is_partial(&row, &event.states.unavailable, description))
+}
+
+/// Returns true if a new row lacks a value that its source does not hide. Oracle omits a value that its
+/// redo lacks, and does not list it as `unavailable`.
+fn is_partial(row: &Image<'_>, unavailable: &[String], description: &TableDescription) -> bool {
+    let hidden = &description.identity.hidden;
+    description.columns.iter().any(|column| match row.value(&column.name) {
+        // A column can be unavailable in only the old row.
+        Some(value) => unavailable.contains(&column.name) && value.ends_with(PLACEHOLDER_END),
+        None => hidden.iter().all(|it| it.name != column.name),
+    })
 }
 
 fn lacks_tested_old_values(
@@ -190,7 +203,29 @@ fn lacks_tested_old_values(
 
 #[cfg(test)]
 mod tests {
+    use highwater_connector::{Column, HiddenColumn};
+
     use super::*;
+
+    #[test]
+    fn a_row_is_partial_if_it_lacks_a_described_column_that_is_not_hidden() {
+        let mut table = TableDescription::default();
+        for name in ["id", "state", "pin"] {
+            table.columns.push(Column { name: name.into(), ..Column::default() });
+        }
+        table.identity.hidden.push(HiddenColumn { name: "pin".into(), ..HiddenColumn::default() });
+
+        for (row, unavailable, expected) in [
+            (r#"{"id":1,"state":null}"#, "", false),
+            (r#"{"id":1}"#, "", true),
+            (r#"{"id":1,"state":"new"}"#, "state", false),
+            (r#"{"id":1,"state":"__cdc_unavailable_value"}"#, "state", true),
+            (r#"{"id":1,"state":"__cdc_unavailable_value"}"#, "", false),
+        ] {
+            let image: Image<'_> = serde_json::from_str(row).unwrap();
+            assert_eq!(is_partial(&image, &[unavailable.to_owned()], &table), expected, "{row}");
+        }
+    }
 
     #[test]
     fn a_table_counts_if_any_of_its_names_is_listed() {
