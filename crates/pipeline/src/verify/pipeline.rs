@@ -90,7 +90,7 @@ async fn compare(
     copies: impl Iterator<Item = &PartStatus>,
     request: &VerifyRequest,
 ) -> Result<Verified, CommandError> {
-    let mut results = Vec::new();
+    let mut results: Vec<CopyComparisons> = Vec::new();
     for copy in copies {
         let path = own_path(&copy.part, "/verify");
         let name = copy.name.clone();
@@ -107,13 +107,33 @@ async fn compare(
         // The server finishes the comparison or repair of a command that was killed.
         compared.wait(api).await?;
         if compared.status.obstacle.clone().flatten().is_none() {
-            compared.status = post(api, &path, request).await?;
-            compared.wait(api).await?;
-            compared.report_warnings(api);
+            compared.status = start_beside(api, &path, request, &mut results).await?;
         }
         results.push(compared);
     }
+
+    for compared in &mut results {
+        compared.wait(api).await?;
+        compared.report_warnings(api);
+    }
     Ok(Verified(results))
+}
+
+/// Starts a comparison while the `earlier` ones run, so that they wait for their differences together.
+/// The server limits their number, so a refusal is retried after each one that ends.
+async fn start_beside(
+    api: &dyn Server,
+    path: &str,
+    request: &VerifyRequest,
+    earlier: &mut [CopyComparisons],
+) -> Result<VerifyStatus, CommandError> {
+    for running in earlier.iter_mut().filter(|it| it.is_running()) {
+        if let Ok(status) = post(api, path, request).await {
+            return Ok(status);
+        }
+        running.wait(api).await?;
+    }
+    post(api, path, request).await
 }
 
 /// Makes `source` read tables again for one sink, which builds them under its current settings.
@@ -140,6 +160,11 @@ pub(crate) async fn rebuild_tables(
 }
 
 impl CopyComparisons {
+    fn is_running(&self) -> bool {
+        matches!(&self.status.stage, VerifyStage::Unfinished(it)
+            if matches!(it.state, VerifyState::Running | VerifyState::Cancelling))
+    }
+
     async fn wait(&mut self, api: &dyn Server) -> Result<(), CommandError> {
         let mut progress = api.operator().progress();
         while let VerifyStage::Unfinished(stage) = &self.status.stage
