@@ -74,6 +74,23 @@ class DroppedNames(ShopTest):
         self.apply("--yes")
         self.expect("customers", "1|Ada|new|later")
 
+    def test_masks_and_the_lists_of_a_stream_and_a_webhook_keep_the_names(self):
+        hook = {"url": self.receiver.origin, "mode": "events"}
+        lists = {"exclude_tables": ["salaries"], "exclude_columns": ["customers.card", "orders.note"]}
+        self.serve()
+        self.write(self.copy(mask={"customers.card": None}) | {"hook": hook | lists, "feed": {"stream": {}} | lists})
+        self.apply()
+        self.expect("salaries", "1|SALARY-1")
+
+        self.sql("ALTER TABLE customers DROP card; DROP TABLE salaries")
+        rest = {"exclude_columns": ["orders.note"]}
+        self.write(self.copy() | {"hook": hook | rest, "feed": {"stream": {}} | rest})
+        self.assertNotRegex(self.apply(), r"(?m)^\s*(! \w+|read) ")
+        self.assertIn("No changes", self.plan())
+
+        self.sql("CREATE TABLE salaries (id int PRIMARY KEY); INSERT INTO salaries VALUES (2)")
+        self.assertRegex(self.apply(code=3), r"! reveal .*salaries")
+
     def test_a_lagging_copy_never_gets_the_older_values(self):
         self.serve()
         self.write(self.copy(exclude_columns=["customers.card"], exclude_tables=["salaries"]))

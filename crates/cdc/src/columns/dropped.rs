@@ -154,8 +154,8 @@ impl<'a> DescribedDrops<'a> {
     /// and no other column is withheld in their place.
     pub fn have_ended(&self, entry: &Patterns) -> bool {
         let mut has_hidden = false;
-        for TableDescription { identity, .. } in self.versions {
-            for hidden in identity.hidden.iter().filter(|hidden| is_matched(hidden, entry)) {
+        for TableDescription { table, identity, .. } in self.versions {
+            for hidden in identity.hidden.iter().filter(|it| is_matched(table, it, entry)) {
                 if !self.has_ids(identity.id.as_ref(), hidden.id.as_ref()) {
                     return false;
                 }
@@ -163,14 +163,22 @@ impl<'a> DescribedDrops<'a> {
             }
         }
 
-        let existing = self.newest.values().filter(|table| !table.identity.is_dropped);
-        let hidden = existing.flat_map(|table| &table.identity.hidden);
-        let mut causes = hidden.flat_map(|column| column.suspected.iter().chain([column]));
-        has_hidden && !causes.any(|cause| is_matched(cause, entry))
+        let mut existing = self.newest.values().filter(|table| !table.identity.is_dropped);
+        has_hidden && !existing.any(|table| hides_because_of(table, entry))
     }
 }
 
-fn is_matched(column: &HiddenColumn, entry: &Patterns) -> bool {
+fn hides_because_of(table: &TableDescription, entry: &Patterns) -> bool {
+    let hidden = table.identity.hidden.iter();
+    let mut causes = hidden.flat_map(|column| column.suspected.iter().chain([column]));
+    causes.any(|cause| is_matched(&table.table, cause, entry))
+}
+
+fn is_matched(table: &str, column: &HiddenColumn, entry: &Patterns) -> bool {
+    // Oracle describes an excluded column without the names that have matched.
+    if column.matched.is_empty() {
+        return entry.matches(&format!("{table}.{}", column.name));
+    }
     column.matched.iter().any(|name| entry.matches(&name.to_string()))
 }
 

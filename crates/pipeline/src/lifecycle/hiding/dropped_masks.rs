@@ -1,4 +1,4 @@
-//! Gives a file's streams and webhooks their stored masks of dropped columns back, so that older
+//! Gives a file's destinations their stored masks of dropped columns back, so that older
 //! records stay masked and the plan has nothing to reveal.
 
 use std::time::Duration;
@@ -28,10 +28,7 @@ pub(crate) async fn keep_dropped_masks(
     let mut removed = Vec::new();
     for (at, destination) in spec.destinations.iter().enumerate() {
         let member = pipeline.member(&spec.part_name(destination), destination.stream.is_some());
-        let Some(member) = member.filter(|it| matches!(it.kind, Kind::Stream | Kind::Webhook))
-        else {
-            continue;
-        };
+        let Some(member) = member.filter(|it| it.kind != Kind::Sink) else { continue };
 
         let stored = stored_shape(&member.stored.config);
         let part = &destination.part;

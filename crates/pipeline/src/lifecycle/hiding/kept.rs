@@ -1,4 +1,4 @@
-//! Gives a file its stored exclusions of dropped columns back, where only the name keeps older values
+//! Gives a file its stored exclusions of dropped columns and tables back, where only the name keeps older values
 //! hidden. The plan then has nothing to reveal.
 
 use highwater_control::selection::internal::versions;
@@ -21,10 +21,13 @@ pub(crate) async fn keep_dropped_exclusions(
     observed: &ObservedPipelines,
 ) {
     let Some(ended) = Box::pin(find_ended(context, spec, observed)).await else { return };
+    let Some(spelling) = Wanted::of(context, spec, true).ok().and_then(|it| it.spelling) else {
+        return;
+    };
 
     let mut kept = spec.clone();
     for exclusion in ended {
-        exclusion.restore(&mut kept);
+        exclusion.restore(&spelling, &mut kept);
     }
     // A file that writes the list as a setting cannot have entries too.
     if Wanted::of(context, &kept, true).is_ok() {

@@ -101,10 +101,7 @@ impl Checks<'_> {
         for destination in due_destinations(changes) {
             let DestinationChange { wanted, change, .. } = destination;
             let view = self.view(&tables, destination)?;
-            let mut rules = view.shape.spec().clone();
-            if matches!(wanted.kind, Kind::Stream | Kind::Webhook) {
-                rules = without_dropped_masks(&rules, &tables.versions);
-            }
+            let rules = without_dropped_masks(view.shape.spec(), &tables.versions);
             let checked = DestinationShape::new(rules, Some(ANY_KEY))
                 .map_err(|error| self.shape_mistake(&wanted.spec.part, &error))?;
             let mut findings = checked.check_selected(&tables.catalog, &view.selected());

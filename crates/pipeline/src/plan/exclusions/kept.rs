@@ -1,7 +1,9 @@
-//! Decides which exclusions of dropped columns stay in force although a file no longer has them. No I/O.
+//! Decides which exclusions of dropped columns and tables stay in force although a file no longer has
+//! them. No I/O.
 //!
 //! A source that is moved back in its log reads older values again under new ids, and the readers of a
-//! stream or a webhook can return to older records. Only the name keeps those values hidden.
+//! stream or a webhook can return to older records. Only the name keeps those values hidden. A kept
+//! name reveals nothing, so the rule is the same for every source: the descriptions must show a drop.
 
 use highwater_cdc::internal::{DescribedDrops, WithheldPart};
 use highwater_connector::TableDescription;
@@ -12,40 +14,150 @@ use super::CapturedColumn;
 use super::dropped::{are_dropped, withheld_by};
 use crate::file::{PipelineSpec, Selection, Text};
 use crate::model::pipeline::Kind;
-use crate::model::selection::{Lists, STREAM_KEYS, missing_from, names_of, to_rules};
+use crate::model::selection::{Lists, STREAM_KEYS, missing_from, names_of, to_lists, to_rules};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::names::compiled;
-use crate::source::plan::EXCLUDED_COLUMNS;
+use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, TABLES};
 use crate::source::spelling::{Spelling, split_column};
+
+/// One of a part's two lists of exclusions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExclusionList {
+    Tables,
+    Columns,
+}
+
+impl ExclusionList {
+    const fn key(self) -> &'static str {
+        match self {
+            Self::Tables => EXCLUDED_TABLES,
+            Self::Columns => EXCLUDED_COLUMNS,
+        }
+    }
+
+    fn patterns(self, config: &Settings) -> Vec<String> {
+        let lists = Lists::of(config, None);
+        match self {
+            Self::Tables => lists.exclude_tables,
+            Self::Columns => lists.columns,
+        }
+    }
+
+    const fn entries(self, selection: &mut Selection) -> &mut Vec<Text> {
+        match self {
+            Self::Tables => &mut selection.exclude_tables,
+            Self::Columns => &mut selection.exclude_columns,
+        }
+    }
+}
+
+/// One list of one part, with the way in which the part stores a file's entries.
+struct StoredList<'a> {
+    spelling: &'a Spelling,
+    list: ExclusionList,
+    /// The kind of a destination, or `None` for the source.
+    kind: Option<Kind>,
+}
+
+impl StoredList<'_> {
+    /// Returns the entries that `change` removes, in their stored order.
+    fn removed(&self, change: &Change) -> Vec<RemovedExclusion> {
+        let Some(before) = &change.before else { return Vec::new() };
+        let stored = self.list.patterns(before);
+        let removed = missing_from(&self.list.patterns(&change.after), &stored);
+
+        let mut all: Vec<RemovedExclusion> = Vec::new();
+        for name in names_of(&removed) {
+            // A rule has a second name, with `*.` before it, if the records may name an owner first.
+            let spellings = [&*name, name.strip_prefix("*.").unwrap_or(&name)];
+            let found = spellings.into_iter().find_map(|it| self.exclusion(it, &removed, &stored));
+            if let Some(found) = found
+                && all.iter().all(|it| it.entry != found.entry)
+            {
+                all.push(found);
+            }
+        }
+        all
+    }
+
+    /// Returns `None` unless `name` stands for `removed` patterns alone, and has no wildcard in its last part.
+    fn exclusion(
+        &self,
+        name: &str,
+        removed: &[String],
+        stored: &[String],
+    ) -> Option<RemovedExclusion> {
+        let entry = self.entry(name);
+        let patterns = self.patterns_of(&entry);
+        if !missing_from(removed, &patterns).is_empty() || split_column(&entry).1.contains('*') {
+            return None;
+        }
+
+        let first = patterns.first()?;
+        let position = stored.iter().position(|it| it.eq_ignore_ascii_case(first));
+        let earlier = stored.get(..position.unwrap_or(stored.len())).unwrap_or_default().to_vec();
+        Some(RemovedExclusion { destination: None, list: self.list, entry, patterns, earlier })
+    }
+
+    fn entry(&self, name: &str) -> String {
+        match self.list {
+            ExclusionList::Tables => name.to_owned(),
+            // Any change of a stream disconnects its clients.
+            ExclusionList::Columns if self.kind == Some(Kind::Stream) && !name.ends_with('?') => {
+                optional_entry(name).trim_end_matches('?').to_owned()
+            }
+            ExclusionList::Columns => optional_entry(name),
+        }
+    }
+
+    /// Returns the patterns that the part stores for an entry of a file.
+    fn patterns_of(&self, entry: &str) -> Vec<String> {
+        let mut selection = Selection::default();
+        self.list.entries(&mut selection).push(Text::from(entry));
+
+        let mut config = Settings::new();
+        if matches!(self.kind, Some(Kind::Stream | Kind::Webhook)) {
+            let values = to_rules(self.spelling, &selection).map(|it| Value::from(it).to_string());
+            config.extend(STREAM_KEYS.map(str::to_owned).into_iter().zip(values));
+        } else {
+            let keys = [TABLES, EXCLUDED_TABLES, EXCLUDED_COLUMNS].map(str::to_owned);
+            config.extend(keys.into_iter().zip(to_lists(self.spelling, &selection)));
+        }
+        self.list.patterns(&config)
+    }
+}
 
 /// A stored exclusion that a file no longer has.
 pub(crate) struct RemovedExclusion {
     /// The destination's name in the pipeline, or `None` for the source.
     destination: Option<String>,
-    /// The entry as a file spells it. It is optional, so that nothing warns about the missing column.
+    list: ExclusionList,
+    /// The entry as a file spells it. A column is optional, so that nothing warns that it is missing.
     entry: String,
     patterns: Vec<String>,
+    /// The patterns that precede it in the stored list.
+    earlier: Vec<String>,
 }
 
 impl RemovedExclusion {
     /// Returns the removed exclusions that only their names can keep in force.
     pub(crate) fn all(spelling: &Spelling, changes: &Changes<'_>) -> Vec<Self> {
-        let source = spelling.form.kind();
-        let can_reread = source.can_reread_dropped_values();
-        // Such a source may report a column as dropped although it exists.
-        if can_reread && !source.is_queryable() {
-            return Vec::new();
+        let can_reread = spelling.form.kind().can_reread_dropped_values();
+        let mut all = Vec::new();
+        // A source does not describe the tables that it leaves out.
+        if can_reread {
+            let columns = StoredList { spelling, list: ExclusionList::Columns, kind: None };
+            all.extend(columns.removed(&changes.source));
         }
 
-        let mut all = Vec::new();
-        if can_reread {
-            all.extend(Self::of(spelling, &changes.source, false));
-        }
         for destination in &changes.destinations {
-            let kind = &destination.wanted.kind;
-            let has_rules = matches!(kind, Kind::Stream | Kind::Webhook);
-            if has_rules || (can_reread && matches!(kind, Kind::Copy)) {
-                for removed in Self::of(spelling, &destination.change, has_rules) {
+            let kind = destination.wanted.kind;
+            if kind == Kind::Sink || kind == Kind::Copy && !can_reread {
+                continue;
+            }
+            for list in [ExclusionList::Tables, ExclusionList::Columns] {
+                let stored = StoredList { spelling, list, kind: Some(kind) };
+                for removed in stored.removed(&destination.change) {
                     let key = destination.wanted.spec.key.clone();
                     all.push(Self { destination: Some(key), ..removed });
                 }
@@ -54,50 +166,30 @@ impl RemovedExclusion {
         all
     }
 
-    fn of(spelling: &Spelling, change: &Change, has_rules: bool) -> Vec<Self> {
-        let Some(before) = &change.before else { return Vec::new() };
-        let stored = Lists::of(before, None).columns;
-        let removed = missing_from(&Lists::of(&change.after, None).columns, &stored);
-
-        let mut all = Vec::new();
-        for name in names_of(&removed) {
-            let entry = optional_entry(&name);
-            let patterns = patterns_of(spelling, &entry, has_rules);
-            // The entry must stand for removed patterns alone, and for one name of a column.
-            if !patterns.is_empty()
-                && missing_from(&removed, &patterns).is_empty()
-                && !split_column(&entry).1.contains('*')
-            {
-                all.push(Self { destination: None, entry, patterns });
-            }
-        }
-        all
-    }
-
-    /// Returns true if the exclusion matches one of these columns.
+    /// Returns true if the exclusion matches one of these columns, or its table.
     pub(crate) fn matches_any(&self, columns: &[CapturedColumn]) -> bool {
         let patterns = compiled(&self.patterns);
         columns.iter().any(|CapturedColumn { tables, name }| {
-            tables.iter().any(|table| patterns.matches(&format!("{table}.{name}")))
+            tables.iter().any(|table| match self.list {
+                ExclusionList::Tables => patterns.matches(table),
+                ExclusionList::Columns => patterns.matches(&format!("{table}.{name}")),
+            })
         })
     }
 
-    /// Returns true if the exclusion has hidden only columns that were dropped. It is false again once
-    /// a later column takes the name, so that the plan offers to reveal that one.
+    /// Returns true if the exclusion has hidden only what was dropped. It is false again once a later
+    /// column or table takes the name, so that the plan offers to reveal that one.
     pub(crate) fn has_ended(&self, versions: &[TableDescription]) -> bool {
         let drops = DescribedDrops::new(versions);
-        if !self.has_table(versions, &drops) {
-            return false;
-        }
         if self.destination.is_none() {
-            return drops.have_ended(&compiled(&self.patterns));
+            return self.has_table(versions, &drops) && drops.have_ended(&compiled(&self.patterns));
         }
 
-        let config = Settings::from([(EXCLUDED_COLUMNS.to_owned(), self.patterns.join(","))]);
+        let config = Settings::from([(self.list.key().to_owned(), self.patterns.join(","))]);
         withheld_by(&config, versions).is_some_and(|parts| are_dropped(&parts, &drops))
     }
 
-    /// Returns true if the entry names an existing table. Otherwise, its warning would never end.
+    /// Returns true if the entry names an existing table. Otherwise, the source's warning would never end.
     fn has_table(&self, versions: &[TableDescription], drops: &DescribedDrops<'_>) -> bool {
         let patterns = compiled(&self.patterns);
         let (_, column) = split_column(&self.entry);
@@ -112,17 +204,28 @@ impl RemovedExclusion {
         })
     }
 
-    /// Gives the entry back to its part of the file.
-    pub(crate) fn restore(self, spec: &mut PipelineSpec) {
-        let part = match &self.destination {
-            None => Some(&mut spec.source),
+    /// Gives the entry back to its part of the file. It gets its stored place, because another order
+    /// would count as a change. Entries must be restored in their stored order.
+    pub(crate) fn restore(self, spelling: &Spelling, spec: &mut PipelineSpec) {
+        let (part, kind) = match &self.destination {
+            None => (&mut spec.source, None),
             Some(key) => {
-                spec.destinations.iter_mut().find(|it| it.key == *key).map(|it| &mut it.part)
+                let Some(found) = spec.destinations.iter_mut().find(|it| it.key == *key) else {
+                    return;
+                };
+                (&mut found.part, found.stream.is_some().then_some(Kind::Stream))
             }
         };
-        if let Some(part) = part {
-            part.selection.exclude_columns.push(Text { value: self.entry, line: part.line });
-        }
+
+        let stored = StoredList { spelling, list: self.list, kind };
+        let line = part.line;
+        let entries = self.list.entries(&mut part.selection);
+        // Only a stream compares the order of its entries.
+        let place = entries.iter().position(|it| {
+            kind.is_some()
+                && !missing_from(&self.earlier, &stored.patterns_of(&it.value)).is_empty()
+        });
+        entries.insert(place.unwrap_or(entries.len()), Text { value: self.entry, line });
     }
 }
 
@@ -133,26 +236,20 @@ fn optional_entry(name: &str) -> String {
     format!("{}?", of_any_table.unwrap_or(name))
 }
 
-fn patterns_of(spelling: &Spelling, entry: &str, has_rules: bool) -> Vec<String> {
-    if !has_rules {
-        return spelling.column(entry).into_iter().collect();
-    }
-    let selection = Selection { exclude_columns: vec![Text::from(entry)], ..Selection::default() };
-    let [_, masks] = to_rules(spelling, &selection);
-    let config = Settings::from([(STREAM_KEYS[1].to_owned(), Value::from(masks).to_string())]);
-    Lists::of(&config, None).columns
-}
-
 #[cfg(test)]
 mod tests {
+    use highwater_connector::HiddenColumn;
+
     use super::*;
     use crate::plan::exclusions::dropped::tests::history;
 
     fn card(destination: Option<&str>) -> RemovedExclusion {
         RemovedExclusion {
             destination: destination.map(str::to_owned),
+            list: ExclusionList::Columns,
             entry: "s.t.card?".to_owned(),
             patterns: vec![r"s\.t\.card".to_owned()],
+            earlier: Vec::new(),
         }
     }
 
@@ -165,11 +262,34 @@ mod tests {
             ("1:id 2:renamed", false),
             ("1:id 3:card -2", false),
             ("1:id 3:suspect", false),
-            ("1:id 2:card -", false),
+            ("1:id 2:card -", true),
         ] {
             let versions = history("t", &["1:id 2:card", later]);
             assert_eq!(card(Some("feed")).has_ended(&versions), is_kept, "{later}");
         }
+    }
+
+    #[test]
+    fn a_destination_keeps_the_name_of_a_table_only_after_its_drop() {
+        let patterns = vec![r"s\.t".to_owned()];
+        let table =
+            RemovedExclusion { list: ExclusionList::Tables, patterns, ..card(Some("feed")) };
+
+        assert!(table.has_ended(&history("t", &["1:id", "1:id -"])));
+        assert!(!table.has_ended(&history("t", &["1:id 2:card", "1:id -2"])));
+        assert!(!table.has_ended(&history("other", &["1:id", "1:id -"])));
+    }
+
+    #[test]
+    fn a_source_keeps_a_dropped_name_that_is_described_without_its_match() {
+        let mut versions = history("t", &["1:id", "1:id -2"]);
+        let name = "card".to_owned();
+        let hidden = HiddenColumn { id: Some("2".into()), name, ..HiddenColumn::default() };
+        versions[0].identity.hidden.push(hidden.clone());
+        assert!(card(None).has_ended(&versions));
+
+        versions[1].identity.hidden.push(HiddenColumn { id: Some("3".into()), ..hidden });
+        assert!(!card(None).has_ended(&versions));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Decides which masks of dropped columns stay in force although a file no longer has them. No I/O.
 //!
-//! The readers of a stream or a webhook can return to older records, which still have those columns.
+//! A destination can lag behind the drop or return to older records, which still have those columns.
 
 use std::collections::BTreeSet;
 
