@@ -28,6 +28,10 @@ pub struct FileRequest {
     /// `yes` does not imply it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub set_replica_identity: bool,
+    /// Whether to keep the stored positions through a change that is otherwise refused, such as a
+    /// new address. `yes` does not imply it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_place: bool,
     /// Whether a plan also shows a few rows, as each destination would get them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub preview: bool,

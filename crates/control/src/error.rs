@@ -7,6 +7,7 @@ use highwater_connector::{Problem, mask_url_passwords};
 use highwater_verify::{Cause, Error};
 use serde::Serialize;
 
+use crate::in_place::InPlaceChange;
 use crate::remedy;
 use crate::remedy::{RETRY, Remedy};
 use crate::text::printable;
@@ -67,6 +68,9 @@ pub struct Details {
     pub tables_without_old_rows: Vec<String>,
     /// Whether the operation is known to have changed nothing.
     pub is_unchanged: bool,
+    /// The refused change, if an operator may accept it. Its type can change in any release.
+    #[doc(hidden)]
+    pub in_place: Option<InPlaceChange>,
 }
 
 impl CommandError {

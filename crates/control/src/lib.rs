@@ -25,6 +25,7 @@ pub mod connector;
 pub mod endpoint;
 pub mod error;
 pub mod host;
+mod in_place;
 pub mod kind;
 pub mod login;
 pub mod operator;
@@ -45,6 +46,7 @@ pub mod internal {
 
     pub use crate::choice::yaml_scalar;
     pub use crate::client::{Client, ListedStream, if_found};
+    pub use crate::in_place::InPlaceChange;
     pub use crate::ownership::claims::{TopicClaims, TopicRole, table_topics};
     pub use crate::ownership::inspection::{
         ClusterInspector, GroupReads, LogInspector, delete_topics, judge_topics, refusal_of,

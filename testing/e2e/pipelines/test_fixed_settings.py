@@ -16,7 +16,7 @@ class FixedSettings(ShopTest):
 
         for settings, retention in ({"trail.retention.ms": 7200000}, "7200000"), ({}, "604800000"):
             self.write({"hook": hook}, settings=settings)
-            self.server.run(re.search("first run: (.*)", self.apply(code=3))[1]).check_returncode()
+            self.server.run(re.search("trail, run: (.*)", self.apply(code=3))[1]).check_returncode()
             self.assertIn("No changes", self.apply())
             self.assertIn(retention, self.highwater("topic", "show", "shop"))
 
@@ -27,6 +27,21 @@ class FixedSettings(ShopTest):
         slot = re.search(r"put slot.name: (\w+)", self.apply(code=3))[1]
         self.write({"hook": hook}, settings={"slot.name": slot})
         self.assertIn("No changes", self.apply())
+
+    def test_a_moved_source_and_target_are_followed_by_the_printed_command(self):
+        self.serve()
+        self.write({"copy": self.login("copy")})
+        self.apply()
+        self.expect("orders", "1|old order")
+
+        self.file.write_text(self.file.read_text().replace("127.0.0.1", "localhost"))
+        printed = self.apply("--yes", code=3)
+        self.assertNotIn("connector patch", printed)
+        self.server.run(re.search("its data, run: (.*)", printed)[1]).check_returncode()
+
+        self.assertIn("No changes", self.apply())
+        self.sql("UPDATE orders SET note = 'moved'")
+        self.expect("orders", "1|moved")
 
     def test_a_plan_announces_the_defaults_of_excluded_columns(self):
         self.serve()

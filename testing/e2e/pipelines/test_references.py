@@ -118,7 +118,7 @@ class References(ShopTest):
             self.refer(name, self.full_url(name))
             self.expect("orders", f"1|{name}")
 
-    def test_a_moved_source_is_followed_after_the_printed_patch(self):
+    def test_a_moved_source_is_followed_in_place(self):
         self.write_references()
         self.apply()
         self.expect("orders", "1|old order")
@@ -126,9 +126,8 @@ class References(ShopTest):
         self.refer("shop", self.full_url("shop").replace("127.0.0.1", "localhost"))
         self.serve()
 
-        self.assertIn("highwater connector patch shop database.hostname=VALUE", self.apply(code=3))
-        self.highwater("connector", "patch", "shop", "database.hostname=localhost")
-        self.apply()
+        self.assertIn(" --in-place", self.apply("--yes", code=3))
+        self.assertIn("database.hostname", self.apply("--in-place"))
         self.sql("UPDATE orders SET note = 'moved'")
         self.expect("orders", "1|moved")
         self.export_has_empty_plan()

@@ -115,7 +115,7 @@ class Plans(TargetTest):
         self.assertIn("cannot move", self.send("plan", self.in_copy(url=self.copy.url() + "?schema=n"), 3))
 
         refusal = self.send("apply", self.in_copy() | self.in_lake(), 3)
-        self.cli(refusal.split("first run highwater ")[1].splitlines()[0].split())
+        self.cli(refusal.split("as it is, run: highwater ")[1].splitlines()[0].split())
         self.send("apply", self.in_copy() | self.in_lake())
         config = self.server.rest("GET", f"/connectors/{self.sink}/config")
         self.assertEqual([config["schema.copy"], config["unique.checks.deferred"]], ["tables", "true"])

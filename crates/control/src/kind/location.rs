@@ -57,6 +57,10 @@ impl<R: Inventory + Verifier + Clone + 'static> Target for Location<R> {
         self.permissions.clone()
     }
 
+    fn address_settings(&self) -> Settings {
+        self.settings.clone()
+    }
+
     fn sink_match(&self, sink: &Value) -> SinkMatch {
         self.settings.iter().all(|(key, value)| sink[key] == *value).into()
     }

@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use super::Draft;
 use crate::error::{CommandError, Exit};
+use crate::in_place::InPlaceChange;
 use crate::operator::Operator;
-use crate::text::{safe, shell_word};
+use crate::text::safe;
 
 const BEGIN_KEY: &str = "begin";
 
@@ -61,23 +62,19 @@ impl SettingChanges<'_> {
 
     /// Rejects a change with which the sink cannot continue its tables.
     pub fn refuse(&self, key: &str, reason: &str) -> Result<(), CommandError> {
-        self.reject(key, reason, NEW_COPY_REMEDY.to_owned())
+        refuse_or_warn(self.operator, refusal(key, reason).remedy(NEW_COPY_REMEDY))
     }
 
     /// Rejects a change that would reach only later rows or tables, and names the command with which
     /// an operator can accept that.
     pub fn refuse_partial(&self, key: &str, reason: &str) -> Result<(), CommandError> {
-        let sink = shell_word(self.after["name"].as_str().unwrap_or_default());
-        let patch = match self.after[key].as_str() {
-            Some(value) => shell_word(&format!("{key}={value}")),
-            None => format!("--unset {}", shell_word(key)),
+        let change = InPlaceChange {
+            advice: format!("{NEW_COPY_REMEDY}; or, to leave the existing copy as it is,"),
+            connector: self.after["name"].as_str().unwrap_or_default().to_owned(),
+            settings: [(key.to_owned(), self.after[key].as_str().map(str::to_owned))].into(),
+            ..InPlaceChange::default()
         };
-
-        let remedy = format!(
-            "{NEW_COPY_REMEDY}; or, to leave the existing copy as it is, first run highwater connector patch \
-             {sink} {patch}"
-        );
-        self.reject(key, reason, remedy)
+        refuse_or_warn(self.operator, change.offer(refusal(key, reason)))
     }
 
     /// Rejects another starting point, which the sink's position would override.
@@ -104,11 +101,10 @@ impl SettingChanges<'_> {
             )));
         }
     }
+}
 
-    fn reject(&self, key: &str, reason: &str, remedy: String) -> Result<(), CommandError> {
-        let what =
-            format!("the change of {key} cannot be applied to the existing copy, because {reason}");
-        let error = CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", safe(what));
-        refuse_or_warn(self.operator, error.about_keys([key]).remedy(safe(remedy)))
-    }
+fn refusal(key: &str, reason: &str) -> CommandError {
+    let what =
+        format!("the change of {key} cannot be applied to the existing copy, because {reason}");
+    CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", safe(what)).about_keys([key])
 }

@@ -7,7 +7,7 @@ use highwater_connector::definitions::Definitions;
 use serde_json::{Map, Value};
 
 use super::{
-    CutoverLog, CutoverTarget, Draft, Refill, ReplicateOptions, TargetCheck, Verifier,
+    CutoverLog, CutoverTarget, Draft, Refill, ReplicateOptions, Settings, TargetCheck, Verifier,
     VerifyOptions,
 };
 use crate::endpoint::Endpoint;
@@ -57,6 +57,12 @@ pub trait Target {
 
     /// Compares the target with that of a connector's configuration, which can be of any class.
     fn sink_match(&self, sink: &Value) -> SinkMatch;
+
+    /// Returns the settings that lead a sink to this target after it has moved, without secrets. An
+    /// empty value removes a setting. By default there are none, and a file cannot follow a move.
+    fn address_settings(&self) -> Settings {
+        Settings::new()
+    }
 
     /// Returns the verifier for `highwater verify`, or rejects options that do not apply.
     fn verifier(

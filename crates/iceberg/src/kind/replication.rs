@@ -15,7 +15,7 @@ use highwater_control::kind::internal::{
     ReceivedTables, SettingChanges, copied_tables, refuse_or_warn,
 };
 use highwater_control::kind::{
-    Draft, Inventory, Refill, ReplicateOptions, SinkMatch, Target, TargetCheck, Verifier,
+    Draft, Inventory, Refill, ReplicateOptions, Settings, SinkMatch, Target, TargetCheck, Verifier,
     VerifyOptions, rejected,
 };
 use highwater_control::operator::Operator;
@@ -148,6 +148,12 @@ impl Target for IcebergTarget {
         let secrets =
             url.environment().into_iter().map(|secret| Permission::Variable(secret.variable));
         folders.chain(url.urls.iter().cloned().map(Permission::Url)).chain(secrets).collect()
+    }
+
+    fn address_settings(&self) -> Settings {
+        let settings = &self.target.url.settings;
+        let values = PLACE_KEYS.map(|key| settings.get(key).cloned().unwrap_or_default());
+        PLACE_KEYS.map(str::to_owned).into_iter().zip(values).collect()
     }
 
     fn sink_match(&self, sink: &Value) -> SinkMatch {

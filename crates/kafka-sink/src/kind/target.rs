@@ -9,7 +9,7 @@ use highwater_control::host::{Host, Permission};
 use highwater_control::internal::Client;
 use highwater_control::kind::internal::{ReceivedTables, SettingChanges};
 use highwater_control::kind::{
-    Draft, ReplicateOptions, SinkMatch, Target, Verifier, VerifyOptions, rejected,
+    Draft, ReplicateOptions, Settings, SinkMatch, Target, Verifier, VerifyOptions, rejected,
 };
 use highwater_control::operator::Operator;
 use highwater_control::server::Server;
@@ -47,6 +47,10 @@ impl Target for KafkaTarget {
 
     fn permissions(&self) -> Vec<Permission> {
         self.brokers.iter().map(|broker| Permission::Url(format!("{URL_START}{broker}"))).collect()
+    }
+
+    fn address_settings(&self) -> Settings {
+        Settings::from([(SERVERS.to_owned(), self.brokers.join(","))])
     }
 
     fn sink_match(&self, sink: &Value) -> SinkMatch {

@@ -12,6 +12,7 @@ use super::apply::{plan_spec, preview_spec};
 use super::hiding::dropped_masks::keep_dropped_masks;
 use super::hiding::kept::keep_dropped_exclusions;
 use super::hiding::{confirm, hide_first, store_lists};
+use super::in_place;
 use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
 use crate::model::pipeline::ObservedPipelines;
@@ -37,10 +38,11 @@ pub async fn plan(context: Context<'_>, request: &FileRequest) -> Result<Pipelin
     Box::pin(confirm(context, &spec, &mut observed)).await?;
     let dropped = Box::pin(DroppedNames::take(context, &spec, &mut observed)).await;
     let plan = if request.preview {
-        Box::pin(preview_spec(context, &spec, &observed)).await?
+        Box::pin(preview_spec(context, &spec, &observed)).await
     } else {
-        Box::pin(plan_spec(context, &spec, &observed)).await?
+        Box::pin(plan_spec(context, &spec, &observed)).await
     };
+    let plan = plan.map_err(|error| in_place::with_file_remedy(context, request, error))?;
     Ok(dropped.add_to(plan, PlanState::Planned))
 }
 
@@ -66,7 +68,7 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
     let reservation = reserve_within(spec.name(), timeout).await?;
     let api = reservation.interruptible(context.api);
     let context = Context { api: &api, ..context };
-    let result = Box::pin(apply_reserved(context, request, &spec)).await;
+    let result = Box::pin(in_place::apply(context, request, &spec)).await;
 
     let reported = match &result {
         Ok(plan) if plan.state != PlanState::Planned => {
@@ -95,7 +97,7 @@ fn spec_of(request: &FileRequest) -> Result<PipelineSpec> {
     Ok(PipelineSpec { is_unattended: request.unattended, ..spec })
 }
 
-async fn apply_reserved(
+pub(super) async fn apply_reserved(
     context: Context<'_>,
     request: &FileRequest,
     spec: &PipelineSpec,

@@ -9,6 +9,7 @@ mod delete;
 mod edit;
 pub(crate) mod file;
 pub(crate) mod hiding;
+mod in_place;
 mod status;
 pub(crate) mod teams;
 #[cfg(test)]

@@ -18,6 +18,7 @@ use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, needs_of, webhook_begin};
+use super::fixed_settings::{RENAME_PIPELINE, RENAME_TARGET, moved_source, moved_target};
 use super::shape::settings::keep_reviewed;
 use super::url_references::default_port;
 use super::wanted::{CLASS, WEBHOOK_MODE, WEBHOOK_URL, Wanted, WantedDestination, WantedPart};
@@ -247,8 +248,8 @@ impl<'a> StoredComparison<'a, '_> {
         let kinds = self.context.kinds;
         let form = form_of(kinds, before);
         // The keys that identify the source's database and trail. None of them may change.
-        let mut identity_keys =
-            vec![CLASS, "topic.routing", form.map_or(TRAIL, |form| form.key(TRAIL))];
+        let trail_keys = [CLASS, "topic.routing", form.map_or(TRAIL, |form| form.key(TRAIL))];
+        let mut identity_keys = trail_keys.to_vec();
         if let Some(form) = form {
             let port = form.key("database.port");
             if !before.contains_key(port) && change.after.get(port) == default_port(form).as_ref() {
@@ -272,17 +273,16 @@ impl<'a> StoredComparison<'a, '_> {
             identity_keys.push(CLASS);
         }
 
-        match identity_keys.first() {
-            None => Ok(change),
-            Some(key) => Err(self.refusal(
-                part,
-                format!("pipeline {name} has another {key}, and its position is valid only there"),
-                format!(
-                    "give the new pipeline another name; or, if the database has moved, first run \
-                     highwater connector patch {name} {}=VALUE",
-                    identity_keys.join("=VALUE ")
-                ),
-            )),
+        let Some(key) = identity_keys.first() else { return Ok(change) };
+        let what =
+            format!("pipeline {name} has another {key}, and its position is valid only there");
+        let refusal = self.refusal(part, what, RENAME_PIPELINE.to_owned());
+        let has_other_trail = trail_keys.iter().any(|key| identity_keys.contains(key));
+        match form {
+            Some(form) if !is_other_system && !has_other_trail => {
+                Err(moved_source(&part.name, form, &change, &identity_keys).offer(refusal))
+            }
+            _ => Err(refusal),
         }
     }
 
@@ -411,18 +411,16 @@ impl<'a> StoredComparison<'a, '_> {
         if !kind.has_class(&stored.class)
             || target.sink_match(&json!(stored.shown)) != SinkMatch::Exact
         {
-            let name = shell_word(&part.name);
-            return Err(self.refusal(
-                part,
-                format!(
-                    "destination {} writes to another target, which holds its position",
-                    spec.key
-                ),
-                format!(
-                    "give the new target another name in destinations; or, if it has moved, first \
-                     change the address with highwater connector patch {name} KEY=VALUE"
-                ),
-            ));
+            let what = format!(
+                "destination {} writes to another target, which holds its position",
+                spec.key
+            );
+            let refusal = self.refusal(part, what, RENAME_TARGET.to_owned());
+            let address = target.address_settings();
+            if !kind.has_class(&stored.class) || address.is_empty() {
+                return Err(refusal);
+            }
+            return Err(moved_target(&part.name, address).offer(refusal));
         }
 
         let Some(described) = kind.url_of(&stored.shown) else { return Ok(()) };

@@ -1,12 +1,18 @@
-//! Refuses changes that an existing trail or sink would ignore. A copy's target checks its own
-//! settings. No I/O.
+//! Refuses changes that an existing trail or sink would ignore, and describes those that an operator can
+//! make in place. A copy's target checks its own settings. No I/O.
 
+use std::collections::BTreeMap;
+
+use highwater_connector::UrlForm;
+use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
-use highwater_control::kind::setting;
+use highwater_control::internal::InPlaceChange;
+use highwater_control::kind::Settings;
 use highwater_control::operator::Operator;
 use highwater_control::text::shell_word;
 
-use super::changes::Changes;
+use super::changes::{Change, Changes};
+use super::url_references::USER;
 use super::wanted::{Wanted, WantedPart};
 use crate::model::pipeline::Kind;
 use crate::model::refused;
@@ -17,47 +23,86 @@ const TRAIL_OPTIONS: [(&str, &str); 2] = [("retention.ms", "604800000"), ("reten
 const BEGIN: &str = "begin";
 const SLOT: &str = "slot.name";
 
+pub(super) const RENAME_PIPELINE: &str = "give the new pipeline another name";
+pub(super) const RENAME_TARGET: &str = "give the new target another name in destinations";
+
+/// Describes the move of a source whose address differs in `keys`.
+pub(super) fn moved_source(
+    name: &str,
+    form: &dyn UrlForm,
+    change: &Change,
+    keys: &[&str],
+) -> InPlaceChange {
+    InPlaceChange {
+        advice: format!("{RENAME_PIPELINE}; or, if the database has moved with its data,"),
+        prerequisite: None,
+        connector: name.to_owned(),
+        settings: values_after(change, keys),
+        // The stored login may fail at the new address, and lock the account (rule R8).
+        login: values_after(change, &[form.key(USER), form.key(PASSWORD)]),
+    }
+}
+
+/// Describes the move of a copy's target to `address`.
+pub(super) fn moved_target(sink: &str, address: Settings) -> InPlaceChange {
+    let values = address.into_iter().map(|(key, it)| (key, (!it.is_empty()).then_some(it)));
+    InPlaceChange {
+        advice: format!("{RENAME_TARGET}; or, if it has moved with its data,"),
+        connector: sink.to_owned(),
+        settings: values.collect(),
+        ..InPlaceChange::default()
+    }
+}
+
+fn values_after(change: &Change, keys: &[&str]) -> BTreeMap<String, Option<String>> {
+    keys.iter().map(|key| ((*key).to_owned(), change.after.get(*key).cloned())).collect()
+}
+
+/// Returns a refusal at the line of a setting. The caller adds the remedy.
+fn refusal(wanted: &Wanted<'_>, part: &WantedPart, key: &str, what: String) -> CommandError {
+    let line = part.lines.get(key).copied().unwrap_or(part.line);
+    wanted.spec.locate(line, refused(what, String::new()))
+}
+
 pub(crate) fn check(
     operator: &dyn Operator,
     wanted: &Wanted<'_>,
     changes: &Changes<'_>,
 ) -> Result<(), CommandError> {
-    let refusal = |part: &WantedPart, key: &str, what: String, remedy: String| {
-        let line = part.lines.get(key).copied().unwrap_or(part.line);
-        Err(wanted.spec.locate(line, refused(what, remedy)))
-    };
-
     let changed = changes.source.keys();
     for (option, default) in TRAIL_OPTIONS {
         let key = format!("trail.{option}");
         if let Some(trail) = &changes.trail
             && changed.contains(&key)
         {
-            let (value, patch) = match setting(&changes.source.after, &key) {
-                "" => (default.to_owned(), format!("--unset {key}")),
-                value => (shell_word(value), format!("{key}={}", shell_word(value))),
+            let value = changes.source.after.get(&key).map_or(default, String::as_str);
+            let topic_set =
+                format!("highwater topic set {} {option}={}", shell_word(trail), shell_word(value));
+            let change = InPlaceChange {
+                advice: "to change the existing trail,".to_owned(),
+                prerequisite: Some(topic_set),
+                connector: wanted.source.name.clone(),
+                settings: values_after(&changes.source, &[key.as_str()]),
+                ..InPlaceChange::default()
             };
             let what = format!("{key} applies only when the trail is created");
-            let remedy = format!(
-                "first run: highwater topic set {} {option}={value} && highwater connector patch {} {patch}",
-                shell_word(trail),
-                shell_word(&wanted.source.name)
-            );
-            return refusal(&wanted.source, &key, what, remedy);
+            return Err(change.offer(refusal(wanted, &wanted.source, &key, what)));
         }
     }
 
     if changed.iter().any(|key| key == SLOT)
         && let Some(slot) = changes.source.before.as_ref().and_then(|stored| stored.get(SLOT))
     {
+        let change = InPlaceChange {
+            advice: format!(
+                "put {SLOT}: {slot} in the source's settings; or, if you have copied the slot,"
+            ),
+            connector: wanted.source.name.clone(),
+            settings: values_after(&changes.source, &[SLOT]),
+            ..InPlaceChange::default()
+        };
         let what = format!("{SLOT} cannot change, because the position is in the slot {slot}");
-        let remedy = format!(
-            "put {SLOT}: {slot} in the source's settings; or, if you have copied the slot, first run: \
-             highwater connector patch {} {SLOT}={}",
-            shell_word(&wanted.source.name),
-            shell_word(setting(&changes.source.after, SLOT))
-        );
-        return refusal(&wanted.source, SLOT, what, remedy);
+        return Err(change.offer(refusal(wanted, &wanted.source, SLOT, what)));
     }
 
     if changed.iter().any(|key| key.starts_with("topic.creation.")) {
@@ -74,7 +119,7 @@ pub(crate) fn check(
             let what = format!("{BEGIN} applies only to a new destination");
             let remedy =
                 format!("remove {BEGIN}; or, to begin again, give the destination another name");
-            return refusal(part, BEGIN, what, remedy);
+            return Err(refusal(wanted, part, BEGIN, what).remedy(remedy));
         }
     }
     Ok(())

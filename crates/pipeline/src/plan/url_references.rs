@@ -188,8 +188,9 @@ fn another_database(config: &Settings, keys: &[&str]) -> String {
     let name = shell_word(config.get("name").map_or("NAME", String::as_str));
     format!(
         "the URL now names another database than the connector's; restore the URL, or, if the \
-         database has moved, run highwater connector patch {name} {}=VALUE",
-        keys.join("=VALUE ")
+         database has moved, apply the pipeline's file with --in-place. Without a file, set {} in \
+         connector {name}",
+        keys.join(" and ")
     )
 }
 

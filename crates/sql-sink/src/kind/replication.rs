@@ -14,8 +14,8 @@ use highwater_control::host::Permission;
 use highwater_control::internal::Client;
 use highwater_control::kind::internal::{ReceivedTables, SettingChanges, copied_tables};
 use highwater_control::kind::{
-    CutoverLog, CutoverTarget, Draft, SchemaLevel, SinkMatch, Target, TargetCheck, Verifier,
-    VerifyOptions, name_taken, rejected,
+    CutoverLog, CutoverTarget, Draft, SchemaLevel, Settings, SinkMatch, Target, TargetCheck,
+    Verifier, VerifyOptions, name_taken, rejected,
 };
 use highwater_control::operator::Operator;
 use highwater_control::remedy::Choice;
@@ -396,6 +396,10 @@ impl Target for SqlTarget {
 
     fn permissions(&self) -> Vec<Permission> {
         Vec::new()
+    }
+
+    fn address_settings(&self) -> Settings {
+        Settings::from([(SINK_URL.to_owned(), self.endpoint.url(false))])
     }
 
     fn sink_match(&self, sink: &Value) -> SinkMatch {

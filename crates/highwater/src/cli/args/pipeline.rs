@@ -96,6 +96,10 @@ pub(crate) enum PipelineCommand {
         /// --yes does not imply it.
         #[arg(long)]
         set_replica_identity: bool,
+        /// Keep the stored positions through a change that is otherwise refused, such as the new address
+        /// of a database that has moved with its data. --yes does not imply it.
+        #[arg(long, conflicts_with = "recover")]
+        in_place: bool,
         /// Also print what needs no action, such as the lists of tables and of objects that are left out.
         #[arg(long)]
         verbose: bool,

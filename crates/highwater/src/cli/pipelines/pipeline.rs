@@ -68,11 +68,18 @@ async fn perform(
             Report::new(json!(plan), plans::text(&plan) + consent + &plans::preview_text(&plan))
         }
         PipelineCommand::Apply {
-            file, yes, recover, reveal_missing, set_replica_identity, ..
+            file,
+            yes,
+            recover,
+            reveal_missing,
+            set_replica_identity,
+            in_place,
+            ..
         } => {
             let (mut request, spec) = plans::read_file(file)?;
             request.yes = *yes;
             request.set_replica_identity = *set_replica_identity;
+            request.in_place = *in_place;
             if *recover {
                 recover::with_file(api, format, spec.name(), &request, *reveal_missing).await?;
                 // As in `highwater run`, the consent to a recovery must not release what waits for a review.

@@ -1,0 +1,75 @@
+//! Makes the changes that a plan refuses and an operator accepts with `--in-place`, such as the new
+//! address of a database that has moved.
+
+use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
+use highwater_control::error::CommandError;
+use highwater_control::internal::InPlaceChange;
+use highwater_control::server::{configs, url_flag};
+use highwater_control::text::{safe, shell_word};
+use http::Method;
+use serde_json::json;
+
+use super::file::apply_reserved;
+use crate::file::PipelineSpec;
+use crate::model::{Context, listed};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Applies a file. If the request allows it, each refused change is stored, and the file is tried again.
+/// The checks need the stored connectors at their new addresses, so these changes cannot wait for them.
+pub(super) async fn apply(
+    context: Context<'_>,
+    request: &FileRequest,
+    spec: &PipelineSpec,
+) -> Result<PipelinePlan> {
+    let mut stored: Vec<InPlaceChange> = Vec::new();
+    loop {
+        let error = match Box::pin(apply_reserved(context, request, spec)).await {
+            Ok(mut plan) => {
+                if plan.state == PlanState::Unchanged && !stored.is_empty() {
+                    plan.state = PlanState::Applied;
+                }
+                return Ok(plan);
+            }
+            Err(error) => error,
+        };
+
+        match error.details.in_place.clone() {
+            Some(change) if request.in_place && !stored.contains(&change) => {
+                Box::pin(store(context, &change)).await?;
+                stored.push(change);
+            }
+            _ if stored.is_empty() => return Err(with_file_remedy(context, request, error)),
+            _ if error.details.is_unchanged => {
+                return Err(error.kept("the stored pipeline, apart from the changes in place"));
+            }
+            _ => return Err(error),
+        }
+    }
+}
+
+async fn store(context: Context<'_>, change: &InPlaceChange) -> Result<()> {
+    let InPlaceChange { prerequisite, connector, settings, login, .. } = change;
+    let mut patch = settings.clone();
+    patch.extend(login.clone());
+    configs::reconfigure(context.api, Method::PATCH, connector, &json!(patch), false).await?;
+
+    let keys = Vec::from_iter(settings.keys());
+    let mut note = format!("Changed {} of {connector} in place.", listed(&keys));
+    note.extend(prerequisite.iter().map(|it| format!(" That has an effect only with: {it}")));
+    context.api.operator().note(&safe(note));
+    Ok(())
+}
+
+/// Advises `--in-place` if that would end the refusal.
+pub(super) fn with_file_remedy(
+    context: Context<'_>,
+    request: &FileRequest,
+    error: CommandError,
+) -> CommandError {
+    let Some(change) = &error.details.in_place else { return error };
+    let path = if request.path.is_empty() { "FILE".to_owned() } else { shell_word(&request.path) };
+    let command = format!("highwater pipeline apply {path} --in-place{}", url_flag(context.api));
+    let remedy = change.remedy(&command);
+    error.remedy(remedy)
+}
