@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::rules::events::simple_test_event;
 use highwater_connector::{Attempt, ConnectorError, LogRecord, Resender, SideTopics, SinkRecord};
 use jiff::Timestamp;
 use serde_json::json;
@@ -40,6 +41,7 @@ impl ManualSender {
         });
         let body = match self.client.settings.body {
             Body::Row => json!({}),
+            Body::Value if self.client.settings.is_simple => simple_test_event(&id),
             Body::Value => value,
             Body::Record => record,
         };

@@ -24,6 +24,6 @@ pub use kind::{BEGIN, is_event};
 pub use message_key::{
     MESSAGE_KEY, MESSAGE_KEY_KEYS, MessageKeyError, MessageKeys, OrderColumns, is_name_of,
 };
-pub use simple::{SIMPLE, SimpleError, SimpleEvent, SimpleTable, SimpleType};
+pub use simple::{SIMPLE, SimpleError, SimpleEvent, SimpleTable, SimpleType, simple_test_event};
 pub use transition::FilterTransition;
 pub use when::{WHEN, WHEN_KEYS, When, WhenFinding, WhenProblem};

@@ -8,7 +8,7 @@ mod table;
 pub(super) mod tests;
 mod value;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use self::table::SimpleTable;
 use self::table::{Cells, ChangeRows, SimpleColumn};
@@ -182,6 +182,15 @@ impl SimpleTable {
         }
         Some(changed)
     }
+}
+
+/// Returns the event of a test request, which concerns no table.
+pub fn simple_test_event(id: &str) -> Value {
+    json!({
+        "version": 1, "id": id, "operation": "test", "schema": null, "table": null, "key": null,
+        "row": null, "old": null, "changed": null, "omitted": [], "old_omitted": [],
+        "committed_at": null, "transaction": null,
+    })
 }
 
 /// Returns true unless the source has left a value out of the new row because it stayed the same.
