@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::events::{WHEN, When};
+use highwater_cdc::rules::events::{WHEN, When, outbox};
 use highwater_control::kind::Settings;
 use serde_json::Value;
 
@@ -28,13 +28,22 @@ pub(crate) struct EventKey {
 }
 
 /// The keys. Each is also in `DESTINATION_KEYS` and in the JSON Schema.
-pub(crate) const EVENT_KEYS: &[EventKey] = &[EventKey {
-    key: WHEN,
-    setting: WHEN,
-    needs_events: true,
-    is_for_streams: true,
-    read: read_when,
-}];
+pub(crate) const EVENT_KEYS: &[EventKey] = &[
+    EventKey {
+        key: WHEN,
+        setting: WHEN,
+        needs_events: true,
+        is_for_streams: true,
+        read: read_when,
+    },
+    EventKey {
+        key: outbox::SETTING,
+        setting: outbox::SETTING,
+        needs_events: true,
+        is_for_streams: false,
+        read: super::outbox::read,
+    },
+];
 
 /// The keys that a destination has, each with its setting's value and its line.
 #[derive(Clone, Default)]

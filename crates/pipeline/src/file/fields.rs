@@ -34,6 +34,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "topics",
     "format",
     "when",
+    "outbox",
 ];
 
 /// Words that people write for a key.
@@ -252,7 +253,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
         ("topics", members.word("topics")?),
         ("format", members.choice("format", &["debezium", "row"])?),
     ];
-    let destination = DestinationSpec {
+    let mut destination = DestinationSpec {
         key,
         of_kind: of_kind.into_iter().filter_map(|(key, text)| Some((key, text?))).collect(),
         name: members.word("name")?,
@@ -266,6 +267,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
         stream: members.0.remove("stream").map(stream).transpose()?,
         part: part(line, &subject, &mut members)?,
     };
+    destination.select_outbox_table()?;
 
     let PartSpec { url, settings, .. } = &destination.part;
     match (url, &destination.stream) {

@@ -10,6 +10,7 @@ mod batch;
 pub(crate) mod events;
 mod fields;
 mod mask;
+mod outbox;
 mod reach;
 pub(crate) mod shape;
 mod shell_variables;

@@ -4,9 +4,12 @@
 //! express exactly goes into `settings`. In this file, `rest` holds the settings that no member has
 //! taken yet.
 
+use std::collections::BTreeSet;
+
 use highwater_api::build;
 use highwater_cdc::defaults;
 use highwater_cdc::internal::DROPPED_EXCLUSIONS;
+use highwater_cdc::rules::events::outbox::{self, message::PREFIXES_KEY};
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::{UrlForm, mask_url_passwords, patterns, url_passwords};
 use highwater_control::connector::PASSWORD;
@@ -57,6 +60,11 @@ pub(crate) fn spec(
     for member in &pipeline.members {
         let mut destination = exporter.destination(member);
         destination.key.clone_from(&member.key);
+        // The key `outbox` selects its table.
+        if let Some((table, spelling)) = destination.outbox_table().zip(spelling.as_ref()) {
+            let pattern = spelling.table(&table.value);
+            destination.part.selection.tables.pop_if(|last| spelling.table(&last.value) == pattern);
+        }
         if spec.part_name(&destination) != member.stored.name {
             destination.name = Some((&*member.stored.name).into());
         }
@@ -68,6 +76,12 @@ pub(crate) fn spec(
     if spelling.is_some() && !members.is_empty() && members.iter().all(|it| it.kind == Kind::Copy) {
         spec.source.settings.retain(|key, text| key != COMPRESSION || text.value != CODEC);
     }
+
+    let outboxes = members.iter().map(|it| setting(&it.stored.shown, outbox::SETTING));
+    let prefixes = Vec::from_iter(outboxes.filter_map(outbox::prefix_of).collect::<BTreeSet<_>>());
+    spec.source
+        .settings
+        .retain(|key, text| key != PREFIXES_KEY || text.value != prefixes.join(","));
 
     let mut modes = spec.destinations.iter().filter_map(|it| it.mode.as_ref());
     if spelling.is_some() && modes.any(|mode| mode.value == "events") {

@@ -1,17 +1,19 @@
 //! Derives the settings of a pipeline's parts from its file. No I/O but for the resolution of
 //! references and paths.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::build;
+use highwater_cdc::rules::events::outbox::{self, message::PREFIXES_KEY};
 use highwater_cdc::rules::shape::{self, mask_key_id};
 use highwater_connector::{RECOVERY_POLICY, UrlForm};
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::TARGET_PASSWORD;
 use highwater_control::error::CommandError;
-use highwater_control::kind::{DestinationRequest, Settings, TargetKind};
+use highwater_control::kind::{DestinationRequest, Settings, TargetKind, setting};
 use highwater_control::login::Login;
 use highwater_control::text::plain;
+use highwater_verify::Engine;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{TrailReader, of_new_source};
@@ -135,6 +137,8 @@ impl<'a> Wanted<'a> {
             }
             destinations.push(wanted);
         }
+
+        reader.outbox_prefixes(&mut source, &destinations)?;
 
         let endpoint = reader.spelling.as_ref().and_then(|it| it.endpoint.as_ref());
         let engine = endpoint.map(|it| it.engine);
@@ -317,6 +321,44 @@ impl<'a> SettingsDeriver<'a, '_> {
             self.event_key(&mut wanted, event_key)?;
         }
         Ok(wanted)
+    }
+
+    /// Lets the source write to its trail the messages that the outboxes ask for, and no others.
+    fn outbox_prefixes(
+        &self,
+        source: &mut WantedPart,
+        destinations: &[WantedDestination<'_>],
+    ) -> Result<()> {
+        let is_postgres = match &self.spelling {
+            Some(spelling) => {
+                spelling.endpoint.as_ref().is_some_and(|it| it.engine == Engine::Postgres)
+            }
+            None => setting(&source.keys, CLASS).to_lowercase().contains("postgres"),
+        };
+
+        let mut prefixes = BTreeSet::new();
+        for WantedDestination { part, .. } in destinations {
+            let Some(prefix) = outbox::prefix_of(setting(&part.keys, outbox::SETTING)) else {
+                continue;
+            };
+            if !is_postgres {
+                let line = part.lines.get(outbox::SETTING).copied().unwrap_or(part.line);
+                let cause = "an outbox of messages needs a PostgreSQL source";
+                return Err(self.spec.mistake(line, cause, "write outbox: {table: NAME}"));
+            }
+            prefixes.insert(prefix);
+        }
+
+        if prefixes.is_empty() {
+            source.clear_unless_given(&[PREFIXES_KEY]);
+            return Ok(());
+        }
+
+        // The file can list further prefixes, for sinks outside the pipeline.
+        let given = setting(&source.keys, PREFIXES_KEY).split(',').map(str::trim);
+        prefixes.extend(given.filter(|prefix| !prefix.is_empty()).map(str::to_owned));
+        source.keys.insert(PREFIXES_KEY.to_owned(), Vec::from_iter(prefixes).join(","));
+        Ok(())
     }
 
     /// Turns one key of a destination of events into its setting, or clears that.
