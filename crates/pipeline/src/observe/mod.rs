@@ -15,3 +15,4 @@ mod shape;
 mod state;
 pub(crate) mod stored_copy;
 pub(crate) mod topics;
+mod triggers;

@@ -62,6 +62,7 @@ impl Checks<'_> {
         let mut unmet = UnmetNeeds::default();
         Box::pin(self.check_old_rows(changes, &mut unmet)).await?;
         Box::pin(self.check_whole_rows(changes, &mut unmet)).await?;
+        Box::pin(self.check_triggers(changes, &mut unmet)).await?;
         Ok(unmet)
     }
 

@@ -10,6 +10,7 @@
 //! | `overlap` | whether two copies would write one table |
 //! | `effects` | what a change reads, reveals and stops |
 //! | `shape` | the same for `where`, `columns`, `mask` and `rename`, and what they would break |
+//! | `events` | the settings of a webhook of events, and the consent to change its events |
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
 //! | `unmet_needs` | what an operator must change in the source, so that it logs the rows that destinations need |
 //! | `options`, `overwrite` | which choices apply to a copy |
@@ -26,6 +27,7 @@ pub(crate) mod defaults;
 pub(crate) mod described;
 pub(crate) mod direct;
 pub(crate) mod effects;
+pub(crate) mod events;
 pub(crate) mod exclusions;
 pub(crate) mod export;
 pub(crate) mod fixed_settings;

@@ -23,6 +23,8 @@ pub(crate) enum RowNeed {
     CopyRules,
     /// A webhook replaces each document with the new row.
     WholeRows,
+    /// `update of` in a `when` compares old values with new ones.
+    ChangedColumns,
 }
 
 impl RowNeed {
@@ -40,6 +42,10 @@ impl RowNeed {
                 "{destination} replaces each document with a row, but updates of {tables} can omit \
                  unchanged values, which the receiver would lose"
             ),
+            Self::ChangedColumns => format!(
+                "`when` of {destination} must know which columns an update changes, but the source \
+                 does not log the old rows of {tables}"
+            ),
         }
     }
 
@@ -47,6 +53,7 @@ impl RowNeed {
     const fn alternative(self) -> &'static str {
         match self {
             Self::Filter | Self::CopyRules => "test only key columns",
+            Self::ChangedColumns => "write update without of",
             Self::WholeRows => "set http.method=PATCH for a receiver that keeps omitted values",
         }
     }

@@ -228,6 +228,18 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
         destination.overwrite = true;
     }
 
+    // A webhook of events has had its first rows, and must not get them again.
+    let mut had_first_rows = Vec::new();
+    for destination in &mut spec.destinations {
+        let settings = &mut destination.part.settings;
+        if destination.mode.as_ref().is_some_and(|it| it.value == "events")
+            && settings.get("begin").is_some_and(|it| it.value.eq_ignore_ascii_case("snapshot"))
+        {
+            settings.remove("begin");
+            had_first_rows.push(destination.key.clone());
+        }
+    }
+
     spec.source.settings.insert(RECOVERY_GAP.to_owned(), "true".into());
     let send = async |action: &str, spec: &PipelineSpec| {
         let mut request = file.clone();
@@ -263,7 +275,14 @@ pub async fn take_over_file(api: &dyn Server, file: &FileRequest, consent: Conse
     }
 
     wait_for_first_snapshots(api, spec.name()).await?;
-    send("apply", &PipelineSpec::read(&file.text, &file.path)?).await?;
+    let spec = PipelineSpec::read(&file.text, &file.path)?;
+    for destination in spec.destinations.iter().filter(|it| had_first_rows.contains(&it.key)) {
+        // A file cannot change the start of a stored destination.
+        let begin = destination.part.settings.get("begin").map(|it| it.value.as_str());
+        patch(api, &spec.part_name(destination), json!({ "begin": begin })).await?;
+    }
+
+    send("apply", &spec).await?;
     let is_events = |it: &&DestinationSpec| it.mode.as_ref().is_some_and(|it| it.value == "events");
     for webhook in spec.destinations.iter().filter(is_events) {
         // Without an offset, the webhook still needs the setting of `begin_before_gaps`.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_access::Sight;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, DedupState};
+use highwater_cdc::rules::events::When;
 use highwater_cdc::rules::shape::TrailShaper;
 use highwater_cdc::rules::{Aliases, Rules};
 use highwater_kafka::{KafkaError, ReadRecord, TopicDescription};
@@ -34,6 +35,7 @@ pub(crate) struct StreamContext {
     pub(crate) partitions: i32,
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
+    pub(crate) when: Arc<When>,
     pub(super) shaper: Option<Arc<TrailShaper>>,
     /// Whether a record that cannot be shaped becomes a gap.
     pub(super) sends_shape_gaps: bool,
@@ -70,15 +72,18 @@ impl StreamContext {
     ) -> Self {
         let needs_aliases = !resource.masks.is_empty()
             || !resource.rules.is_empty()
+            || !resource.when.is_empty()
             || !resource.shape.is_empty()
             || resource.encoding().typed_values
             || shard.is_some();
         Self {
             aliases: needs_aliases.then(|| Arc::new(aliases)),
             rules: Arc::new(resource.rules.clone()),
+            when: Arc::new(resource.when.clone()),
             counts: resource.reads_trail()
                 && (resource.require_grants
                     || !resource.rules.is_empty()
+                    || !resource.when.is_empty()
                     || !resource.shape.is_empty()
                     || shard.is_some()),
             shard,
@@ -109,6 +114,7 @@ impl StreamContext {
             contract: ContractHash::of(&encoding),
             encoding: Arc::new(encoding),
             rules: Arc::default(),
+            when: Arc::default(),
             shaper: None,
             sends_shape_gaps: true,
             counts: false,
@@ -133,10 +139,15 @@ impl StreamContext {
     /// counts as received even if the rules exclude it, so that the error is raised.
     pub(crate) fn shows(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
         self.redaction.shows(change)
-            && (self.rules.show(change, self.aliases_of(change).as_deref())
+            && (self.selects(change)
                 || self.ungranted_test(change).is_some()
                 || self.fails_at_schema_change(record, change))
             && self.has_part(record, change)
+    }
+
+    fn selects(&self, change: &ChangeEvent<'_>) -> bool {
+        let aliases = self.aliases_of(change);
+        self.rules.show(change, aliases.as_deref()) && self.when.show(change, aliases.as_deref())
     }
 
     /// Returns true if the shape and the shard leave something of a change. One that ends the

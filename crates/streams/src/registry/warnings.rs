@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::rules::events::WhenProblem;
 use highwater_cdc::rules::{LateColumns, OldValues, Review, RowVersions, SourceCatalog, Warning};
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use tokio::sync::Mutex;
@@ -102,6 +103,7 @@ impl Checker {
             }
         }
 
+        found.extend(self.when_warnings(resource, schemas, config).await);
         let of_shape = shape_warnings(resource, schemas).await.unwrap_or_default();
         for what in of_shape.general {
             found.push(Warning::new(Warning::UNMATCHED, what));
@@ -116,6 +118,37 @@ impl Checker {
 
         *self.latest.lock() = LatestCheck { started, warnings: coded };
         found
+    }
+
+    /// Checks `when` against the table descriptions, and against the old values that the source logs.
+    async fn when_warnings(
+        &self,
+        resource: &Resource,
+        schemas: &SchemaCache,
+        config: &StreamsConfig,
+    ) -> Vec<Warning> {
+        if resource.when.is_empty() {
+            return Vec::new();
+        }
+        let source = resource.source();
+        let Ok(Some(tables)) = schemas.tables_of(&source).await else { return Vec::new() };
+
+        let mut partial = Some(Vec::new());
+        if resource.when.needs_old_values() {
+            let question = async { (config.old_values_of)(source.topic.clone()).await };
+            partial = self.old_values.get(question).await;
+        }
+
+        let mut warnings = Vec::from_iter(partial.is_none().then(Warning::unanswered));
+        let lacks_old_rows = |table: &str| partial.iter().flatten().any(|it| it.table == table);
+        for finding in resource.when.findings(&tables, &lacks_old_rows) {
+            let code = match finding.problem {
+                WhenProblem::NoOldValues(_) => Warning::UNDECIDABLE,
+                WhenProblem::UnknownTable | WhenProblem::UnknownColumn => Warning::UNMATCHED,
+            };
+            warnings.push(Warning::new(code, finding.what));
+        }
+        warnings
     }
 
     /// Returns the table versions of the rows in the trail. This searches the stream's topic, so only

@@ -8,6 +8,7 @@ pub(crate) mod encoding;
 pub(crate) mod metafields;
 pub(crate) mod qos;
 
+use highwater_cdc::rules::events::{WHEN, When};
 use highwater_cdc::rules::fields::{Fields, Problem};
 use highwater_cdc::rules::shape::{DestinationShape, ShapeSpec};
 use highwater_cdc::rules::{Masks, Rules};
@@ -45,6 +46,8 @@ pub(crate) struct Resource {
     pub(crate) cloud_events_format: bool,
     #[serde(skip_serializing_if = "Rules::is_empty")]
     pub(crate) rules: Rules,
+    #[serde(skip_serializing_if = "When::is_empty")]
+    pub(crate) when: When,
     /// True if a reader receives only the tables and columns that it has been granted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) require_grants: bool,
@@ -107,6 +110,7 @@ impl Resource {
             tcp_keep_alive_timeout: fields.integer("tcpKeepAliveTimeout", 1..=10_800, 120),
             cloud_events_format: fields.flag("cloudEventFormat", cloud_events),
             rules: Rules::parse(&mut fields),
+            when: when(&mut fields),
             require_grants: fields.flag("requireGrants", false),
             masks: Masks::parse(&mut fields),
             shape: shape(&mut fields),
@@ -119,6 +123,14 @@ impl Resource {
                 "requireGrants",
                 "requires source.trail: a tombstone does not identify its table",
             );
+        }
+        if !resource.when.is_empty() && !resource.reads_trail() {
+            fields.wrong(WHEN, "requires source.trail, where a change of a key is one update");
+        }
+        if resource.when.needs_old_values() && resource.require_grants {
+            let why = "cannot have update of with requireGrants, because it would show readers that \
+                       a column which they cannot read has changed";
+            fields.wrong(WHEN, why);
         }
         resource.check_shape(&mut fields);
 
@@ -181,6 +193,7 @@ impl Resource {
         let is_plain = self.rules.is_empty() && !self.cloud_events_format;
         let with_rules =
             if is_plain { plain } else { plain.and(&(&self.rules, self.cloud_events_format)) };
+        let with_rules = if self.when.is_empty() { with_rules } else { with_rules.and(&self.when) };
         if self.is_restricted() {
             with_rules.and(&(self.masks.as_required(), self.require_grants))
         } else {
@@ -206,6 +219,11 @@ impl Resource {
 /// Returns all problems in one message.
 pub fn complete_definition(definition: &Value) -> Result<Value, String> {
     Resource::parse(definition).map(|it| it.to_json()).map_err(|all| Problem::summary(&all))
+}
+
+fn when(fields: &mut Fields<'_>) -> When {
+    let Some(value) = fields.get(WHEN) else { return When::default() };
+    When::parse(&value.to_string()).inspect_err(|why| fields.wrong(WHEN, why)).unwrap_or_default()
 }
 
 fn shape(fields: &mut Fields<'_>) -> ShapeSpec {

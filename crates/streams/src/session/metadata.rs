@@ -58,7 +58,7 @@ pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
 
     let filters = [
         context.rules.filters_values().then_some("values"),
-        context.rules.filters_changes().then_some("changes"),
+        (context.rules.filters_changes() || !context.when.is_empty()).then_some("changes"),
     ];
     if filters.iter().any(Option::is_some) {
         record["filters"] = filters.into_iter().flatten().collect();

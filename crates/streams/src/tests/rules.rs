@@ -55,6 +55,16 @@ fn included_and_not_excluded_records_are_delivered() {
 }
 
 #[test]
+fn when_is_stored_and_changes_the_contract() {
+    let with_when =
+        |when: Value| Resource::parse(&json!({"source": {"trail": TRAIL}, "when": when}));
+    let resource = with_when(json!({"orders": "insert, update of state"})).unwrap();
+    assert_eq!(Resource::parse(&resource.to_json()).as_ref(), Ok(&resource));
+    assert_ne!(resource.contract(), with_when(json!({})).unwrap().contract());
+    assert!(with_when(json!({"orders": "upsert"})).is_err());
+}
+
+#[test]
 fn uncertain_match_is_delivered() {
     let open = json!({"columnValues": {"state": ["open"]}});
     assert_eq!(shown(&[("include", open.clone())]), "open pays blind gone truncate ddl");

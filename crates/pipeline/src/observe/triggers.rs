@@ -1,0 +1,81 @@
+//! Checks a destination's new `when` against the source's catalog. The entries that are already stored
+//! are not checked: they follow tables and columns that were renamed since.
+
+use highwater_cdc::rules::events::{WHEN, When, WhenFinding, WhenProblem};
+use highwater_cdc::rules::{DescribedTable, SourceCatalog};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, setting};
+
+use super::checks::Checks;
+use crate::plan::changes::{Changes, DestinationChange};
+use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Returns the `when` of a sink or a stream. The part's own check reports an invalid one.
+fn stored_when(config: &Settings) -> When {
+    When::parse(setting(config, WHEN)).unwrap_or_default()
+}
+
+/// Returns the entries of a destination's `when` that name other tables or columns than before.
+fn new_entries(DestinationChange { change, .. }: &DestinationChange<'_>) -> Vec<String> {
+    let earlier = change.before.as_ref().map(stored_when).unwrap_or_default();
+    let when = stored_when(&change.after);
+    let new = when.tables().filter(|entry| earlier.tables().all(|other| other != *entry));
+    new.map(|(table, _)| table.to_owned()).collect()
+}
+
+impl Checks<'_> {
+    /// Fails at a name that the source lacks. Adds the old values that `update of` needs to `unmet`.
+    pub(super) async fn check_triggers(
+        &self,
+        changes: &Changes<'_>,
+        unmet: &mut UnmetNeeds,
+    ) -> Result<()> {
+        if changes.destinations.iter().all(|destination| new_entries(destination).is_empty()) {
+            return Ok(());
+        }
+
+        let source = &changes.source.after;
+        let Some(catalog) = self.rule_catalog(source).await? else { return Ok(()) };
+        for destination in &changes.destinations {
+            unmet.add(source, self.trigger_need(destination, &catalog)?);
+        }
+        Ok(())
+    }
+
+    fn trigger_need<'c>(
+        &self,
+        destination: &'c DestinationChange<'_>,
+        catalog: &'c SourceCatalog,
+    ) -> Result<UnmetNeed<'c>> {
+        let spec = destination.wanted.spec;
+        let line = spec.events.get(WHEN).map_or(spec.part.line, |text| text.line);
+        let new = new_entries(destination);
+        let lacks_old_rows = |table: &str| catalog.old_values.iter().any(|it| it.table == table);
+        let mut findings =
+            stored_when(&destination.change.after).findings(&described(catalog), &lacks_old_rows);
+        findings.retain(|finding| new.contains(&finding.table));
+
+        let mut tables = Vec::new();
+        for WhenFinding { problem, what, .. } in findings {
+            let WhenProblem::NoOldValues(table) = problem else {
+                let cause = format!("in {}, {what}", spec.key);
+                let suggestion = "correct the name, or let the source capture it";
+                return Err(self.wanted.spec.mistake(line, cause, suggestion));
+            };
+            tables.extend(catalog.old_values.iter().find(|it| it.table == table));
+        }
+        Ok(UnmetNeed { destination: &spec.key, line, need: RowNeed::ChangedColumns, tables })
+    }
+}
+
+/// Returns the catalog's tables, each also under the names of its partitioned parents.
+fn described(catalog: &SourceCatalog) -> Vec<DescribedTable> {
+    let mut tables = catalog.described();
+    for table in &mut tables {
+        let parents = catalog.parents.get(&table.description.table).into_iter().flatten();
+        table.aliases.parents.extend(parents.cloned());
+    }
+    tables
+}

@@ -1,0 +1,165 @@
+//! The settings that a webhook of events gets without its file naming them, and the consent that a
+//! change of its events needs. No I/O.
+
+use highwater_api::lifecycle::{Effect, PlanStep};
+use highwater_cdc::rules::events::{BEGIN, WHEN};
+use highwater_control::kind::{Settings, setting};
+
+use super::changes::{Change, DestinationChange};
+use super::effects::step;
+use super::shape::settings::stored_shape;
+use crate::file::PipelineSpec;
+use crate::webhook::WEBHOOK_MODE;
+
+/// The setting that decides whether an update which crosses a `where` stays an update.
+const VERSION: &str = "http.events.version";
+const REWRITES_UPDATES: &str = "1";
+const KEEPS_UPDATES: &str = "2";
+
+/// The setting with which a webhook of events sends each table's first snapshot. `begin` cannot decide
+/// that, because a copy that becomes a webhook of events has `snapshot` too.
+const SENDS_SNAPSHOT: &str = "http.events.snapshot";
+
+fn has_value(config: &Settings, key: &str, value: &str) -> bool {
+    setting(config, key).trim().eq_ignore_ascii_case(value)
+}
+
+fn is_events(config: &Settings) -> bool {
+    has_value(config, WEBHOOK_MODE, "events")
+}
+
+/// Returns true if a webhook sends an update that crosses its `where` as an insert or a delete.
+fn rewrites_updates(config: &Settings) -> bool {
+    is_events(config)
+        && stored_shape(config).has_filters()
+        && !has_value(config, VERSION, KEEPS_UPDATES)
+}
+
+/// Returns the settings that a new webhook with this configuration needs besides.
+pub(crate) fn of_new_webhook(config: &Settings) -> Settings {
+    let mut added = Settings::new();
+    if rewrites_updates(config) {
+        added.insert(VERSION.to_owned(), KEEPS_UPDATES.to_owned());
+    }
+    if is_events(config) && has_value(config, BEGIN, "snapshot") {
+        added.insert(SENDS_SNAPSHOT.to_owned(), "true".to_owned());
+    }
+
+    added.retain(|key, _| !config.contains_key(key));
+    added
+}
+
+/// Completes the settings of a new or stored webhook.
+pub(crate) fn complete(spec: &PipelineSpec, Change { before, after }: &mut Change) {
+    let Some(before) = before else {
+        let added = of_new_webhook(after);
+        after.extend(added);
+        return;
+    };
+
+    if is_events(before) && !is_events(after) {
+        after.remove(SENDS_SNAPSHOT);
+    }
+
+    // Only somebody who applies a file can consent to another form of the receiver's events.
+    let can_ask = !spec.is_edit && !spec.is_unattended;
+    if after.contains_key(VERSION) {
+        // An export spells out the default, which must not restart the webhook.
+        if rewrites_updates(before) && rewrites_updates(after) && !before.contains_key(VERSION) {
+            after.retain(|key, value| key != VERSION || value != REWRITES_UPDATES);
+        }
+    } else if rewrites_updates(after) && (can_ask || !rewrites_updates(before)) {
+        after.insert(VERSION.to_owned(), KEEPS_UPDATES.to_owned());
+    }
+}
+
+/// Returns the steps that change the events of a stored sink, and so need consent.
+pub(crate) fn steps(
+    DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+) -> Vec<PlanStep> {
+    let Change { before: Some(before), after } = change else { return Vec::new() };
+    let key = &wanted.spec.key;
+    let part = &wanted.part.name;
+    let mut steps = Vec::new();
+
+    if rewrites_updates(before) && is_events(after) && has_value(after, VERSION, KEEPS_UPDATES) {
+        let sentence = format!(
+            "Stop sending {key} an insert or a delete when an update enters or leaves its where. It \
+             gets an update with a null row instead. To keep the present form, give it the setting \
+             {VERSION}: {REWRITES_UPDATES}."
+        );
+        steps.push(step(Effect::Stop, part, vec![VERSION.to_owned()], sentence));
+    }
+
+    let when = setting(after, WHEN);
+    if wanted.spec.stream.is_none() && !when.is_empty() && when != setting(before, WHEN) {
+        let sentence = format!("Stop sending {key} the changes that its new when leaves out.");
+        steps.push(step(Effect::Stop, part, vec![WHEN.to_owned()], sentence));
+    }
+    steps
+}
+
+/// Changes the `rest` of an exported webhook's settings, so that its file implies the `stored` ones.
+pub(crate) fn export(stored: &Settings, rest: &mut Settings) {
+    if !is_events(stored) {
+        return;
+    }
+
+    if rewrites_updates(stored) {
+        rest.insert(VERSION.to_owned(), REWRITES_UPDATES.to_owned());
+    } else if stored_shape(stored).has_filters() {
+        rest.remove(VERSION);
+    }
+
+    if has_value(stored, SENDS_SNAPSHOT, "true") && has_value(stored, BEGIN, "snapshot") {
+        rest.remove(SENDS_SNAPSHOT);
+        rest.insert(BEGIN.to_owned(), setting(stored, BEGIN).to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILTER: (&str, &str) = ("shape", r#"{"t":{"where":"a = 1"}}"#);
+
+    fn webhook(more: &[(&str, &str)]) -> Settings {
+        let settings = more.iter().chain(&[(WEBHOOK_MODE, "events")]);
+        settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    fn completed(spec: &PipelineSpec, before: Option<&Settings>, after: &Settings) -> Settings {
+        let mut change = Change { before: before.cloned(), after: after.clone() };
+        complete(spec, &mut change);
+        change.after
+    }
+
+    #[test]
+    fn only_an_attended_apply_changes_the_form_of_a_stored_webhook() {
+        let applied = PipelineSpec::default();
+        let edit = PipelineSpec { is_edit: true, ..PipelineSpec::default() };
+        let unattended = PipelineSpec { is_unattended: true, ..PipelineSpec::default() };
+        let plain = webhook(&[]);
+        let released = webhook(&[FILTER]);
+        let current = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
+
+        assert_eq!(completed(&applied, Some(&released), &released), current);
+        assert_eq!(completed(&edit, Some(&released), &released), released);
+        assert_eq!(completed(&unattended, Some(&released), &released), released);
+        assert_eq!(completed(&unattended, Some(&plain), &released), current);
+        assert_eq!(completed(&unattended, None, &released), current);
+        assert_eq!(completed(&applied, Some(&plain), &plain), plain);
+
+        let mut exported = released.clone();
+        export(&released, &mut exported);
+        assert_eq!(completed(&applied, Some(&released), &exported), released);
+    }
+
+    #[test]
+    fn only_a_new_webhook_gets_the_current_rows() {
+        let spec = PipelineSpec::default();
+        let wanted = webhook(&[(BEGIN, "snapshot")]);
+        assert!(completed(&spec, None, &wanted).contains_key(SENDS_SNAPSHOT));
+        assert!(!completed(&spec, Some(&wanted), &wanted).contains_key(SENDS_SNAPSHOT));
+    }
+}
