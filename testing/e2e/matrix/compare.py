@@ -119,12 +119,12 @@ class Due:
 
 
 def due(rule: Rule, change: Change, is_optional: bool) -> Due | None:
-    """Returns the event of a change. A row that enters a filter is inserted, and one that leaves it is deleted."""
+    """Returns the event of a change. An update that leaves a filter stays an update, without its new row."""
     before = rule.shape(change.table, change.columns, change.before)
     after = rule.shape(change.table, change.columns, change.after)
     if before is None and after is None:
         return None
-    operation = "d" if after is None else "c" if before is None else "u"
+    operation = "d" if change.after is None else "c" if change.before is None else "u"
     unchanged = frozenset(name for name, _ in (before or {}).items() & (after or {}).items())
     return Due(RowEvent(rule.target_name(change.table), str(change.key), operation, after), unchanged, is_optional)
 
@@ -135,21 +135,22 @@ def polled_dues(
     """Returns the events of a source that polls. Each change is paired with whether it may be missed.
 
     A poll sees only a row's present version, so only its last event is due, and an insert looks like an update. Without
-    old values, any change of a row outside the filter can arrive as a delete. A table is polled once the file names it.
+    old values, any change of a row outside the filter can arrive with only its key. A table is polled once it is named.
     A poll can follow DDL, or precede the next read of the dictionary, so a row may have any `recent` change's columns.
     """
     dues: list[Due] = []
     last = {}
     for change, is_optional in changes:
-        delete = RowEvent(rule.target_name(change.table), str(change.key), "d", None)
+        operation = "d" if change.after is None else "u"
+        key_only = RowEvent(rule.target_name(change.table), str(change.key), operation, None)
         if logged := due(rule, change, True):
-            last[delete.table, delete.key] = len(dues), is_optional or change.is_of_new_table
+            last[key_only.table, key_only.key] = len(dues), is_optional or change.is_of_new_table
 
         altered = []
         for columns in {model.tables[change.table].columns, *(it.columns for it in recent if it.table == change.table)}:
             row = change.after and {it.id: it.default for it in columns} | change.after
             altered.append(rule.shape(change.table, columns, row))
-        dues.append(Due(as_polled(logged.event) if logged else delete, frozenset(), True, tuple(altered)))
+        dues.append(Due(as_polled(logged.event) if logged else key_only, frozenset(), True, tuple(altered)))
 
     for index, is_optional in last.values():
         dues[index] = replace(dues[index], is_optional=is_optional)

@@ -140,13 +140,14 @@ class Events(unittest.TestCase):
         self.events = [each.event for each in self.due]
 
     def test_a_row_leaves_and_enters_a_filter(self):
-        self.assertEqual([each.operation for each in self.events], ["u", "d", "c"])
+        self.assertEqual([each.operation for each in self.events], ["u", "u", "u"])
+        self.assertEqual([each.after is None for each in self.events], [False, True, False])
         self.assertEqual(compare.event_faults(self.due, self.events), [])
 
     def test_a_lost_repeated_reordered_or_invented_event_is_found(self):
-        update, delete, insert = self.events
+        update, left, entered = self.events
         invented = RowEvent(WHERE.items, "2", "d", None)
-        for found in [update, insert], [update, *self.events], [delete, update, insert], [*self.events, invented]:
+        for found in [update, entered], [update, *self.events], [left, update, entered], [*self.events, invented]:
             self.assertTrue(compare.event_faults(self.due, found), found)
 
     def test_an_announced_gap_excuses_only_missing_events(self):
@@ -155,8 +156,13 @@ class Events(unittest.TestCase):
         self.assertTrue(compare.event_faults(optional, self.events[::-1]))
 
     def test_an_event_that_is_due_may_equal_an_earlier_optional_one(self):
-        delete = self.due[1]
-        self.assertEqual(compare.event_faults([replace(delete, is_optional=True), delete], [delete.event]), [])
+        left = self.due[1]
+        self.assertEqual(compare.event_faults([replace(left, is_optional=True), left], [left.event]), [])
+
+    def test_an_update_that_arrives_as_a_delete_or_an_insert_is_found(self):
+        update, left, entered = self.events
+        for found in [update, replace(left, operation="d"), entered], [update, left, replace(entered, operation="c")]:
+            self.assertTrue(compare.event_faults(self.due, found), found)
 
     def test_only_an_unchanged_value_may_be_omitted(self):
         update = self.events[0]
@@ -176,7 +182,7 @@ class PolledEvents(unittest.TestCase):
         self.events = [each.event for each in self.due]
 
     def test_every_version_but_the_last_may_be_missed(self):
-        self.assertEqual([each.operation for each in self.events], ["u", "d", "d", "u"])
+        self.assertEqual([each.operation for each in self.events], ["u"] * 4)
         for found in self.events, self.events[-1:]:
             self.assertEqual(compare.event_faults(self.due, found), [])
 

@@ -20,7 +20,9 @@ use crate::execute::webhooks::{is_unauthorized, test_failure};
 use crate::membership::webhook_name;
 use crate::model::intent::{DestinationIntent, PartIntent};
 use crate::model::pipeline::Kind;
+use crate::model::settings_of;
 use crate::plan::defaults::webhook_begin;
+use crate::plan::events::of_new_webhook;
 use crate::webhook::{
     Address, NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_MODE as MODE, WEBHOOK_RULES as RULES,
     WEBHOOK_SECRET as SECRETS, WEBHOOK_URL as URL, has_mode, starts_deleting_collection,
@@ -214,6 +216,14 @@ impl Webhook {
             let begin = request.begin.as_deref().filter(|it| matches!(*it, "earliest" | "now"));
             let default = webhook_begin(config[MODE].as_str().unwrap_or_default(), is_trail_new);
             config["begin"] = begin.unwrap_or(default).into();
+        }
+
+        if stored.is_none() {
+            for (key, value) in of_new_webhook(&settings_of(&config)) {
+                if Client::new(api).plugin_has_key("HttpSink", &key).await {
+                    config[key] = value.into();
+                }
+            }
         }
 
         let generated_secret = config[SECRETS].is_null().then(generate_secret).transpose()?;

@@ -32,6 +32,7 @@ impl Checks<'_> {
         changes: &Changes<'_>,
         unmet: &mut UnmetNeeds,
     ) -> Result<()> {
+        changes.destinations.iter().try_for_each(|it| self.refuse_polled_writes(changes, it))?;
         if changes.destinations.iter().all(|destination| new_entries(destination).is_empty()) {
             return Ok(());
         }
@@ -42,6 +43,23 @@ impl Checks<'_> {
             unmet.add(source, self.trigger_need(destination, &catalog)?);
         }
         Ok(())
+    }
+
+    /// Fails if a trigger would silently lose the changes that ServiceNow reports as another operation.
+    fn refuse_polled_writes(
+        &self,
+        changes: &Changes<'_>,
+        DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+    ) -> Result<()> {
+        let is_polled = changes.source.after.keys().any(|key| key.starts_with("snow."));
+        if !is_polled || !stored_when(&change.after).needs_every_write() {
+            return Ok(());
+        }
+
+        let line = wanted.spec.events.get(WHEN).map_or(wanted.part.line, |text| text.line);
+        let cause = "the source sees only a row's present version, so when can tell neither an insert \
+                     from an update, nor which columns have changed";
+        Err(self.wanted.spec.mistake(line, cause, "write insert and update together, without of"))
     }
 
     fn trigger_need<'c>(
@@ -70,9 +88,12 @@ impl Checks<'_> {
     }
 }
 
-/// Returns the catalog's tables, each also under the names of its partitioned parents.
+/// Returns the catalog's tables without their excluded columns, each also under the names of its partitioned parents.
 fn described(catalog: &SourceCatalog) -> Vec<DescribedTable> {
-    let mut tables = catalog.described();
+    let mut delivered = catalog.clone();
+    delivered.tables.values_mut().for_each(|columns| columns.retain(|column| !column.is_excluded));
+
+    let mut tables = delivered.described();
     for table in &mut tables {
         let parents = catalog.parents.get(&table.description.table).into_iter().flatten();
         table.aliases.parents.extend(parents.cloned());

@@ -18,6 +18,7 @@ use highwater_verify::{Listed, TableName};
 use serde_json::json;
 
 use super::changes::{Change, Changes, DestinationChange};
+use super::events;
 use super::names::{Catalog, Column, compiled};
 use super::removal::removal;
 use super::shape::effects::ShapeDifference;
@@ -206,6 +207,7 @@ impl Effects {
             let DestinationChange { wanted, change, .. } = destination;
             let shaping = ShapeDifference::of(change).steps(&wanted.part.name, &wanted.spec.key);
             planner.effects.steps.extend(shaping);
+            planner.effects.steps.extend(events::steps(destination));
         }
         planner.effects.steps.extend(changes.removed.iter().map(|member| removal(member)));
         Ok(planner.effects)

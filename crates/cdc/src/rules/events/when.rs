@@ -137,6 +137,15 @@ impl When {
         self.0.iter().any(|trigger| !trigger.columns.is_empty())
     }
 
+    /// Returns true if a trigger tells an insert from an update, or one update from another. A source
+    /// that polls sees only a row's present version, and can do neither.
+    pub fn needs_every_write(&self) -> bool {
+        self.needs_old_values()
+            || self.0.iter().any(|Trigger { operations, .. }| {
+                operations.contains(&Operation::Insert) != operations.contains(&Operation::Update)
+            })
+    }
+
     /// Returns each table as it was written, with the columns of its `update of`.
     pub fn tables(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.0.iter().map(|trigger| (trigger.table.as_str(), trigger.columns.as_slice()))
