@@ -44,7 +44,6 @@ class TrueEvents(ShopTest):
         self.server.stop()
         self.serve()
         self.highwater("snapshot", "shop", "orders", "--wait")
-        self.receiver.requests.clear()
         self.sql("""UPDATE orders SET note = 'paid' WHERE id = 1; UPDATE orders SET total = 777777 WHERE id = 2;
             UPDATE orders SET note = 'shipped' WHERE id = 1; DELETE FROM orders WHERE id = 100""")
         events = [it for it in self.orders(424242) if (it["after"] or {}).get("id") != 100]

@@ -18,6 +18,7 @@ use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, needs_of, webhook_begin};
+use super::events;
 use super::fixed_settings::{RENAME_PIPELINE, RENAME_TARGET, moved_source, moved_target};
 use super::shape::settings::keep_reviewed;
 use super::url_references::default_port;
@@ -345,6 +346,9 @@ impl<'a> StoredComparison<'a, '_> {
             (Kind::Copy, Some(stored)) => self.compare_target(&mut result, stored, changes)?,
             (Kind::Webhook, None) => self.start_webhook(&mut result.change.after, part, changes)?,
             _ => {}
+        }
+        if *kind == Kind::Webhook {
+            events::complete(self.wanted.spec, &mut result.change);
         }
         Ok(result)
     }

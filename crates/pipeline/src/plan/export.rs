@@ -259,7 +259,7 @@ impl Exporter<'_> {
         let events = WrittenEvents::take(&mut unshaped);
         let described = match member.kind {
             Kind::Copy => self.copy(&member.stored, unshaped),
-            Kind::Webhook => self.webhook(unshaped),
+            Kind::Webhook => self.webhook(&member.stored.shown, unshaped),
             Kind::Stream => Some(self.stream(unshaped)),
             Kind::Sink => None,
         };
@@ -336,7 +336,7 @@ impl Exporter<'_> {
         (canonical(&wanted)? == canonical(&actual)?).then_some(written)
     }
 
-    fn webhook(&self, mut rest: Settings) -> Option<DestinationSpec> {
+    fn webhook(&self, stored: &Settings, mut rest: Settings) -> Option<DestinationSpec> {
         let url = Some(shown_url(&rest.remove(WEBHOOK_URL)?).into());
         rest.remove(CLASS);
         let is_known =
@@ -346,6 +346,7 @@ impl Exporter<'_> {
         if mode.is_some() {
             rest.remove("begin");
         }
+        super::events::export(stored, &mut rest);
         rest.retain(|key, value| key != NOT_FOUND_KEY || value != NOT_FOUND_MS);
 
         let secret = rest.remove(WEBHOOK_SECRET).map(Text::from);
