@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use highwater_cdc::rules::events::outbox::Outbox;
 use highwater_cdc::rules::events::{MESSAGE_KEY, MessageKeys, SIMPLE, WHEN, When};
 use highwater_cdc::rules::shape::{self, DestinationShape};
 use highwater_cdc::rules::{Masks, Rules};
@@ -198,6 +199,7 @@ pub(crate) struct Settings {
     pub(crate) masks: Masks,
     pub(crate) shape: DestinationShape,
     pub(crate) when: When,
+    pub(crate) outbox: Option<Outbox>,
     pub(crate) events: EventOptions,
     pub(crate) typed_values: bool,
     pub(crate) max_attempts: Option<u64>,
@@ -269,6 +271,7 @@ impl Settings {
 
         let settings = Self {
             when,
+            outbox: Outbox::read(config, is_events)?,
             events,
             mode,
             allowed: allowed.clone(),

@@ -6,13 +6,14 @@
 //! `omitted` finds the values that they lack.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`. `subject` names
 //! the row of an attempt. `shaping` applies the setting `shape`, and `stops` has the tables that it fails for.
-//! `simple` writes the format of that name, and applies `message.key`.
+//! `simple` writes the format of that name, and applies `message.key`. `outbox` sends an outbox's payloads.
 
 mod cascades;
 mod drift;
 mod events;
 mod fresh_reads;
 mod omitted;
+mod outbox;
 mod rewrite;
 mod row;
 mod schemas;
@@ -31,6 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::rules::events::FilterTransition;
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::shape::{STOPPED, ShapeError};
 use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns, Warning};
 use highwater_cdc::source::internal::CodedWarning;
@@ -174,6 +176,12 @@ impl Encoder {
         topics: Option<&dyn SideTopics>,
     ) -> Result<Vec<Message>, EncodeError> {
         let original = &record.original;
+        if let Some(message) = TrailMessage::of(&original.headers) {
+            return self
+                .encode_outbox_message(record, topic_id, &message)
+                .map_err(EncodeError::BadRecord);
+        }
+
         let Some(change) = self.settings.reads_changes().then(|| decode(original)).flatten() else {
             if !self.settings.shape.is_empty() {
                 return Err(shaping::not_a_trail_error(original));
@@ -191,9 +199,12 @@ impl Encoder {
         };
         let shared_aliases = JournalField::aliases(&change, aliases);
         let aliases = shared_aliases.as_deref();
+        if self.is_ignored_by_outbox(&change, aliases) {
+            return Ok(Vec::new());
+        }
         if shaping::is_shaped(original) {
             let messages = self.encode_dead_letter(original, topic_id, &change, aliases)?;
-            return self.finish_events(messages, shared_aliases.as_ref());
+            return self.finish(messages, &change, shared_aliases.as_ref());
         }
         if !self.settings.shape.is_empty() && self.is_stopped(original, &change, aliases)? {
             return Ok(Vec::new());
@@ -221,7 +232,7 @@ impl Encoder {
                 }
             }
         };
-        let mut messages = self.finish_events(messages?, shared_aliases.as_ref())?;
+        let mut messages = self.finish(messages?, &change, shared_aliases.as_ref())?;
 
         // The first message after unsent DDL loses its order key, so that it waits for all earlier messages.
         match messages.iter_mut().find(|message| !message.route.is_notice) {
@@ -388,7 +399,9 @@ impl Encoder {
             message.json = simple::own_gap(&message)?.into();
         }
 
-        let is_routed = self.settings.is_per_row() || self.settings.path.is_some();
+        let is_routed = self.settings.is_per_row()
+            || self.settings.path.is_some()
+            || self.settings.outbox.is_some();
         Some(if is_routed { message.into_notice(&self.settings.url) } else { message })
     }
 

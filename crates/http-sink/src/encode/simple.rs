@@ -124,11 +124,31 @@ pub(super) fn own_gap(message: &Message) -> Option<String> {
     Some(SimpleTable::undescribed(None).write_gap(&message.id, &envelope.code?, &envelope.what?))
 }
 
-fn bad_record(settings: &Settings, record: &LogRecord, why: String) -> EncodeError {
+pub(super) fn bad_record(settings: &Settings, record: &LogRecord, why: String) -> EncodeError {
     if settings.shape.is_empty() {
         EncodeError::BadRecord(why)
     } else {
         EncodeError::BadShaped(Box::new(record.clone()), why)
+    }
+}
+
+impl Schemas {
+    /// Returns the shape that was applied to a record, if its table has one.
+    pub(super) fn shape_of(
+        &self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<Option<Arc<TableShape>>, ShapeError> {
+        let trail = self.shaper(change.server().unwrap_or(&record.from.topic));
+        let Some((shaper, lineage)) = trail else { return Ok(None) };
+
+        // A shaped schema change has lost the source's names, so the version in the header decides.
+        let mut rowless = change.clone();
+        rowless.key = None;
+        rowless.envelope.before = None;
+        rowless.envelope.after = None;
+        rowless.envelope.schema_change = None;
+        shaper.table(lineage, &rowless)
     }
 }
 
@@ -141,17 +161,7 @@ impl EventTable {
         aliases: Option<&Arc<Aliases>>,
     ) -> Result<Self, ShapeError> {
         let trail = schemas.shaper(change.server().unwrap_or(&record.from.topic));
-        let mut shape = None;
-        if let Some((shaper, lineage)) = trail {
-            // A shaped schema change has lost the source's names, so the version in the header decides.
-            let mut rowless = change.clone();
-            rowless.key = None;
-            rowless.envelope.before = None;
-            rowless.envelope.after = None;
-            rowless.envelope.schema_change = None;
-            shape = shaper.table(lineage, &rowless)?;
-        }
-
+        let shape = schemas.shape_of(record, change)?;
         let renamed = shape.as_ref().and_then(|shape| shape.qualified_target_name());
         let name = renamed.as_deref().or(change.qualified_table());
         let mut table = Self {

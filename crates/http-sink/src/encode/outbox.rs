@@ -1,0 +1,209 @@
+//! Builds the requests of an outbox's events. No I/O.
+//!
+//! A request has one payload as its body, and the event's other facts as headers. In a batch, each event
+//! is an object with all of them.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_cdc::decode::{ChangeEvent, Image, Operation};
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
+use highwater_cdc::rules::events::outbox::{Outbox, OutboxEvent};
+use highwater_cdc::rules::{Aliases, RowFormat};
+use highwater_connector::{SinkRecord, name_parts};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::rewrite::object;
+use super::simple::bad_record;
+use super::{EncodeError, Encoder, decode};
+use crate::message::{Message, Route};
+use crate::path::{PathValues, encoded};
+
+/// Servers commonly accept 8 kB for all headers together.
+const MAX_HEADER_BYTES: usize = 1024;
+
+/// Returns the facts of an event, each with its header and its member in a batch.
+fn facts(event: &OutboxEvent) -> [(&'static str, &'static str, Option<&str>); 4] {
+    [
+        ("highwater-event-id", "event_id", event.id.as_deref()),
+        ("highwater-event-type", "type", event.event_type.as_deref()),
+        ("highwater-aggregate-type", "aggregate_type", event.aggregate_type.as_deref()),
+        ("highwater-aggregate-id", "aggregate_id", event.aggregate_id.as_deref()),
+    ]
+}
+
+/// Returns the headers of an event. Percent-encoding keeps a line break from starting another header.
+fn headers(event: &OutboxEvent) -> Result<Vec<(&'static str, String)>, String> {
+    let mut headers = vec![("highwater-operation", "outbox".to_owned())];
+    for (header, member, value) in facts(event) {
+        let Some(value) = value.map(encoded) else { continue };
+        if value.len() > MAX_HEADER_BYTES {
+            return Err(format!("needs more than {MAX_HEADER_BYTES} bytes for its {member}"));
+        }
+        headers.push((header, value));
+    }
+    Ok(headers)
+}
+
+fn batch_item(id: &str, event: &OutboxEvent) -> String {
+    let mut members = vec![("id", Some(id)), ("operation", Some("outbox"))];
+    members.extend(facts(event).map(|(_, member, value)| (member, value)));
+
+    let members = members.into_iter().map(|(name, value)| (name, Value::from(value).to_string()));
+    object(members.chain([("payload", event.payload.to_json())]))
+}
+
+/// Returns [`Message::order_key`]. An event without an aggregate stays in order with all others.
+fn order_key(event: &OutboxEvent) -> Option<u64> {
+    let mut hasher = DefaultHasher::new();
+    event.aggregate_id.as_ref()?.hash(&mut hasher);
+    Some(hasher.finish())
+}
+
+impl Encoder {
+    /// Returns true if a change is not sent because the webhook has an outbox.
+    pub(super) fn is_ignored_by_outbox(
+        &self,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> bool {
+        let lists_tables = !self.settings.rules.is_empty();
+        self.settings.outbox.as_ref().is_some_and(|it| it.ignores(change, aliases, lists_tables))
+    }
+
+    /// Encodes a logical decoding message. A replayed dead letter may have a former prefix.
+    pub(super) fn encode_outbox_message(
+        &self,
+        record: &SinkRecord,
+        topic_id: &str,
+        message: &TrailMessage<'_>,
+    ) -> Result<Vec<Message>, String> {
+        let Some(outbox) = &self.settings.outbox else { return Ok(Vec::new()) };
+        let Some(event) = outbox.event_of_message(message)? else { return Ok(Vec::new()) };
+        Ok(vec![self.with_event(self.message(record, topic_id)?, outbox, &event, None)?])
+    }
+
+    /// Gives the messages of one change their final form: that of an outbox's event, if they are of its table.
+    pub(super) fn finish(
+        &mut self,
+        messages: Vec<Message>,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Arc<Aliases>>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        if self.settings.outbox.is_some() && change.operation == Operation::Gap {
+            // At the webhook's own URL, the receiver would take a gap for a payload.
+            let gaps = self.finish_events(messages, aliases)?.into_iter();
+            return Ok(gaps.map(|gap| gap.into_notice(&self.settings.url)).collect());
+        }
+
+        let table = change.qualified_table().unwrap_or_default();
+        let names = aliases.map(Arc::as_ref);
+        match &self.settings.outbox {
+            Some(outbox) if outbox.has_table(table, names) => {
+                if !matches!(change.operation, Operation::Insert | Operation::SnapshotRow) {
+                    return Ok(Vec::new());
+                }
+                messages.into_iter().map(|it| self.finish_outbox_row(it, outbox, aliases)).collect()
+            }
+            _ => self.finish_events(messages, aliases),
+        }
+    }
+
+    /// Reads the event from the message's own record, which has been shaped, but not yet masked.
+    fn finish_outbox_row(
+        &self,
+        message: Message,
+        outbox: &Outbox,
+        aliases: Option<&Arc<Aliases>>,
+    ) -> Result<Message, EncodeError> {
+        let record = message.record.clone();
+        let rejected = |why: String| bad_record(&self.settings, &record, why);
+        let Some((change, aliases)) = decode(&record).zip(aliases) else {
+            return Err(rejected("has no table description, which an outbox requires".to_owned()));
+        };
+
+        let shape = self.schemas.shape_of(&record, &change)?;
+        let shown = shape.as_ref().map_or_else(|| Arc::clone(aliases), |it| it.aliases(aliases));
+        let renamed = shape.as_ref().and_then(|shape| shape.qualified_target_name());
+        let table = renamed.as_deref().or(change.qualified_table());
+
+        let masks = &self.settings.masks;
+        let format = RowFormat { masks, typed_values: false, table, aliases: Some(&*shown) };
+        let masked =
+            change.envelope.after.and_then(|row| RawValue::from_string(format.write(row)).ok());
+        let mut visible = change.clone();
+        visible.envelope.after = masked.as_deref();
+
+        let event = outbox.event_of_row(&visible, shown.description.as_deref());
+        event.and_then(|event| self.with_event(message, outbox, &event, table)).map_err(rejected)
+    }
+
+    /// Gives a record's message the body, the route and the order of its event.
+    fn with_event(
+        &self,
+        message: Message,
+        outbox: &Outbox,
+        event: &OutboxEvent,
+        table: Option<&str>,
+    ) -> Result<Message, String> {
+        let mut route = Route::default();
+        if let Some(path) = &self.settings.path {
+            // Without a topic, only a path that has one fails.
+            let topic = outbox.topic(event, &message.record.from.topic).unwrap_or_default();
+            let aggregate_id = json!(event.aggregate_id).to_string();
+            let key = Image(vec![("aggregate_id".into(), aggregate_id.as_str())]);
+            let table = table.map(name_parts).unwrap_or_default();
+
+            let url =
+                path.url(&self.settings.url, &PathValues { topic: &topic, table, key: Some(key) })?;
+            if self.settings.allowed.check(&url).is_err() {
+                return Err("has a path that could lead outside worker.allowed_urls".to_owned());
+            }
+            route.url = Some(url);
+        }
+
+        let json = if self.settings.is_batched() {
+            batch_item(&message.id, event)
+        } else {
+            route.headers = headers(event)?;
+            event.payload.to_json()
+        };
+        Ok(Message { json: Bytes::from(json), route, order_key: order_key(event), ..message })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::rules::events::outbox::Payload;
+
+    use super::*;
+
+    fn event(id: &str, aggregate_id: Option<&str>) -> OutboxEvent {
+        OutboxEvent {
+            id: Some(id.to_owned()),
+            aggregate_type: None,
+            aggregate_id: aggregate_id.map(str::to_owned),
+            event_type: Some("a\r\nhost: b".to_owned()),
+            payload: Payload::Json(r#"{"n":1.10}"#.to_owned()),
+        }
+    }
+
+    #[test]
+    fn the_aggregate_decides_the_order() {
+        assert_eq!(order_key(&event("1", Some("a"))), order_key(&event("2", Some("a"))));
+        assert_ne!(order_key(&event("1", Some("a"))), order_key(&event("1", Some("b"))));
+        assert_eq!(order_key(&event("1", None)), None);
+    }
+
+    #[test]
+    fn values_stay_text_in_headers_and_batches() {
+        let sent = headers(&event("1", None)).unwrap();
+        assert_eq!(sent.last().unwrap().1, "a%0D%0Ahost%3A%20b");
+        assert!(headers(&event(&"x".repeat(2000), None)).is_err());
+
+        let expected = r#"{"id":"m","operation":"outbox","event_id":"1","type":"a\r\nhost: b","aggregate_type":null,"aggregate_id":"a","payload":{"n":1.10}}"#;
+        assert_eq!(batch_item("m", &event("1", Some("a"))), expected);
+    }
+}
