@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_api::topics::SourceTables;
 use highwater_cdc::internal::WithheldPart;
-use highwater_cdc::rules::shape::{self, ShapeError, TableShape};
+use highwater_cdc::rules::shape::{self, ShapeError, ShapeSpec, TableShape};
 use highwater_connector::{Config, Problem, TableDescription};
 use highwater_destination::selection::{KEYS, Selection, Selector};
 use highwater_verify::internal::{CopyShapes, ShapeLookup};
@@ -182,7 +182,10 @@ impl Narrowing {
     /// Returns the qualified name that a sink's `rename` gives a table, or else the table's own.
     pub fn renamed_table(sink: &BTreeMap<String, String>, table: &str) -> String {
         let renamed = sink.get(shape::SETTING).and_then(|rules| {
-            Selection::read(&Config::default().with(shape::SETTING, rules.as_str()))
+            // A plan calls this for every table, so the other tables' conditions are not parsed.
+            let mut spec = ShapeSpec::parse(rules).ok()?;
+            spec.0.retain(|_, entry| entry.name.is_some());
+            Selection::read(&Config::default().with(shape::SETTING, spec.to_setting().as_str()))
                 .ok()?
                 .copy_name(table)
         });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::{HiddenColumn, Parent, TableDescription, nearest};
+use highwater_connector::{HiddenColumn, Parent, TableDescription, name_parts, nearest};
 
 use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
@@ -35,8 +35,20 @@ impl From<ShapeError> for ShapeFinding {
 impl DestinationShape {
     /// Returns a warning for each table name that matches no described table.
     pub fn unmatched(&self, lineage: &Lineage) -> Vec<String> {
-        let unmatched =
-            self.entries.iter().filter(|it| !lineage.names().any(|name| it.matches_table(name)));
+        if self.entries.is_empty() {
+            return Vec::new();
+        }
+
+        // Every status calls this, so a rule is compared only with the names that end like its own.
+        let mut by_last_part = BTreeMap::<String, Vec<&String>>::new();
+        for name in lineage.names() {
+            by_last_part.entry(folded_last_part(name)).or_default().push(name);
+        }
+
+        let unmatched = self.entries.iter().filter(|entry| {
+            let mut alike = by_last_part.get(&folded_last_part(&entry.table)).into_iter().flatten();
+            !alike.any(|name| entry.matches_table(name))
+        });
         let what = "the source has delivered no such table so far";
         unmatched.map(|entry| entry.first_rule().error(&entry.table, what, "").what).collect()
     }
@@ -74,12 +86,12 @@ impl DestinationShape {
         masks: &Masks,
     ) -> Result<Option<TableShape>, ShapeError> {
         // Records are shaped before `masks` apply, so a removed column can still stop its table.
-        self.bind(lineage, table, &[])?;
+        let whole = self.bind(lineage, table, &[])?;
 
         let aliases = lineage.aliases(&table.key());
         let mut removed: Vec<_> = table.columns.iter().map(|column| column.name.as_str()).collect();
         removed.retain(|name| masks.removes(Some(table.table.as_str()), aliases.as_ref(), name));
-        self.bind(lineage, table, &removed)
+        if removed.is_empty() { Ok(whole) } else { self.bind(lineage, table, &removed) }
     }
 
     /// Does what [`Self::bind`] does, for a table of a catalog.
@@ -240,6 +252,11 @@ impl DestinationShape {
         }
         Ok(findings)
     }
+}
+
+/// Returns a table's unqualified name, in the case in which rules compare it.
+fn folded_last_part(name: &str) -> String {
+    name_parts(name).pop().unwrap_or_default().to_uppercase()
 }
 
 fn selected_tables<'a>(lineage: &'a Lineage, selection: &Rules) -> Vec<&'a TableDescription> {

@@ -175,6 +175,9 @@ impl TableShapeSpec {
 }
 
 pub(super) fn is_same_name(one: &str, other: &str) -> bool {
+    if one.is_ascii() && other.is_ascii() {
+        return one.eq_ignore_ascii_case(other);
+    }
     one.chars().flat_map(char::to_uppercase).eq(other.chars().flat_map(char::to_uppercase))
 }
 
@@ -352,9 +355,16 @@ impl DestinationShape {
     }
 
     /// Returns true if the entries of a ServiceNow journal field must be left out: the field is
-    /// hidden, or they may belong to a row that fails a condition.
+    /// hidden or waits for a review, or they may belong to a row that fails a condition.
     pub fn withholds(&self, field: &JournalField) -> bool {
         let tables = || field.tables.iter().filter(|table| *table != JournalField::TABLE);
+        if self.spec.holds_new() {
+            let mut reviewed = tables().filter_map(|table| self.spec.reviewed()?.get(table));
+            if !reviewed.any(|columns| columns.contains(&field.name)) {
+                return true;
+            }
+        }
+
         let entries =
             self.entries.iter().filter(|it| tables().any(|table| it.matches_table(table)));
         let entries = self.with_general_condition(entries.collect());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::rules::internal::{ReviewedTable, ShapeReview};
 use highwater_cdc::rules::shape::{
     DestinationShape, MaskSpec, ShapeError, ShapedColumn, TableShape,
@@ -241,8 +242,32 @@ impl<'a> DestinationView<'a> {
         shape.map(|shape| shape.fingerprint().to_owned()).unwrap_or_default()
     }
 
+    /// Returns true if ServiceNow's journal may have entries that the `earlier` rules held back. A description
+    /// does not tell which columns are journal fields, so any column counts.
+    fn releases_journal_field(&self, earlier: &Self) -> bool {
+        if !earlier.shape.spec().holds_new() {
+            return false;
+        }
+
+        let received = earlier.selected().into_iter().filter_map(|it| self.tables.newest.get(it));
+        for description in received {
+            for column in &description.columns {
+                let tables = vec![description.table.clone()];
+                let field = JournalField { name: column.name.clone(), tables };
+                if earlier.shape.withholds(&field) && !self.shape.withholds(&field) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     /// Returns true if the rows that the `earlier` rules have written do not obey these rules.
     pub(super) fn reshapes(&self, earlier: &Self, table: &str, is_rekeyed: bool) -> bool {
+        if table == JournalField::TABLE && self.releases_journal_field(earlier) {
+            return true;
+        }
+
         let (old, new) = match (earlier.bind(table), self.bind(table)) {
             (Ok(old), Ok(new)) => (old, new),
             // The table stays stopped, unless its description is older than the catalog.

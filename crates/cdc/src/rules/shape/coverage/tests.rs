@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_connector::{Column, Dialect, TableDescription};
 use serde_json::{Value, json};
 
+use crate::decode::internal::JournalField;
 use crate::generated::Inputs;
 use crate::rules::reviewed::ReviewedTable;
 use crate::rules::shape::{DestinationShape, ShapeRule, ShapeSpec};
@@ -193,6 +194,32 @@ fn a_table_that_is_created_again_waits_when_it_gains_a_ruled_column() {
             table("3", "notes", 3, columns),
         ];
         assert_eq!(sent(&shape, &versions), expected, "{columns}");
+    }
+}
+
+#[test]
+fn a_hold_keeps_back_the_journal_entries_of_an_unreviewed_field() {
+    for (new, field, expected) in [
+        ("hold", "comments,s.incident,s.task", false),
+        ("hold", "u_notes,s.incident,s.task", true),
+        ("hold", "comments,s.problem", true),
+        ("send", "u_notes,s.incident", false),
+    ] {
+        let shape = rules(&json!({ "new": new, "reviewed": { "s.incident": ["comments"] } }));
+        assert_eq!(
+            shape.withholds(&JournalField::parse(field).unwrap()),
+            expected,
+            "{new} {field}"
+        );
+    }
+}
+
+#[test]
+fn a_rule_is_unmatched_until_a_table_has_its_name_in_any_case() {
+    let shape = reviewed(None, None);
+    for (name, expected) in [("users", 0), ("USERS", 0), ("\"Users\"", 0), ("all_users", 1)] {
+        let lineage = lineage(&[table("1", name, 1, "id email region")]);
+        assert_eq!(shape.unmatched(&lineage).len(), expected, "{name}");
     }
 }
 
