@@ -9,6 +9,7 @@ pub(crate) const WEBHOOK_URL: &str = "http.url";
 pub(crate) const WEBHOOK_PATH: &str = "http.url.path";
 pub(crate) const WEBHOOK_DELETE_URL: &str = "http.delete.url";
 pub(crate) const WEBHOOK_DELETE_PATH: &str = "http.delete.url.path";
+pub(crate) const WEBHOOK_BODY: &str = "http.body";
 pub(crate) const WEBHOOK_MODE: &str = "http.mode";
 pub(crate) const WEBHOOK_SECRET: &str = "http.signing.secrets";
 pub(crate) const WEBHOOK_RULES: &str = "http.rules";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::rules::events::{WHEN, When, outbox};
+use highwater_cdc::rules::events::{MESSAGE_KEY, WHEN, When, outbox};
 use highwater_control::kind::Settings;
 use serde_json::Value;
 
@@ -42,6 +42,13 @@ pub(crate) const EVENT_KEYS: &[EventKey] = &[
         needs_events: true,
         is_for_streams: false,
         read: super::outbox::read,
+    },
+    EventKey {
+        key: super::message_key::KEY,
+        setting: MESSAGE_KEY,
+        needs_events: false,
+        is_for_streams: false,
+        read: super::message_key::read,
     },
 ];
 

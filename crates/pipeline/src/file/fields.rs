@@ -35,6 +35,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "format",
     "when",
     "outbox",
+    "message_key",
 ];
 
 /// Words that people write for a key.
@@ -251,7 +252,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
     let schema = members.choice("schema", &["none", "tables", "full"])?;
     let of_kind = [
         ("topics", members.word("topics")?),
-        ("format", members.choice("format", &["debezium", "row"])?),
+        ("format", members.choice("format", &["debezium", "row", "simple"])?),
     ];
     let mut destination = DestinationSpec {
         key,

@@ -10,6 +10,7 @@ mod batch;
 pub(crate) mod events;
 mod fields;
 mod mask;
+pub(crate) mod message_key;
 mod outbox;
 mod reach;
 pub(crate) mod shape;

@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod checks;
 pub(crate) mod command;
 pub(crate) mod copy;
+mod message_keys;
 mod needs;
 mod obstacles;
 mod publication;

@@ -4,11 +4,12 @@
 //! express exactly goes into `settings`. In this file, `rest` holds the settings that no member has
 //! taken yet.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::build;
 use highwater_cdc::defaults;
 use highwater_cdc::internal::DROPPED_EXCLUSIONS;
+use highwater_cdc::rules::events::SIMPLE;
 use highwater_cdc::rules::events::outbox::{self, message::PREFIXES_KEY};
 use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::{UrlForm, mask_url_passwords, patterns, url_passwords};
@@ -39,7 +40,7 @@ use crate::model::selection::{
 use crate::model::{Context, StoredConnector};
 use crate::source::plan::{name_for, tables_of};
 use crate::source::spelling::Spelling;
-use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS};
+use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS, WEBHOOK_BODY};
 
 /// Returns the file of a pipeline that has its source connector.
 pub(crate) fn spec(
@@ -351,9 +352,15 @@ impl Exporter<'_> {
 
         let secret = rest.remove(WEBHOOK_SECRET).map(Text::from);
         let batch = WrittenBatch::take(&mut rest);
+        let mut of_kind = BTreeMap::new();
+        if setting(&rest, WEBHOOK_BODY) == SIMPLE {
+            rest.remove(WEBHOOK_BODY);
+            of_kind.insert("format", Text::from(SIMPLE));
+        }
+
         let selection = self.take_rules(&mut rest, WEBHOOK_KEYS, &|list| Some(list));
         let part = PartSpec { url, selection, ..settings_only(rest) };
-        Some(DestinationSpec { part, mode, secret, batch, ..DestinationSpec::default() })
+        Some(DestinationSpec { part, mode, secret, batch, of_kind, ..DestinationSpec::default() })
     }
 
     fn stream(&self, mut rest: Settings) -> DestinationSpec {

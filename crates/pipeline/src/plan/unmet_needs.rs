@@ -25,6 +25,8 @@ pub(crate) enum RowNeed {
     WholeRows,
     /// `update of` in a `when` compares old values with new ones.
     ChangedColumns,
+    /// The Kafka key of a delete is in its old row.
+    MessageKey,
 }
 
 impl RowNeed {
@@ -42,6 +44,10 @@ impl RowNeed {
                 "{destination} replaces each document with a row, but updates of {tables} can omit \
                  unchanged values, which the receiver would lose"
             ),
+            Self::MessageKey => format!(
+                "`message_key` of {destination} must know the key of a deleted row, but the source \
+                 does not log the old rows of {tables}"
+            ),
             Self::ChangedColumns => format!(
                 "`when` of {destination} must know which columns an update changes, but the source \
                  does not log the old rows of {tables}"
@@ -53,6 +59,7 @@ impl RowNeed {
     const fn alternative(self) -> &'static str {
         match self {
             Self::Filter | Self::CopyRules => "test only key columns",
+            Self::MessageKey => "use only columns of the primary key",
             Self::ChangedColumns => "write update without of",
             Self::WholeRows => "set http.method=PATCH for a receiver that keeps omitted values",
         }

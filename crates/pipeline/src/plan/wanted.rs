@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_api::build;
+use highwater_cdc::rules::events::SIMPLE;
 use highwater_cdc::rules::events::outbox::{self, message::PREFIXES_KEY};
 use highwater_cdc::rules::shape::{self, mask_key_id};
 use highwater_connector::{RECOVERY_POLICY, UrlForm};
@@ -31,7 +32,7 @@ use crate::model::selection::{STREAM_KEYS, WEBHOOK_KEYS, list_keys, to_lists, to
 use crate::source::DEFAULT_POLICY;
 use crate::source::plan::{MAX_NAME, SourceConfigBuilder, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
-use crate::webhook::Address;
+use crate::webhook::{Address, WEBHOOK_BODY};
 use crate::webhook::{NOT_FOUND_KEY, NOT_FOUND_MS};
 pub(crate) use crate::webhook::{WEBHOOK_MODE, WEBHOOK_SECRET, WEBHOOK_URL};
 
@@ -446,7 +447,9 @@ impl<'a> SettingsDeriver<'a, '_> {
             inapplicable.push(("password", line(&part.password)));
             inapplicable.push(("schema", spec.schema.map(|_| part.line)));
             inapplicable.push(("overwrite", spec.overwrite.then_some(part.line)));
-            inapplicable.extend(spec.of_kind.iter().map(|(key, text)| (*key, Some(text.line))));
+            let of_target = spec.of_kind.iter().map(|(key, text)| (*key, Some(text.line)));
+            inapplicable
+                .extend(of_target.filter(|(key, _)| kind != Kind::Webhook || *key != "format"));
             inapplicable.push(("audit", spec.audit.map(|_| part.line)));
         }
 
@@ -566,6 +569,16 @@ impl<'a> SettingsDeriver<'a, '_> {
             if let Some(text) = text {
                 self.set(part, key, &text.value, text.line)?;
             }
+        }
+
+        if let Some(format) = spec.of_kind.get("format") {
+            if format.value != SIMPLE {
+                let cause = format!("a webhook has no format {}", format.value);
+                let suggestion =
+                    "write format: simple, or choose a body with the setting http.body";
+                return Err(self.spec.mistake(format.line, cause, suggestion));
+            }
+            self.set(part, WEBHOOK_BODY, SIMPLE, format.line)?;
         }
 
         if let Some(batch) = &spec.batch {

@@ -1,0 +1,173 @@
+//! Checks a destination's `message_key` against the source's catalog. A stored entry may have names that
+//! were renamed since, so it is only checked for columns that the destination now excludes.
+
+use std::sync::Arc;
+
+use highwater_cdc::rules::events::{MESSAGE_KEY, MessageKeyError, MessageKeys, is_name_of};
+use highwater_cdc::rules::shape::DestinationShape;
+use highwater_cdc::rules::{DescribedTable, Lineage, SourceCatalog};
+use highwater_connector::{Column, TableDescription};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, setting};
+use highwater_control::selection::Narrowing;
+use highwater_control::text::safe;
+use serde_json::json;
+
+use super::checks::Checks;
+use crate::file::message_key::KEY;
+use crate::listing::listed;
+use crate::model::pipeline::Kind;
+use crate::model::selection::Lists;
+use crate::plan::changes::{Changes, DestinationChange};
+use crate::plan::shape::settings::stored_shape;
+use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Returns a sink's message keys. The sink's own check reports invalid ones.
+fn stored_keys(config: &Settings) -> MessageKeys {
+    MessageKeys::parse(setting(config, MESSAGE_KEY)).unwrap_or_default()
+}
+
+fn has_keys_to_check(destination: &DestinationChange<'_>) -> bool {
+    !destination.is_empty() && !stored_keys(&destination.change.after).is_empty()
+}
+
+fn parents_of<'c>(catalog: &'c SourceCatalog, table: &str) -> &'c [String] {
+    catalog.parents.get(table).map(Vec::as_slice).unwrap_or_default()
+}
+
+impl Checks<'_> {
+    /// Fails at a key that cannot be built. Adds the old values that a Kafka key needs to `unmet`.
+    pub(super) async fn check_message_keys(
+        &self,
+        changes: &Changes<'_>,
+        unmet: &mut UnmetNeeds,
+    ) -> Result<()> {
+        if !changes.destinations.iter().any(has_keys_to_check) {
+            return Ok(());
+        }
+
+        let source = &changes.source.after;
+        let Some(catalog) = self.rule_catalog(source).await? else { return Ok(()) };
+        for destination in changes.destinations.iter().filter(|it| has_keys_to_check(it)) {
+            let need = self.message_key_need(destination, &catalog)?;
+            if destination.wanted.kind != Kind::Webhook {
+                unmet.add(source, need);
+            } else if !need.tables.is_empty() {
+                // A webhook keeps the order without the old values, and only loses speed.
+                self.context.api.operator().warn(&serial_warning(&need));
+            }
+        }
+        Ok(())
+    }
+
+    fn message_key_need<'c>(
+        &self,
+        destination: &'c DestinationChange<'_>,
+        catalog: &'c SourceCatalog,
+    ) -> Result<UnmetNeed<'c>> {
+        let spec = destination.wanted.spec;
+        let line = spec.events.get(KEY).map_or(spec.part.line, |text| text.line);
+        let config = &destination.change.after;
+        let keys = stored_keys(config);
+        let earlier = destination.change.before.as_ref().map(stored_keys).unwrap_or_default();
+
+        let lists =
+            Narrowing::new(&Lists::of(config, None).table_settings(), &[]).unwrap_or_default();
+        let mut received = catalog.described();
+        received.retain(|DescribedTable { description, .. }| {
+            lists.selects_partition(&description.table, parents_of(catalog, &description.table))
+        });
+
+        for (written, columns) in &keys.0 {
+            let is_known = received.iter().any(|DescribedTable { description, .. }| {
+                let mut names =
+                    parents_of(catalog, &description.table).iter().chain([&description.table]);
+                names.any(|name| is_name_of(written, name))
+            });
+            if !is_known && earlier.0.get(written) != Some(columns) {
+                let cause = format!("{KEY} names {written}, but {} gets no such table", spec.key);
+                return Err(self.wanted.spec.mistake(
+                    line,
+                    cause,
+                    "correct the name, or select the table",
+                ));
+            }
+        }
+
+        let mut tables = Vec::new();
+        for DescribedTable { description, .. } in &received {
+            let name = &description.table;
+            let Some((written, columns)) = keys.entry(name, parents_of(catalog, name)) else {
+                continue;
+            };
+
+            let is_new = earlier.0.get(written) != Some(columns);
+            match key_columns(columns, description, catalog, config) {
+                Ok(found) if is_new && found.iter().any(|column| !column.key) => {
+                    tables.extend(catalog.old_values.iter().find(|it| it.table == *name));
+                }
+                Err(error) if is_new || matches!(error, MessageKeyError::Excluded { .. }) => {
+                    let cause = format!("in {}, {error}", spec.key);
+                    return Err(self.wanted.spec.mistake(line, cause, error.remedy()));
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(UnmetNeed { destination: &spec.key, line, need: RowNeed::MessageKey, tables })
+    }
+}
+
+/// Returns the columns with these names. Fails unless the sink with `config` receives all of them.
+fn key_columns<'t>(
+    names: &[String],
+    table: &'t Arc<TableDescription>,
+    catalog: &SourceCatalog,
+    config: &Settings,
+) -> std::result::Result<Vec<&'t Column>, MessageKeyError> {
+    let mut lineage = Lineage::default();
+    lineage.add(Arc::clone(table));
+    let keys = MessageKeys([(table.table.clone(), names.to_vec())].into());
+    let columns = keys.columns(&lineage, table)?;
+
+    // Masks leave no column out, and other checks report an invalid rule.
+    let mut spec = stored_shape(config);
+    spec.0.values_mut().for_each(|rules| rules.mask.clear());
+    let rules = DestinationShape::new(spec, None).unwrap_or_default();
+    let shape = rules.bind(&lineage, table, &[]).ok().flatten();
+
+    let excluded = json!({ "column.exclude.list": Lists::of(config, None).columns.join(",") });
+    let lists = Narrowing::new(&excluded, &[]).unwrap_or_default();
+    let mut table_names = parents_of(catalog, &table.table).to_vec();
+    table_names.push(table.table.clone());
+
+    for column in &columns {
+        let mut of_source = catalog.tables.get(&table.table).into_iter().flatten();
+        let mut of_shape = shape.iter().flat_map(|shape| shape.columns());
+        if of_source.any(|it| it.described.name == column.name && it.is_excluded)
+            || of_shape.any(|it| it.source == column.name && it.target.is_none())
+            || !column.key && lists.selection().excludes_column(&table_names, &column.name)
+        {
+            return Err(MessageKeyError::excluded(table, column));
+        }
+    }
+    Ok(columns)
+}
+
+fn serial_warning(need: &UnmetNeed<'_>) -> String {
+    let tables = Vec::from_iter(need.tables.iter().map(|it| &it.table));
+    let mut warning = format!(
+        "{}: the source does not log the old rows of {}, so {KEY} sends their updates and deletes \
+         one at a time",
+        need.destination,
+        listed(&tables)
+    );
+
+    let statements = Vec::from_iter(need.tables.iter().filter_map(|it| it.sql.as_deref()));
+    if !statements.is_empty() {
+        warning.push_str("; to send them in parallel, run in the source database: ");
+        warning.push_str(&statements.join("; "));
+    }
+    safe(warning)
+}
