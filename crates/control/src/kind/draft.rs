@@ -103,6 +103,8 @@ pub struct Draft {
     /// The qualified names of the source tables whose copies obey a changed setting only after a
     /// rebuild. Known after [`Target::examine`](super::Target::examine).
     pub tables_to_rebuild: Vec<String>,
+    /// The keys of the changed settings because of which those tables need a rebuild.
+    pub keys_to_rebuild: Vec<String>,
     /// The trail's name.
     pub trail: String,
     /// The sink's name.

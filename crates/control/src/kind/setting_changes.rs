@@ -91,6 +91,7 @@ impl SettingChanges<'_> {
     pub fn rebuild(&self, draft: &mut Draft, key: &str, tables: impl IntoIterator<Item = String>) {
         let mut tables = tables.into_iter().peekable();
         if !self.operator.is_local() {
+            draft.keys_to_rebuild.extend(tables.peek().map(|_| key.to_owned()));
             draft.tables_to_rebuild.extend(tables);
             draft.tables_to_rebuild.sort();
             draft.tables_to_rebuild.dedup();

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::file::apply_reserved;
 use crate::file::PipelineSpec;
 use crate::model::{Context, listed};
+use crate::plan::effects::VALUE_FILTERS;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -35,7 +36,7 @@ pub(super) async fn apply(
         };
 
         match error.details.in_place.clone() {
-            Some(change) if request.in_place && !stored.contains(&change) => {
+            Some(change) if is_accepted(request, &change) && !stored.contains(&change) => {
                 Box::pin(store(context, &change)).await?;
                 stored.push(change);
             }
@@ -46,6 +47,15 @@ pub(super) async fn apply(
             _ => return Err(error),
         }
     }
+}
+
+fn is_accepted(request: &FileRequest, change: &InPlaceChange) -> bool {
+    request.in_place && (request.yes || !may_reveal(change))
+}
+
+/// Returns true if the change needs consent too. Once it is stored, no plan would ask for that.
+fn may_reveal(change: &InPlaceChange) -> bool {
+    change.settings.keys().any(|key| VALUE_FILTERS.iter().any(|start| key.starts_with(start)))
 }
 
 async fn store(context: Context<'_>, change: &InPlaceChange) -> Result<()> {
@@ -69,7 +79,28 @@ pub(super) fn with_file_remedy(
 ) -> CommandError {
     let Some(change) = &error.details.in_place else { return error };
     let path = if request.path.is_empty() { "FILE".to_owned() } else { shell_word(&request.path) };
-    let command = format!("highwater pipeline apply {path} --in-place{}", url_flag(context.api));
+    let flags = if may_reveal(change) { "--in-place --yes" } else { "--in-place" };
+    let command = format!("highwater pipeline apply {path} {flags}{}", url_flag(context.api));
     let remedy = change.remedy(&command);
     error.remedy(remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_can_reveal_values_also_needs_consent() {
+        for (key, in_place, yes, expected) in [
+            ("slot.name", true, false, true),
+            ("slot.name", false, true, false),
+            ("field.exclude.list", true, false, false),
+            ("field.exclude.list", true, true, true),
+        ] {
+            let settings = [(key.to_owned(), None)].into();
+            let change = InPlaceChange { settings, ..InPlaceChange::default() };
+            let request = highwater_api::build!(FileRequest { in_place, yes });
+            assert_eq!(is_accepted(&request, &change), expected, "{key}");
+        }
+    }
 }

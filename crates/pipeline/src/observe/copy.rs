@@ -7,12 +7,12 @@ use highwater_control::connector::{
 };
 use highwater_control::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_control::error::CommandError;
-use highwater_control::internal::Client;
+use highwater_control::internal::{Client, InPlaceChange};
 use highwater_control::kind::{Draft, Needs, ReplicateOptions, Settings, Target, TargetKind};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy::Remedy;
 use highwater_control::server::Server;
-use highwater_control::text::{plain, shell_word};
+use highwater_control::text::plain;
 use serde_json::{Map, Value, json};
 
 use super::checks::{Checks, with_login_remedy};
@@ -141,7 +141,8 @@ impl CheckedCopy {
 
     /// Rejects the changed settings if they need a rebuild that the server would refuse.
     fn require_rebuildable(&self, form: &dyn UrlForm) -> Result<()> {
-        let Draft { sink, source_config, tables_to_rebuild, .. } = &self.draft;
+        let Draft { sink, source_config, sink_config, tables_to_rebuild, keys_to_rebuild, .. } =
+            &self.draft;
         if tables_to_rebuild.is_empty() {
             return Ok(());
         }
@@ -163,14 +164,24 @@ impl CheckedCopy {
         };
 
         let tables = listed(tables_to_rebuild);
-        Err(refused(
-            format!("the changed settings need a rebuild of {tables}, but {reason}"),
-            format!(
-                "restore the earlier values; or, to leave the existing rows as they are, first set the \
-                 new ones with highwater connector patch {} KEY=VALUE",
-                shell_word(sink)
-            ),
-        ))
+        let what = format!("the changed settings need a rebuild of {tables}, but {reason}");
+        // A changed rule has no such key. Its copy must not keep the rows of the earlier rule.
+        if keys_to_rebuild.is_empty() {
+            let remedy = "restore the earlier values, or give the destination another name and an empty target";
+            return Err(refused(what, remedy));
+        }
+
+        let values = keys_to_rebuild
+            .iter()
+            .map(|key| (key.clone(), sink_config[key].as_str().map(str::to_owned)));
+        let change = InPlaceChange {
+            advice: "restore the earlier values; or, to leave the existing rows as they are,"
+                .to_owned(),
+            connector: sink.clone(),
+            settings: values.collect(),
+            ..InPlaceChange::default()
+        };
+        Err(change.offer(refused(what, String::new())))
     }
 }
 
