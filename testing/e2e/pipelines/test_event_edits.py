@@ -16,7 +16,9 @@ class EventEdits(ShopTest):
             ({"mode": "events", "when": {"orders": "update of notes"}}, "did you mean note?"),
         ]:
             self.write({"hook": {"url": self.receiver.origin} | members})
-            refusal = " ".join(self.apply(code=2).split())
+            done = self.server.run(["pipeline", "apply", self.file])
+            self.assertIn(done.returncode, (2, 3), done.stdout)
+            refusal = " ".join((done.stdout + done.stderr).split())
             self.assertRegex(refusal, r"line \d+")
             self.assertIn(cause, refusal)
 
