@@ -1,6 +1,7 @@
 //! The names of the record headers that sources write, and that a destination's shape (its row filter, column list,
 //! masks and renames) must rewrite or recognize.
 
+pub(crate) const BASELINE: &str = "hw.baseline";
 /// Marks a shaped delete whose row the destination never had. It never reaches a trail.
 pub(crate) const CASCADE_ONLY: &str = "hw.cascade_only";
 pub(crate) const DEFAULTS: &str = "hw.defaults";

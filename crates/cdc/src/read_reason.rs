@@ -6,7 +6,7 @@ use bytes::Bytes;
 use highwater_connector::SourceRecord;
 use serde::{Deserialize, Serialize};
 
-use crate::baseline;
+use crate::header_names;
 
 const REASON_HEADER: &str = "hw.read";
 
@@ -65,7 +65,7 @@ impl ReadReason {
     /// Returns the reason that a mark carries. A mark without one counts as `Change`, because it does not prove
     /// that an operator asked for the read.
     pub fn of_mark(headers: &[(String, Bytes)]) -> Self {
-        if baseline::is_baseline(headers) {
+        if headers.iter().any(|(name, _)| name == header_names::BASELINE) {
             return Self::Baseline;
         }
 

@@ -63,7 +63,7 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     /// are sent as they are.
     MODE: Choice(&["", "events", "copy"]), Some(""), High;
     /// Form of an update that enters or leaves a `where`, with `http.mode=events`. With 1, it is sent as an
-    /// insert or a delete. With 2, it stays an update. A pipeline gives its new webhooks 2.
+    /// insert or a delete. With 2, it stays an update. A pipeline sets 2 for a new `where`.
     EVENTS_VERSION: Int { min: 1, max: 2 }, Some("1"), Medium;
     /// Whether `http.mode=events` sends the rows of each table's first snapshot. A pipeline sets it for a
     /// new webhook with `begin=snapshot`.

@@ -24,7 +24,7 @@ pub use index::{SnapshotIndex, Start};
 pub use source_tables::{Ancestors, Missing, REPORT, ReadState, SourceTables, plan, request};
 
 /// The name of the header on a baseline's rows, marks and gaps.
-pub const HEADER: &str = "hw.baseline";
+pub const HEADER: &str = crate::header_names::BASELINE;
 
 /// The name of the source's fact that lists, as JSON, the tables whose rows a foreign key may have
 /// changed without records. They are stale only for consumers that do not repeat such actions.
