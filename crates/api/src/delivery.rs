@@ -167,6 +167,38 @@ pub struct Attempt {
     /// The rows of its first ten records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rows: Vec<AttemptRow>,
+    /// The first 8 KiB of its body. Absent for a test request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
+    /// Whether the body is longer.
+    #[serde(default)]
+    pub is_body_truncated: bool,
+    /// Whether it can be sent again while its task runs.
+    #[serde(default)]
+    pub can_resend: bool,
+}
+
+/// The request to send again.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AttemptId {
+    /// The idempotency key of one of the task's latest requests.
+    pub id: String,
+}
+
+/// A made-up row, which a webhook sends as an insert.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Sample {
+    /// The table, such as `public.orders`.
+    pub table: String,
+    /// The columns with their values.
+    pub row: serde_json::Map<String, serde_json::Value>,
+    /// The key's columns. The default is the row's first column.
+    #[serde(default)]
+    pub key: Vec<String>,
 }
 
 /// The row that a record in a webhook's request is about.
@@ -177,4 +209,7 @@ pub struct AttemptRow {
     pub table: String,
     /// The key as the receiver gets it, such as `id=7`. Null if the record has none.
     pub key: Option<String>,
+    /// The operation, such as `insert`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
 }

@@ -358,6 +358,20 @@ pub static ROUTES: &[Route] = &[
         "Send a test request to a webhook",
     )
     .errors(&[409]),
+    route::<delivery::Attempt>(
+        "post",
+        "/connectors/{connector}/tasks/{task}/attempts/resend",
+        "Send one of a webhook's latest requests again",
+    )
+    .body::<delivery::AttemptId>()
+    .errors(&[409]),
+    route::<delivery::Attempt>(
+        "post",
+        "/connectors/{connector}/sample",
+        "Send a made-up row to a webhook",
+    )
+    .body::<delivery::Sample>()
+    .errors(&[409]),
     route::<topics::TopicList>("get", "/topics", "List the topics"),
     route::<topics::RecordPage>(
         "get",

@@ -122,7 +122,7 @@ pub use value_format::ValueFormat;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::feature::{ClassNames, FEATURE_MISSING, Feature, MissingClass, MissingFeature};
-    pub use crate::sink::operations::AttemptedRow;
+    pub use crate::sink::operations::{AttemptContent, AttemptedRow, RequestRepeater, SampleRow};
     pub use crate::sink::rebuild_store::{
         RebuildEdit, RebuildLedger, RebuildStore, SourceReads, TableRebuild,
     };

@@ -20,7 +20,7 @@ use crate::definitions::Definitions;
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
 };
-use operations::{Attempt, AttemptedRow, Replay, RuleSettings, WorkerOptions};
+use operations::{Attempt, AttemptContent, Replay, RuleSettings, SampleRow, WorkerOptions};
 use removal_evidence::RemovalEvidence;
 
 /// The next offset to read in each partition. An offset covers all records before it.
@@ -183,6 +183,19 @@ pub trait SinkConnector: Send + Sync {
         Ok(None)
     }
 
+    /// Like [`Self::send_test`], but sends a row to the URL and in the form that a real one has.
+    ///
+    /// # Errors
+    /// If the configuration is invalid, or the row cannot be encoded.
+    #[doc(hidden)]
+    async fn send_sample(
+        &self,
+        _config: &Config,
+        _sample: &SampleRow,
+    ) -> Result<Option<(Attempt, AttemptContent)>, ConnectorError> {
+        Ok(None)
+    }
+
     /// Returns the resources that the connector needs exclusively, such as an output file. The
     /// worker rejects a second connector with the same claim. The default claims nothing.
     fn claims(&self, _config: &Config) -> Vec<Claim> {
@@ -280,9 +293,9 @@ pub trait SinkContext: Send + Sync {
     /// Adds a request to the task's latest attempts.
     fn note_attempt(&self, _attempt: Attempt) {}
 
-    /// Like [`Self::note_attempt`], with the rows of the request.
+    /// Like [`Self::note_attempt`], with the content of the request.
     #[doc(hidden)]
-    fn note_attempt_of(&self, attempt: Attempt, _rows: Vec<AttemptedRow>) {
+    fn note_attempt_of(&self, attempt: Attempt, _content: AttemptContent) {
         self.note_attempt(attempt);
     }
 

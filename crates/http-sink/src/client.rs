@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use highwater_connector::internal::AttemptedRow;
+use highwater_connector::internal::{AttemptContent, AttemptedRow};
 use highwater_connector::{Attempt, Problem};
 use highwater_net::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use highwater_net::http::{HttpError, StatusCode, client_builder};
@@ -36,6 +36,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 const NAMED_ROWS: usize = 10;
 
 /// A request's idempotency key and body, which stay the same when the request is retried.
+#[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) id: String,
     pub(crate) body: Bytes,
@@ -48,8 +49,7 @@ pub(crate) struct Request {
 impl Request {
     pub(crate) fn new(messages: &[Arc<Message>], is_batched: bool) -> Self {
         let named = messages.iter().take(NAMED_ROWS);
-        let rows =
-            named.filter_map(|it| attempted_row(&it.record, it.masked_key.as_deref())).collect();
+        let rows = named.filter_map(|message| row_of(message)).collect();
 
         // A single message is sent as it is. A batch is a JSON array.
         if let ([message], false) = (messages, is_batched) {
@@ -72,6 +72,20 @@ impl Request {
             route: messages.first().map(|first| first.route.clone()).unwrap_or_default(),
         }
     }
+
+    /// Returns the request's content for the list of attempts.
+    pub(crate) fn content(&self) -> AttemptContent {
+        AttemptContent { rows: self.rows.clone(), body: self.body.clone(), repeater: None }
+    }
+}
+
+fn row_of(message: &Message) -> Option<AttemptedRow> {
+    let mut row = attempted_row(&message.record, message.masked_key.as_deref())?;
+    // The record of a key change is an update, although its first request deletes the old key.
+    if message.route.is_delete {
+        row.operation = "delete";
+    }
+    Some(row)
 }
 
 /// The result of one request.
@@ -106,9 +120,19 @@ impl Client {
 
     /// Sends the request once, without retrying.
     pub(crate) async fn send(&self, request: &Request, signer: &Signer) -> Response {
+        self.send_within(request, signer, self.settings.timeout).await
+    }
+
+    /// Like [`Self::send`], with another `limit` on the wait for the response.
+    pub(crate) async fn send_within(
+        &self,
+        request: &Request,
+        signer: &Signer,
+        limit: Duration,
+    ) -> Response {
         let at = Timestamp::now();
         let began = Instant::now();
-        let sent = self.exchange(request, signer).await;
+        let sent = self.exchange(request, signer, limit).await;
         let mut attempt = Attempt {
             at: format!("{at:.3}"),
             id: request.id.clone(),
@@ -146,11 +170,11 @@ impl Client {
         &self,
         Request { id, body, route, .. }: &Request,
         signer: &Signer,
+        limit: Duration,
     ) -> Result<reqwest::Response, String> {
-        let Settings { url, timeout: limit, .. } = &*self.settings;
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let method = route.method(&self.settings);
-        let url = route.url.as_ref().unwrap_or(url);
+        let url = route.url.as_ref().unwrap_or(&self.settings.url);
         let mut request = self.http.request(method, url.clone()).body(body.clone());
         request = request.header("webhook-id", id).header("idempotency-key", id);
         request = request.header("webhook-timestamp", timestamp);
@@ -161,7 +185,7 @@ impl Client {
             request = request.header(*name, value);
         }
         let timed_out = |_| format!("no response within {} ms", limit.as_millis());
-        timeout(*limit, request.send()).await.map_err(timed_out)?.map_err(cause)
+        timeout(limit, request.send()).await.map_err(timed_out)?.map_err(cause)
     }
 
     /// Reads as much of a body as the limits allow, and hides the credentials in it.

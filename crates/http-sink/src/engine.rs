@@ -16,6 +16,7 @@ use tracing::Instrument as _;
 
 use crate::client::{Client, Request, Response};
 use crate::error;
+use crate::manual::RecentRequest;
 use crate::message::Message;
 use crate::outage::Outage;
 use crate::queue::{Batch, Queue};
@@ -42,7 +43,7 @@ const NOTICE_ATTEMPTS: u64 = 20;
 pub(crate) struct Engine {
     pub(crate) client: Arc<Client>,
     pub(crate) context: Arc<dyn SinkContext>,
-    signer: RotatingSigner,
+    pub(crate) signer: RotatingSigner,
     /// One permit for each request in flight.
     slots: Semaphore,
     /// A retry also needs one of these, so that slow retries leave slots for new records.
@@ -194,7 +195,7 @@ impl Engine {
         batch: &[Arc<Message>],
     ) -> Result<(), ConnectorError> {
         let settings = &self.client.settings;
-        let request = Request::new(batch, settings.is_batched());
+        let request = Arc::new(Request::new(batch, settings.is_batched()));
         let mut backoff = settings.backoff.clone();
         // A batch that was split continues from the earliest failure of its messages.
         let mut failures =
@@ -271,7 +272,12 @@ impl Engine {
     }
 
     /// Sends a request once, as soon as a slot is free and the task may send.
-    async fn attempt(&self, serial: u64, request: &Request, failures: &mut Failures) -> Response {
+    async fn attempt(
+        self: &Arc<Self>,
+        serial: u64,
+        request: &Arc<Request>,
+        failures: &mut Failures,
+    ) -> Response {
         let retry_slot =
             if failures.total > 0 { self.retry_slots.acquire().await.ok() } else { None };
         if retry_slot.is_some() && self.state().health.is_down() {
@@ -286,7 +292,8 @@ impl Engine {
         let signer = self.signer.current(&*self.context).await;
         let sent = self.state().health.send();
         let mut response = self.client.send(request, &signer).await;
-        self.context.note_attempt_of(response.attempt.clone(), request.rows.clone());
+        self.context
+            .note_attempt_of(response.attempt.clone(), RecentRequest::content(self, request));
         // Many receivers answer a wrong signature with 400, for which a good record would be skipped.
         if matches!(response.outcome, ResponseOutcome::Rejected | ResponseOutcome::Refused)
             && self.signer.has_replaced(&*self.context, &signer).await

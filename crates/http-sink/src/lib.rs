@@ -5,7 +5,7 @@
 //! `deletes` has the URL for deleted rows.
 //! `queue` decides which messages may be sent, `response` what a status means, and `retry` whether a
 //! failure counts. `client` sends one request, and `engine` retries and splits batches. `manual`
-//! sends replays and the test request. `outage` decides what counts as progress while requests fail.
+//! sends replays, samples and the test request. `outage` decides what counts as progress while requests fail.
 //!
 //! The sink posts only to the URLs that the server's operator allows:
 //!
@@ -44,6 +44,7 @@ mod task;
 
 use async_trait::async_trait;
 use highwater_cdc::rules::{events, shape};
+use highwater_connector::internal::{AttemptContent, SampleRow};
 use highwater_connector::{
     Attempt, Config, ConfigDef, ConnectorError, Problem, Replay, RuleSettings, SinkConnector,
     SinkTask, WorkerOptions,
@@ -131,6 +132,14 @@ impl SinkConnector for HttpSink {
 
     async fn send_test(&self, config: &Config) -> Result<Option<Attempt>, ConnectorError> {
         Ok(Some(ManualSender::new(self.settings(config)?)?.send_test().await))
+    }
+
+    async fn send_sample(
+        &self,
+        config: &Config,
+        sample: &SampleRow,
+    ) -> Result<Option<(Attempt, AttemptContent)>, ConnectorError> {
+        manual::send_sample(self.settings(config)?, sample).await.map(Some)
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {

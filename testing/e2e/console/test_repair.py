@@ -178,6 +178,12 @@ class Webhooks(RepairTest):
         expect(page.locator("#attempts tbody tr", has_text="HTTP 422").first).to_contain_text(self.ANSWER)
         activate(page, button(page, "Send a test request"))
         expect(page.locator("#test")).to_contain_text("The receiver accepted the test request")
+        rejected = page.locator("#attempts tbody tr", has_text="HTTP 422").first
+        rejected.locator("summary").click()
+        expect(rejected.locator("pre")).to_contain_text("bad")
+        page.get_by_label("Table", exact=True).fill("public.orders")
+        activate(page, button(page, "Send the sample"))
+        expect(page.locator("#test")).to_contain_text("The receiver accepted the sample")
         self.assert_accessible(page)
 
         activate(page, link(page, "Status"))

@@ -1,6 +1,10 @@
 //! The types with which operators inspect a sink and replay its dead letters.
 
+use std::fmt;
+use std::sync::Arc;
+
 use async_trait::async_trait;
+use bytes::Bytes;
 use serde::Serialize;
 
 use super::{LogRecord, SinkRecord};
@@ -63,6 +67,47 @@ pub struct AttemptedRow {
     pub table: String,
     /// The key, without any value that the sink hides from its receiver.
     pub key: Option<String>,
+    /// The operation, such as `insert`.
+    pub operation: &'static str,
+}
+
+/// The content of a request.
+#[derive(Clone, Default)]
+pub struct AttemptContent {
+    /// The rows of its first records.
+    pub rows: Vec<AttemptedRow>,
+    /// The body as the receiver gets it.
+    pub body: Bytes,
+    /// The means to send it again. `None` if it could overwrite newer rows.
+    pub repeater: Option<Arc<dyn RequestRepeater>>,
+}
+
+/// Shows no row data.
+impl fmt::Debug for AttemptContent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AttemptContent").finish_non_exhaustive()
+    }
+}
+
+/// A past request that an operator can send again.
+#[async_trait]
+pub trait RequestRepeater: Send + Sync {
+    /// Sends the request once. Returns `None` if its task has ended, because the sink's URL or rules
+    /// may have changed since.
+    async fn repeat(&self) -> Option<(Attempt, AttemptContent)>;
+}
+
+/// An inserted row that an operator has made up.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SampleRow {
+    /// The topic that the sink reads.
+    pub topic: String,
+    /// The table's qualified name.
+    pub table: String,
+    /// The key's columns with their values.
+    pub key: serde_json::Value,
+    /// All columns with their values.
+    pub row: serde_json::Value,
 }
 
 /// One HTTP request of a sink. Only administrators may see it, because a response can quote rows.

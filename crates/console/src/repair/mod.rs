@@ -30,7 +30,7 @@ const MAX_STALE_TABLES: usize = 50;
 pub(super) fn routes() -> Routes {
     Routes::new()
         .route("/console/connectors/{name}/repair", get(review).post(perform))
-        .route("/console/connectors/{name}/attempts", get(attempts::show).post(attempts::test))
+        .route("/console/connectors/{name}/attempts", get(attempts::show).post(attempts::send))
 }
 
 /// An action, and the error or finding whose remedy has it.

@@ -1,12 +1,13 @@
-//! `highwater webhook`: tests an HTTP sink's receiver, and shows the sink's latest requests.
+//! `highwater webhook`: tests a webhook's receiver, and shows or repeats its latest requests.
 
+use axum::http::Method;
 use highwater_api::Received;
 use highwater_api::delivery::{Attempt, Attempts};
 use highwater_control::error::CommandError;
 use highwater_control::server::{decode, fetch, own_path};
-use highwater_control::text::{or_dash, safe};
+use highwater_control::text::{or_dash, safe, shell_word};
 use highwater_pipeline::capture::{test_failure, test_webhook};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::api::Api;
 use super::args::Cli;
@@ -18,9 +19,19 @@ pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), Comma
     let api = Api::of(cli)?;
     match command {
         WebhookCommand::Test(WebhookName { connector }) => {
-            let attempt = test_webhook(&api, connector).await?;
-            output::result(cli.output, &attempt, &table(&[decode(&attempt)?]))?;
-            test_failure(&attempt).map_or(Ok(()), Err)
+            report(cli, &test_webhook(&api, connector).await?)
+        }
+        WebhookCommand::Resend { connector, id } => {
+            report(cli, &resend(&api, connector, id).await?)
+        }
+        WebhookCommand::Sample { connector, table, row, key } => {
+            let Ok(row @ Value::Object(_)) = serde_json::from_str::<Value>(row) else {
+                let error = CommandError::usage("the row is not a JSON object");
+                return Err(error.remedy(r#"write a row such as '{"id": 1}'"#));
+            };
+            let sample = json!({ "table": table, "row": row, "key": key });
+            let path = own_path(connector, "/sample");
+            report(cli, &api.send(Method::POST, &path, Some(&sample)).await?)
         }
         WebhookCommand::Attempts(WebhookName { connector }) => {
             let status = read_status(&api, connector).await?;
@@ -37,6 +48,28 @@ pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), Comma
             Ok(output::result(cli.output, &json!({ "attempts": raw_json }), &table(&attempts))?)
         }
     }
+}
+
+/// Prints the result of one request, and fails unless the receiver has accepted it.
+fn report(cli: &Cli, attempt: &Value) -> Result<(), CommandError> {
+    output::result(cli.output, attempt, &table(&[decode(attempt)?]))?;
+    test_failure(attempt).map_or(Ok(()), Err)
+}
+
+/// Finds the task that has sent a request, and has it send the request again.
+async fn resend(api: &Api, connector: &str, id: &str) -> Result<Value, CommandError> {
+    let status = read_status(api, connector).await?;
+    for task in status.tasks.iter().filter_map(|task| task.id) {
+        let path = own_path(connector, &format!("/tasks/{task}/attempts"));
+        let answer: Received<Attempts> = fetch(api, &path).await?;
+        if answer.body.attempts.iter().any(|attempt| attempt.id == id) {
+            let body = json!({ "id": id });
+            return api.send(Method::POST, &format!("{path}/resend"), Some(&body)).await;
+        }
+    }
+
+    let error = CommandError::usage("none of the webhook's latest requests has this id");
+    Err(error.remedy(format!("list them: highwater webhook attempts {}", shell_word(connector))))
 }
 
 fn first_key(attempt: &Attempt) -> String {
@@ -59,6 +92,7 @@ fn table(attempts: &[Attempt]) -> String {
             attempt.records.to_string(),
             or_dash(&attempt.status),
             attempt.duration_ms.to_string(),
+            safe(attempt.rows.first().and_then(|row| row.operation.as_deref()).unwrap_or("-")),
             safe(attempt.rows.first().map_or("-", |row| &row.table)),
             first_key(attempt),
             attempt
@@ -66,7 +100,18 @@ fn table(attempts: &[Attempt]) -> String {
                 .map_or_else(|| safe(or_dash(&attempt.error)), |_| safe(&attempt.response)),
         ]
     };
-    let headings = ["TIME", "ID", "METHOD", "RECORDS", "STATUS", "MS", "TABLE", "KEY", "RESPONSE"];
+    let headings = [
+        "TIME",
+        "ID",
+        "METHOD",
+        "RECORDS",
+        "STATUS",
+        "MS",
+        "OPERATION",
+        "TABLE",
+        "KEY",
+        "RESPONSE",
+    ];
     output::table(
         &headings,
         &attempts.iter().map(row).collect::<Vec<_>>(),

@@ -312,6 +312,8 @@ mod tests {
         ("POST", "/highwater/v1/connectors/c/dead-letters/dismiss", Admin),
         ("GET", "/highwater/v1/connectors/c/tasks/0/attempts", Admin),
         ("POST", "/highwater/v1/connectors/c/test", Admin),
+        ("POST", "/highwater/v1/connectors/c/tasks/0/attempts/resend", Admin),
+        ("POST", "/highwater/v1/connectors/c/sample", Admin),
         ("GET", "/connectors/c/topics", View),
         ("PUT", "/connectors/c/topics/reset", Operate),
         ("OPTIONS", "/connectors/c/offsets", View),

@@ -93,7 +93,7 @@ impl Registry {
         registry
     }
 
-    /// Returns a server's connectors. The HTTP sink is added here because it needs
+    /// Returns a server's connectors. The webhook is added here because it needs
     /// `worker.allowed_urls`, which a [`Plugins`] function does not receive.
     pub(crate) fn connectors(&self, settings: &Settings, log: &Bootstrap) -> Vec<Plugin> {
         let mut all = (self.plugins)(settings.allowed_paths());

@@ -74,6 +74,8 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/connectors/{connector}/dead-letters/dismiss", "admin"),
     ("get", "/highwater/v1/connectors/{connector}/tasks/{task}/attempts", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/test", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/tasks/{task}/attempts/resend", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/sample", "admin"),
     ("get", "/highwater/v1/connectors/{connector}/history", "view"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/plan", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/apply", "admin"),

@@ -85,6 +85,24 @@ impl Encoder {
         Ok(vec![self.with_event(self.message(record, topic_id)?, outbox, &event, None)?])
     }
 
+    /// Encodes a made-up row of the outbox's table. Returns `None` for any other record.
+    pub(crate) fn encode_outbox_sample(
+        &self,
+        record: &SinkRecord,
+    ) -> Result<Option<Message>, String> {
+        let Some((outbox, change)) = self.settings.outbox.as_ref().zip(decode(&record.original))
+        else {
+            return Ok(None);
+        };
+        let table = change.qualified_table();
+        if !outbox.has_table(table.unwrap_or_default(), None) {
+            return Ok(None);
+        }
+
+        let event = outbox.event_of_row(&change, None)?;
+        self.with_event(self.message(record, "")?, outbox, &event, table).map(Some)
+    }
+
     /// Gives the messages of one change their final form: that of an outbox's event, if they are of its table.
     pub(super) fn finish(
         &mut self,

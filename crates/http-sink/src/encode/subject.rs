@@ -1,6 +1,6 @@
 //! Names the row of a message, for the list of attempts. No I/O.
 
-use highwater_cdc::decode::{ChangeEvent, Image};
+use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_connector::LogRecord;
 use highwater_connector::internal::AttemptedRow;
 
@@ -10,8 +10,24 @@ use super::{decode, key_image};
 pub(crate) fn attempted_row(record: &LogRecord, masked_key: Option<&[u8]>) -> Option<AttemptedRow> {
     let change = decode(record)?;
     let table = change.qualified_table()?.to_owned();
+    let operation = operation_name(change.operation);
 
-    Some(AttemptedRow { table, key: key_text(&change, masked_key) })
+    Some(AttemptedRow { table, key: key_text(&change, masked_key), operation })
+}
+
+const fn operation_name(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Insert => "insert",
+        Operation::Update => "update",
+        Operation::Delete => "delete",
+        Operation::Tombstone => "tombstone",
+        Operation::Truncate => "truncate",
+        Operation::Ddl => "ddl",
+        Operation::SnapshotRow => "read",
+        Operation::SnapshotBegin => "snapshot_begin",
+        Operation::SnapshotEnd => "snapshot_end",
+        Operation::Gap => "gap",
+    }
 }
 
 fn key_text(change: &ChangeEvent<'_>, masked_key: Option<&[u8]>) -> Option<String> {

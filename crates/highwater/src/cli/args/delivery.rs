@@ -43,17 +43,36 @@ pub(crate) enum DeadLettersCommand {
     },
 }
 
-/// The commands for an HTTP sink.
+/// The commands for a webhook.
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
     /// Send a signed test request. Exit code 1 if the receiver does not accept it.
     Test(WebhookName),
     /// Show the latest requests with their status, duration and response, newest first.
     Attempts(WebhookName),
+    /// Send one of the latest requests again, with the same id and body. It arrives out of order.
+    Resend {
+        /// The name of the webhook's connector.
+        connector: String,
+        /// The request's id, as the list of attempts shows it.
+        id: String,
+    },
+    /// Send a made-up row as an insert, with the URL, method and format of a real one.
+    Sample {
+        /// The name of the webhook's connector.
+        connector: String,
+        /// The table, such as public.orders.
+        table: String,
+        /// The row, as a JSON object.
+        row: String,
+        /// A column of the key. Repeatable. The default is the row's first column.
+        #[arg(long, value_name = "COLUMN")]
+        key: Vec<String>,
+    },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct WebhookName {
-    /// The HTTP sink connector's name.
+    /// The name of the webhook's connector.
     pub(crate) connector: String,
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
-use highwater_connector::internal::AttemptedRow;
+use highwater_connector::internal::AttemptContent;
 use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
     Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, RemovalEvidence,
@@ -188,11 +188,11 @@ impl SinkContext for WorkerSinkContext {
     }
 
     fn note_attempt(&self, attempt: Attempt) {
-        self.note_attempt_of(attempt, Vec::new());
+        self.note_attempt_of(attempt, AttemptContent::default());
     }
 
-    fn note_attempt_of(&self, attempt: Attempt, rows: Vec<AttemptedRow>) {
-        self.meter.attempts.lock().add(attempt, rows);
+    fn note_attempt_of(&self, attempt: Attempt, content: AttemptContent) {
+        self.meter.attempts.lock().add(attempt, content);
     }
 
     async fn current_config(&self) -> Option<Config> {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::value::SimpleType;
-use crate::decode::{ChangeEvent, Image};
+use crate::decode::{ChangeEvent, Image, key_columns};
 use crate::rules::{Aliases, Mask, Masks};
 use crate::schema::described_types::DescribedTypes;
 use crate::schema::internal::{is_excluded, may_be_left_out};
@@ -89,6 +89,21 @@ impl SimpleTable {
             mask: None,
         });
         Self { columns: columns.collect(), ..Self::undescribed(Some(name)) }
+    }
+
+    /// Prepares a table for a made-up insert, whose values are written as they are.
+    pub fn of_sample(change: &ChangeEvent<'_>) -> Self {
+        let key = change.key.and_then(key_columns).and_then(Image::parse);
+        let row = change.envelope.after.and_then(Image::parse);
+        let columns = row.into_iter().flat_map(|row| row.0).map(|(name, _)| SimpleColumn {
+            quoted: Value::from(&*name).to_string(),
+            is_key: key.as_ref().is_some_and(|key| key.value(&name).is_some()),
+            name: String::from(&*name),
+            is_expected: true,
+            kind: SimpleType::Number,
+            mask: None,
+        });
+        Self { columns: columns.collect(), ..Self::undescribed(change.qualified_table()) }
     }
 
     /// Applies a webhook's `http.masks`. `aliases` must describe the same version.
