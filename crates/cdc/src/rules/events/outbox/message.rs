@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use highwater_connector::{LogRecord, SourceRecord};
 
-use crate::{baseline, repair};
+use crate::header_names;
 
 /// The name of the source's setting that lists the prefixes which reach the trail.
 pub const PREFIXES_KEY: &str = "outbox.message.prefixes";
@@ -55,9 +55,9 @@ impl<'a> TrailMessage<'a> {
     /// Puts the message into the headers of its `ddl` record.
     pub fn attach(&self, carrier: &mut SourceRecord) {
         carrier.headers.extend([
-            (baseline::HEADER, Bytes::from_static(b"1")),
+            (header_names::BASELINE, Bytes::from_static(b"1")),
             // No connector's name has a slash.
-            (repair::HEADER, Bytes::from_static(b"/outbox")),
+            (header_names::REPAIR, Bytes::from_static(b"/outbox")),
             (PREFIX_HEADER, Bytes::copy_from_slice(self.prefix)),
             (CONTENT_HEADER, Bytes::copy_from_slice(self.content)),
         ]);
@@ -71,6 +71,8 @@ impl<'a> TrailMessage<'a> {
 #[inline]
 pub fn receive(record: &mut LogRecord, prefix: &str) {
     if header(&record.headers, PREFIX_HEADER) == Some(prefix.as_bytes()) {
-        record.headers.retain(|(name, _)| name != baseline::HEADER && name != repair::HEADER);
+        record
+            .headers
+            .retain(|(name, _)| name != header_names::BASELINE && name != header_names::REPAIR);
     }
 }
