@@ -72,7 +72,14 @@ impl HttpSink {
         Self {
             allowed,
             definition: ConfigDef::new(
-                [settings::KEYS, shape::KEYS, events::WHEN_KEYS, events::MESSAGE_KEY_KEYS].concat(),
+                [
+                    settings::KEYS,
+                    shape::KEYS,
+                    events::WHEN_KEYS,
+                    events::MESSAGE_KEY_KEYS,
+                    events::outbox::KEYS,
+                ]
+                .concat(),
             ),
         }
     }
