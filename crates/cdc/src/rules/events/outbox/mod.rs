@@ -19,6 +19,7 @@ pub use self::event::{OutboxEvent, Payload};
 use self::topic::TopicPattern;
 use crate::decode::{ChangeEvent, Operation};
 use crate::rules::{Aliases, Rules};
+use crate::schema::CHANGES_REPLACED;
 
 /// The name of a destination's setting, and of its key in a pipeline file.
 pub const SETTING: &str = "outbox";
@@ -174,9 +175,15 @@ impl Outbox {
             Some(table) if self.has_table(table, aliases) => {
                 matches!(change.operation, Update | Delete | Truncate)
             }
-            Some(_) => !lists_tables,
+            Some(_) => !lists_tables && !self.may_have_lost_messages(change),
             None => false,
         }
+    }
+
+    /// Returns true for a gap that can stem from a lost replication slot, whose messages have no gap of their own.
+    fn may_have_lost_messages(&self, change: &ChangeEvent<'_>) -> bool {
+        matches!(self.source, EventSource::Messages(_))
+            && change.envelope.code.as_deref() == Some(CHANGES_REPLACED)
     }
 
     /// Checks that a table with these columns can be the outbox. `needs_topic` is true for Kafka.
