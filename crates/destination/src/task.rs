@@ -113,6 +113,8 @@ pub struct ApplyTask<S: Store> {
     selector: Arc<Mutex<Selector>>,
     /// Whether the selection can leave something out.
     is_narrowed: bool,
+    /// Whether a sink without a checkpoint starts at the end of its topic.
+    begins_now: bool,
     reader: Option<S::Reader>,
     run: Option<TaskRun<<S::Reader as Reader>::Item>>,
     /// The progress of earlier runs, under [`Store::KEEPS_STATUS`].
@@ -129,6 +131,7 @@ impl<S: Store> ApplyTask<S> {
             store,
             context: None,
             is_narrowed: !selection.is_empty(),
+            begins_now: selection.is_for_events(),
             selector: Arc::new(Mutex::new(Selector::new(selection))),
             reader: None,
             run: None,
@@ -239,7 +242,10 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
     fn begin(&self, partition: &TopicPartition) -> Begin {
         let state = self.state(partition).filter(|_| !self.store.trusts_group());
-        state.map_or(Begin::Earliest, PartitionState::begin)
+        match state.map(PartitionState::begin) {
+            None | Some(Begin::Complete) if self.begins_now => Begin::Now,
+            begin => begin.unwrap_or(Begin::Earliest),
+        }
     }
 
     fn passed_transaction(&mut self, partition: &TopicPartition, hw: &Hw) {

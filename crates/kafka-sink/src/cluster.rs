@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
+use highwater_connector::ConnectorError;
 use highwater_kafka::{
-    Admin, NewTopic, OffsetSpec, ReadRecord, Reader, ReaderSettings, TransactionSettings, Writer,
-    WriterSettings,
+    Admin, ErrorCode, KafkaError, NewTopic, OffsetSpec, ReadRecord, Reader, ReaderSettings,
+    TransactionSettings, Writer, WriterSettings,
 };
 use tokio::time::{Instant, sleep};
 
@@ -57,9 +58,23 @@ impl RemoteTopic {
     }
 }
 
+/// Returns the warning about a compacted topic that gets events.
+pub(crate) fn compaction_warning(topic: &str) -> String {
+    format!(
+        "topic {topic} is compacted, so a consumer that falls behind misses events, and none gets a \
+         truncate; set its {CLEANUP_POLICY} to delete"
+    )
+}
+
 pub(crate) fn max_record_bytes(config: &BTreeMap<String, String>) -> usize {
     let stated = config.get(MAX_MESSAGE_BYTES).and_then(|it| it.parse().ok());
     MAX_RECORD_BYTES.min(stated.unwrap_or(MAX_RECORD_BYTES))
+}
+
+/// Returns true if the cluster refuses one topic, and may still accept the others.
+fn is_about_topic(error: &KafkaError) -> bool {
+    let codes = [ErrorCode::TOPIC_AUTHORIZATION_FAILED, ErrorCode::POLICY_VIOLATION];
+    codes.into_iter().any(|code| error.is(code))
 }
 
 #[derive(Clone)]
@@ -118,6 +133,28 @@ impl TargetCluster {
             has_compaction_lag: config.get(MIN_COMPACTION_LAG).is_some_and(|lag| lag != "0"),
             max_record_bytes: max_record_bytes(&config),
         }))
+    }
+
+    /// Returns the error with which the cluster would refuse to create or write a topic. Changes nothing.
+    pub(crate) async fn refusal(&self, topic: &NewTopic) -> Result<Option<ConnectorError>> {
+        match self.is_writable(topic).await {
+            Ok(true) => Ok(None),
+            Ok(false) => {
+                let what = format!("the login may not write topic {}", topic.name);
+                let remedy = "grant Write on the topic".to_owned();
+                Ok(Some(ConnectorError { remedy, ..CODES.interrupted(what) }))
+            }
+            Err(error) if is_about_topic(&error) => Ok(Some(cluster_error(error))),
+            Err(error) => Err(cluster_error(error)),
+        }
+    }
+
+    async fn is_writable(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
+        if self.admin.describe_topic(&topic.name).await?.is_none() {
+            return self.admin.validate_topic(topic).await.map(|_| true);
+        }
+        self.admin.topic_config(&topic.name).await?;
+        self.admin.may_write(&topic.name).await
     }
 
     /// Creates a topic unless it exists. Checking first avoids the need for the Create permission.

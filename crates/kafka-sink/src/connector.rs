@@ -9,8 +9,8 @@ use highwater_connector::{
 use highwater_destination::ApplyTask;
 
 use crate::error::{Result, invalid_setting};
-use crate::settings::KafkaSinkSettings;
 use crate::settings::access::Caller;
+use crate::settings::{KafkaSinkSettings, is_events};
 use crate::sink::KafkaStore;
 
 pub(crate) const CLASS: &str = "io.highwater.kafka.KafkaSinkConnector";
@@ -50,7 +50,10 @@ impl SinkConnector for KafkaSinkConnector {
         Vec::from_iter(worker.has_transforms.then_some(problem))
     }
 
-    fn replay(&self, _config: &Config) -> Replay {
+    fn replay(&self, config: &Config) -> Replay {
+        if is_events(config) {
+            return Replay::Unsupported("a row that is read again is not an event");
+        }
         Replay::Reread { removes_rows: true }
     }
 

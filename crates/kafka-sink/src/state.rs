@@ -1,6 +1,6 @@
 //! The records of the state topic. Their JSON is a stored format: fields may only be added.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use highwater_cdc::apply::Applied;
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::{CODES, Result, unusable_topic};
+use crate::missed::MissedChanges;
+use crate::positions::TablePositions;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::access::Caller;
 use crate::settings::keys::STATE_TOPIC;
@@ -22,6 +24,8 @@ pub(crate) enum StateKey {
     Checkpoint,
     Topic(String),
     Omission(String),
+    /// One stored entry of `FirstRows`. The key has all of it.
+    FirstRows(String),
 }
 
 impl StateKey {
@@ -61,7 +65,21 @@ impl StateOwner {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct OwnedCheckpoint {
     pub(crate) owner: StateOwner,
+    /// The place at which the next task resumes reading.
     pub(crate) position: StoredCheckpoint,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_events: bool,
+    #[serde(flatten)]
+    pub(crate) notes: CheckpointNotes,
+}
+
+/// The facts that commit together with a checkpoint.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct CheckpointNotes {
+    #[serde(default, skip_serializing_if = "TablePositions::is_empty")]
+    pub(crate) tables: TablePositions,
+    #[serde(default, skip_serializing_if = "MissedChanges::is_empty")]
+    pub(crate) missed: MissedChanges,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -212,6 +230,7 @@ pub(crate) struct SinkState {
     pub(crate) checkpoint: Option<OwnedCheckpoint>,
     pub(crate) topics: BTreeMap<String, TopicState>,
     pub(crate) omissions: BTreeMap<String, String>,
+    pub(crate) first_rows: BTreeSet<String>,
     has_other_records: bool,
     next_offset: i64,
 }
@@ -256,6 +275,10 @@ impl SinkState {
         self.checkpoint.as_ref().map(|it| it.position.restore()).unwrap_or_default()
     }
 
+    pub(crate) fn notes(&self) -> CheckpointNotes {
+        self.checkpoint.as_ref().map(|it| it.notes.clone()).unwrap_or_default()
+    }
+
     fn check_owner(self, topic: &RemoteTopic, own: &StateOwner) -> Result<Self> {
         let mut remedy = format!("set {STATE_TOPIC} to an unused name");
         let cause = match self.checkpoint.as_ref().map(|it| &it.owner) {
@@ -292,6 +315,8 @@ impl SinkState {
                 drop(self.omissions.insert(id, from_slice(value)?))
             }
             (StateKey::Omission(id), None) => drop(self.omissions.remove(&id)),
+            (StateKey::FirstRows(entry), Some(_)) => _ = self.first_rows.insert(entry),
+            (StateKey::FirstRows(entry), None) => _ = self.first_rows.remove(&entry),
         }
         Ok(())
     }

@@ -7,11 +7,12 @@
 //!
 //! `highwater_cdc::rules::shape` applies `where`, `columns`, `mask` and `rename`. Records keep the
 //! source's table name, and `published` has the name of the copy. `stops` has the tables whose rules
-//! fail.
+//! fail. `events` applies `when`.
 
 mod awaited;
 mod context;
 mod direct;
+mod events;
 mod narrower;
 mod omission;
 mod published;
@@ -28,6 +29,7 @@ use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
 use highwater_cdc::internal::{DROPPED_EXCLUSIONS, DroppedExclusions};
 use highwater_cdc::rules::Lineage;
+use highwater_cdc::rules::events::When;
 use highwater_cdc::rules::shape::{self, DestinationShape, ShapeError, TableShape};
 use highwater_connector::Importance::Medium;
 use highwater_connector::KeyType::{self, List};
@@ -76,6 +78,8 @@ pub struct Selection {
     dropped: DroppedExclusions,
     shape: DestinationShape,
     is_shaped: bool,
+    /// The triggers of a destination of events. `None` for a copy.
+    events: Option<When>,
     /// Whether `shape` has [`STAND_IN_KEY`].
     lacks_mask_key: bool,
     /// Shared by all clones, so that the sink's settings follow the task's selector.
@@ -109,6 +113,7 @@ impl Selection {
             is_shaped: !shape.is_empty(),
             lacks_mask_key: is_concealed && shape.spec().has_hashes(),
             shape,
+            events: None,
             published: Arc::default(),
             tables: NameFilter { include: list(INCLUDED_TABLES)?, exclude: list(EXCLUDED_TABLES)? },
             columns: list(EXCLUDED_COLUMNS)?,
@@ -119,7 +124,8 @@ impl Selection {
 
     /// Returns true if everything is selected.
     pub const fn is_empty(&self) -> bool {
-        !self.lists_tables() && !self.lists_columns() && !self.is_shaped
+        let has_triggers = matches!(&self.events, Some(when) if !when.is_empty());
+        !self.lists_tables() && !self.lists_columns() && !self.is_shaped && !has_triggers
     }
 
     /// Returns true if a table can be left out.
@@ -170,6 +176,16 @@ impl Selection {
 /// The shaping rules, for Highwater's other crates. These methods can change in any release.
 #[doc(hidden)]
 impl Selection {
+    /// Returns the selection of a destination of events, which no snapshot fills or repairs.
+    #[must_use]
+    pub fn for_events(self, when: When) -> Self {
+        Self { shape: self.shape.for_events(), events: Some(when), ..self }
+    }
+
+    pub(crate) const fn is_for_events(&self) -> bool {
+        self.events.is_some()
+    }
+
     pub const fn shape(&self) -> &DestinationShape {
         &self.shape
     }

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::awaited::AwaitedTables;
 use super::direct::DirectSelection;
+use super::events::EventSelection;
 use super::selector::TableDecision;
 use super::stops::{ShapeStops, append_fact};
 use super::{
@@ -107,6 +108,8 @@ pub(crate) struct Narrower {
     warnings: Vec<String>,
     stops: ShapeStops,
     awaited: AwaitedTables,
+    /// `None` for a copy.
+    events: Option<EventSelection>,
     /// Cached decisions. They are discarded when the generation or the selector changes.
     cached: EnvelopePatterns<CachedDecision>,
 }
@@ -173,12 +176,15 @@ impl Narrower {
             warnings: Vec::new(),
             stops: ShapeStops::default(),
             awaited: AwaitedTables::watch(context, &trail.topic, selector),
+            events: EventSelection::of(&selection),
             outdated: BTreeSet::new(),
             cached: EnvelopePatterns::default(),
         };
         narrower.reload().await?;
         narrower.refresh_from_selector();
-        narrower.find_outdated();
+        if narrower.events.is_none() {
+            narrower.find_outdated();
+        }
         Ok(Some(narrower))
     }
 
@@ -208,6 +214,9 @@ impl Narrower {
             return;
         }
         self.cached = EnvelopePatterns::default();
+        if let Some(events) = &mut self.events {
+            events.forget_names();
+        }
         self.stops.review(&selector);
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
@@ -290,7 +299,8 @@ impl Narrower {
         let is_edited = narrowed.record.is_some() && decision.shape.is_none();
         // Each row of a journal can belong to another field.
         let is_journal = event.qualified_table() == Some(JournalField::TABLE);
-        if is_edited || is_journal || !is_cacheable(record) {
+        let is_compared = self.events.as_ref().is_some_and(EventSelection::compares_values);
+        if is_edited || is_journal || is_compared || !is_cacheable(record) {
             return;
         }
 
@@ -348,6 +358,13 @@ impl Narrower {
             narrowed.withheld = Some(field);
         }
 
+        if narrowed.is_written()
+            && let Some(events) = &mut self.events
+            && !events.shows(&self.selector.lock(), &decision, &event)
+        {
+            narrowed.admission = Admission::Filtered;
+        }
+
         if narrowed.is_written() && self.is_stopped(&decision, event.operation, original) {
             narrowed.admission = Admission::Stopped;
         }
@@ -387,6 +404,7 @@ impl Narrower {
         }
 
         self.remember(record, &event, &decision, &narrowed);
+        self.report_lost_event(&mut narrowed, original, &event, &decision)?;
 
         // The record of a direct copy stands for rows, which lack the hidden columns too.
         let is_direct = event.operation == Operation::Gap
@@ -394,6 +412,33 @@ impl Narrower {
         let operation = if is_direct { Operation::SnapshotRow } else { event.operation };
         narrowed.subject = Some((decision, operation));
         Ok(narrowed)
+    }
+
+    /// Gives a destination of events a gap record in place of a change that its rules fail for.
+    fn report_lost_event(
+        &self,
+        narrowed: &mut Narrowed,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        decision: &TableDecision,
+    ) -> Result<()> {
+        let Some(events) = &self.events else { return Ok(()) };
+        let error: &ShapeError = match (&narrowed.admission, &decision.shape) {
+            (Admission::Failed(error), _) => error,
+            (Admission::Stopped, Some(Err(error))) => error,
+            _ => return Ok(()),
+        };
+
+        let replacement = match event.operation {
+            Operation::Ddl => return Ok(()),
+            // The marks have no values, and show which rows are a table's first ones.
+            Operation::SnapshotBegin | Operation::SnapshotEnd => Some(record.clone()),
+            _ => events.gap(&self.selector.lock(), record, event, error),
+        };
+        let replacement = replacement.ok_or_else(|| foreign_record_error(record))?;
+        narrowed.record = Some(SinkRecord::raw(replacement));
+        narrowed.admission = Admission::Written;
+        Ok(())
     }
 
     /// Returns true if the record must not be written, because its table is stopped.
@@ -433,6 +478,11 @@ impl Narrower {
 
     /// Notes that a record was queued, and returns the omissions that it has changed.
     pub(crate) fn queued(&mut self, narrowed: &Narrowed, offset: i64) -> Box<[Omission]> {
+        // Events are not a copy, so no later snapshot has to fill what they leave out.
+        if self.events.is_some() {
+            return Box::default();
+        }
+
         let Some((decision, operation)) = &narrowed.subject else { return Box::default() };
         let mut changed = Vec::new();
 
@@ -521,8 +571,12 @@ impl Narrower {
     pub(crate) fn add_facts(&self, committed: &Omissions, facts: &mut Vec<Fact>) {
         let selector = self.selector.lock();
         let rebuilds = &self.reporter.rebuilds;
-        let repair = rebuilds.command().unwrap_or_else(|| "highwater snapshot".to_owned());
+        let repair = match &self.events {
+            Some(_) => "highwater pipeline apply with the corrected file".to_owned(),
+            None => rebuilds.command().unwrap_or_else(|| "highwater snapshot".to_owned()),
+        };
         let mut warnings = self.stops.add_facts(&repair, facts);
+        warnings.extend(self.events.iter().flat_map(EventSelection::warnings));
 
         // A table without a new record has not stored that its rules have changed.
         let mut omissions = committed.clone();

@@ -125,6 +125,10 @@ impl Selector {
         &self.selection
     }
 
+    pub(super) const fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
     /// Takes all descriptions of the schema topic, in any order, and decides about the new ones.
     pub fn update(&mut self, all: &[TableDescription]) {
         let is_known = |table: &&TableDescription| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_cdc::Cell;
 use highwater_cdc::apply::{self, Images, Members, join_keys, key_text, reached_keys, runs_action};
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
 use highwater_cdc::encode::Format;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, TableSchema};
 use highwater_connector::text::row_data;
@@ -61,7 +61,7 @@ pub(crate) struct TopicLayout {
 impl TopicLayout {
     /// Reads the rows of an event, or returns the reason why they are invalid.
     pub(crate) fn rows<'a>(&self, event: &ChangeEvent<'a>) -> Result<ChangedRows<'a>, String> {
-        let mut before = event.envelope.before.map(|image| self.row(image)).transpose()?;
+        let mut before = old_image(event).map(|image| self.row(image)).transpose()?;
         let mut after = event.envelope.after.map(|image| self.row(image)).transpose()?;
         if !event.states.is_empty() {
             let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
@@ -199,6 +199,14 @@ impl TopicLayout {
         });
         let reached = direct.flat_map(|(first, _)| reached_keys(&keys, first));
         reached.map(|at| keys[at].table.as_str()).collect()
+    }
+}
+
+/// Returns the old row. An update that may have left a `where` can have only its key.
+fn old_image<'a>(event: &ChangeEvent<'a>) -> Option<&'a RawValue> {
+    match (event.operation, event.envelope.before, event.envelope.after) {
+        (Operation::Update, None, None) => event.key.and_then(key_columns),
+        (_, before, _) => before,
     }
 }
 

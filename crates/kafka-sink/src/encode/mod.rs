@@ -1,9 +1,11 @@
 //! Encodes the changes of a trail as the records of per-table topics.
 //!
 //! `describe` builds a table's `layout`, which reads the trail's rows. `source_block` reads the rest
-//! of the envelope. The encoders of `highwater_cdc` then write the keys and values.
+//! of the envelope. The encoders of `highwater_cdc` then write the keys and values. `events` encodes
+//! what only `mode: events` has.
 
 mod describe;
+mod events;
 mod layout;
 mod source_block;
 
@@ -143,7 +145,8 @@ impl TopicEncoder {
             (Operation::Update, before, Some(after)) => {
                 Op::Update { before, after, key_changed: rows.is_key_changed }
             }
-            (Operation::Delete, Some(row), _) => Op::Delete(row),
+            // An update that leaves a `where` has no new row, and is encoded from its delete.
+            (Operation::Delete | Operation::Update, Some(row), _) => Op::Delete(row),
             (Operation::Truncate, ..) => Op::Truncate,
             _ => return Err(DataError::unfit("it has no row")),
         };
@@ -167,7 +170,10 @@ impl TopicEncoder {
                 for record in &mut records[first..] {
                     record.headers.insert(0, (header.into(), other_key.clone()));
                 }
+                self.state_operation(&mut records[first..], events::letter_of(&op));
             }
+        } else if self.settings.is_events {
+            self.append_event(layout, &change, record, &mut records).await?;
         } else {
             self.append(layout, &change, &mut records).await?;
         }

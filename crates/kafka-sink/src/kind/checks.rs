@@ -6,11 +6,13 @@ use highwater_control::operator::Operator;
 use highwater_control::text::safe;
 use highwater_kafka::NewTopic;
 
-use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, max_record_bytes};
+use crate::cluster::{
+    MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, compaction_warning, max_record_bytes,
+};
 use crate::error::{Result, cluster_error, unusable_topic};
-use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::{ADOPTED_TOPICS, TOPIC_CONFIG_PREFIX};
 use crate::settings::template::{RENAME_TABLE, collision_key};
+use crate::settings::{CLEANUP_POLICY, KafkaSinkSettings};
 use crate::state::{SinkState, StateOwner};
 
 /// Kafka's default for `max.message.bytes`, rounded down. A lower limit gets a warning.
@@ -130,14 +132,21 @@ impl<'a> ClusterCheck<'a> {
         let is_known = state.topics.contains_key(name);
         if !is_known && !table.has_key && self.settings.modes.is_none() {
             self.operator.warn(&safe(format!(
-                "table {} has no primary key, so in the format row any change but an insert stops the destination",
+                "table {} has no primary key, so in the format row any change but an insert stops it",
                 table.name
             )));
         }
 
-        let Some(topic) = self.existing_topic(&wanted).await? else {
-            return self.validate_creation(&wanted).await;
+        let existing = self.existing_topic(&wanted).await?;
+        let is_compacted = match &existing {
+            Some(topic) => topic.is_compacted,
+            None => wanted.configs.get(CLEANUP_POLICY).is_some_and(|it| it.contains("compact")),
         };
+        if self.settings.is_events && is_compacted {
+            self.operator.warn(&compaction_warning(name));
+        }
+
+        let Some(topic) = existing else { return self.validate_creation(&wanted).await };
         if is_known {
             return Ok(topic.max_record_bytes);
         }
@@ -148,7 +157,7 @@ impl<'a> ClusterCheck<'a> {
         {
             self.operator.warn(&safe(error.what));
         }
-        if table.has_key && !self.cluster.is_empty(&topic).await? {
+        if table.has_key && !self.settings.is_events && !self.cluster.is_empty(&topic).await? {
             self.operator.warn(&match self.settings.adopted_topics.iter().any(|it| it == name) {
                 true => format!(
                     "topic {name} is adopted: each key that its table lacks gets a tombstone, unless \
@@ -165,7 +174,7 @@ impl<'a> ClusterCheck<'a> {
 
     fn report_limit(&self, limit: usize, topic: &str) {
         let text = format!(
-            "a record of more than {limit} bytes in topic {topic} stops the destination; the limit is \
+            "a record of more than {limit} bytes in topic {topic} stops its table; the limit is \
              the topic's {MAX_MESSAGE_BYTES}, which {TOPIC_CONFIG_PREFIX}{MAX_MESSAGE_BYTES} sets for new topics"
         );
         if limit < USUAL_RECORD_BYTES {

@@ -29,7 +29,7 @@ use self::verifier::TopicVerifier;
 use crate::connector::{CLASS, KafkaSinkConnector};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::access::{Caller, URL_START, parse_brokers};
-use crate::settings::keys::{DEFAULT_TOPICS, FORMAT, SERVERS, TOPICS, definition};
+use crate::settings::keys::{DEFAULT_TOPICS, FORMAT, MODE, SERVERS, TOPICS, definition};
 use crate::settings::template::TopicTemplate;
 
 type CommandResult<T> = Result<T, CommandError>;
@@ -59,7 +59,7 @@ impl TargetKind for KafkaKind {
             "The server's `worker.allowed_urls` must list every broker. For TLS or a login, use a pipeline file.",
         );
         let mut form = Form::new(self.name(), choice).with_url(url, SYNTAX);
-        form.file_keys = &[("topics", TOPICS), ("format", FORMAT)];
+        form.file_keys = &[("topics", TOPICS), ("format", FORMAT), ("mode", MODE)];
         form.passed = "The database passed the checks, and the cluster accepts the topics.";
         form
     }

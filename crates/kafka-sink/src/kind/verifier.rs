@@ -51,6 +51,11 @@ impl TopicVerifier {
         values.insert("name".to_owned(), sink.name.clone());
         let trail = setting(&values, "topics").to_owned();
         let settings = read_settings(values, self.caller.clone())?;
+        if settings.is_events {
+            let what = "the topics have events, and no copy of the rows that could be compared";
+            return Err(CommandError::unchanged(Exit::Refused, INCOMPLETE, what)
+                .remedy("verify the other destinations"));
+        }
         ComparedTopics::load(settings, trail).await.map_err(command_error)
     }
 }

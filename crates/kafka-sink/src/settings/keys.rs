@@ -1,5 +1,6 @@
 //! The sink's configuration keys.
 
+use highwater_cdc::rules::events::WHEN_KEYS;
 use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, Path, String};
@@ -56,7 +57,7 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     STATE_TOPIC: String, Some(""), Low;
     /// The existing topics in which the sink may write tombstones for the keys of earlier producers.
     ADOPTED_TOPICS: List, Some(""), Medium;
-    /// Declares that the topics have the current rows, so that the sink receives repairs.
+    /// Declares that the topics of a copy have the current rows, so that the sink receives repairs.
     "write.mode": Choice(&["mirror"]), Some("mirror"), Low;
     /// The compression of record batches.
     COMPRESSION: Choice(&["none", "gzip", "snappy", "lz4", "zstd"]), Some("none"), Medium;
@@ -134,6 +135,7 @@ pub(crate) const CLIENT_KEYS: &[ConfigKey] = &keys! {
 /// Returns the definition of the sink's keys.
 pub fn definition() -> ConfigDef {
     ConfigDef::new(
-        [DELIVERY_KEYS, DEBEZIUM_KEYS, CLIENT_KEYS, selection::KEYS, shape::KEYS].concat(),
+        [DELIVERY_KEYS, DEBEZIUM_KEYS, CLIENT_KEYS, selection::KEYS, shape::KEYS, WHEN_KEYS]
+            .concat(),
     )
 }

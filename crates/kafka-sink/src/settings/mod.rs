@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_cdc::encode::{JSON_CONVERTER, NameMode, ValueModes};
+use highwater_cdc::rules::events::{BEGIN, WHEN, When};
 use highwater_connector::{Config, Problem};
 use highwater_data::{AvroConverter, Role};
 use highwater_destination::selection::Selection;
@@ -35,6 +36,8 @@ pub(crate) struct KafkaSinkSettings {
     pub(crate) selection: Selection,
     /// Whether the topics get the application's changes, and are not a copy of the tables.
     pub(crate) is_events: bool,
+    /// Whether the events of each table follow its current rows.
+    pub(crate) sends_first_rows: bool,
     /// Debezium's representation of values. `None` in the format `row`.
     pub(crate) modes: Option<ValueModes>,
     /// `None` for at-least-once delivery.
@@ -59,8 +62,9 @@ impl KafkaSinkSettings {
             connector: config.connector().to_owned(),
             bootstrap: read_bootstrap(config, &caller)?,
             template: TopicTemplate::parse(config.text(TOPICS))?,
-            selection: Selection::read(config)?,
+            selection: read_selection(config)?,
             is_events: is_events(config),
+            sends_first_rows: is_events(config) && config.text(BEGIN) == "snapshot",
             modes: read_modes(config)?,
             transaction_timeout: is_transactional.then(|| config.millis(TRANSACTION_TIMEOUT)),
             compression: match config.text(COMPRESSION) {
@@ -122,8 +126,24 @@ impl KafkaSinkSettings {
     }
 }
 
-fn is_events(config: &Config) -> bool {
+pub(crate) fn is_events(config: &Config) -> bool {
     config.text(MODE) == "events"
+}
+
+fn read_selection(config: &Config) -> Result<Selection, Problem> {
+    let selection = Selection::read(config)?;
+    let when = When::read(config)?;
+    if is_events(config) {
+        if config.given(ADOPTED_TOPICS).is_some() {
+            let message = "applies only to a copy, because events remove no keys";
+            return Err(Problem::new(ADOPTED_TOPICS, message));
+        }
+        Ok(selection.for_events(when))
+    } else if when.is_empty() {
+        Ok(selection)
+    } else {
+        Err(Problem::new(WHEN, format!("needs {MODE}=events, because a copy needs every change")))
+    }
 }
 
 fn read_new_topic(config: &Config) -> Result<NewTopic, Problem> {

@@ -3,8 +3,11 @@
 //! This file claims the checkpoint. `publisher` applies the trail through `transaction`, and `topics`
 //! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
 //! vanished keys. `stops` leaves out a table with a rejected row. `upkeep` repairs replaced and stopped
-//! topics, and `status` reports the defects.
+//! topics, and `status` reports the defects. `holds` lets a table wait at its own position, and `events`
+//! replaces `marks` in `mode: events`.
 
+mod events;
+mod holds;
 mod marks;
 mod publisher;
 mod status;
@@ -24,12 +27,16 @@ use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
 use highwater_table_sink::internal::{CopyEvent, Defect};
 
+use self::events::EventState;
+use self::holds::TableHolds;
 use self::publisher::Publisher;
 use self::topics::TopicSet;
 use self::transaction::TargetTransaction;
 use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::{CODES, Result, for_task, invalid_setting};
+use crate::positions::TablePositions;
 use crate::settings::KafkaSinkSettings;
+use crate::settings::keys::{MODE, STATE_TOPIC};
 use crate::state::{SinkState, StateOwner};
 
 /// The start of an envelope that has no row.
@@ -76,9 +83,15 @@ impl KafkaStore {
 
         // The first read keeps this task from fencing another sink.
         let state = SinkState::read(cluster, &topic, &owner).await?;
+        if state.checkpoint.as_ref().is_some_and(|it| it.is_events != self.settings.is_events) {
+            let message = format!(
+                "cannot change, because the topics were written in the other mode; to start over, set another {STATE_TOPIC}"
+            );
+            return Err(invalid_setting(Problem::new(MODE, message)));
+        }
         let writer = TargetCluster::open_writer(&self.settings, &topic.name).await?;
         let state = state.catch_up(cluster, &topic, &owner).await?;
-        Ok((state, TargetTransaction::new(writer, topic, owner, self.settings.transaction_timeout)))
+        Ok((state, TargetTransaction::new(writer, topic, owner, &self.settings)))
     }
 
     /// Applies an operator's change of the offset. The sink keeps the ownership of its topics.
@@ -88,13 +101,25 @@ impl KafkaStore {
         let (state, mut transaction) = self.take_over(&cluster, topic).await?;
 
         let skips_records = offset > state.applied().next_offset;
+        let mut notes = state.notes();
+        let stored_offset = state.applied().next_offset;
+        // A move back asks for the records again, and so does a copy's reset. That of events ends a loss.
+        if offset < stored_offset && (offset.is_some() || !self.settings.is_events) {
+            notes.tables = TablePositions::default();
+        }
+        if self.settings.is_events && stored_offset.is_some() && (skips_records || offset.is_none())
+        {
+            notes.missed.note_move("the destination's offset was moved or reset");
+        }
+
         let applied = state.applied().moved_to(offset);
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
         topics.note(None, &CopyEvent::PositionChanged);
         if skips_records {
             topics.note_defect(None, Defect::SkippedChange);
         }
-        transaction.commit(topics.take_changes(&transaction.state_topic.name), &applied).await
+        let changes = topics.take_changes(&transaction.state_topic.name);
+        transaction.commit(changes, &applied, notes).await
     }
 }
 
@@ -131,13 +156,22 @@ impl Store for KafkaStore {
         let (state, transaction) = self.take_over(&cluster, topic).await.map_err(for_task)?;
 
         let mut applied = state.applied();
+        let mut notes = state.notes();
         let copies = state.topics.values().filter_map(|it| it.content.table_id.clone()).collect();
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
         if applied.identify_topic(&**context, trail).await? {
             topics.note(None, &CopyEvent::PositionChanged);
+            notes.tables = TablePositions::default();
+            if self.settings.is_events {
+                notes.missed.note_move("the trail was recreated");
+            }
         }
 
-        let publisher = Publisher::new(context, reporter, trail.clone(), topics, transaction);
+        let holds = TableHolds::new(notes.tables);
+        let events =
+            self.settings.is_events.then(|| EventState::new(notes.missed, state.first_rows));
+        let publisher =
+            Publisher::new(context, reporter, trail.clone(), topics, transaction, holds, events);
         let mut claim = Claim::new(publisher, [(trail.clone(), applied)].into());
         claim.omissions = state.omissions.into_values().collect();
         claim.copies = copies;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_cdc::apply::Descriptions;
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::events::FilterTransition;
 use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::remedy::TASK_RETRIES;
 use highwater_connector::{
@@ -18,6 +19,8 @@ use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Writte
 use highwater_kafka::{OutgoingRecord, partition_of};
 use highwater_table_sink::internal::{Defect, decode_entry, describe};
 
+use super::events::EventState;
+use super::holds::TableHolds;
 use super::stops::{EncodeFailure, TableStop};
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
@@ -26,7 +29,7 @@ use super::{TrailItem, status};
 use crate::cluster::MAX_MESSAGE_BYTES;
 use crate::encode::{ChangedRows, TopicEncoder, TopicLayout};
 use crate::error::{CODES, Result, bad_record, for_task};
-use crate::state::StateKey;
+use crate::state::{CheckpointNotes, StateKey};
 
 /// The maximum size of a single-record batch, excluding the record's key, value and headers.
 const BATCH_OVERHEAD: usize = 61 + 26;
@@ -46,6 +49,9 @@ pub(crate) struct Publisher {
     pub(super) uncommitted: HashSet<Arc<str>>,
     /// The stopped tables, by their topics.
     pub(super) stops: BTreeMap<String, TableStop>,
+    pub(super) holds: TableHolds,
+    /// `None` for a copy.
+    pub(super) events: Option<EventState>,
     pub(super) swept_rows: u64,
     rows: u64,
     /// The error of the last record that `prepare` has taken.
@@ -118,6 +124,8 @@ impl Publisher {
         trail: TopicPartition,
         topics: TopicSet,
         transaction: TargetTransaction,
+        holds: TableHolds,
+        events: Option<EventState>,
     ) -> Self {
         Self {
             context: Arc::clone(context),
@@ -128,6 +136,8 @@ impl Publisher {
             upkeep: TopicUpkeep::default(),
             uncommitted: HashSet::new(),
             stops: BTreeMap::new(),
+            holds,
+            events,
             swept_rows: 0,
             rows: 0,
             rejection: None,
@@ -141,7 +151,23 @@ impl Publisher {
     async fn apply(&mut self, entry: &Entry<TrailItem>, round: &mut Round) -> Result<()> {
         let record = &entry.record;
         let event = decode_entry(entry).map_err(|reason| unreadable(record, &reason))?;
-        match (entry.item, self.layout(record, &event).await?) {
+        if !self.admits_event(record, &event) || !self.holds.is_due(&event, record.offset) {
+            return Ok(());
+        }
+
+        let layout = self.layout(record, &event).await?;
+        if let Some(layout) = &layout
+            && (self.holds.has_topic(&layout.topic)
+                || !self.topics.open.contains_key(&layout.topic))
+            && Box::pin(self.hold_if_refused(record, &event, layout)).await?
+        {
+            return Ok(());
+        }
+
+        match (entry.item, layout) {
+            (TrailItem::Mark, layout) if self.events.is_some() => {
+                Box::pin(self.apply_event_mark(record, &event, layout)).await
+            }
             (TrailItem::Mark, layout) => {
                 Box::pin(self.apply_mark(record, &event, layout, round)).await
             }
@@ -152,7 +178,7 @@ impl Publisher {
         }
     }
 
-    async fn layout(
+    pub(super) async fn layout(
         &mut self,
         record: &LogRecord,
         event: &ChangeEvent<'_>,
@@ -187,6 +213,7 @@ impl Publisher {
             return Ok(Arc::clone(open));
         }
 
+        self.reporter.step()?;
         let state_topic = &self.transaction.state_topic.name;
         let open = Box::pin(self.topics.prepare(layout, state_topic)).await?;
         // After a crash, the records that follow would look like another producer's.
@@ -214,9 +241,11 @@ impl Publisher {
             .rows(event)
             .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
         // The source has run these actions even if the record turns out to be bad.
-        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
+        // An update that leaves a `where` lacks its new row, but is not a delete.
+        let exempting = [NO_CASCADE_HEADER, FilterTransition::HEADER];
+        if !record.headers.iter().any(|(name, _)| exempting.contains(&name.as_str())) {
             for child in layout.cascades(&rows) {
-                self.topics.note_defect(Some(child), Defect::UnloggedCascade);
+                self.note_loss(record, Some(child), Defect::UnloggedCascade);
             }
         }
         if is_cascade_only(record) || self.leaves_out(record, event, layout) {
@@ -233,10 +262,18 @@ impl Publisher {
         };
 
         for mut record in records {
+            if self.events.is_some() && event.operation == Operation::Truncate {
+                // Each partition's consumer must know which of its records precede the truncate.
+                for partition in 1..topic.remote.partitions {
+                    let copy = OutgoingRecord { partition: Some(partition), ..record.clone() };
+                    self.transaction.stage(copy).await?;
+                }
+            }
+
             // Records without a key stay in one partition, and so in order.
             record.partition =
                 Some(record.key.as_ref().map_or(0, |key| partition_of(key, topic.partitions)));
-            self.transaction.send(record).await?;
+            self.transaction.stage(record).await?;
         }
         self.uncommitted.insert(Arc::clone(&layout.topic));
         self.rows += 1;
@@ -278,21 +315,56 @@ impl Publisher {
         Ok(records)
     }
 
-    /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that.
+    /// Skips a bad record if `errors.tolerance` or a requested rebuild allows that, or else holds its table.
     async fn skip(&mut self, entry: &Entry<TrailItem>, error: ConnectorError) -> Result<()> {
         if let Err(error) = self.context.report(&SinkRecord::raw(entry.record.clone()), error).await
+            && let Err(error) = rebuilds_of(&self.reporter).excuse(&entry.record, error)
         {
-            rebuilds_of(&self.reporter).excuse(&entry.record, error)?;
+            return self.hold_rejected(entry, error).await;
         }
         let event = decode_entry(entry).ok();
         let table = event.as_ref().and_then(ChangeEvent::qualified_table);
-        self.topics.note_defect(table, Defect::SkippedChange);
+        self.note_loss(&entry.record, table, Defect::SkippedChange);
         Ok(())
     }
 
     pub(super) fn publish_status(&self) {
-        let facts = status::facts(&self.topics, &self.stops, &self.reporter, self.swept_rows);
-        self.reporter.publish(self.rows, facts);
+        let Self { topics, stops, holds, reporter, .. } = self;
+        let mut facts = status::facts(topics, stops, holds, reporter, self.swept_rows);
+        if let Some(events) = &self.events {
+            events.missed.add_facts(&mut facts);
+        }
+        reporter.publish(self.rows, facts);
+    }
+
+    /// Applies entries up to the next mark or split, and returns their number.
+    async fn apply_batch(
+        &mut self,
+        batch: &[Entry<TrailItem>],
+        round: &mut Round,
+    ) -> Result<usize> {
+        let length = length_until_mark(batch);
+        for (at, entry) in batch[..length].iter().enumerate() {
+            if entry.follows_skip {
+                self.note_loss(&entry.record, None, Defect::SkippedChange);
+            }
+            if entry.item != TrailItem::Nothing
+                && let Err(error) = self.apply(entry, round).await
+            {
+                if error.kind != ErrorKind::Data {
+                    return Err(error);
+                }
+                if let Err(error) = Box::pin(self.skip(entry, error)).await {
+                    self.rejection = Some(error);
+                    return Ok(at + 1);
+                }
+            }
+
+            if self.transaction.must_split() || entry.is_boundary && self.transaction.is_slow() {
+                return Ok(at + 1);
+            }
+        }
+        Ok(length)
     }
 }
 
@@ -317,28 +389,12 @@ impl Destination for Publisher {
             round.commit(self).await?;
         }
 
-        let length = length_until_mark(batch);
-        for (at, entry) in batch[..length].iter().enumerate() {
-            if entry.follows_skip {
-                self.topics.note_defect(None, Defect::SkippedChange);
-            }
-            if entry.item != TrailItem::Nothing
-                && let Err(error) = self.apply(entry, round).await
-            {
-                if error.kind != ErrorKind::Data {
-                    return Err(error);
-                }
-                if let Err(error) = self.skip(entry, error).await {
-                    self.rejection = Some(error);
-                    return Ok(at + 1);
-                }
-            }
-
-            if self.transaction.must_split() || entry.is_boundary && self.transaction.is_slow() {
-                return Ok(at + 1);
-            }
+        if let Some((applied, first)) = round.checkpoints().get(&self.trail).zip(batch.first()) {
+            self.holds.begin_batch(applied, first.record.offset);
         }
-        Ok(length)
+        let count = self.apply_batch(batch, round).await?;
+        self.transaction.send_staged().await?;
+        Ok(count)
     }
 
     async fn write(
@@ -359,7 +415,17 @@ impl Destination for Publisher {
         }
 
         let applied = round.checkpoints().get(&self.trail).cloned().unwrap_or_default();
-        self.transaction.commit(state, &applied).await?;
+        let (applied, tables) = self.holds.checkpoint(applied);
+        let mut notes = CheckpointNotes { tables, ..CheckpointNotes::default() };
+        if let Some(events) = &mut self.events {
+            state.extend(events.take_changes(topic));
+            notes.missed = events.stored_missed();
+        }
+
+        self.transaction.commit(state, &applied, notes).await?;
+        if !self.holds.is_empty() {
+            self.reporter.stop_confirming();
+        }
         self.uncommitted.clear();
         self.publish_status();
         Ok(())
@@ -369,7 +435,10 @@ impl Destination for Publisher {
         if !round.is_open() && self.upkeep.is_due() {
             self.find_replaced_topics().await?;
             Box::pin(self.probe_stops()).await?;
-            self.request_reads(round).await?;
+            Box::pin(self.probe_holds()).await?;
+            if self.events.is_none() {
+                self.request_reads(round).await?;
+            }
             self.forget_stale_adoptions();
             if self.topics.has_changes() {
                 round.commit(self).await?;

@@ -9,8 +9,10 @@ use highwater_destination::Reporter;
 use highwater_destination::internal::rebuilds_of;
 use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT, defect_warning};
 
+use super::holds::TableHolds;
 use super::stops::TableStop;
 use super::topics::TopicSet;
+use crate::cluster::compaction_warning;
 use crate::settings::keys::ADOPTED_TOPICS;
 use crate::state::TopicState;
 
@@ -19,6 +21,7 @@ const RECREATE: &str = "delete the topic, which the sink then creates and fills 
 pub(super) fn facts(
     topics: &TopicSet,
     stops: &BTreeMap<String, TableStop>,
+    holds: &TableHolds,
     reporter: &Reporter,
     swept_rows: u64,
 ) -> Vec<Fact> {
@@ -31,6 +34,20 @@ pub(super) fn facts(
     for (topic, state) in topics.states() {
         let table = state.content.table.as_str();
         if state.content.is_dropped || departed.contains(table) {
+            if state.needs_catch_up {
+                status.warn(NEEDS_REVIEW, &format!("{topic}:stopped"), format!(
+                    "topic {topic} lacks the last changes of table {table}, which was stopped by an error \
+                     and is now dropped or deselected"
+                ));
+            }
+            continue;
+        }
+
+        // Events are not a copy, so they have no defects.
+        if topics.settings.is_events {
+            if topics.open.get(topic.as_str()).is_some_and(|it| it.remote.is_compacted) {
+                status.warn(NEEDS_REVIEW, &format!("{topic}:compacted"), compaction_warning(topic));
+            }
             continue;
         }
 
@@ -63,7 +80,15 @@ pub(super) fn facts(
         }
     }
 
+    // A held table's changes wait in the trail, even if the table has been dropped since.
+    for (table, text) in holds.warnings() {
+        causes.insert(without_container(table), hide_row_data(&text).into());
+        stopped.push(table);
+        status.warn(TABLE_STOPPED, table, text);
+    }
+
     let mut facts = status.into_facts(swept_rows);
+    facts.extend(holds.failure_facts());
     if !stopped.is_empty() {
         let list = stopped.join(", ");
         match facts.iter_mut().find(|(name, _)| *name == "tables_incomplete") {

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::publisher::Publisher;
 use super::topics::OpenTopic;
 use crate::encode::{ChangedRows, TopicLayout};
-use crate::error::{CODES, Result, bad_record};
+use crate::error::{Result, bad_record};
 use crate::state::TopicState;
 
 /// The time in which the source must say whether it can read tables again.
@@ -42,13 +42,17 @@ pub(super) struct TableStop {
     layout: Arc<TopicLayout>,
 }
 
-/// Returns false if the source would ignore the request for a catch-up, as when it skips deletes.
-async fn can_read_again(context: &dyn SinkContext, trail: &str) -> Result<bool> {
-    let Ok(Ok(barrier)) = timeout(SOURCE_TIMEOUT, context.source_barrier(trail)).await else {
-        let what = format!("a change was rejected, and the source of {trail} does not answer");
-        return Err(CODES.interrupted(what));
-    };
-    Ok(barrier.is_some_and(|barrier| barrier.replaces_rows))
+/// Returns false if the source does not answer, or would ignore the request for a catch-up, as when it
+/// skips deletes.
+async fn can_read_again(context: &dyn SinkContext, trail: &str) -> bool {
+    let answer = timeout(SOURCE_TIMEOUT, context.source_barrier(trail)).await;
+    matches!(answer, Ok(Ok(Some(barrier))) if barrier.replaces_rows)
+}
+
+/// Decodes a record that was kept for a later test.
+pub(super) fn decode_again<'a>(record: &'a LogRecord, hw: &Hw) -> Option<ChangeEvent<'a>> {
+    let LogRecord { offset, key, value, headers, .. } = record;
+    ChangeEvent::decode_with(hw.clone(), *offset, key.as_deref(), value.as_deref(), headers).ok()
 }
 
 impl Publisher {
@@ -74,14 +78,15 @@ impl Publisher {
         let rebuilds = rebuilds_of(&self.reporter);
         let state = self.topics.states().get(&topic.remote.name);
         // A rebuild applies new masks and filters, and would count as finished without its rows.
-        topic.remote.keeps_only_latest()
+        self.events.is_none()
+            && topic.remote.keeps_only_latest()
             && state.is_some_and(TopicState::can_stop_alone)
             && rebuilds.pipeline().is_some()
             && !rebuilds.is_requested(&topic.layout.content.table)
     }
 
-    /// Stops the table of a rejected change, unless `errors.tolerance` skips it. Fails if the table
-    /// cannot stop alone.
+    /// Stops the table of a rejected change, unless `errors.tolerance` skips it. If no read can replace
+    /// its changes, the table is held, or the error is returned.
     pub(super) async fn stop_table(
         &mut self,
         record: &LogRecord,
@@ -113,14 +118,23 @@ impl Publisher {
                 let remedy = "change the subject's compatibility level, or the table";
                 (format!("{}; {remedy}", error.what), error)
             }
-            EncodeFailure::Schema(error) | EncodeFailure::Other(error) => return Err(error),
+            // A retry would repeat the records that were sent, so only then does an outage hold the table.
+            EncodeFailure::Other(error) if !self.transaction.has_sent() => return Err(error),
+            EncodeFailure::Schema(error) | EncodeFailure::Other(error) => {
+                self.hold(record, hw, &topic.layout, error);
+                return Ok(());
+            }
         };
 
         // The source was asked at the first stop, and would not answer before the catch-up has ended.
         let was_stopped =
             self.topics.states().get(&topic.remote.name).is_some_and(|it| it.needs_catch_up);
-        if !was_stopped && !can_read_again(&*self.context, &self.trail.topic).await? {
-            return Err(error);
+        if !was_stopped && !can_read_again(&*self.context, &self.trail.topic).await {
+            if error.kind == ErrorKind::Data {
+                return Err(error);
+            }
+            self.hold(record, hw, &topic.layout, error);
+            return Ok(());
         }
 
         let layout = Arc::clone(&topic.layout);
@@ -155,15 +169,7 @@ impl Publisher {
             return Ok(false);
         };
 
-        let LogRecord { offset, key, value, headers, .. } = record;
-        let decoded = ChangeEvent::decode_with(
-            hw.clone(),
-            *offset,
-            key.as_deref(),
-            value.as_deref(),
-            headers,
-        );
-        let Ok(event) = decoded else { return Ok(false) };
+        let Some(event) = decode_again(record, hw) else { return Ok(false) };
         let Some(row) = layout.rows(&event).ok().and_then(ChangedRows::into_new_row) else {
             return Ok(false);
         };

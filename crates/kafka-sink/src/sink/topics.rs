@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use highwater_connector::ConnectorError;
 use highwater_kafka::OutgoingRecord;
 use highwater_table_sink::internal::{CopyEvent, Defect};
 
@@ -111,6 +112,12 @@ impl TopicSet {
         })
     }
 
+    /// Returns the error with which the cluster would refuse the topic of a table.
+    pub(super) async fn refusal(&self, layout: &TopicLayout) -> Result<Option<ConnectorError>> {
+        let topic = self.settings.table_topic(&layout.topic, !layout.content.key.is_empty());
+        self.cluster.refusal(&topic).await
+    }
+
     /// Prepares the topic of a table, and creates it if necessary.
     pub(super) async fn prepare(
         &mut self,
@@ -138,6 +145,7 @@ impl TopicSet {
         state.has_stale_adoption &= is_listed;
         let is_adopted = is_listed && !state.has_stale_adoption;
         if state.owned_until.is_none()
+            && !self.settings.is_events
             && (is_adopted || is_new && self.cluster.is_empty(&remote).await?)
         {
             let extents = self.cluster.extents(&remote).await?;

@@ -8,7 +8,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::cluster::RemoteTopic;
 use crate::error::{Result, cluster_error};
-use crate::state::{OwnedCheckpoint, StateKey, StateOwner};
+use crate::settings::KafkaSinkSettings;
+use crate::state::{CheckpointNotes, OwnedCheckpoint, StateKey, StateOwner};
 
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -19,10 +20,13 @@ pub(super) struct TargetTransaction {
     pub(super) state_topic: RemoteTopic,
     writer: Box<dyn Writer>,
     owner: StateOwner,
+    is_events: bool,
     /// `None` for at-least-once delivery.
     timeout: Option<Duration>,
     /// The time of the first uncommitted record.
     began: Option<Instant>,
+    /// The batch's records, if they wait until the registry has accepted all their schemas.
+    staged: Option<Vec<OutgoingRecord>>,
 }
 
 impl TargetTransaction {
@@ -30,9 +34,39 @@ impl TargetTransaction {
         writer: Box<dyn Writer>,
         state_topic: RemoteTopic,
         owner: StateOwner,
-        timeout: Option<Duration>,
+        settings: &KafkaSinkSettings,
     ) -> Self {
-        Self { state_topic, writer, owner, timeout, began: None }
+        Self {
+            state_topic,
+            writer,
+            owner,
+            is_events: settings.is_events,
+            timeout: settings.transaction_timeout,
+            began: None,
+            staged: settings.is_avro().then(Vec::new),
+        }
+    }
+
+    /// Returns true if a failure would now make some consumers get records twice.
+    pub(super) const fn has_sent(&self) -> bool {
+        self.began.is_some()
+    }
+
+    /// Sends the record of a change, at the latest in [`Self::send_staged`].
+    pub(super) async fn stage(&mut self, record: OutgoingRecord) -> Result<()> {
+        if let Some(staged) = &mut self.staged {
+            staged.push(record);
+            return Ok(());
+        }
+        self.send(record).await
+    }
+
+    pub(super) async fn send_staged(&mut self) -> Result<()> {
+        let records = self.staged.as_mut().map(std::mem::take).unwrap_or_default();
+        for record in records {
+            self.send(record).await?;
+        }
+        Ok(())
     }
 
     pub(super) const fn is_atomic(&self) -> bool {
@@ -82,8 +116,14 @@ impl TargetTransaction {
         &mut self,
         mut state: Vec<OutgoingRecord>,
         applied: &Applied,
+        notes: CheckpointNotes,
     ) -> Result<()> {
-        let checkpoint = OwnedCheckpoint { owner: self.owner.clone(), position: applied.into() };
+        let checkpoint = OwnedCheckpoint {
+            owner: self.owner.clone(),
+            position: applied.into(),
+            is_events: self.is_events,
+            notes,
+        };
         state.push(StateKey::Checkpoint.record(&self.state_topic.name, Some(&checkpoint)));
 
         self.store(state).await?;

@@ -85,6 +85,7 @@ impl Publisher {
         for (topic, state) in self.topics.states() {
             if let Some(defect) = state.reason_to_read(self.stops.contains_key(topic))
                 && !departed.contains(&state.content.table)
+                && !self.holds.contains(&state.content.table)
             {
                 wanted.insert(state.content.table.clone(), defect);
             }

@@ -8,8 +8,9 @@ use super::{creation_request, description, missing_from_response};
 use crate::network::cluster::{Failure, address, check};
 use crate::{Admin, KafkaError, NewTopic, TopicDescription};
 
-/// The bits of the operations Read and Write (KIP-430).
-const READ_AND_WRITE: i32 = 1 << 3 | 1 << 4;
+/// The bits of the operations (KIP-430).
+const READ: i32 = 1 << 3;
+const WRITE: i32 = 1 << 4;
 
 impl Admin {
     /// Returns the addresses that the cluster announces, as `host:port`.
@@ -48,6 +49,18 @@ impl Admin {
     /// # Errors
     /// Fails if the metadata request fails.
     pub async fn may_read_and_write(&self, topic: &str) -> Result<bool, KafkaError> {
+        self.is_authorized(topic, READ | WRITE).await
+    }
+
+    /// Returns false if the cluster reports that the client may not write an existing topic.
+    ///
+    /// # Errors
+    /// Fails if the metadata request fails.
+    pub async fn may_write(&self, topic: &str) -> Result<bool, KafkaError> {
+        self.is_authorized(topic, WRITE).await
+    }
+
+    async fn is_authorized(&self, topic: &str, operations: i32) -> Result<bool, KafkaError> {
         let named = MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() };
         let request = MetadataRequest {
             topics: Some(vec![named]),
@@ -60,7 +73,7 @@ impl Admin {
         let answer = cluster.persist(|| cluster.ask_any(&request)).await?;
         // A cluster that reports the operations of a visible topic has at least Describe among them.
         let mut reported = answer.topics.iter().map(|it| it.topic_authorized_operations);
-        Ok(reported.all(|bits| bits <= 0 || bits & READ_AND_WRITE == READ_AND_WRITE))
+        Ok(reported.all(|bits| bits <= 0 || bits & operations == operations))
     }
 
     /// Checks that the client could create a topic, and returns the settings that it would have.

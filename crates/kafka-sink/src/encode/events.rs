@@ -1,0 +1,132 @@
+//! Encodes what only `mode: events` has: an update that enters or leaves a `where`, and the operation
+//! of a plain row.
+
+use bytes::Bytes;
+use highwater_cdc::encode::Encoder as _;
+use highwater_cdc::rules::events::FilterTransition;
+use highwater_cdc::{Cell, Op};
+use highwater_connector::{ColumnStates, LogRecord, Struct, Value};
+use highwater_data::{Converter, DataError};
+use highwater_kafka::OutgoingRecord;
+
+use super::{EncodeResult, RowChange, TopicEncoder, TopicLayout, unfit};
+
+/// The header with the operation of a plain row: Debezium's letter.
+const OPERATION_HEADER: &str = "hw.op";
+const UPDATE: &str = "u";
+
+pub(super) const fn letter_of(op: &Op<'_, &[Cell<'_>]>) -> &'static str {
+    match op {
+        Op::Create(_) => "c",
+        Op::Read(_) => "r",
+        Op::Delete(_) => "d",
+        Op::Truncate => "t",
+        _ => UPDATE,
+    }
+}
+
+/// Makes a JSON envelope an update, and names the transition after its operation.
+fn as_update(envelope: &[u8], transition: Option<FilterTransition>) -> Option<Bytes> {
+    const MEMBER: &[u8] = br#""op":""#;
+
+    // The rows may have such a member too, but only times follow the envelope's own.
+    let letter = memchr::memmem::rfind(envelope, MEMBER)? + MEMBER.len();
+    let field = transition.map(|it| format!(r#"","{}":"{}"#, FilterTransition::FIELD, it.name()));
+    let field = field.unwrap_or_default();
+    let parts =
+        [&envelope[..letter], UPDATE.as_bytes(), field.as_bytes(), envelope.get(letter + 1..)?];
+    Some(parts.concat().into())
+}
+
+impl TopicEncoder {
+    /// Appends the records of an event that keeps its key. `change` is a delete if an update leaves a `where`.
+    pub(super) async fn append_event(
+        &mut self,
+        layout: &TopicLayout,
+        change: &RowChange<'_>,
+        record: &LogRecord,
+        records: &mut Vec<OutgoingRecord>,
+    ) -> EncodeResult<()> {
+        let transition = FilterTransition::of(&record.headers);
+        let is_envelope = self.format.modes.is_some();
+        match change.op {
+            Op::Truncate if !is_envelope => records.push(self.record(layout, None, None)),
+            // The row still exists, so no tombstone follows.
+            Op::Delete(old) if is_envelope && transition.is_some() => {
+                let key = self.key(layout, old).await?;
+                let value = self.envelope_without_new_row(layout, change).await?;
+                records.push(self.record(layout, key, value));
+            }
+            _ => self.append(layout, change, records).await?,
+        }
+
+        let Some(transition) = transition else {
+            self.state_operation(records, letter_of(&change.op));
+            return Ok(());
+        };
+
+        // A record with a schema must have no other fields than Debezium's.
+        let field = (!layout.content.has_value_schema).then_some(transition);
+        for record in &mut *records {
+            if is_envelope && self.avro_values.is_none() {
+                let update = record.value.as_deref().and_then(|json| as_update(json, field));
+                record.value = Some(update.ok_or_else(|| DataError::unfit("it has no operation"))?);
+            }
+            let name = Bytes::from_static(transition.name().as_bytes());
+            record.headers.push((FilterTransition::HEADER.into(), name));
+        }
+        self.state_operation(records, UPDATE);
+        Ok(())
+    }
+
+    /// Adds the operation to the events of the format `row`, whose values do not show it.
+    pub(super) fn state_operation(&self, records: &mut [OutgoingRecord], letter: &'static str) {
+        if self.settings.is_events && self.format.modes.is_none() {
+            for record in records {
+                record
+                    .headers
+                    .push((OPERATION_HEADER.into(), Bytes::from_static(letter.as_bytes())));
+            }
+        }
+    }
+
+    /// Encodes the envelope of a delete. Avro's gets the operation of an update, because its bytes cannot
+    /// be edited afterwards.
+    async fn envelope_without_new_row(
+        &mut self,
+        layout: &TopicLayout,
+        change: &RowChange<'_>,
+    ) -> EncodeResult<Option<Bytes>> {
+        let mut states = ColumnStates::default();
+        let Some(Converter::Avro(avro)) = &self.avro_values else {
+            return self.envelope(layout, change, &mut states).await;
+        };
+
+        let deleted = self.values.value(change, &mut states).map_err(unfit)?;
+        let Value::Struct(envelope) = &deleted.value else {
+            return Err(DataError::unfit("it has no row"));
+        };
+        let mut envelope = Struct::clone(envelope);
+        envelope.put("op", Value::text(UPDATE))?;
+        let update = Value::Struct(envelope.into());
+        avro.from_connect(&layout.topic, deleted.schema.as_ref(), &update).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_envelope_gets_another_operation() {
+        let deleted = br#"{"before":{"op":"d"},"after":null,"op":"d","ts_ms":1}"#;
+        let update = as_update(deleted, Some(FilterTransition::Left)).unwrap();
+        assert_eq!(
+            update,
+            r#"{"before":{"op":"d"},"after":null,"op":"u","filter":"left","ts_ms":1}"#
+        );
+
+        let update = as_update(deleted, None).unwrap();
+        assert_eq!(update, r#"{"before":{"op":"d"},"after":null,"op":"u","ts_ms":1}"#);
+    }
+}

@@ -1,0 +1,178 @@
+//! Selects the records of `mode: events`, and reports the changes that never reach their topics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::events::{FirstRows, is_event};
+use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
+use highwater_cdc::source::internal::CodedWarning;
+use highwater_connector::LogRecord;
+use highwater_kafka::OutgoingRecord;
+use highwater_table_sink::internal::{Defect, Gap, TableEvent};
+use tokio::time::Instant;
+
+use super::publisher::Publisher;
+use crate::encode::TopicLayout;
+use crate::error::Result;
+use crate::missed::{MISSED_CHANGES, MissedChanges};
+use crate::state::StateKey;
+
+const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
+
+/// The time for which the checkpoint keeps the warnings. The worker stores them only after the commit
+/// that passes their records, and keeps them from then on.
+const HANDOVER_TIME: Duration = Duration::from_hours(1);
+
+/// The state that only a destination of events has.
+pub(super) struct EventState {
+    pub(super) missed: MissedChanges,
+    /// The time of the task's start, or of its latest warning.
+    warned_at: Instant,
+    first_rows: FirstRows,
+    /// The entries of `first_rows` that the state topic has.
+    stored_first_rows: BTreeSet<String>,
+}
+
+impl EventState {
+    pub(super) fn new(missed: MissedChanges, stored_first_rows: BTreeSet<String>) -> Self {
+        let first_rows = FirstRows::recall(&stored_first_rows);
+        Self { missed, warned_at: Instant::now(), first_rows, stored_first_rows }
+    }
+
+    /// Returns the records that bring the state topic up to date.
+    pub(super) fn take_changes(&mut self, state_topic: &str) -> Vec<OutgoingRecord> {
+        if !self.first_rows.take_unstored() {
+            return Vec::new();
+        }
+
+        let present: BTreeSet<_> = self.first_rows.stored().collect();
+        let added = present.difference(&self.stored_first_rows).map(|entry| (entry, Some(&true)));
+        let removed = self.stored_first_rows.difference(&present).map(|entry| (entry, None));
+        let records = added
+            .chain(removed)
+            .map(|(entry, value)| StateKey::FirstRows(entry.clone()).record(state_topic, value))
+            .collect();
+        self.stored_first_rows = present;
+        records
+    }
+
+    /// Returns the warnings that the next checkpoint must keep.
+    pub(super) fn stored_missed(&self) -> MissedChanges {
+        if self.warned_at.elapsed() < HANDOVER_TIME {
+            self.missed.clone()
+        } else {
+            MissedChanges::default()
+        }
+    }
+
+    fn warn(&mut self, warning: CodedWarning) {
+        self.missed.add(warning);
+        self.warned_at = Instant::now();
+    }
+
+    /// Warns of a gap at `record`. The subject is the same if the record is read again.
+    fn note_gap(&mut self, record: &LogRecord, table: Option<&str>, cause: &str) {
+        let table = table.unwrap_or("a table");
+        let subject = format!("{table}@{}-{}", record.timestamp, record.offset);
+        let text = format!("the topics lack changes of {table} ({cause})");
+        self.warn(CodedWarning::new(MISSED_CHANGES, [subject], text));
+    }
+
+    /// Warns if a first snapshot has taken the place of changes.
+    fn note_merged(&mut self, record: &LogRecord, table: Option<&str>) {
+        if record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
+            let text = format!(
+                "the topics may lack changes of {} from the time of its first snapshot",
+                table.unwrap_or("a table")
+            );
+            self.warn(CodedWarning::new(CHANGES_REPLACED, table, text));
+        }
+    }
+}
+
+impl Publisher {
+    /// Returns false for a record that `mode: events` leaves out, and reports it if it is a gap.
+    pub(super) fn admits_event(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> bool {
+        let Some(events) = &mut self.events else { return true };
+        let is_first_row =
+            self.topics.settings.sends_first_rows && events.first_rows.admits(record, event);
+        let is_wanted = is_first_row || is_event(record, event);
+
+        match TableEvent::of(event) {
+            // The rows that have got a default were not changed by the application.
+            TableEvent::Gap(Gap::MissingDefault) => false,
+            TableEvent::Gap(_) => {
+                if is_wanted {
+                    let cause = event.envelope.code.as_deref().unwrap_or("a gap");
+                    events.note_gap(record, event.qualified_table(), cause);
+                }
+                false
+            }
+            TableEvent::SnapshotEnd => {
+                events.note_merged(record, event.qualified_table());
+                false
+            }
+            // It creates the topic, so that consumers can subscribe before the first change.
+            TableEvent::SnapshotBegin => true,
+            TableEvent::Row | TableEvent::Truncate | TableEvent::SchemaChange => is_wanted,
+        }
+    }
+
+    /// Applies a record that has no row. No key is ever removed.
+    pub(super) async fn apply_event_mark(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: Option<Arc<TopicLayout>>,
+    ) -> Result<()> {
+        let kind = TableEvent::of(event);
+        let is_change = matches!(kind, TableEvent::Row | TableEvent::Truncate);
+        let Some(layout) = layout else {
+            if is_change {
+                self.note_loss(record, event.qualified_table(), Defect::SkippedChange);
+            }
+            return Ok(());
+        };
+
+        if is_change {
+            // Kafka rejects a record without a key in a compacted topic.
+            let is_compacted = self.open(&layout).await?.remote.is_compacted;
+            if kind == TableEvent::Truncate
+                && is_compacted
+                && let Some(events) = &mut self.events
+            {
+                events.note_gap(
+                    record,
+                    event.qualified_table(),
+                    "a compacted topic takes no truncate",
+                );
+                return Ok(());
+            }
+            return self.send_change(record, event, &layout).await;
+        }
+
+        let is_read = kind == TableEvent::SnapshotBegin && !layout.content.is_dropped;
+        let has_topic = self.topics.states().contains_key(&*layout.topic);
+        if (is_read || has_topic) && !self.topics.is_former_name(&layout) {
+            self.open(&layout).await?;
+        }
+        Ok(())
+    }
+
+    /// Notes that the topic of `table`, or else any topic, lacks the effect of a change.
+    pub(super) fn note_loss(&mut self, record: &LogRecord, table: Option<&str>, defect: Defect) {
+        match &mut self.events {
+            None => self.topics.note_defect(table, defect),
+            Some(events) if defect == Defect::UnloggedCascade => {
+                let text = format!(
+                    "a foreign key may have changed rows of {}, which the source does not log",
+                    table.unwrap_or("a table")
+                );
+                events.warn(CodedWarning::new(UNLOGGED_CASCADE, table, text));
+            }
+            Some(events) => events.note_gap(record, table, "a record was skipped"),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Holds a table with a lasting error at its own position, while the other tables continue.
+//!
+//! Nothing is aborted, so no consumer gets a record twice. The table's records wait in the trail. When
+//! the cause is gone, the task restarts from the checkpoint before them, and `positions` selects them.
+//! A compacted copy prefers `stops`, which needs no old records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_cdc::apply::Applied;
+use highwater_cdc::decode::ChangeEvent;
+use highwater_connector::text::{hide_row_data, shell_word};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, LogRecord};
+use highwater_destination::Entry;
+use highwater_destination::internal::rebuilds_of;
+use highwater_table_sink::internal::{TableEvent, decode_entry};
+
+use super::TrailItem;
+use super::publisher::Publisher;
+use super::stops::decode_again;
+use crate::encode::TopicLayout;
+use crate::error::{CODES, Result};
+use crate::positions::TablePositions;
+
+/// The first undelivered record of a table, and its error.
+#[derive(Clone)]
+struct TableHold {
+    error: ConnectorError,
+    record: LogRecord,
+    hw: Hw,
+    layout: Arc<TopicLayout>,
+    /// Whether the record only waits for another table of its topic, such as its former name.
+    is_queued: bool,
+}
+
+/// The tables that this task holds, and the positions of those that earlier tasks held.
+pub(super) struct TableHolds {
+    positions: TablePositions,
+    held: BTreeMap<String, TableHold>,
+    /// A checkpoint before every record that is held.
+    resume: Applied,
+}
+
+impl TableHolds {
+    pub(super) fn new(positions: TablePositions) -> Self {
+        Self { positions, held: BTreeMap::new(), resume: Applied::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    pub(super) fn contains(&self, table: &str) -> bool {
+        self.held.contains_key(table)
+    }
+
+    fn of_topic(&self, topic: &str) -> Option<&TableHold> {
+        self.held.values().find(|hold| *hold.layout.topic == *topic)
+    }
+
+    pub(super) fn has_topic(&self, topic: &str) -> bool {
+        self.of_topic(topic).is_some()
+    }
+
+    /// Returns false for a record that was delivered, or that must wait.
+    pub(super) fn is_due(&self, event: &ChangeEvent<'_>, offset: i64) -> bool {
+        let table = event.qualified_table();
+        self.positions.is_due(table, offset) && !table.is_some_and(|table| self.contains(table))
+    }
+
+    /// Notes the checkpoint before a batch, whose first record has `offset`.
+    pub(super) fn begin_batch(&mut self, applied: &Applied, offset: i64) {
+        if self.held.is_empty() {
+            self.resume.clone_from(applied);
+            // Without an offset, the next task would choose a new start.
+            self.resume.next_offset.get_or_insert(offset);
+        }
+    }
+
+    /// Returns the checkpoint and the positions to store, after the records that `applied` covers.
+    pub(super) fn checkpoint(&mut self, applied: Applied) -> (Applied, TablePositions) {
+        let next_offset = applied.next_offset.unwrap_or(0);
+        self.positions.advance(next_offset, |table| self.held.contains_key(table));
+        let checkpoint = if self.held.is_empty() { applied } else { self.resume.clone() };
+        (checkpoint, self.positions.clone())
+    }
+
+    /// Returns each held table with its warning.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
+        self.held.iter().map(|(table, TableHold { error, .. })| {
+            let text = format!(
+                "table {table} is stopped by {} while the others continue, and its changes wait in the \
+                 trail: {}; {}",
+                error.code, error.what, error.remedy
+            );
+            (table.as_str(), text)
+        })
+    }
+
+    /// Returns the facts with which a command that waits for the sink fails.
+    pub(super) fn failure_facts(&self) -> Vec<Fact> {
+        let Some((table, TableHold { error, .. })) = self.held.first_key_value() else {
+            return Vec::new();
+        };
+        let what = format!("table {table} is stopped by {}: {}", error.code, error.what);
+        vec![("table_failure", hide_row_data(&what)), ("table_remedy", error.remedy.clone())]
+    }
+
+    fn insert(&mut self, hold: TableHold) {
+        let event = decode_again(&hold.record, &hold.hw);
+        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        let table = table.unwrap_or(&hold.layout.content.table).to_owned();
+
+        self.positions.hold(&table, hold.record.offset);
+        self.held.insert(table, hold);
+    }
+}
+
+impl Publisher {
+    /// Holds the table of `record`, of which nothing has been sent.
+    pub(super) fn hold(
+        &mut self,
+        record: &LogRecord,
+        hw: Hw,
+        layout: &Arc<TopicLayout>,
+        mut error: ConnectorError,
+    ) {
+        let connector = shell_word(&self.topics.settings.connector);
+        error.remedy = error.remedy.replace(CONNECTOR_NAME, &connector);
+
+        let is_queued = self.holds.has_topic(&layout.topic);
+        let layout = Arc::clone(layout);
+        self.holds.insert(TableHold { error, record: record.clone(), hw, layout, is_queued });
+    }
+
+    /// Holds a table whose topic cannot be written now. Returns true if it did.
+    pub(super) async fn hold_if_refused(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        layout: &Arc<TopicLayout>,
+    ) -> Result<bool> {
+        let error = match self.holds.of_topic(&layout.topic) {
+            Some(earlier) => Some(earlier.error.clone()),
+            None if layout.content.is_dropped => None,
+            None => self.topics.refusal(layout).await?,
+        };
+
+        let Some(error) = error else { return Ok(false) };
+        self.hold(record, event.hw.clone(), layout, error);
+        Ok(true)
+    }
+
+    /// Holds the table of a bad record. A copy outside a pipeline fails instead, as in Kafka Connect.
+    pub(super) async fn hold_rejected(
+        &mut self,
+        entry: &Entry<TrailItem>,
+        error: ConnectorError,
+    ) -> Result<()> {
+        let may_hold = self.events.is_some() || rebuilds_of(&self.reporter).pipeline().is_some();
+        if !may_hold || error.kind != ErrorKind::Data {
+            return Err(error);
+        }
+
+        let Ok(event) = decode_entry(entry) else { return Err(error) };
+        let Ok(Some(layout)) = self.layout(&entry.record, &event).await else { return Err(error) };
+        self.hold(&entry.record, event.hw.clone(), &layout, error);
+        Ok(())
+    }
+
+    /// Fails if a held table can continue, because only a new task reads its records again.
+    pub(super) async fn probe_holds(&mut self) -> Result<()> {
+        for (table, hold) in self.holds.held.clone() {
+            if !hold.is_queued && self.would_accept(&hold).await? {
+                let what =
+                    format!("table {table} can continue, so the task restarts at its position");
+                return Err(CODES.interrupted(what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the held record could be delivered now. Sends nothing.
+    async fn would_accept(&mut self, hold: &TableHold) -> Result<bool> {
+        let TableHold { record, hw, layout, .. } = hold;
+        if self.topics.refusal(layout).await?.is_some() {
+            return Ok(false);
+        }
+
+        let Some(remote) = self.topics.cluster.describe(&layout.topic).await? else {
+            return Ok(true);
+        };
+        let Some(event) = decode_again(record, hw) else { return Ok(false) };
+        let is_encoded = match TableEvent::of(&event) {
+            TableEvent::Row => true,
+            TableEvent::Truncate => self.events.is_some() || layout.content.key.is_empty(),
+            _ => false,
+        };
+        if !is_encoded {
+            return Ok(true);
+        }
+
+        let Ok(rows) = layout.rows(&event) else { return Ok(false) };
+        Ok(self.encode(record, &event, layout, &rows, remote.max_record_bytes).await.is_ok())
+    }
+}
