@@ -24,8 +24,8 @@ use crate::connector::CLASS;
 use crate::encode::NEEDS_ROW_FORMAT;
 use crate::settings::access::{Caller, URL_START, parse_brokers};
 use crate::settings::keys::{
-    CLIENT_KEYS, FORMAT, KEY_SCHEMAS, PARTITIONS, PASSWORD, REGISTRY_URL, REPLICATION, SERVERS,
-    TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
+    CLIENT_KEYS, FORMAT, KEY_SCHEMAS, MODE, PARTITIONS, PASSWORD, REGISTRY_URL, REPLICATION,
+    SERVERS, TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
 };
 
 pub(super) struct KafkaTarget {
@@ -178,6 +178,7 @@ fn check_changes(changes: &SettingChanges<'_>) -> CommandResult<()> {
     for key in changes.keys() {
         match key {
             TOPICS => changes.refuse(key, "its topics would no longer be updated")?,
+            MODE => changes.refuse(key, "its topics would mix events with a copy's rows")?,
             FORMAT
             | KEY_SCHEMAS
             | VALUE_SCHEMAS

@@ -2,7 +2,7 @@
 
 use futures_util::future::{join, join_all};
 use highwater_connector::qualified_name;
-use highwater_control::connector::{adopts_position, has_snapshot_rows};
+use highwater_control::connector::{adopts_position, has_snapshot_rows, is_set};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
     Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
@@ -16,6 +16,7 @@ use highwater_verify::TableName;
 use super::connectors;
 use crate::model::intent::PartIntent;
 use crate::observe::copy::CheckedCopy;
+use crate::plan::defaults::KAFKA_MODE;
 use crate::waiting::catch_up;
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -95,7 +96,11 @@ pub(super) async fn prepare(
         && draft.tables.as_ref().is_none_or(|tables| !tables.is_empty());
     let has_explicit_begin = sink.config[BEGIN].as_str().is_some_and(|begin| begin != SNAPSHOT);
 
-    let first_rows = if has_source_run && is_unused && has_rows && !has_explicit_begin {
+    // The worker starts events at a snapshot if `begin` asks for that.
+    let is_events = is_set(&sink.config, KAFKA_MODE, "events");
+    let first_rows = if is_events {
+        if is_sink_new && !has_source_run { FirstRows::FirstSnapshot } else { FirstRows::NotNeeded }
+    } else if has_source_run && is_unused && has_rows && !has_explicit_begin {
         FirstRows::Baseline
     } else if (has_source_run || is_adopted) && is_sink_new && has_rows {
         FirstRows::NewSnapshot
@@ -107,9 +112,15 @@ pub(super) async fn prepare(
         FirstRows::NotNeeded
     };
 
-    if first_rows == FirstRows::Baseline {
+    let begin = match first_rows {
+        FirstRows::Baseline => Some(SNAPSHOT),
+        // A new trail has no history, and its first changes may precede the sink's start.
+        FirstRows::FirstSnapshot if is_events && sink.config[BEGIN].is_null() => Some("earliest"),
+        _ => None,
+    };
+    if let Some(begin) = begin {
         let mut config = sink.config.clone();
-        config[BEGIN] = SNAPSHOT.into();
+        config[BEGIN] = begin.into();
         client.put_config(&sink.name, &config).await?;
     }
 

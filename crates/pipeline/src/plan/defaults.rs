@@ -24,6 +24,8 @@ pub(crate) const READ_ORDER: &str = "snapshot.read.order";
 pub(crate) const UNCHANGED_VALUES: &str = "unchanged.values.mode";
 pub(crate) const OMIT: &str = "omit";
 
+pub(crate) const KAFKA_MODE: &str = "kafka.mode";
+
 /// A destination, as far as it affects its source.
 pub(crate) struct TrailReader<'a> {
     pub(crate) kind: Kind,
@@ -167,6 +169,11 @@ pub(crate) fn webhook_begin(mode: &str, is_trail_new: bool) -> &'static str {
     } else {
         "now"
     }
+}
+
+/// Returns true for a Kafka destination of events. It is planned like a copy, but keeps no rows.
+pub(crate) fn has_kafka_events(settings: &Settings) -> bool {
+    is_for_events(setting(settings, KAFKA_MODE))
 }
 
 fn is_for_events(mode: &str) -> bool {

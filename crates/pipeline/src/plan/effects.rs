@@ -18,6 +18,7 @@ use highwater_verify::{Listed, TableName};
 use serde_json::json;
 
 use super::changes::{Change, Changes, DestinationChange};
+use super::defaults::has_kafka_events;
 use super::events;
 use super::names::{Catalog, Column, compiled};
 use super::removal::removal;
@@ -156,7 +157,8 @@ fn roots(tables: &BTreeSet<TableName>, all: &[Listed]) -> Vec<String> {
 
 /// Returns true if a destination keeps rows, so that it needs those of a table that it gains.
 pub(crate) fn keeps_rows(destination: &DestinationChange<'_>) -> bool {
-    setting(&destination.change.after, WEBHOOK_MODE) != "events"
+    let settings = &destination.change.after;
+    setting(settings, WEBHOOK_MODE) != "events" && !has_kafka_events(settings)
 }
 
 /// Returns the step that asks for consent before a webhook sends DELETE to a URL without a key.
@@ -660,6 +662,10 @@ impl EffectPlanner<'_> {
 
         let receiver = origin(&wanted.url).unwrap_or_default();
         let sentence = match wanted.kind {
+            Kind::Copy if !keeps_rows(destination) => format!(
+                "Add destination {key}, which sends the changes of {content} to {}.",
+                wanted.url
+            ),
             Kind::Copy => {
                 format!("Add destination {key}, which copies {content} to {}.", wanted.url)
             }

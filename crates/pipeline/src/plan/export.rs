@@ -304,11 +304,17 @@ impl Exporter<'_> {
             && matches!(setting(&rest, AUDIT), "true" | "false");
         let audit =
             is_audited.then(|| rest.remove(AUDIT).is_some_and(|value| value.trim() == "true"));
+        // The events of a new trail get this start without the file naming it.
+        if super::defaults::has_kafka_events(&rest) {
+            rest.retain(|key, value| key != "begin" || value != "earliest");
+        }
+
         let own_keys = kind.form().file_keys.iter();
-        let of_kind = own_keys
+        let mut of_kind: BTreeMap<_, _> = own_keys
             .filter_map(|(member, key)| Some((*member, Text::from(rest.remove(*key)?))))
             .collect();
         Some(DestinationSpec {
+            mode: of_kind.remove("mode"),
             of_kind,
             part: PartSpec {
                 url: Some(written.unwrap_or(&described.url).into()),

@@ -453,11 +453,12 @@ impl<'a> SettingsDeriver<'a, '_> {
             inapplicable.push(("audit", spec.audit.map(|_| part.line)));
         }
 
-        if kind != Kind::Webhook {
-            inapplicable.extend([("mode", line(&spec.mode)), ("secret", line(&spec.secret))]);
+        if !matches!(kind, Kind::Webhook | Kind::Copy) {
+            inapplicable.push(("mode", line(&spec.mode)));
         }
 
         if kind != Kind::Webhook {
+            inapplicable.push(("secret", line(&spec.secret)));
             inapplicable.push(("batch", spec.batch.as_ref().map(|batch| batch.line)));
         }
 
@@ -525,10 +526,11 @@ impl<'a> SettingsDeriver<'a, '_> {
             }
         }
 
-        for (member, text) in &spec.of_kind {
-            match kind.form().file_keys.iter().find(|(own, _)| own == member) {
+        let of_kind = spec.of_kind.iter().map(|(member, text)| (*member, text));
+        for (member, text) in of_kind.chain(spec.mode.iter().map(|mode| ("mode", mode))) {
+            match kind.form().file_keys.iter().find(|(own, _)| *own == member) {
                 Some((_, key)) => self.set(part, key, &text.value, text.line)?,
-                None => self.forbid("this target", &[(*member, Some(text.line))])?,
+                None => self.forbid("this target", &[(member, Some(text.line))])?,
             }
         }
 

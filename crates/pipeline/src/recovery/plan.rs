@@ -18,6 +18,7 @@ use super::{PROOF_SECONDS, Recovery, Result};
 use crate::model::pipeline::{Kind, Pipeline, StoredDestination, form_of};
 use crate::model::selection::Lists;
 use crate::model::{Context, listed, refused};
+use crate::plan::defaults::has_kafka_events;
 use crate::plan::effects::planned;
 use crate::plan::effects::step;
 use crate::source::ADOPT;
@@ -41,8 +42,7 @@ pub(super) fn of_doubts(
 
     let sentence = format!("The source reports {reason}. Read {} again.", listed(&tables));
     let mut steps = vec![step(Effect::Read, name, tables.clone(), sentence)];
-    for StoredDestination { key, stored, .. } in
-        pipeline.members.iter().filter(|it| it.kind == Kind::Copy)
+    for StoredDestination { key, stored, .. } in pipeline.members.iter().filter(|it| keeps_copy(it))
     {
         let sentence = format!("Destination {key} {LOSS}");
         steps.push(step(Effect::Delete, &stored.name, Vec::new(), sentence));
@@ -89,7 +89,9 @@ pub(super) fn recovery(
     let sinks: Vec<_> = incident.sinks.iter().map(|sink| sink.name.clone()).collect();
     let Some(source) = &incident.source else {
         let mut members = sinks.iter().filter_map(|name| pipeline.member(name, false));
-        if let Some(StoredDestination { stored, .. }) = members.find(|it| !starts_with_rows(it)) {
+        if let Some(StoredDestination { stored, .. }) =
+            members.find(|it| !starts_with_rows(it) && !has_kafka_events(&it.stored.config))
+        {
             let what = format!("connector {} would start without the current rows", stored.name);
             return Err(refuse_until_set(&stored.name, Action::set("begin", "snapshot"), what));
         }
@@ -122,6 +124,10 @@ pub(super) fn recovery(
     })
 }
 
+fn keeps_copy(member: &StoredDestination) -> bool {
+    member.kind == Kind::Copy && !has_kafka_events(&member.stored.config)
+}
+
 fn starts_with_rows(StoredDestination { stored, .. }: &StoredDestination) -> bool {
     let value = |key| setting(&stored.config, key).trim().to_ascii_lowercase();
     match value("begin").as_str() {
@@ -133,7 +139,7 @@ fn starts_with_rows(StoredDestination { stored, .. }: &StoredDestination) -> boo
 
 /// Returns true if equal copies show that no destination lacks a row (rule R9).
 pub(super) fn can_copies_prove_completeness(members: &[StoredDestination]) -> bool {
-    let mut copies = members.iter().filter(|member| member.kind == Kind::Copy);
+    let mut copies = members.iter().filter(|member| keeps_copy(member));
     let has_everything =
         |copy: &StoredDestination| Lists::of(&copy.stored.config, None) == Lists::default();
     let has_only_copies = !members.is_empty() && copies.clone().count() == members.len();
@@ -151,11 +157,17 @@ pub(super) fn steps(
     let mut steps = Vec::new();
     let Some(source) = &incident.source else {
         for sink in &incident.sinks {
-            let key = pipeline.member(&sink.name, false).map_or(&sink.name, |it| &it.key);
+            let member = pipeline.member(&sink.name, false);
+            let key = member.map_or(&sink.name, |it| &it.key);
+            let effect = if member.is_some_and(|it| has_kafka_events(&it.stored.config)) {
+                "Let it continue without the changes that it has missed. It gets no row again."
+            } else {
+                "Fill it again from a snapshot of each table, which removes the rows that only it \
+                 has. It may show older rows until it has caught up."
+            };
             let sentence = format!(
-                "Destination {key} has stopped with {}: {}. Fill it again from a snapshot of each \
-                 table, which removes the rows that only it has. It may show older rows until it \
-                 has caught up. The other destinations receive nothing.",
+                "Destination {key} has stopped with {}: {}. {effect} The other destinations receive \
+                 nothing.",
                 sink.failure.code, sink.failure.what
             );
             steps.push(step(Effect::Delete, &sink.name, vec![sink.failure.code.clone()], sentence));
@@ -184,6 +196,9 @@ pub(super) fn steps(
     };
     for StoredDestination { key, kind, stored } in &pipeline.members {
         let (effect, sentence) = match kind {
+            Kind::Copy if has_kafka_events(&stored.config) => {
+                (Effect::Stop, "never receives the changes that were not read.".to_owned())
+            }
             Kind::Copy if source.is_history_intact => {
                 (Effect::Read, "gets the source's current rows. The source has lost none.".into())
             }

@@ -140,6 +140,7 @@ pub(crate) fn obstacle_in_settings(pipeline: &Pipeline) -> Option<&'static str> 
     let snapshot_is_partial =
         snapshot_is_partial || keys.any(|key| key.starts_with("cdc.snapshot.select.override."));
     let obstacles = [
+        (sink_differs_from("kafka.mode", "copy"), "the topics have events"),
         (is_set(source, "transforms") || is_set(sink, "transforms"), "transforms change the rows"),
         (skips(source, "c") || skips(source, "u"), "the source skips inserts or updates"),
         (is_set(source, "cdc.users.exclude"), "the source skips the changes of some users"),

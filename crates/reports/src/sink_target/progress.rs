@@ -46,6 +46,7 @@ pub(super) fn begins_at_end(sink: &Settings) -> bool {
     let has_value = |key, value| setting(sink, key).eq_ignore_ascii_case(value);
     has_value("begin", "now")
         || has_value("http.mode", "events")
+        || has_value("kafka.mode", "events") && !has_value("begin", "snapshot")
         || has_value("consumer.override.auto.offset.reset", "latest")
             && !has_value("begin", "snapshot")
 }

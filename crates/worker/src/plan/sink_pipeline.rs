@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Config, Finding, Problem, SinkConnector, TopicPartition, WorkerOptions};
+use highwater_cdc::rules::events::BEGIN;
+use highwater_connector::{
+    Begin, Config, Finding, Problem, SinkConnector, TopicPartition, WorkerOptions,
+};
 use highwater_kafka::{Admin, KafkaError, Subscription};
 
 use super::conversion_chain::ConversionChain;
@@ -121,7 +124,11 @@ impl SinkPipeline {
         let sink = SinkSettings::read(name, task, properties).map_err(&mut collect).ok();
         collect(client_overrides::problems(properties, &worker_defined));
         match (config, settings, sink) {
-            (Some(config), Some(settings), Some(sink)) if problems.is_empty() => {
+            (Some(mut config), Some(settings), Some(sink)) if problems.is_empty() => {
+                // The key is the worker's, but a sink of events must know that it may send rows.
+                if sink.begin == Some(Begin::Snapshot) {
+                    config = config.with(BEGIN, "snapshot");
+                }
                 Ok((config, settings, sink))
             }
             _ => Err(problems),

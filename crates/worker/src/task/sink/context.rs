@@ -317,6 +317,7 @@ impl RemovalEvidence for WorkerSinkContext {
 /// Returns true if a sink with this configuration receives the reads that are addressed to it.
 pub(super) fn takes_repairs(config: &Config) -> bool {
     matches!(config.text("write.mode"), "mirror" | "soft_delete")
+        && config.text("kafka.mode") != "events"
 }
 
 #[async_trait]

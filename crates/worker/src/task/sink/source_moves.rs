@@ -1,5 +1,5 @@
-//! Detects that the source of a webhook with `http.mode` was moved to another position, even while the
-//! webhook was not running. A move shows as a new generation in the records.
+//! Detects that the source of a webhook with `http.mode`, or of Kafka events, was moved to another position,
+//! even while the sink was not running. A move shows as a new generation in the records.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -16,7 +16,7 @@ use super::poll_loop::RunningSink;
 use crate::plan::SinkPipeline;
 use crate::storage::Shortfall;
 
-/// The value of `http.mode`.
+/// The value of `http.mode`. A Kafka destination of events counts as a webhook of events.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WebhookMode {
     Events,
@@ -28,7 +28,7 @@ impl WebhookMode {
         match pipeline.config.text("http.mode") {
             "events" => Some(Self::Events),
             "copy" => Some(Self::Copy),
-            _ => None,
+            _ => (pipeline.config.text("kafka.mode") == "events").then_some(Self::Events),
         }
     }
 }
