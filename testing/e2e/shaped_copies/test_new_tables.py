@@ -104,6 +104,25 @@ class NewTables(ShopTest):
         self.write({"staging": self.login("copy") | rules | {"exclude_tables": ["salaries"]}})
         self.assertRegex(self.apply("--yes", code=3), r'pay"? REPLICA IDENTITY FULL')
 
+    def test_a_table_that_one_condition_releases_is_reported_until_it_logs_old_rows(self) -> None:
+        self.serve()
+        where = {"*": "tenant = 7", "customers": "true", "orders": "true"}
+        self.start({"where": where, "exclude_tables": ["salaries"]})
+        self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text, tenant int);
+            INSERT INTO notes VALUES (1, 'own', 7), (2, 'other', 8)""")
+        self.expect("notes", "1|own|7")
+        self.sql("UPDATE notes SET body = 'changed'")
+
+        def warns() -> bool:
+            return "old rows of public.notes" in " ".join(self.server.run(["status"]).stdout.split())
+
+        wait_until("the status warns", warns, 60, 0.5)
+        self.assertRegex(self.apply("--yes", code=3), r'notes"? REPLICA IDENTITY FULL')
+
+        self.apply("--yes", "--set-replica-identity")
+        self.sql("UPDATE notes SET body = 'again'")
+        wait_until("the warnings end", lambda: not warns(), 60, 0.5)
+
     def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
         self.serve()
         self.write({"staging": self.login("copy") | MASK, "app": {"stream": {}} | MASK})

@@ -414,6 +414,15 @@ impl Encoder {
             if warning.is_none() && !when.is_empty() && rules.show(change, Some(aliases)) {
                 warning = when.undecided(change, aliases);
             }
+            if warning.is_none()
+                && self.settings.shape.spec().has_filters()
+                && let Some((shaper, lineage)) =
+                    change.server().and_then(|it| self.schemas.shaper(it))
+                && let Ok(Some(shape)) = shaper.table(lineage, change)
+                && rules.show(change, Some(aliases))
+            {
+                warning = shape.undecided(change);
+            }
 
             match warning {
                 Some(warning) => self.undecided.insert(table.clone(), warning),

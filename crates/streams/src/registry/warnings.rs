@@ -37,6 +37,8 @@ struct LatestCheck {
 #[derive(Default)]
 struct ShapeWarnings {
     general: Vec<String>,
+    /// The warning about each filtered table whose old rows the source does not log.
+    unlogged: Vec<String>,
     /// The warning about each later column of a masked table, by the column's qualified name.
     unreviewed: BTreeMap<String, String>,
 }
@@ -104,7 +106,16 @@ impl Checker {
         }
 
         found.extend(self.when_warnings(resource, schemas, config).await);
-        let of_shape = shape_warnings(resource, schemas).await.unwrap_or_default();
+        let mut unlogged = Vec::new();
+        if resource.shape.has_filters() {
+            let question = async { (config.old_values_of)(resource.source().topic).await };
+            unlogged = self.old_values.get(question).await.unwrap_or_default();
+        }
+
+        let of_shape = shape_warnings(resource, schemas, &unlogged).await.unwrap_or_default();
+        for what in of_shape.unlogged {
+            found.push(Warning::new(Warning::UNDECIDABLE, what));
+        }
         for what in of_shape.general {
             found.push(Warning::new(Warning::UNMATCHED, what));
         }
@@ -219,13 +230,18 @@ impl Checker {
     }
 }
 
-async fn shape_warnings(resource: &Resource, schemas: &SchemaCache) -> Option<ShapeWarnings> {
+async fn shape_warnings(
+    resource: &Resource,
+    schemas: &SchemaCache,
+    unlogged: &[OldValues],
+) -> Option<ShapeWarnings> {
     let shape = resource.trial_shape().ok().filter(|shape| !shape.is_empty())?;
     let topic = schemas.of_server(&resource.source().topic).await.ok()?;
     topic.read_new_records().await.ok()?;
 
     Some(topic.with_lineage(|lineage| ShapeWarnings {
         general: shape.warnings(lineage, &resource.rules, &resource.masks),
+        unlogged: shape.unlogged_tables(lineage, &resource.rules, unlogged),
         unreviewed: shape.unreviewed_columns(lineage, &resource.rules, &resource.masks),
     }))
 }

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::{HiddenColumn, Parent, TableDescription, name_parts, nearest};
+use highwater_connector::{Dialect, HiddenColumn, Parent, TableDescription, name_parts, nearest};
 
 use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::TableShape;
+use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::rules::catalog::describe_columns;
 use crate::rules::reviewed::EVERY_TABLE;
-use crate::rules::{Lineage, Masks, Rules, SourceCatalog, SourceColumn};
-use crate::schema::described_types::DescribedTypes;
+use crate::rules::{Lineage, Masks, OldValues, Rules, SourceCatalog, SourceColumn};
+use crate::schema::described_types::{DescribedType, DescribedTypes};
 
 /// A mistake in a rule, or something that its author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,6 +77,33 @@ impl DestinationShape {
         let shapes = tables
             .filter_map(|table| self.bind_without_removed(lineage, table, masks).ok().flatten());
         shapes.flat_map(|shape| shape.unreviewed).collect()
+    }
+
+    /// Returns a warning for each table in `selection` whose condition needs old rows that it does not log.
+    /// No plan has checked a later table that the condition for every table has released.
+    pub fn unlogged_tables(
+        &self,
+        lineage: &Lineage,
+        selection: &Rules,
+        unlogged: &[OldValues],
+    ) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for table in selected_tables(lineage, selection) {
+            let partial = unlogged.iter().find(|it| it.table == table.table);
+            let Some(sql) = partial.and_then(|it| it.sql.as_ref()) else { continue };
+            let Ok(Some(shape)) = self.bind(lineage, table, &[]) else { continue };
+
+            // A backup that has only its original's rules is rarely updated.
+            let has_own_rule = shape
+                .entries
+                .iter()
+                .any(|entry| entry.table == EVERY_TABLE || entry.matches_table(&table.table));
+            if has_own_rule && shape.tests_other_than_key() {
+                warnings
+                    .push(shape.sent_keys_warning(&format!("run in the source database: {sql}")));
+            }
+        }
+        warnings
     }
 
     /// Binds a table for its warnings, which do not concern the columns that `masks` leave out.
@@ -335,6 +363,38 @@ fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> Ta
 }
 
 impl TableShape {
+    /// Returns a warning if an update or delete from PostgreSQL lacks the old values that the condition tests.
+    /// Other sources cannot be made to log them for one table.
+    pub fn undecided(&self, change: &ChangeEvent<'_>) -> Option<String> {
+        if !matches!(change.operation, Operation::Update | Operation::Delete)
+            || !self.tests_other_than_key()
+        {
+            return None;
+        }
+
+        let old = self.images(change).ok()?.old;
+        if old.is_some_and(|old| !matches!(self.test_row(&old), Ok(None))) {
+            return None;
+        }
+
+        let described = DescribedType::of(&self.source, self.source.columns.first()?);
+        let remedy = "give it REPLICA IDENTITY FULL";
+        (described.database == Some(Dialect::Postgres)).then(|| self.sent_keys_warning(remedy))
+    }
+
+    fn tests_other_than_key(&self) -> bool {
+        let mut tested = self.filter.iter().flat_map(|filter| &filter.tested);
+        tested.any(|at| !self.source.columns[*at].key)
+    }
+
+    fn sent_keys_warning(&self, remedy: &str) -> String {
+        format!(
+            "the source does not log the old rows of {}, so a change of a row that fails `where` is \
+             sent as a delete of its key; {remedy}",
+            self.source.table
+        )
+    }
+
     /// Reports a condition that needs old rows which the source does not log.
     fn check_old_rows(
         &self,

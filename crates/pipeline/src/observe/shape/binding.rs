@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::decode::internal::JournalField;
-use highwater_cdc::rules::internal::{ReviewedTable, ShapeReview};
+use highwater_cdc::rules::internal::{EVERY_TABLE, ReviewedTable, ShapeReview};
 use highwater_cdc::rules::shape::{
     DestinationShape, MaskSpec, ShapeError, ShapedColumn, TableShape,
 };
@@ -81,6 +81,20 @@ impl KnownTables {
         let lineage = &self.lineage;
         let waiting = lineage.existing().filter(|it| shape.waiting(lineage, it).is_some());
         waiting.map(|table| table.table.clone()).collect()
+    }
+
+    /// Returns the described tables that no plan has reviewed, if `shape` has a condition for every table.
+    pub(super) fn later_filtered(&self, shape: &DestinationShape) -> BTreeSet<String> {
+        let spec = shape.spec();
+        let (Some(reviewed), Some(_)) = (spec.reviewed(), spec.condition_of(EVERY_TABLE)) else {
+            return BTreeSet::new();
+        };
+
+        let later = self.lineage.existing().filter(|table| {
+            let root = table.identity.parents.last().map_or(&table.table, |root| &root.table);
+            !reviewed.contains_key(root)
+        });
+        later.map(|table| table.table.clone()).collect()
     }
 
     pub(super) fn is_described(&self, table: &str) -> bool {

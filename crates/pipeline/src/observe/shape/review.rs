@@ -68,7 +68,8 @@ impl Checks<'_> {
         Ok(false)
     }
 
-    /// Returns the tables that wait before one of the `changes`, and not after it.
+    /// Returns the tables that wait before one of the `changes`, and not after it. For a whole file, they
+    /// include the later tables that the condition for every table has released without a plan.
     pub(crate) fn released_tables(
         &self,
         changes: &Changes<'_>,
@@ -79,8 +80,11 @@ impl Checks<'_> {
         let tables =
             KnownTables::new(SourceCatalog::default(), Vec::new(), Vec::new(), described.to_vec());
 
-        let mut released = tables.waiting(&shape_of(before));
-        if !self.releases_waiting(changes) {
+        let earlier = shape_of(before);
+        let mut released = tables.waiting(&earlier);
+        if self.releases_waiting(changes) {
+            released.extend(tables.later_filtered(&earlier));
+        } else {
             let still_waiting = tables.waiting(&shape_of(&change.after));
             released.retain(|table| !still_waiting.contains(table));
         }
