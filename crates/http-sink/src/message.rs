@@ -151,6 +151,14 @@ pub(crate) fn is_json(record: &LogRecord) -> bool {
 /// Returns `bytes` as text if they are a JSON object, and otherwise `None`. If the object is Kafka
 /// Connect's `{"schema": …, "payload": …}` wrapper, returns only the payload.
 pub(crate) fn payload(bytes: &[u8]) -> Option<&str> {
+    wrapped_payload(bytes).or_else(|| {
+        let text = str::from_utf8(bytes).ok().filter(|text| text.trim_start().starts_with('{'))?;
+        serde_json::from_str::<&RawValue>(text).ok().map(RawValue::get)
+    })
+}
+
+/// Returns the payload if `bytes` are Kafka Connect's wrapper.
+pub(crate) fn wrapped_payload(bytes: &[u8]) -> Option<&str> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct WithSchema<'a> {
@@ -159,9 +167,14 @@ pub(crate) fn payload(bytes: &[u8]) -> Option<&str> {
         #[serde(borrow)]
         payload: &'a RawValue,
     }
-    let text = str::from_utf8(bytes).ok().filter(|text| text.trim_start().starts_with('{'))?;
-    let wrapped = serde_json::from_str::<WithSchema<'_>>(text).map(|it| it.payload);
-    wrapped.or_else(|_| serde_json::from_str(text)).ok().map(RawValue::get)
+
+    // Each record passes here several times, and a failed parse formats an error.
+    let members = bytes.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start();
+    if !members.starts_with(br#""schema""#) && !members.starts_with(br#""payload""#) {
+        return None;
+    }
+    let wrapper = serde_json::from_str::<WithSchema<'_>>(str::from_utf8(bytes).ok()?).ok()?;
+    Some(wrapper.payload.get())
 }
 
 /// Returns the record's headers as a JSON object with text values. If several headers have the same

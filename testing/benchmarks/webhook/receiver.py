@@ -1,4 +1,4 @@
-"""A receiver that only counts events. It runs in a process of its own, so that it shares no interpreter with a client."""
+"""A receiver that only counts events. It has its own process, so that it shares no interpreter with a client."""
 
 import asyncio
 import contextlib

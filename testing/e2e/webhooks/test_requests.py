@@ -74,7 +74,8 @@ class Requests(ShopTest):
         wait_until("the warning ends", lambda: "whole collection" not in self.warnings())
         self.sql("UPDATE orders SET id = 7, note = 'moved'")
         self.arrived("moved")
-        self.assertEqual([(it.method, it.path) for it in self.requests()[-2:]], [("DELETE", "/gone/1"), ("PATCH", "/hooks")])
+        latest = [(it.method, it.path) for it in self.requests()[-2:]]
+        self.assertEqual(latest, [("DELETE", "/gone/1"), ("PATCH", "/hooks")])
 
         wait_until("the attempts are listed", self.attempts)
         self.assertEqual({it["can_resend"] for it in self.attempts()}, {False})

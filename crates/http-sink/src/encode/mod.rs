@@ -43,7 +43,7 @@ use highwater_connector::{
 use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 
 use crate::error;
-use crate::message::{self, Message, Route, hashed_id, payload};
+use crate::message::{self, Message, Route, hashed_id, wrapped_payload};
 use crate::path::PathValues;
 use crate::settings::{Body, Mode, PATH, RULES, Settings};
 use drift::Drift;
@@ -99,7 +99,7 @@ pub(crate) struct Encoder {
 pub(crate) fn decode(
     LogRecord { offset, key, value, headers, .. }: &LogRecord,
 ) -> Option<ChangeEvent<'_>> {
-    let value = value.as_deref().map(|value| payload(value).map_or(value, str::as_bytes));
+    let value = value.as_deref().map(|value| wrapped_payload(value).map_or(value, str::as_bytes));
     ChangeEvent::decode(*offset, key.as_deref(), value, headers).ok()
 }
 
