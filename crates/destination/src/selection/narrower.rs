@@ -8,6 +8,7 @@ use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
 use highwater_cdc::internal::ReadReason;
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
@@ -316,6 +317,11 @@ impl Narrower {
     pub(crate) async fn narrow(&mut self, record: &SinkRecord) -> Result<Narrowed> {
         let original = &record.original;
         let LogRecord { from, offset, key, value, headers, .. } = original;
+
+        // A message belongs to no table, and the worker passes it only to the sink that asks for it.
+        if TrailMessage::of(headers).is_some() {
+            return Ok(Narrowed::whole(true));
+        }
 
         // Only an event of this trail can be narrowed, and with lists only one in the default format.
         let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers).ok();

@@ -36,7 +36,7 @@ use crate::settings::keys::FORMAT;
 use crate::state::TopicState;
 
 /// The header with a record's id. A redelivered record has the same id.
-const ID_HEADER: &str = "hw.id";
+pub(crate) const ID_HEADER: &str = "hw.id";
 
 pub(crate) const NEEDS_ROW_FORMAT: &str = "must be row, because the format debezium needs a PostgreSQL, MySQL, MariaDB or SQL Server source";
 

@@ -1,7 +1,9 @@
 //! The steps of a plan, or of `highwater replicate`, for one cluster.
 
 use async_trait::async_trait;
+use highwater_cdc::rules::events::outbox;
 use highwater_cdc::rules::shape;
+use highwater_connector::patterns;
 use highwater_control::connector::is_set;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::CommandError;
@@ -14,7 +16,7 @@ use highwater_control::kind::{
 use highwater_control::operator::Operator;
 use highwater_control::server::Server;
 use highwater_control::text::plain;
-use highwater_destination::selection::EXCLUDED_COLUMNS;
+use highwater_destination::selection::{EXCLUDED_COLUMNS, INCLUDED_TABLES};
 use serde_json::{Map, Value};
 
 use super::checks::{ClusterCheck, PlannedTable};
@@ -102,7 +104,11 @@ impl Target for KafkaTarget {
         let sink = self.sink_config(api.operator(), draft)?;
         let is_row = is_set(&sink, FORMAT, "row");
         let source_class = plain(&draft.source_config["connector.class"]).to_lowercase();
-        if !is_row && draft.source.is_none() && !source_class.contains("sqlserver") {
+        if !is_row
+            && draft.source.is_none()
+            && !source_class.contains("sqlserver")
+            && !has_only_outbox(&sink)
+        {
             return Err(rejected(
                 &format!("the format {NEEDS_ROW_FORMAT}"),
                 format!("set format: row, or {FORMAT}=row"),
@@ -165,9 +171,21 @@ impl Target for KafkaTarget {
         }
 
         let settings = read_settings(values, caller)?;
+        // An outbox's topics are known only from its events.
+        if let Some(outbox) = &settings.outbox {
+            let lists_tables = settings.selection.lists_tables();
+            self.tables.retain(|table| lists_tables && !outbox.has_table(&table.name, None));
+        }
+
         let check = ClusterCheck::new(operator, &settings, &draft.trail);
         check.run(&self.tables, draft.stored_sink.is_none()).await.map_err(command_error)
     }
+}
+
+/// Returns true if a sink lists no table but its outbox, so that no format applies.
+fn has_only_outbox(sink: &Value) -> bool {
+    let tables = patterns(sink[INCLUDED_TABLES].as_str().unwrap_or_default());
+    sink[outbox::SETTING].as_str().is_some_and(|it| !it.is_empty()) && tables.len() <= 1
 }
 
 /// Rejects the changes after which consumers could not read the existing topics.

@@ -1,6 +1,6 @@
 //! The sink's configuration keys.
 
-use highwater_cdc::rules::events::WHEN_KEYS;
+use highwater_cdc::rules::events::{WHEN_KEYS, outbox};
 use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, Path, String};
@@ -135,7 +135,15 @@ pub(crate) const CLIENT_KEYS: &[ConfigKey] = &keys! {
 /// Returns the definition of the sink's keys.
 pub fn definition() -> ConfigDef {
     ConfigDef::new(
-        [DELIVERY_KEYS, DEBEZIUM_KEYS, CLIENT_KEYS, selection::KEYS, shape::KEYS, WHEN_KEYS]
-            .concat(),
+        [
+            DELIVERY_KEYS,
+            DEBEZIUM_KEYS,
+            CLIENT_KEYS,
+            selection::KEYS,
+            shape::KEYS,
+            WHEN_KEYS,
+            outbox::KEYS,
+        ]
+        .concat(),
     )
 }

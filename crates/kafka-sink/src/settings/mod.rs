@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_cdc::encode::{JSON_CONVERTER, NameMode, ValueModes};
+use highwater_cdc::rules::events::outbox::Outbox;
 use highwater_cdc::rules::events::{BEGIN, WHEN, When};
 use highwater_connector::{Config, Problem};
 use highwater_data::{AvroConverter, Role};
@@ -38,6 +39,7 @@ pub(crate) struct KafkaSinkSettings {
     pub(crate) is_events: bool,
     /// Whether the events of each table follow its current rows.
     pub(crate) sends_first_rows: bool,
+    pub(crate) outbox: Option<Outbox>,
     /// Debezium's representation of values. `None` in the format `row`.
     pub(crate) modes: Option<ValueModes>,
     /// `None` for at-least-once delivery.
@@ -64,6 +66,7 @@ impl KafkaSinkSettings {
             template: TopicTemplate::parse(config.text(TOPICS))?,
             selection: read_selection(config)?,
             is_events: is_events(config),
+            outbox: Outbox::read(config, is_events(config))?,
             sends_first_rows: is_events(config) && config.text(BEGIN) == "snapshot",
             modes: read_modes(config)?,
             transaction_timeout: is_transactional.then(|| config.millis(TRANSACTION_TIMEOUT)),

@@ -163,6 +163,10 @@ impl Publisher {
         }
 
         let Ok(event) = decode_entry(entry) else { return Err(error) };
+        // An outbox's table has no topic of its own, by which the end of a hold could be found.
+        if self.is_outbox_change(&event).await? {
+            return Err(error);
+        }
         let Ok(Some(layout)) = self.layout(&entry.record, &event).await else { return Err(error) };
         self.hold(&entry.record, event.hw.clone(), &layout, error);
         Ok(())

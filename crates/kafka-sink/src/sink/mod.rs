@@ -4,11 +4,12 @@
 //! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
 //! vanished keys. `stops` leaves out a table with a rejected row. `upkeep` repairs replaced and stopped
 //! topics, and `status` reports the defects. `holds` lets a table wait at its own position, and `events`
-//! replaces `marks` in `mode: events`.
+//! replaces `marks` in `mode: events`. `outbox` publishes an outbox's payloads.
 
 mod events;
 mod holds;
 mod marks;
+mod outbox;
 mod publisher;
 mod status;
 mod stops;
@@ -22,6 +23,7 @@ mod upkeep;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_connector::{Hw, Problem, SinkContext, SinkRecord, TopicPartition};
 use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
@@ -59,7 +61,9 @@ impl Reader for TrailClassifier {
     type Item = TrailItem;
 
     async fn read(&mut self, record: &SinkRecord, _hw: Option<&Hw>) -> Result<Decoded<TrailItem>> {
-        let is_mark = record.original.value.as_ref().is_some_and(|it| it.starts_with(MARK_START));
+        // A message has no row either, but needs no batch of its own.
+        let is_mark = record.original.value.as_ref().is_some_and(|it| it.starts_with(MARK_START))
+            && TrailMessage::of(&record.original.headers).is_none();
         Ok(Decoded::new(if is_mark { TrailItem::Mark } else { TrailItem::Row }))
     }
 }

@@ -21,6 +21,7 @@ use highwater_table_sink::internal::{Defect, decode_entry, describe};
 
 use super::events::EventState;
 use super::holds::TableHolds;
+use super::outbox::{OutboxCache, OutboxOutcome};
 use super::stops::{EncodeFailure, TableStop};
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
@@ -52,8 +53,9 @@ pub(crate) struct Publisher {
     pub(super) holds: TableHolds,
     /// `None` for a copy.
     pub(super) events: Option<EventState>,
+    pub(super) outbox: OutboxCache,
     pub(super) swept_rows: u64,
-    rows: u64,
+    pub(super) rows: u64,
     /// The error of the last record that `prepare` has taken.
     rejection: Option<ConnectorError>,
     encoder: Option<TopicEncoder>,
@@ -71,7 +73,7 @@ fn unreadable(record: &LogRecord, reason: &str) -> ConnectorError {
     )
 }
 
-fn wire_size(record: &OutgoingRecord) -> usize {
+pub(super) fn wire_size(record: &OutgoingRecord) -> usize {
     let contents = record.key.iter().chain(&record.value).map(|part| part.len());
     let headers =
         record.headers.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + value.len());
@@ -138,6 +140,7 @@ impl Publisher {
             stops: BTreeMap::new(),
             holds,
             events,
+            outbox: OutboxCache::default(),
             swept_rows: 0,
             rows: 0,
             rejection: None,
@@ -152,6 +155,12 @@ impl Publisher {
         let record = &entry.record;
         let event = decode_entry(entry).map_err(|reason| unreadable(record, &reason))?;
         if !self.admits_event(record, &event) || !self.holds.is_due(&event, record.offset) {
+            return Ok(());
+        }
+
+        if self.topics.settings.outbox.is_some()
+            && Box::pin(self.apply_outbox(record, &event)).await? == OutboxOutcome::Handled
+        {
             return Ok(());
         }
 
@@ -329,8 +338,8 @@ impl Publisher {
     }
 
     pub(super) fn publish_status(&self) {
-        let Self { topics, stops, holds, reporter, .. } = self;
-        let mut facts = status::facts(topics, stops, holds, reporter, self.swept_rows);
+        let Self { topics, outbox, stops, holds, reporter, .. } = self;
+        let mut facts = status::facts(topics, outbox, stops, holds, reporter, self.swept_rows);
         if let Some(events) = &self.events {
             events.missed.add_facts(&mut facts);
         }

@@ -10,6 +10,7 @@ use highwater_destination::internal::rebuilds_of;
 use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT, defect_warning};
 
 use super::holds::TableHolds;
+use super::outbox::OutboxCache;
 use super::stops::TableStop;
 use super::topics::TopicSet;
 use crate::cluster::compaction_warning;
@@ -20,6 +21,7 @@ const RECREATE: &str = "delete the topic, which the sink then creates and fills 
 
 pub(super) fn facts(
     topics: &TopicSet,
+    outbox: &OutboxCache,
     stops: &BTreeMap<String, TableStop>,
     holds: &TableHolds,
     reporter: &Reporter,
@@ -78,6 +80,10 @@ pub(super) fn facts(
                  to use them, set kafka.topic.partitions and {RECREATE}"
             ));
         }
+    }
+
+    for (topic, _) in outbox.topics.iter().filter(|(_, remote)| remote.is_compacted) {
+        status.warn(NEEDS_REVIEW, &format!("{topic}:compacted"), compaction_warning(topic));
     }
 
     // A held table's changes wait in the trail, even if the table has been dropped since.

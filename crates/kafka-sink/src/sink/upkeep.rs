@@ -38,9 +38,8 @@ impl TopicUpkeep {
 impl Publisher {
     pub(super) async fn find_replaced_topics(&mut self) -> Result<()> {
         let state_topic = &self.transaction.state_topic;
-        let names = Vec::from_iter(
-            self.topics.states().keys().chain([&state_topic.name]).map(String::as_str),
-        );
+        let names = self.topics.states().keys().chain(self.outbox.topics.keys());
+        let names = Vec::from_iter(names.chain([&state_topic.name]).map(String::as_str));
         let listed =
             self.topics.cluster.admin.describe_topics(&names).await.map_err(cluster_error)?;
         let present: HashMap<_, _> = listed.into_iter().map(|it| (it.name.clone(), it)).collect();
@@ -49,12 +48,17 @@ impl Publisher {
 
         // The producer's sequence numbers are invalid in a recreated topic, so the task must restart.
         let written = self.topics.open.values().map(|open| &open.remote).chain([state_topic]);
-        if let Some(lost) = written.into_iter().find(|it| !exists(&it.name, &it.id)) {
+        let mut written = written.chain(self.outbox.topics.values().map(|remote| &**remote));
+        if let Some(lost) = written.find(|it| !exists(&it.name, &it.id)) {
             return Err(CODES
                 .interrupted(format!("topic {} was deleted, or is no longer visible", lost.name)));
         }
         self.topics.open.retain(|name, open| {
             present.get(&**name).is_some_and(|it| it.partitions == open.remote.partitions)
+        });
+
+        self.outbox.topics.retain(|name, remote| {
+            present.get(name).is_some_and(|it| it.partitions == remote.partitions)
         });
 
         let adopted = self.topics.settings.adopted_topics.clone();

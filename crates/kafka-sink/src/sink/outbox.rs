@@ -1,0 +1,214 @@
+//! Publishes an outbox's events: each payload to the topic that it names, with its aggregate as the key.
+//!
+//! These topics belong to no table, so the sink stores no state about them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
+use highwater_cdc::rules::events::outbox::{Outbox, OutboxEvent};
+use highwater_cdc::rules::{Aliases, Lineage};
+use highwater_connector::{ConnectorError, Generation, LogRecord, TableKey, schema_topic};
+use highwater_kafka::{ErrorCode, OutgoingRecord, partition_of};
+
+use super::publisher::{Publisher, wire_size};
+use crate::author::{SINK_HEADER, signature};
+use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic};
+use crate::encode::ID_HEADER;
+use crate::error::{Result, bad_record};
+use crate::settings::template::collision_key;
+
+const SKIP_REMEDY: &str = "correct the key outbox, or set errors.tolerance=all to skip the event";
+
+/// The caches of a sink that has an outbox.
+#[derive(Default)]
+pub(super) struct OutboxCache {
+    /// The generation to which `tables` belongs.
+    generation: Option<Generation>,
+    /// The other names and the description of each table version.
+    tables: HashMap<TableKey, Option<Arc<Aliases>>>,
+    pub(super) topics: BTreeMap<String, Arc<RemoteTopic>>,
+}
+
+/// The meaning of a record for a sink that has an outbox.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OutboxOutcome {
+    /// The record was published as an event, or is ignored.
+    Handled,
+    /// The record is of another table that the destination gets.
+    OtherTable,
+}
+
+fn rejected(record: &LogRecord, reason: &str) -> ConnectorError {
+    bad_record(format!("the outbox event at offset {} {reason}", record.offset), SKIP_REMEDY)
+}
+
+/// Returns the record of an event, in the form of Debezium's router with a string converter.
+fn record_of(event: OutboxEvent, topic: &RemoteTopic) -> OutgoingRecord {
+    let OutboxEvent { id, aggregate_type, aggregate_id, event_type, payload } = event;
+    let headers = [("id", id), ("type", event_type), ("aggregate_type", aggregate_type)];
+    let headers =
+        headers.into_iter().filter_map(|(name, value)| Some((name.into(), value?.into())));
+
+    let key = aggregate_id.map(Bytes::from);
+    OutgoingRecord {
+        topic: topic.name.as_str().into(),
+        // Records without a key stay in one partition, and so in order.
+        partition: Some(key.as_ref().map_or(0, |key| partition_of(key, topic.partitions))),
+        key,
+        value: payload.into_bytes(),
+        headers: headers.collect(),
+    }
+}
+
+impl Publisher {
+    /// Publishes a record if it is an event of the outbox.
+    pub(super) async fn apply_outbox(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<OutboxOutcome> {
+        let settings = Arc::clone(&self.topics.settings);
+        let Some(outbox) = &settings.outbox else { return Ok(OutboxOutcome::OtherTable) };
+
+        if let Some(message) = TrailMessage::of(&record.headers) {
+            let event = outbox.event_of_message(&message).map_err(|why| rejected(record, &why))?;
+            if let Some(event) = event {
+                // A change of the same transaction can have the same index and part.
+                self.publish(outbox, record, format!("message:{}", change.id), event).await?;
+            }
+            return Ok(OutboxOutcome::Handled);
+        }
+
+        let Some(table) = change.qualified_table() else { return Ok(OutboxOutcome::OtherTable) };
+        let aliases = self.aliases(table, change).await?;
+        let aliases = aliases.as_deref();
+        if outbox.ignores(change, aliases, settings.selection.lists_tables()) {
+            return Ok(OutboxOutcome::Handled);
+        }
+        if !outbox.has_table(table, aliases) {
+            return Ok(OutboxOutcome::OtherTable);
+        }
+
+        if matches!(change.operation, Operation::Insert | Operation::SnapshotRow) {
+            let description = aliases.and_then(|aliases| aliases.description.as_deref());
+            let description =
+                description.ok_or_else(|| rejected(record, "has no table description"))?;
+            let event = outbox.event_of_row(change, Some(description));
+            let event = event.map_err(|why| rejected(record, &why))?;
+            self.publish(outbox, record, change.id.clone(), event).await?;
+        }
+        Ok(OutboxOutcome::Handled)
+    }
+
+    /// Returns true if a change is of the outbox's table.
+    pub(super) async fn is_outbox_change(&mut self, change: &ChangeEvent<'_>) -> Result<bool> {
+        let settings = Arc::clone(&self.topics.settings);
+        let Some((outbox, table)) = settings.outbox.as_ref().zip(change.qualified_table()) else {
+            return Ok(false);
+        };
+        Ok(outbox.has_table(table, self.aliases(table, change).await?.as_deref()))
+    }
+
+    /// Returns the names by which the outbox is recognized after a rename, and in its partitions.
+    async fn aliases(
+        &mut self,
+        table: &str,
+        change: &ChangeEvent<'_>,
+    ) -> Result<Option<Arc<Aliases>>> {
+        // Table versions can start again in a new generation.
+        if self.outbox.generation.replace(change.hw.generation) != Some(change.hw.generation) {
+            self.outbox.tables.clear();
+        }
+
+        let version = change.hw.table_version.unwrap_or_default();
+        let key = TableKey { table: table.to_owned(), version };
+        match self.outbox.tables.get(&key) {
+            // A mark can precede its table's description, so a row must not reuse its failed lookup.
+            Some(known) if known.is_some() || change.table_key().is_none() => {
+                return Ok(known.clone());
+            }
+            _ => {}
+        }
+
+        let mut lineage = Lineage::default();
+        for description in self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?
+        {
+            lineage.add(Arc::new(description));
+        }
+        let mut aliases = lineage.aliases(&key);
+        if aliases.is_none() && change.table_key().is_none() {
+            aliases = lineage.aliases_before(&key);
+        }
+
+        let aliases = aliases.map(Arc::new);
+        self.outbox.tables.insert(key, aliases.clone());
+        Ok(aliases)
+    }
+
+    async fn publish(
+        &mut self,
+        outbox: &Outbox,
+        record: &LogRecord,
+        record_id: String,
+        event: OutboxEvent,
+    ) -> Result<()> {
+        let name = outbox.topic(&event, &self.trail.topic).map_err(|why| rejected(record, &why))?;
+        let topic = match self.outbox.topics.get(&name) {
+            Some(known) => Arc::clone(known),
+            None => Box::pin(self.open_outbox_topic(record, name)).await?,
+        };
+        if topic.is_compacted && event.aggregate_id.is_none() {
+            return Err(rejected(record, "has no aggregate_id, which its compacted topic needs"));
+        }
+
+        let mut outgoing = record_of(event, &topic);
+        let author = signature(&self.topics.settings, &self.trail.topic);
+        outgoing.headers.push((SINK_HEADER.into(), author.into()));
+        outgoing.headers.push((ID_HEADER.into(), record_id.into()));
+
+        let size = wire_size(&outgoing);
+        if size > topic.max_record_bytes {
+            let what = format!(
+                "the outbox event at offset {} needs {size} bytes, but topic {} accepts only {}",
+                record.offset, topic.name, topic.max_record_bytes
+            );
+            return Err(bad_record(what, &format!("raise the topic's {MAX_MESSAGE_BYTES}")));
+        }
+
+        self.transaction.stage(outgoing).await?;
+        self.rows += 1;
+        Ok(())
+    }
+
+    /// Creates an event's topic if necessary, unless the sink uses that name for something else.
+    async fn open_outbox_topic(
+        &mut self,
+        record: &LogRecord,
+        name: String,
+    ) -> Result<Arc<RemoteTopic>> {
+        let key = collision_key(&name);
+        let mut own = self.topics.states().keys().chain([&self.transaction.state_topic.name]);
+        if own.any(|topic| collision_key(topic) == key) {
+            return Err(rejected(record, "names the state topic or the topic of a table"));
+        }
+
+        self.reporter.step()?;
+        let wanted = self.topics.settings.table_topic(&name, true);
+        let cluster = &self.topics.cluster;
+        // No retry could create this topic. Any other failure is reported by `ensure`.
+        if cluster.describe(&name).await?.is_none()
+            && let Err(error) = cluster.admin.validate_topic(&wanted).await
+            && error.is(ErrorCode::INVALID_TOPIC_EXCEPTION)
+        {
+            let reason = "names a topic that differs from another only in dots and underscores";
+            return Err(rejected(record, reason));
+        }
+
+        let topic = Arc::new(cluster.ensure(&wanted).await?);
+        self.outbox.topics.insert(name, Arc::clone(&topic));
+        Ok(topic)
+    }
+}
