@@ -71,6 +71,19 @@ pub(crate) fn max_record_bytes(config: &BTreeMap<String, String>) -> usize {
     MAX_RECORD_BYTES.min(stated.unwrap_or(MAX_RECORD_BYTES))
 }
 
+/// The rights that the next use of a topic needs.
+#[derive(Clone, Copy)]
+pub(crate) enum TopicRights {
+    Write,
+    ReadAndWrite,
+}
+
+fn missing_right(topic: &str) -> ConnectorError {
+    let what = format!("the login lacks a right to topic {topic}");
+    let remedy = "grant Read and Write on the topic".to_owned();
+    ConnectorError { remedy, ..CODES.interrupted(what) }
+}
+
 /// Returns true if the cluster refuses one topic, and may still accept the others.
 fn is_about_topic(error: &KafkaError) -> bool {
     let codes = [ErrorCode::TOPIC_AUTHORIZATION_FAILED, ErrorCode::POLICY_VIOLATION];
@@ -101,6 +114,11 @@ impl TargetCluster {
         settings: &KafkaSinkSettings,
         state_topic: &str,
     ) -> Result<Box<dyn Writer>> {
+        // Otherwise each retry would send its records again, and fail only at their commit.
+        if !Self::new(settings).admin.may_write(state_topic).await.map_err(cluster_error)? {
+            return Err(missing_right(state_topic));
+        }
+
         let transactions = |timeout| TransactionSettings { id: state_topic.to_owned(), timeout };
         let options = WriterSettings {
             max_in_flight_bytes: IN_FLIGHT_BYTES,
@@ -135,26 +153,29 @@ impl TargetCluster {
         }))
     }
 
-    /// Returns the error with which the cluster would refuse to create or write a topic. Changes nothing.
-    pub(crate) async fn refusal(&self, topic: &NewTopic) -> Result<Option<ConnectorError>> {
-        match self.is_writable(topic).await {
+    /// Returns the error with which the cluster would refuse to create or use a topic. Changes nothing.
+    pub(crate) async fn refusal(
+        &self,
+        topic: &NewTopic,
+        rights: TopicRights,
+    ) -> Result<Option<ConnectorError>> {
+        match self.has_rights(topic, rights).await {
             Ok(true) => Ok(None),
-            Ok(false) => {
-                let what = format!("the login may not write topic {}", topic.name);
-                let remedy = "grant Write on the topic".to_owned();
-                Ok(Some(ConnectorError { remedy, ..CODES.interrupted(what) }))
-            }
+            Ok(false) => Ok(Some(missing_right(&topic.name))),
             Err(error) if is_about_topic(&error) => Ok(Some(cluster_error(error))),
             Err(error) => Err(cluster_error(error)),
         }
     }
 
-    async fn is_writable(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
+    async fn has_rights(&self, topic: &NewTopic, rights: TopicRights) -> Result<bool, KafkaError> {
         if self.admin.describe_topic(&topic.name).await?.is_none() {
             return self.admin.validate_topic(topic).await.map(|_| true);
         }
         self.admin.topic_config(&topic.name).await?;
-        self.admin.may_write(&topic.name).await
+        match rights {
+            TopicRights::Write => self.admin.may_write(&topic.name).await,
+            TopicRights::ReadAndWrite => self.admin.may_read_and_write(&topic.name).await,
+        }
     }
 
     /// Creates a topic unless it exists. Checking first avoids the need for the Create permission.

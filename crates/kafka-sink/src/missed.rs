@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const MISSED_CHANGES: &str = "WEBHOOK_MISSED_CHANGES";
 
 const MAX_WARNINGS: usize = 20;
-const MORE_WARNINGS: &str = "the topics lack more changes than these warnings name";
+const MORE_WARNINGS: &str = "consumers have missed more changes than these warnings name";
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Occurrence {
@@ -39,7 +39,7 @@ impl MissedChanges {
 
     /// Warns that the sink continues at another place of the trail.
     pub(crate) fn note_move(&mut self, cause: &str) {
-        let text = format!("{cause}, so the topics may lack changes, or may get some again");
+        let text = format!("{cause}, so consumers may have missed changes, or may get some again");
         self.add(CodedWarning::occurrence(MISSED_CHANGES, "offset", text));
     }
 

@@ -7,6 +7,7 @@ from testing.support.waiting import wait_until
 
 SMALL = {"kafka.topic.config.max.message.bytes": 2000}
 STOPPED = "table public.orders is stopped while the others continue"
+HELD = "table public.orders is stopped by KAFKA_SINK_RECORD_REJECTED"
 
 
 class StoppedTables(BusTest):
@@ -47,12 +48,17 @@ class StoppedTables(BusTest):
         self.sql("DELETE FROM orders WHERE id = 2")
         self.catches_up()
 
-    def test_a_topic_that_keeps_every_change_stops_the_destination(self):
+    def test_a_topic_that_keeps_every_change_waits_at_its_position(self):
         self.send_large_row(SMALL | {"kafka.topic.config.cleanup.policy": "delete"})
-        self.reports("KAFKA_SINK_RECORD_REJECTED")
-        self.assertIn("FAILED", self.status())
+        self.reports(HELD)
+        self.sql("DELETE FROM orders WHERE id = 2; UPDATE salaries SET amount = 'raised'")
+        self.mirrors("salaries")
 
-    def test_a_source_that_skips_deletes_stops_the_destination(self):
+        self.bus.run("highwater topic set bus.orders max.message.bytes=100000").check_returncode()
+        wait_until("the changes arrive", lambda: len(self.records("orders")) == 4, 120, 0.2, self.status)
+        self.assertEqual(len(self.records("salaries")), 2)
+
+    def test_a_source_that_skips_deletes_leaves_the_changes_in_the_trail(self):
         self.start_bus()
         self.deliver(SMALL)
         self.mirrors("orders")
@@ -61,5 +67,4 @@ class StoppedTables(BusTest):
         self.mirrors("orders")
 
         self.sql("INSERT INTO orders VALUES (2, repeat('x', 3000))")
-        self.reports("KAFKA_SINK_RECORD_REJECTED")
-        self.assertIn("FAILED", self.status())
+        self.reports(HELD)

@@ -181,7 +181,7 @@ class IcebergCopy(Target):
 class KafkaTopics(Target):
     """Compacted topics, which are replayed by key."""
 
-    def __init__(self, site: Site, record_format: str) -> None:
+    def __init__(self, site: Site, record_format: str = "debezium") -> None:
         super().__init__(site)
         self.format = record_format
         self.bus = site.servers.bus
@@ -282,8 +282,8 @@ class CopyWebhook(Webhook):
         return self.table_faults(tables, self.replica.tables())
 
 
-class EventWebhook(Webhook):
-    mode = "events"
+class EventTarget(Target):
+    """A destination that must get each row's changes in order."""
 
     def __init__(self, site: Site) -> None:
         super().__init__(site)
@@ -291,6 +291,10 @@ class EventWebhook(Webhook):
         # Indexes into the model's changes. Those between the two were committed while the file was being applied.
         self.first_possible = len(self.model.changes)
         self.first_due: int | None = None
+
+    @abstractmethod
+    def new_records(self) -> list[records.Record]:
+        """Returns the records that have arrived since the last call."""
 
     def note_start(self) -> None:
         if self.first_due is None:
@@ -323,6 +327,30 @@ class EventWebhook(Webhook):
             dues = compare.polled_dues(self.model, self.rule, possible, [change for change, _ in changes])
             return compare.event_faults(dues, compare.polled_events(found))
         return compare.event_faults(filter(None, (compare.due(self.rule, *each) for each in changes)), found)
+
+
+class EventWebhook(Webhook, EventTarget):
+    mode = "events"
+
+
+class KafkaEvents(EventTarget, KafkaTopics):
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self.read_counts: dict[str, int] = {}
+
+    def keys(self) -> dict[str, Any]:
+        # Events remove no keys, so a takeover adopts no topics.
+        return super().keys() | {"mode": "events", "settings": QUICK_RETRIES}
+
+    def new_records(self) -> list[records.Record]:
+        found = []
+        for topic in self.own_topics():
+            count = self.read_counts.get(topic, 0)
+            read = read_topic(self.bus.kafka, topic)[count:]
+            self.read_counts[topic] = count + len(read)
+            self.received.append(str(read))
+            found += [records.from_topic(topic.partition(".")[2], it) for it in read if it["payload"]]
+        return found
 
 
 class Stream(Target):
@@ -392,6 +420,7 @@ DESTINATIONS = (
     Destination("iceberg", "Iceberg", IcebergCopy),
     Destination("kafka", "Kafka, `format: debezium`", partial(KafkaTopics, record_format="debezium")),
     Destination("kafka-row", "Kafka, `format: row`", partial(KafkaTopics, record_format="row")),
+    Destination("kafka-events", "Kafka, `mode: events`", KafkaEvents),
     Destination("webhook-copy", "A webhook, `mode: copy`", CopyWebhook),
     Destination("webhook-events", "A webhook, `mode: events`", EventWebhook),
     Destination("stream", "A stream", Stream),

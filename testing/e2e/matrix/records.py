@@ -42,6 +42,13 @@ def from_webhook(posted: Any) -> Record:
     return _record(value["op"], table, value, states.get("unchanged", ()))
 
 
+def from_topic(table: str, read: Any) -> Record:
+    """Parses a record in Debezium's format, as kcat prints it."""
+    value = json.loads(read["payload"])
+    headers = dict(zip(read["headers"][::2], read["headers"][1::2], strict=True))
+    return _record(value["op"], table, value, json.loads(headers.get("hw.states", "{}")).get("unchanged", ()))
+
+
 def from_stream(sent: Any) -> Record:
     operation = STREAM_OPERATIONS.get(sent["op_type"], sent["op_type"].lower())
     return _record(operation, sent.get("qual_table", "").rpartition(".")[2], sent, sent.get("unchanged", ()))

@@ -77,7 +77,7 @@ SOURCES = (
         # A change that is mined after later DDL lacks a default that only the dictionary has.
         causes_after_ddl=("without its unchanged values",),
         has_own_clock=True,
-        refusals={"kafka": "debezium"},
+        refusals={"kafka": "debezium", "kafka-events": "debezium"},
     ),
     Source(
         "servicenow",
@@ -96,6 +96,6 @@ SOURCES = (
             "gap": "there is no log to lose",
             "cascade": "the simulator does not cascade deletes",
         },
-        refusals={"kafka": "debezium"},
+        refusals={"kafka": "debezium", "kafka-events": "debezium"},
     ),
 )

@@ -76,7 +76,7 @@ impl EventState {
     fn note_gap(&mut self, record: &LogRecord, table: Option<&str>, cause: &str) {
         let table = table.unwrap_or("a table");
         let subject = format!("{table}@{}-{}", record.timestamp, record.offset);
-        let text = format!("the topics lack changes of {table} ({cause})");
+        let text = format!("consumers have missed changes of {table} ({cause})");
         self.warn(CodedWarning::new(MISSED_CHANGES, [subject], text));
     }
 
@@ -84,7 +84,7 @@ impl EventState {
     fn note_merged(&mut self, record: &LogRecord, table: Option<&str>) {
         if record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
             let text = format!(
-                "the topics may lack changes of {} from the time of its first snapshot",
+                "consumers may have missed changes of {} from the time of its first snapshot",
                 table.unwrap_or("a table")
             );
             self.warn(CodedWarning::new(CHANGES_REPLACED, table, text));

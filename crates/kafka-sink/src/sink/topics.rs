@@ -7,7 +7,7 @@ use highwater_connector::ConnectorError;
 use highwater_kafka::OutgoingRecord;
 use highwater_table_sink::internal::{CopyEvent, Defect};
 
-use crate::cluster::{RemoteTopic, TargetCluster};
+use crate::cluster::{RemoteTopic, TargetCluster, TopicRights};
 use crate::encode::TopicLayout;
 use crate::error::{Result, unusable_topic};
 use crate::settings::KafkaSinkSettings;
@@ -115,7 +115,10 @@ impl TopicSet {
     /// Returns the error with which the cluster would refuse the topic of a table.
     pub(super) async fn refusal(&self, layout: &TopicLayout) -> Result<Option<ConnectorError>> {
         let topic = self.settings.table_topic(&layout.topic, !layout.content.key.is_empty());
-        self.cluster.refusal(&topic).await
+        // A copy reads a topic that is new to it, to learn whether it is empty.
+        let is_read = !self.settings.is_events && !self.states.contains_key(&topic.name);
+        let rights = if is_read { TopicRights::ReadAndWrite } else { TopicRights::Write };
+        self.cluster.refusal(&topic, rights).await
     }
 
     /// Prepares the topic of a table, and creates it if necessary.
