@@ -246,8 +246,9 @@ class Webhook(Target):
         self.ids: set[str] = set()
 
     def keys(self) -> dict[str, Any]:
-        settings = {"http.batch.max.records": CHUNK_ROWS, "http.retry.max.backoff.ms": 1000}
-        return {"url": f"{self.receiver.origin}/{self.name}", "mode": self.mode, "settings": settings}
+        settings = {"http.retry.max.backoff.ms": 1000}
+        batch = {"size": CHUNK_ROWS, "wait": "10ms"}
+        return {"url": f"{self.receiver.origin}/{self.name}", "mode": self.mode, "batch": batch, "settings": settings}
 
     def new_records(self) -> list[records.Record]:
         """Returns the records that were accepted since the last call, without those whose id is known."""

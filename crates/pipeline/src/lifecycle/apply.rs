@@ -24,7 +24,7 @@ use crate::model::{Context, listed, refused};
 use crate::observe::checks::{CheckResults, Checks};
 use crate::observe::removal::{advise_of_renamed_copy, describe_losses};
 use crate::plan::changes::{Change, Changes};
-use crate::plan::effects::{Effects, planned, step};
+use crate::plan::effects::{COLLECTION, Effects, planned, step};
 use crate::plan::moved_source::BOOKKEEPING_TABLES;
 use crate::plan::steps::plan_steps;
 use crate::plan::url_references::record_urls;
@@ -299,7 +299,8 @@ fn add_findings_of_targets(
 
 fn warn_of_interrupted_removals(context: Context<'_>, record: &Record, intent: &PipelineIntent) {
     for sink in intent.connectors().filter(|it| it.is_unfinished) {
-        if record.approved.iter().any(|it| it.effect == Effect::Delete && it.part == sink.name) {
+        let mut own_steps = record.approved.iter().filter(|it| it.part == sink.name);
+        if own_steps.any(|it| it.effect == Effect::Delete && it.names != [COLLECTION]) {
             context.api.operator().warn(&format!(
                 "the removal of {} was interrupted. If its position is already deleted, it begins \
                  like a new destination, so a webhook can miss or repeat changes",

@@ -33,6 +33,9 @@ use crate::model::selection::{
 use crate::model::{listed, refused};
 use crate::webhook::starts_deleting_collection;
 
+/// The name in the step with which a webhook starts to send DELETE without a key.
+pub(crate) const COLLECTION: &str = "the collection";
+
 /// The pattern of all tables.
 const ALL_TABLES: &str = ".*";
 
@@ -177,7 +180,7 @@ fn collection_deletes(destination: &DestinationChange<'_>) -> Option<PlanStep> {
          the whole collection. To avoid that, {COLLECTION_REMEDY}.",
         wanted.spec.key
     );
-    Some(step(Effect::Delete, &wanted.part.name, vec!["the collection".to_owned()], sentence))
+    Some(step(Effect::Delete, &wanted.part.name, vec![COLLECTION.to_owned()], sentence))
 }
 
 impl Effects {
