@@ -465,7 +465,11 @@ impl SchemaCopySteps {
 
     /// Names the objects that a full copy does not get because of its rules.
     pub(super) async fn note_left_out(&self, operator: &dyn Operator) {
-        if self.shaped_source.is_none() {
+        if !self
+            .sink_config
+            .get(LEVEL)
+            .is_some_and(|level| level.trim().eq_ignore_ascii_case("full"))
+        {
             return;
         }
 

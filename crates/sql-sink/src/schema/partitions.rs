@@ -4,8 +4,9 @@
 //! records. So nothing here deletes a row: a partition is dropped only when it is empty, or when its
 //! rows move. Rows that no partition takes wait in a spare one, until a later record removes them.
 //!
-//! `mysql` plans the same for a MySQL table.
+//! `mysql` plans the same for a MySQL table, and `conversion` partitions a plain copy.
 
+pub(super) mod conversion;
 pub(super) mod mysql;
 
 use std::collections::BTreeSet;

@@ -2,18 +2,22 @@
 //! they describe the rows which the sink receives. No I/O.
 //!
 //! `gaps` chooses the views, routines and triggers that fit such a copy, and `literals` finds the
-//! values that a definition would show. `losses` names what the tables lose.
+//! constants in a definition. `hidden` tells which of them a copy must not show, and `routines` follows
+//! them through procedural code. `losses` names what the tables lose.
 
 pub(super) mod gaps;
+mod hidden;
 mod literals;
 mod losses;
+mod routines;
 
 use std::collections::BTreeMap;
 
 use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShape};
 use highwater_destination::selection::Selection;
 
-use self::literals::{accepts_any_text, has_value, matches_with_value};
+use self::hidden::HiddenColumn;
+use self::literals::{accepts_any_text, has_text_value, has_value, matches_with_value};
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};
 use super::text::mentions;
 use crate::record::TableName;
@@ -45,7 +49,7 @@ struct TableRules {
     values: BTreeMap<String, CopiedValues>,
     names: BTreeMap<String, String>,
     /// The columns that the condition reads.
-    tested: Vec<String>,
+    tested: Vec<HiddenColumn>,
 }
 
 impl TableRules {
@@ -54,7 +58,9 @@ impl TableRules {
         let folded = |name: &String| if is_folded { name.to_lowercase() } else { name.clone() };
 
         rules.condition = shape.condition().cloned();
-        rules.tested.extend(shape.tested_columns().into_iter().map(str::to_owned));
+        if let Some(condition) = shape.condition() {
+            rules.tested = HiddenColumn::tested_by(condition, table);
+        }
 
         for column in &table.columns {
             let shaped = shape.columns().iter().find(|it| folded(&it.source) == column.name);
@@ -93,6 +99,36 @@ impl TableRules {
         self.values
             .iter()
             .any(|(name, values)| *values != CopiedValues::Original && mentions(expression, name))
+    }
+
+    /// Returns true if an expression matches a tested column with a value that fails the condition.
+    fn is_tested_value_in(&self, engine: Engine, expression: &str) -> bool {
+        self.tested.iter().any(|column| column.is_quoted_in(engine, expression))
+    }
+
+    /// Returns true if a column's default is a hidden value. A constant is the original value of every
+    /// row that was inserted without one.
+    fn hides_default(&self, engine: Engine, column: &DefinedColumn) -> bool {
+        let name = column.name.to_lowercase();
+        let mut own = self.tested.iter().filter(|it| it.name == name);
+        self.values_of(&column.name) != CopiedValues::Original && has_value(engine, &column.default)
+            || own.any(|it| it.is_shown_by(engine, &column.default))
+            || self.is_tested_value_in(engine, &column.default)
+    }
+
+    /// Returns true for a check constraint that reads masked columns, and quotes none of their values.
+    /// A later mask could fail it and stop the sink, so only a promoted copy gets it.
+    fn can_check_masks(&self, engine: Engine, object: &IndexOrConstraint) -> bool {
+        let sql = &object.definition;
+        let mut read = self.values.iter().filter(|(name, _)| mentions(sql, name));
+        object.kind == ObjectKind::Check
+            && !has_text_value(engine, sql)
+            && !self.is_tested_value_in(engine, sql)
+            && read.all(|(name, values)| match values {
+                CopiedValues::Original => true,
+                CopiedValues::Absent => false,
+                _ => !matches_with_value(engine, sql, name),
+            })
     }
 
     fn rename(&self, column: &mut String) {
@@ -135,6 +171,11 @@ impl TableRules {
 
         let mut values = object.columns.iter().map(|name| self.values_of(name));
         match object.kind {
+            _ if object.columns.is_empty()
+                && self.is_tested_value_in(engine, &object.definition) =>
+            {
+                false
+            }
             // An expression may reject a mask, or quote an original value.
             ObjectKind::Index | ObjectKind::Unique if object.columns.is_empty() => {
                 self.fits_expressions(engine, object)
@@ -182,11 +223,16 @@ impl TableRules {
 
     fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
         let values = self.values_of(&column.name);
-        if values != CopiedValues::Original {
-            // A constant is the original value of every row that was inserted without one.
-            if has_value(engine, &column.default) {
-                column.default.clear();
+        if self.hides_default(engine, column) {
+            column.default.clear();
+        }
+        for clause in [&mut column.generated, &mut column.other_clauses] {
+            if self.is_tested_value_in(engine, clause) {
+                clause.clear();
             }
+        }
+
+        if values != CopiedValues::Original {
             for clause in [
                 &mut column.identity,
                 &mut column.sequence,
@@ -271,15 +317,16 @@ fn token_length(engine: Engine, sql: &str) -> usize {
 
 impl DefinedTable {
     /// Returns true if this shaped table has every column that a generation expression of its
-    /// `original` reads, and the expression quotes no masked value.
+    /// `original` reads, and the expression quotes no hidden value.
     fn can_generate(&self, engine: Engine, original: &Self, sql: &str, rules: &TableRules) -> bool {
         let mut inputs = original.columns.iter().map(|it| &it.name).filter(|it| mentions(sql, it));
-        inputs.all(|name| {
-            self.column(name).is_some()
-                && !rules.names.contains_key(name)
-                && (rules.values_of(name) == CopiedValues::Original
-                    || !matches_with_value(engine, sql, name))
-        })
+        !rules.is_tested_value_in(engine, sql)
+            && inputs.all(|name| {
+                self.column(name).is_some()
+                    && !rules.names.contains_key(name)
+                    && (rules.values_of(name) == CopiedValues::Original
+                        || !matches_with_value(engine, sql, name))
+            })
     }
 }
 
@@ -311,6 +358,20 @@ impl DefinitionCatalog {
         }
     }
 
+    /// Gives a shaped catalog's tables the check constraints on masked columns that show no value.
+    pub(super) fn restore_checks(&mut self, originals: &Self, selection: &Selection) {
+        for table in &mut self.tables {
+            let Some(original) = originals.table(&table.name) else { continue };
+            let rules = TableRules::expected(original, selection);
+            for object in &mut table.objects {
+                let unshaped = original.object(&object.key());
+                if unshaped.is_some_and(|it| rules.can_check_masks(self.engine, it)) {
+                    object.is_unkept = false;
+                }
+            }
+        }
+    }
+
     /// Applies a sink's rules. `is_folded` tells whether the names were converted to lower case.
     pub(super) fn apply_shape(&mut self, selection: &Selection, is_folded: bool) {
         if selection.shape().is_empty() {
@@ -319,7 +380,12 @@ impl DefinitionCatalog {
 
         let mut all = BTreeMap::<TableName, TableRules>::new();
         self.tables.retain(|table| match selection.shape_of(&table.name.to_string()) {
-            None => true,
+            // A table can be created before the source has described it.
+            None => {
+                let tested = TableRules::expected(table, selection).tested;
+                all.insert(table.name.clone(), TableRules { tested, ..TableRules::default() });
+                true
+            }
             Some(Ok(shape)) => {
                 all.insert(table.name.clone(), TableRules::of(table, &shape, is_folded));
                 true
@@ -350,6 +416,13 @@ impl DefinitionCatalog {
             }
 
             table.columns.retain(|column| rules.values_of(&column.name) != CopiedValues::Absent);
+            // PostgreSQL sends no values for a generated column, which would be empty without its expression.
+            if self.engine == Engine::Postgres {
+                table.columns.retain(|column| {
+                    rules.values.contains_key(&column.name)
+                        || !rules.is_tested_value_in(self.engine, &column.generated)
+                });
+            }
             for column in &mut table.columns {
                 rules.apply_to_column(self.engine, column);
             }

@@ -12,11 +12,14 @@ use crate::error::Result;
 use crate::record::TableName;
 use crate::schema::changes::DdlChange;
 use crate::schema::dump::{self, DumpEntry, DumpPhase};
-use crate::schema::model::{DefinitionCatalog, Omission, OtherObject, Reason};
+use crate::schema::foreign::DefinitionConverter;
+use crate::schema::model::{DefinedTable, DefinitionCatalog, Omission, OtherObject, Reason};
+use crate::schema::partitions::conversion::partition_copy;
 use crate::schema::reader::CatalogSession;
 use crate::schema::runner::DdlRunner;
 use crate::schema::script::{Script, is_portable_partitioning};
 use crate::schema::shaped::gaps::{Candidate, CopyGaps, with_users};
+use crate::schema::store::ManagedTable;
 use crate::schema::text::mentions;
 use crate::schema::wanted::TableTranslator;
 use crate::schema::{read_only, target_catalog};
@@ -175,9 +178,27 @@ fn ledger_id(kind: &str, name: &str) -> String {
     format!("shaped {kind} {name}")
 }
 
+/// Returns true if a copy gets the values of each column by which its source `table` is partitioned.
+/// Otherwise the bounds could show them.
+fn has_partition_keys(copy: &ManagedTable, table: &DefinedTable) -> bool {
+    let clauses = table.partitions.iter().map(|it| &it.clause).chain([&table.partitioning]);
+    let mut keys = clauses.filter_map(|clause| Some(clause.split_once("PARTITION BY")?.1));
+    keys.all(|key| {
+        let mut names = table.columns.iter().map(|it| &it.name).filter(|it| mentions(key, it));
+        names.all(|name| copy.delivered.contains(name) && !copy.withheld.contains(name))
+    })
+}
+
 impl Copier {
     /// Reads the source's tables without the sink's rules.
     async fn original_tables(&self) -> Result<DefinitionCatalog> {
+        if let Some(definitions) = &self.definitions {
+            let target = self.settings.engine();
+            return Ok(DefinitionConverter { definitions, target, keeps_case: true }
+                .convert()
+                .catalog);
+        }
+
         let mut session = self.source_session().await?;
         let mut reader = CatalogSession::Separate(&mut session);
         let mut catalog = reader.empty_catalog().await?;
@@ -195,36 +216,51 @@ impl Copier {
     }
 
     /// Prepares the last pass over the `shaped` tables, after which the sink writes no more. They get
-    /// their generated columns, which are computed from the copy's values, and MySQL's partitions.
+    /// their generated columns, which are computed from the copy's values, the checks of masked
+    /// columns, and the partitions that they lack.
     pub(super) async fn complete_tables(
         &self,
         runner: &mut DdlRunner<'_>,
         session: &mut ReadOnlySession,
         shaped: &mut DefinitionCatalog,
     ) -> Result<()> {
-        shaped.restore_generated(&self.original_tables().await?, &self.settings.selection);
-        if shaped.engine != Engine::MySql {
-            return Ok(());
-        }
+        let originals = self.original_tables().await?;
+        shaped.restore_generated(&originals, &self.settings.selection);
+        shaped.restore_checks(&originals, &self.settings.selection);
 
+        let managed = runner.store().managed().await?;
         let mut changes = Vec::new();
         for copy in &self.namesakes(session).await?.tables {
             let Some(table) = shaped.namesake(&copy.name) else { continue };
-            if copy.partitioning.is_empty()
-                && !table.has_hidden_bounds
-                && is_portable_partitioning(&table.partitioning)
+            if !copy.partitioning.is_empty()
+                || table.partitioning.is_empty()
+                || table.has_hidden_bounds
             {
-                let name = Engine::MySql.qualified(&copy.name);
-                let sql = format!("ALTER TABLE {name} {}", table.partitioning);
-                changes.push(DdlChange::new("partitioning", &format!("of {}", copy.name), sql));
+                continue;
             }
+
+            // A table that the operator has created keeps its layout.
+            let mut own = managed.iter().filter(|it| it.source == table.name);
+            let sql = match shaped.engine {
+                Engine::MySql if is_portable_partitioning(&table.partitioning) => {
+                    let name = Engine::MySql.qualified(&copy.name);
+                    format!("ALTER TABLE {name} {}", table.partitioning)
+                }
+                Engine::Postgres if own.any(|it| has_partition_keys(it, table)) => {
+                    partition_copy(table)
+                }
+                _ => continue,
+            };
+            changes.push(DdlChange::new("partitioning", &format!("of {}", copy.name), sql));
         }
         runner.create_all(changes).await
     }
 
     /// Lists the objects that the copy will lack even after its promotion. Changes nothing.
     pub(crate) async fn expected_omissions(&self) -> Result<Vec<Omission>> {
-        let Some(objects) = &self.shaped_objects else { return Ok(Vec::new()) };
+        let Some(objects) = &self.shaped_objects else {
+            return Ok(self.original_tables().await?.losses(&self.settings.selection));
+        };
         let others = self.source(&[]).await?.others;
         let copies = self.original_tables().await?;
         Ok(self.plan_objects(objects, &copies, &others, &BTreeSet::new()).await?.omissions)

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use highwater_destination::selection::Selection;
 
-use super::literals::{has_value, matches_with_value};
-use super::{CopiedValues, TableRules};
+use super::hidden::HiddenColumn;
+use super::literals::has_value;
+use super::{CopiedValues, TableRules, routines};
 use crate::record::TableName;
 use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
 use crate::schema::text::mentions;
@@ -23,8 +24,8 @@ pub(in crate::schema) struct Candidate {
 struct TableGaps {
     table: String,
     absent: Vec<String>,
-    /// The columns that are masked, or that a condition tests.
-    hidden: Vec<String>,
+    /// The columns that are masked or left out, or that a condition tests.
+    hidden: Vec<HiddenColumn>,
 }
 
 /// The parts of a source's schema that a copy lacks or hides.
@@ -81,12 +82,13 @@ impl CopyGaps {
             || self.shows_value(sql)
     }
 
-    /// Returns true if `sql` names a table, and matches a hidden or absent column of it with a constant.
+    /// Returns true if `sql` has a constant that can be a hidden value of a column that it uses.
     pub(in crate::schema) fn shows_value(&self, sql: &str) -> bool {
         let lower = sql.to_lowercase();
-        let used = self.tables.iter().filter(|it| mentions(&lower, &it.table.to_lowercase()));
-        used.flat_map(|it| it.hidden.iter().chain(&it.absent))
-            .any(|name| matches_with_value(self.engine, &lower, &name.to_lowercase()))
+        self.tables.iter().any(|gaps| {
+            let table = gaps.table.to_lowercase();
+            gaps.hidden.iter().any(|it| routines::shows_value(self.engine, &lower, &table, it))
+        })
     }
 
     /// Returns true if `sql` has any constant that could be a row's value.
@@ -108,15 +110,17 @@ impl TableGaps {
         let mut absent = Vec::new();
         let mut hidden = rules.tested.clone();
 
-        for DefinedColumn { name, generated, .. } in &table.columns {
+        for (position, DefinedColumn { name, generated, .. }) in table.columns.iter().enumerate() {
             let values = rules.values_of(name);
             // A promoted copy can compute a generated column that the rules leave out.
             let is_left_out = generated.is_empty()
                 && (values == CopiedValues::Absent || selection.excludes_column(&names, name));
-            if is_left_out || copy.column(name).is_none() || rules.names.contains_key(name) {
+            let is_missing = is_left_out || copy.column(name).is_none();
+            if is_missing || rules.names.contains_key(name) {
                 absent.push(name.clone());
-            } else if values != CopiedValues::Original {
-                hidden.push(name.clone());
+            }
+            if is_missing || values != CopiedValues::Original {
+                hidden.push(HiddenColumn { name: name.to_lowercase(), position, condition: None });
             }
         }
         Self { table: table.name.table.clone(), absent, hidden }
@@ -157,7 +161,7 @@ mod tests {
         let users = TableGaps {
             table: "users".to_owned(),
             absent: vec!["phone".to_owned()],
-            hidden: vec!["email".to_owned()],
+            hidden: vec![HiddenColumn { name: "email".to_owned(), position: 1, condition: None }],
         };
         let absent_tables = ["salaries".to_owned()].into();
         let gaps = CopyGaps { engine: Engine::Postgres, absent_tables, tables: vec![users] };

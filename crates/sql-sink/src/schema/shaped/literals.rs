@@ -15,13 +15,61 @@ const MATCHING: [&str; 10] =
     ["=", "~", "@", "in", "like", "ilike", "regexp", "rlike", "distinct", "when"];
 
 /// The other tokens that can be between a column and that value.
-const CONNECTING: [&str; 22] = [
-    "(", ")", "[", ":", "!", "*", "\"", "`", ",", ".", "-", "#", "<", ">", "all", "any", "array",
-    "e", "is", "not", "operator", "varying",
+const CONNECTING: [&str; 27] = [
+    "(",
+    ")",
+    "[",
+    ":",
+    "!",
+    "*",
+    "\"",
+    "`",
+    ",",
+    ".",
+    "-",
+    "#",
+    "<",
+    ">",
+    "all",
+    "any",
+    "array",
+    "e",
+    "is",
+    "not",
+    "operator",
+    "varying",
+    "precision",
+    "with",
+    "without",
+    "time",
+    "zone",
 ];
 
+/// The words after which a constant is a name, a size or a message, and not a row's value.
+const NAMING: [&str; 16] = [
+    "nextval",
+    "current_setting",
+    "current_timestamp",
+    "now",
+    "timezone",
+    "zone",
+    "interval",
+    "char",
+    "varchar",
+    "varying",
+    "numeric",
+    "decimal",
+    "exception",
+    "notice",
+    "to",
+    "limit",
+];
+
+/// The words that begin a list of alternatives, in which a constant can follow a variable.
+const LISTING: [&str; 3] = ["in", "coalesce", "ifnull"];
+
 /// Splits SQL into words, quoted texts and symbols.
-fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str> {
+pub(super) fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         sql = sql.trim_start();
         let (token, rest) = sql.split_at(token_length(engine, sql));
@@ -34,8 +82,55 @@ fn is_constant(token: &str) -> bool {
     token.starts_with(|first: char| first == '\'' || first.is_ascii_digit())
 }
 
-fn is_one_of(words: &[&str], token: &str) -> bool {
+pub(super) fn is_one_of(words: &[&str], token: &str) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(token))
+}
+
+/// Returns true for a constant that says something about a row.
+pub(super) fn is_value(engine: Engine, token: &str) -> bool {
+    // The body of a MySQL routine can have a text in double quotes.
+    let is_text = engine == Engine::MySql && token.starts_with('"');
+    let has_content = match token.strip_prefix("'^") {
+        Some(pattern) => has_fixed_text(pattern),
+        None => token.contains(|letter: char| letter.is_alphanumeric() && letter != '0'),
+    };
+    (is_constant(token) || is_text) && has_content
+}
+
+/// Returns true if a regular expression has a letter or a digit outside its classes and counts.
+fn has_fixed_text(pattern: &str) -> bool {
+    let mut is_enclosed = false;
+    let mut previous = '^';
+    for letter in pattern.chars() {
+        match letter {
+            _ if previous == '\\' => {}
+            '[' | '{' => is_enclosed = true,
+            ']' | '}' => is_enclosed = false,
+            _ if letter.is_alphanumeric() && !is_enclosed => return true,
+            _ => {}
+        }
+        previous = letter;
+    }
+    false
+}
+
+/// Returns the constants among `tokens`, without those that name a sequence, a size or the like.
+pub(super) fn quoted_values<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
+    let mut values = Vec::new();
+    for (at, token) in tokens.iter().enumerate() {
+        let owner = tokens[..at].iter().rfind(|it| **it != "(");
+        let is_name = owner.is_some_and(|word| is_one_of(&NAMING, word))
+            || tokens[at + 1..].starts_with(&[":", ":", "interval"]);
+        if (is_constant(token) || token.starts_with('"')) && !is_name {
+            values.push(*token);
+        }
+    }
+    values
+}
+
+/// Returns true if `sql` has a text that is more than the pattern of a format, such as `'%@%'`.
+pub(super) fn has_text_value(engine: Engine, sql: &str) -> bool {
+    tokens(engine, sql).any(|token| token.starts_with('\'') && is_value(engine, token))
 }
 
 /// Returns true if an expression has a constant other than an empty value.
@@ -61,26 +156,47 @@ pub(super) fn accepts_any_text(engine: Engine, sql: &str) -> bool {
 
 /// Returns true if `sql` matches `column` with a constant, as in `email = 'a@example.com'`.
 pub(super) fn matches_with_value(engine: Engine, sql: &str, column: &str) -> bool {
+    matches_with(engine, sql, column, &|token| is_value(engine, token))
+}
+
+/// Returns true if `sql` matches `column` with a constant or a variable that `is_hidden`.
+pub(super) fn matches_with(
+    engine: Engine,
+    sql: &str,
+    column: &str,
+    is_hidden: &dyn Fn(&str) -> bool,
+) -> bool {
     positions(sql, column).any(|at| {
         let after = sql[at + column.len()..].trim_start_matches(['"', '`']);
-        is_followed_by_value(engine, after) || follows_value(&sql[..at])
+        // These functions return a property that many values share.
+        let function = sql[..at].trim_end_matches(['(', '"', '`']);
+        let is_measured = function.ends_with("length") || function.ends_with("typeof");
+        !is_measured
+            && (is_followed_by(engine, after, is_hidden)
+                || left_operand(&sql[..at]).is_some_and(is_hidden))
     })
 }
 
-fn is_followed_by_value(engine: Engine, sql: &str) -> bool {
+fn is_followed_by(engine: Engine, sql: &str, is_hidden: &dyn Fn(&str) -> bool) -> bool {
     let mut is_matched = false;
+    let mut is_in_list = false;
     let mut previous = ["", ""];
     for token in tokens(engine, sql) {
-        // The body of a MySQL routine can have a text in double quotes.
-        let is_value = is_constant(token) || engine == Engine::MySql && token.starts_with('"');
-        if is_value && is_matched && !NEUTRAL.contains(&token) {
+        if is_matched && previous[1] != ":" && is_hidden(token) {
             return true;
         }
+        if !is_matched && token.eq_ignore_ascii_case("when") {
+            let branches: Vec<_> = tokens(engine, sql).take_while(|it| *it != "end").collect();
+            return branches.windows(2).any(|it| is_one_of(&["when"], it[0]) && is_hidden(it[1]));
+        }
 
+        is_in_list = is_one_of(&LISTING, token) || is_in_list && token != ")";
+        let is_alternative = is_in_list && !is_one_of(&["select", "current_setting", ";"], token);
         // A constant before the operator selects a part of the column, as in `profile ->> 'phone'`.
+        let is_operand = is_constant(token) || engine == Engine::MySql && token.starts_with('"');
         if is_matching(previous[1], token) {
             is_matched = true;
-        } else if !is_value && !is_connecting(previous, token) {
+        } else if !(is_operand || is_matched && is_alternative || is_connecting(previous, token)) {
             return false;
         }
         previous = [previous[1], token];
@@ -116,14 +232,19 @@ fn is_connecting(previous: [&str; 2], token: &str) -> bool {
     }
 }
 
-/// Returns true if `sql` ends with a text and `=`, apart from casts and a column's qualifiers.
-fn follows_value(sql: &str) -> bool {
-    let is_in_name = |letter: char| letter.is_alphanumeric() || "_.\"`(".contains(letter);
-    let Some(left) = sql.trim_end_matches(is_in_name).trim_end().strip_suffix('=') else {
-        return false;
+/// Returns the text, number or word before the `=` or `<>` with which `sql` ends, apart from casts and a
+/// column's qualifiers.
+fn left_operand(sql: &str) -> Option<&str> {
+    let is_in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let before = sql.trim_end_matches(|it: char| is_in_word(it) || ".\"`(".contains(it)).trim_end();
+    let left = ["<>", "!=", "="].iter().find_map(|it| before.strip_suffix(*it))?.trim_end();
+
+    let uncast = left.trim_end_matches(is_in_word).strip_suffix("::").unwrap_or(left);
+    let start = match uncast.strip_suffix('\'') {
+        Some(text) => text.rfind('\'')?,
+        None => uncast.trim_end_matches(is_in_word).len(),
     };
-    let value = left.trim_end().trim_end_matches(|it: char| it.is_alphabetic() || it == ':');
-    value.ends_with('\'') && !value.ends_with("''")
+    Some(&uncast[start..])
 }
 
 #[cfg(test)]

@@ -2,15 +2,14 @@
 //!
 //! A plan needs them before the source has described its tables, so the rules may still be unbound.
 
-use highwater_cdc::rules::shape::{MaskSpec, TableShapeSpec};
+use highwater_cdc::rules::shape::{MaskSpec, RowCondition, TableShapeSpec};
 use highwater_connector::name_parts;
 use highwater_destination::selection::Selection;
 
-use super::literals::has_value;
+use super::hidden::HiddenColumn;
 use super::{CopiedValues, TableRules};
 use crate::schema::changes::DdlChange;
 use crate::schema::model::{DefinedTable, DefinitionCatalog, ObjectKind, Omission, Reason};
-use crate::schema::text::mentions;
 
 impl TableRules {
     /// Returns a table's bound rules, or else those that have its present name.
@@ -30,12 +29,13 @@ impl TableRules {
     }
 
     fn add_written(&mut self, table: &DefinedTable, written: &TableShapeSpec) {
-        let condition = written.condition.as_deref().unwrap_or_default().to_lowercase();
+        // A table's own condition follows that of `*`, and replaces it.
+        if let Some(Ok(condition)) = written.condition.as_deref().map(RowCondition::parse) {
+            self.tested = HiddenColumn::tested_by(&condition, table);
+            self.is_filtered = !self.tested.is_empty();
+        }
+
         for column in table.columns.iter().map(|it| &it.name) {
-            if mentions(&condition, &column.to_lowercase()) {
-                self.is_filtered = true;
-                self.tested.push(column.clone());
-            }
             if let Some(values) = written_values(written, column) {
                 self.values.insert(column.clone(), values);
             }
@@ -71,8 +71,14 @@ impl DefinitionCatalog {
             for column in &table.columns {
                 let values = rules.values_of(&column.name);
                 let is_masked = !matches!(values, CopiedValues::Original | CopiedValues::Absent);
-                if is_masked && has_value(self.engine, &column.default) {
+                if values != CopiedValues::Absent && rules.hides_default(self.engine, column) {
                     lost.push(("default", format!("{name}.{}", column.name)));
+                }
+                if rules.is_tested_value_in(self.engine, &column.generated) {
+                    lost.push(("generation expression", format!("{name}.{}", column.name)));
+                }
+                if rules.is_tested_value_in(self.engine, &column.other_clauses) {
+                    lost.push(("column clause", format!("{name}.{}", column.name)));
                 }
                 if is_masked && column.is_custom && !column.base.is_empty() {
                     lost.push(("domain", format!("{name}.{}", column.name)));
@@ -80,7 +86,9 @@ impl DefinitionCatalog {
             }
 
             for object in table.objects.iter().filter(|it| it.kind != ObjectKind::ForeignKey) {
-                if !rules.can_keep(self.engine, object, &rules) {
+                if !rules.can_keep(self.engine, object, &rules)
+                    && !rules.can_check_masks(self.engine, object)
+                {
                     lost.push((object.kind.noun(), format!("{} of {name}", object.name)));
                 }
             }
