@@ -246,17 +246,6 @@ pub trait CutoverTarget {
         None
     }
 
-    /// Makes the target fit for applications while the source is written, and returns the definitions
-    /// that it has rejected. Those that would act on the sink's writes wait until it is stopped.
-    async fn prepare_promotion(
-        &mut self,
-        _pipeline: &Pipeline,
-        _options: &mut CopyOptions,
-        _is_sink_stopped: bool,
-    ) -> Result<Vec<Rejected>, CommandError> {
-        Err(refused("this kind of destination cannot be promoted", "name a database copy"))
-    }
-
     /// Reads the marker of every pipeline that writes to the target.
     async fn markers(&mut self) -> Result<Vec<Marker>, CommandError>;
 

@@ -14,6 +14,7 @@ mod fallback;
 mod form;
 mod location;
 mod needs;
+mod promotion;
 mod registry;
 mod rehearsal;
 mod relocation;
@@ -25,6 +26,7 @@ mod target;
 mod verifier;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, SinkConnector};
@@ -65,6 +67,7 @@ pub mod internal {
     pub use super::columns::{
         CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
     };
+    pub use super::promotion::{PromotionSource, PromotionTarget};
     pub use super::registry::{feature_error, require_class, set_missing_features};
     pub use super::setting_changes::{SettingChanges, refuse_or_warn};
 }
@@ -90,6 +93,19 @@ pub trait TargetKind: Send + Sync {
 
     /// Parses a URL that begins with [`Self::scheme`].
     fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError>;
+
+    /// Returns the steps that promote the copy at `url`. `timeout` limits each statement. This method can
+    /// change in any release.
+    #[doc(hidden)]
+    fn promotion<'a>(
+        &self,
+        _url: &str,
+        _source: internal::PromotionSource,
+        _log: &'a CutoverLog<'a>,
+        _timeout: Duration,
+    ) -> Result<Box<dyn internal::PromotionTarget + 'a>, CommandError> {
+        Err(refused("this kind of destination cannot be promoted", "name a database copy"))
+    }
 
     /// Returns what a sink with the operator's `settings` needs of its source. The default suits a
     /// sink that keeps a copy of each table.

@@ -362,30 +362,14 @@ impl CutoverRun<'_> {
 
     /// Stops a connector, and waits until its tasks have ended.
     async fn stop_connector(&self, name: &str) -> Result<(), CommandError> {
-        let client = Client::new(self.api);
-        through_outage(async || client.stop(name).await).await?;
-        while !self.has_stopped(name).await? {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
+        stop_and_wait(self.api, name).await
     }
 
     /// Waits until the target has everything that is committed. Returns the trail's offset.
     async fn catch_up(&mut self, pipeline: &Pipeline) -> Result<u64, CommandError> {
-        let api = self.api;
-        let Pipeline { source, sink, .. } = pipeline;
         let login = self.databases.reach_source().await?;
-        let mut goal = Goal::new(login, self.databases.copies(pipeline));
-        let mut progress = api.operator().progress();
-        progress.say("waiting for the target to catch up");
-        let offset = tokio::select! {
-            reached = Box::pin(goal.reach(api, pipeline.names())) => reached?,
-            error = halted(api, &sink.name) => return Err(error),
-            error = halted(api, &source.name) => return Err(error),
-        };
-        drop((goal, progress));
-        self.log.say("barrier", "the target has caught up");
-        Ok(offset)
+        let goal = Goal::new(login, self.databases.copies(pipeline));
+        Box::pin(reach_goal(self.api, self.log, pipeline, goal)).await
     }
 
     async fn is_sink_stopped(&self, pipeline: &Pipeline) -> Result<bool, CommandError> {
@@ -394,10 +378,7 @@ impl CutoverRun<'_> {
 
     /// Returns true once a connector and all its tasks have stopped.
     async fn has_stopped(&self, name: &str) -> Result<bool, CommandError> {
-        let client = Client::new(self.api);
-        let status = through_outage(async || client.status(name).await).await?;
-        Ok(status.connector.state == ConnectorState::Stopped
-            && status.tasks.iter().all(|task| task.state != ConnectorState::Running))
+        is_stopped(self.api, name).await
     }
 
     async fn report(&mut self, pipeline: &Pipeline) -> Result<CutoverReport, CommandError> {
@@ -429,4 +410,41 @@ impl CutoverRun<'_> {
             [self.source.url(true), self.databases.url()].map(|url| shell_word(&url));
         format!("highwater cutover {source} {target} --name {name}{url_option}")
     }
+}
+
+/// Stops a connector, and waits until its tasks have ended.
+async fn stop_and_wait(api: &dyn Server, name: &str) -> Result<(), CommandError> {
+    let client = Client::new(api);
+    through_outage(async || client.stop(name).await).await?;
+    while !is_stopped(api, name).await? {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn is_stopped(api: &dyn Server, name: &str) -> Result<bool, CommandError> {
+    let client = Client::new(api);
+    let status = through_outage(async || client.status(name).await).await?;
+    Ok(status.connector.state == ConnectorState::Stopped
+        && status.tasks.iter().all(|task| task.state != ConnectorState::Running))
+}
+
+/// Waits for `goal`, unless one of the pipeline's connectors halts. Returns the trail's offset.
+async fn reach_goal(
+    api: &dyn Server,
+    log: &CutoverLog<'_>,
+    pipeline: &Pipeline,
+    mut goal: Goal<'_>,
+) -> Result<u64, CommandError> {
+    let Pipeline { source, sink, .. } = pipeline;
+    let mut progress = api.operator().progress();
+    progress.say("waiting for the target to catch up");
+    let offset = tokio::select! {
+        reached = Box::pin(goal.reach(api, pipeline.names())) => reached?,
+        error = halted(api, &sink.name) => return Err(error),
+        error = halted(api, &source.name) => return Err(error),
+    };
+    drop((goal, progress));
+    log.say("barrier", "the target has caught up");
+    Ok(offset)
 }

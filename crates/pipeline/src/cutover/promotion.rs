@@ -6,18 +6,27 @@
 use highwater_api::build;
 use highwater_api::cutover::Promotion;
 use highwater_api::lifecycle::PipelineStatus;
-use highwater_control::connector::Pipeline;
+use highwater_control::connector::{Connector, PASSWORD, Pipeline};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::kind::{Marker, Phase, refused};
+use highwater_control::internal::Client;
+use highwater_control::kind::internal::{PromotionSource, PromotionTarget};
+use highwater_control::kind::{CutoverLog, Kinds, Marker, Phase, refused};
+use highwater_control::operator::Operator;
 use highwater_control::selection::Narrowing;
-use highwater_control::server::{Server, fetch, post};
-use highwater_control::text::{safe, shell_word};
+use highwater_control::selection::internal::with_present_names;
+use highwater_control::server::{Server, fetch, post, url_flag};
+use highwater_control::text::{plain, safe, shell_word};
+use highwater_verify::CopyOptions;
 
 use super::locate::{CutoverEnds, select_copy};
-use super::steps::names_of;
-use super::{Cutover, CutoverOptions, CutoverRun, decision};
-use crate::model::{UNCONFIRMED, route};
+use super::state::record_handover;
+use super::steps::{names_of, rejection_error, visible_comparison};
+use super::{CutoverOptions, decision, is_stopped, reach_goal, stop_and_wait};
+use crate::model::pipeline::form_of;
+use crate::model::{UNCONFIRMED, route, settings_of};
+use crate::source::plan::{SourceConfigBuilder, SourceRequest};
 use crate::waiting::catch_up::through_outage;
+use crate::waiting::goal::Goal;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -62,23 +71,42 @@ pub(super) fn refuse_cutover(pipeline: &Pipeline, promotions: &[Marker]) -> Resu
     Ok(())
 }
 
-/// Fails unless the command can read the source's definitions and sequences itself.
-fn require_readable_source(status: &PipelineStatus) -> Result<()> {
-    let url = status.source.as_ref().and_then(|source| source.place.as_deref());
-    let scheme = url.and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
-    if matches!(scheme, Some("postgres" | "postgresql" | "mysql" | "mariadb")) {
-        return Ok(());
+/// Returns the way to the definitions of a `source` connector, and the name of its database.
+/// `url` is empty if the connector's settings do not show it.
+fn promotion_source(
+    kinds: &Kinds,
+    operator: &dyn Operator,
+    source: &Connector,
+    url: &str,
+) -> Result<(PromotionSource, String)> {
+    let Some(form) = form_of(kinds, &settings_of(&source.config)) else {
+        return Ok((PromotionSource::Records, String::new()));
+    };
+    let database = plain(&source.config[form.database_key()]);
+
+    if let Some(reader) = kinds.definitions(form) {
+        // Without a password in the URL, the reader takes it from the source's variable.
+        let request = SourceRequest { url: url.to_owned(), ..SourceRequest::default() };
+        let login = SourceConfigBuilder::new(&request, kinds, &|name| operator.variable(name));
+        let secrets = login.map(|it| it.given_secret(PASSWORD)).unwrap_or_default();
+        return Ok((PromotionSource::Connector(reader.with_secrets(secrets)), database));
     }
 
-    let what = format!(
-        "a promotion needs the URL of a PostgreSQL, MySQL or MariaDB source, and pipeline {} has none",
-        status.name
-    );
-    Err(refused(
-        &what,
-        "remove the destination from the pipeline, which keeps its tables; then add its triggers and \
-         foreign keys, and set its sequences, by hand",
-    ))
+    let connector = kinds.source_of_class(&source.setting("connector.class"));
+    let classes = connector.map(|it| it.classes()).unwrap_or_default();
+    if classes.iter().all(|class| kinds.engine_of_class(class).is_none()) {
+        return Ok((PromotionSource::Records, database));
+    }
+
+    if url.is_empty() {
+        return Err(refused(
+            &format!("the settings of connector {} do not show its database's URL", source.name),
+            "give the source a url in the pipeline's file, and apply the file",
+        ));
+    }
+    let endpoint = kinds.source_database(url, operator)?;
+    let database = endpoint.part("dbname").to_owned();
+    Ok((PromotionSource::Database(Box::new(endpoint)), database))
 }
 
 /// The copy that a promotion names.
@@ -102,7 +130,10 @@ impl PromotedCopy {
             return Ok(Self::Done);
         }
 
-        require_readable_source(&status)?;
+        // Only a source that the command queries itself needs a URL.
+        if let Some(source) = &mut status.source {
+            source.place.get_or_insert_default();
+        }
         options.name = Some(name.to_owned());
         options.destination = Some(destination.to_owned());
         // The target's marker tells whether a cut-over concerns this copy.
@@ -116,21 +147,53 @@ impl PromotedCopy {
         }
         Ok(Self::Pending(CutoverEnds { urls, file: status.file }))
     }
-}
 
-impl Cutover<'_> {
-    /// Runs the steps that remain of a promotion. This method can change in any release.
-    #[doc(hidden)]
-    pub async fn promote(self, api: &dyn Server) -> Result<()> {
-        let (mut run, _, pipelines) = self.begin(api).await?;
-        let pipeline = run.choose(&pipelines)?;
-        Box::pin(run.promote(pipeline)).await?;
-        run.log.warn_of_unmatched();
-        Ok(())
+    /// Runs the steps that remain, for the `ends` and `options` that [`Self::locate`] has filled in.
+    pub async fn promote(
+        api: &dyn Server,
+        kinds: &Kinds,
+        log: &CutoverLog<'_>,
+        ends: &CutoverEnds,
+        options: CutoverOptions,
+    ) -> Result<()> {
+        let connectors = Client::new(api).connectors().await?;
+        let mut source = connector_named(&connectors, options.name.as_deref())?;
+        source.config = with_present_names(api, &source.name, &source.config).await?;
+        let pipeline =
+            Pipeline::new(source, connector_named(&connectors, options.sink.as_deref())?);
+
+        let [source_url, target_url] = &ends.urls;
+        let (source, database) =
+            promotion_source(kinds, log.operator, &pipeline.source, source_url)?;
+        let kind = kinds.target(target_url)?;
+        let databases = kind.promotion(target_url, source, log, options.statement_timeout)?;
+        let target_label = kind.target(target_url, &())?.label();
+
+        let mut run = PromotionRun { api, options, database, target_label, databases, log };
+        Box::pin(run.promote(&pipeline)).await
     }
 }
 
-impl CutoverRun<'_> {
+fn connector_named(connectors: &[Connector], name: Option<&str>) -> Result<Connector> {
+    let name = name.unwrap_or_default();
+    connectors.iter().find(|it| it.name == name).cloned().ok_or_else(|| {
+        refused(&format!("connector {name} does not exist"), "apply the pipeline's file again")
+    })
+}
+
+/// The state of one run.
+struct PromotionRun<'a> {
+    api: &'a dyn Server,
+    options: CutoverOptions,
+    /// The name of the source database.
+    database: String,
+    /// The name under which the server records the target.
+    target_label: String,
+    databases: Box<dyn PromotionTarget + 'a>,
+    log: &'a CutoverLog<'a>,
+}
+
+impl PromotionRun<'_> {
     async fn promote(&mut self, pipeline: &Pipeline) -> Result<()> {
         let sink = &pipeline.sink;
         decision::refuse_kept_rows(sink)?;
@@ -140,17 +203,21 @@ impl CutoverRun<'_> {
         markers.retain(|marker| marker.sink == sink.name && marker.phase != Phase::Removed);
         if markers.iter().any(|marker| marker.is_final() && !marker.is_promotion) {
             let what = format!("the copy of connector {} has been cut over", sink.name);
-            return Err(refused(&what, format!("continue with {}", self.command(pipeline))));
+            let name = shell_word(&pipeline.source.name);
+            let key = shell_word(self.options.destination.as_deref().unwrap_or_default());
+            let command =
+                format!("highwater pipeline cutover {name} --to {key}{}", url_flag(self.api));
+            return Err(refused(&what, format!("continue with {command}")));
         }
 
         let stored = markers.into_iter().find(|marker| marker.is_promotion);
         let phase = stored.as_ref().map(|marker| marker.phase);
-        let steps = plan_promotion(phase, self.is_sink_stopped(pipeline).await?);
+        let steps = plan_promotion(phase, is_stopped(self.api, &sink.name).await?);
         if !stored.as_ref().is_some_and(Marker::is_final) {
             self.ask_for_promotion()?;
         }
 
-        let mut marker = stored.unwrap_or_else(|| self.first_marker(pipeline, 0));
+        let mut marker = stored.unwrap_or_else(|| Marker::new(pipeline, &self.database, 0));
         marker.is_promotion = true;
         for step in steps {
             let kept = if *step == PromotionStep::Prepare { STILL_COPIED } else { INCOMPLETE };
@@ -183,17 +250,18 @@ impl CutoverRun<'_> {
     ) -> Result<()> {
         match step {
             PromotionStep::Prepare => {
-                self.narrow_to_sink(pipeline).await?;
-                marker.offset = self.catch_up(pipeline).await?;
+                let login = self.databases.reach_source().await?;
+                let goal = Goal::new(login, self.databases.copies(pipeline));
+                marker.offset = Box::pin(reach_goal(self.api, self.log, pipeline, goal)).await?;
                 self.prepare_promoted_copy(pipeline, false).await?;
                 self.announce_promotion(pipeline, false).await?;
                 self.databases.store(marker).await
             }
             PromotionStep::StopSink => {
-                self.stop_sink(pipeline).await?;
+                stop_and_wait(self.api, &pipeline.sink.name).await?;
                 marker.phase = Phase::Stopped;
                 self.databases.store(marker).await?;
-                self.record_in_server(&marker.sink).await
+                record_handover(self.api, self.log, &marker.sink, &self.target_label).await
             }
             PromotionStep::CompleteTarget => {
                 self.prepare_promoted_copy(pipeline, true).await?;
@@ -209,25 +277,28 @@ impl CutoverRun<'_> {
         }
     }
 
-    /// Binds the sink's rules to the newest descriptions. With older ones, a column that has arrived
-    /// since, and waits for a review, would get its default.
-    async fn narrow_to_sink(&mut self, Pipeline { source, sink, .. }: &Pipeline) -> Result<()> {
-        let narrowing = Narrowing::load(self.api, &source.name, &sink.config).await?;
-        self.databases.narrow(narrowing);
-        Ok(())
-    }
-
     async fn prepare_promoted_copy(
         &mut self,
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<()> {
-        self.narrow_to_sink(pipeline).await?;
+        // The rules are bound to the newest descriptions. With older ones, a column that has arrived
+        // since, and waits for a review, would get its default.
+        let narrowing =
+            Narrowing::load(self.api, &pipeline.source.name, &pipeline.sink.config).await?;
         let all = self.databases.source_tables().await?;
-        let mut options = self.comparison_options(pipeline, &all).await?;
+        let mut options = if all.is_empty() {
+            CopyOptions::default()
+        } else {
+            visible_comparison(self.api, &self.options, pipeline, &all).await?
+        };
+
         let rejected =
-            self.databases.prepare_promotion(pipeline, &mut options, is_sink_stopped).await?;
-        self.refuse_rejected(&rejected).await?;
+            self.databases.prepare(pipeline, narrowing, &mut options, is_sink_stopped).await?;
+        if !decision::tolerates(&rejected.iter().collect::<Vec<_>>(), &self.options) {
+            let grants = self.databases.grants().await?;
+            return Err(rejection_error(&rejected, &grants, &self.options));
+        }
 
         if is_sink_stopped && !rejected.is_empty() {
             self.log

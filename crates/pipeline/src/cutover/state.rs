@@ -5,8 +5,8 @@ use highwater_api::cutover::{CutoverStage, CutoverState};
 use highwater_api::lifecycle::PipelineList;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::record_cutover;
-use highwater_control::kind::Marker;
-use highwater_control::server::{fetch, post};
+use highwater_control::kind::{CutoverLog, Marker};
+use highwater_control::server::{Server, fetch, post};
 
 use super::CutoverRun;
 use crate::membership::sink_name;
@@ -86,16 +86,25 @@ impl CutoverRun<'_> {
 
     /// Records the cut-over in the server's data too, in case somebody drops the target's markers.
     pub(super) async fn record_in_server(&self, sink: &str) -> Result<()> {
-        let record = async || record_cutover(self.api, sink, &self.target_label).await;
-        match through_outage(record).await {
-            Err(error) if is_unavailable(&error) => {
-                self.log.warn(&format!(
-                    "only the target's tables highwater_* record the cut-over, so keep them: {}",
-                    error.what
-                ));
-                Ok(())
-            }
-            recorded => recorded,
+        record_handover(self.api, self.log, sink, &self.target_label).await
+    }
+}
+
+/// Records in the server's data that applications own `target`.
+pub(super) async fn record_handover(
+    api: &dyn Server,
+    log: &CutoverLog<'_>,
+    sink: &str,
+    target: &str,
+) -> Result<()> {
+    match through_outage(async || record_cutover(api, sink, target).await).await {
+        Err(error) if is_unavailable(&error) => {
+            log.warn(&format!(
+                "only the target's tables highwater_* record the cut-over, so keep them: {}",
+                error.what
+            ));
+            Ok(())
         }
+        recorded => recorded,
     }
 }

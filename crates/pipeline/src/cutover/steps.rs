@@ -8,10 +8,11 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::{Marker, Rejected, refused};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::narrow_comparison;
+use highwater_control::server::Server;
 use highwater_control::text::indented;
 use highwater_verify::{CopyOptions, Listed, NoteKind, Options};
 
-use super::{CutoverRun, decision};
+use super::{CutoverOptions, CutoverRun, decision};
 use crate::source::report_new_warnings;
 use crate::verify::{ignore_hidden_columns, report, verdict};
 
@@ -73,14 +74,7 @@ impl CutoverRun<'_> {
         pipeline: &Pipeline,
         all: &[Listed],
     ) -> Result<CopyOptions, CommandError> {
-        let mut options = CopyOptions::from(Options {
-            recheck: Duration::ZERO,
-            statement_timeout: self.options.statement_timeout,
-            ..Options::default()
-        });
-        ignore_hidden_columns(self.api, &pipeline.source.name, all, &mut options).await?;
-        narrow_comparison(self.api, pipeline, &mut all.to_vec(), &mut options).await?;
-        Ok(options)
+        visible_comparison(self.api, &self.options, pipeline, all).await
     }
 
     async fn verify(
@@ -138,18 +132,43 @@ impl CutoverRun<'_> {
             return Ok(());
         }
 
-        let flag = if self.options.strict { "replace --strict with" } else { "add" };
-        let mut remedy = format!(
-            "fix the cause in the warning above, then {RETRY}. To continue without these objects, {flag} --accept-rejected"
-        );
         let grants = self.databases.grants().await?;
-        if !grants.is_empty() {
-            remedy +=
-                ". If a privilege is missing, run this SQL in the target as an administrator\n";
-            remedy += &indented(&grants);
-        }
-        Err(refused(&format!("the target rejected {}", names_of(rejected)), remedy))
+        Err(rejection_error(rejected, &grants, &self.options))
     }
+}
+
+/// Returns the options for a comparison that leaves out what the pipeline hides.
+pub(super) async fn visible_comparison(
+    api: &dyn Server,
+    choices: &CutoverOptions,
+    pipeline: &Pipeline,
+    all: &[Listed],
+) -> Result<CopyOptions, CommandError> {
+    let mut options = CopyOptions::from(Options {
+        recheck: Duration::ZERO,
+        statement_timeout: choices.statement_timeout,
+        ..Options::default()
+    });
+    ignore_hidden_columns(api, &pipeline.source.name, all, &mut options).await?;
+    narrow_comparison(api, pipeline, &mut all.to_vec(), &mut options).await?;
+    Ok(options)
+}
+
+/// Returns the error for a target that lacks the `rejected` definitions, which `grants` may allow.
+pub(super) fn rejection_error(
+    rejected: &[Rejected],
+    grants: &[String],
+    options: &CutoverOptions,
+) -> CommandError {
+    let flag = if options.strict { "replace --strict with" } else { "add" };
+    let mut remedy = format!(
+        "fix the cause in the warning above, then {RETRY}. To continue without these objects, {flag} --accept-rejected"
+    );
+    if !grants.is_empty() {
+        remedy += ". If a privilege is missing, run this SQL in the target as an administrator\n";
+        remedy += &indented(grants);
+    }
+    refused(&format!("the target rejected {}", names_of(rejected)), remedy)
 }
 
 pub(super) fn names_of(rejected: &[Rejected]) -> String {

@@ -39,6 +39,7 @@ mod unlisted;
 mod verifier;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, SinkConnector, name_parts};
@@ -46,14 +47,16 @@ use highwater_control::connector::Pipeline;
 use highwater_control::endpoint::{Endpoint, unusable_login};
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
+use highwater_control::kind::internal::{PromotionSource, PromotionTarget};
 use highwater_control::kind::{
-    DestinationRequest, Draft, Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind,
-    Verifier, dotted, literal_setting,
+    CutoverLog, DestinationRequest, Draft, Field, Form, Naming, Place, Settings, SinkUrl, Target,
+    TargetKind, Verifier, dotted, literal_setting,
 };
 use highwater_control::login::Login;
 use highwater_control::operator::Operator;
 use highwater_control::selection::Narrowing;
 
+use self::cutover::promotion::SqlPromotion;
 use self::replication::SqlTarget;
 use self::verifier::StoredVerifier;
 
@@ -104,6 +107,17 @@ impl TargetKind for SqlKind {
 
     fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError> {
         Ok(Box::new(SqlTarget::new(Endpoint::parse("target", url, operator)?)))
+    }
+
+    fn promotion<'a>(
+        &self,
+        url: &str,
+        source: PromotionSource,
+        log: &'a CutoverLog<'a>,
+        timeout: Duration,
+    ) -> Result<Box<dyn PromotionTarget + 'a>, CommandError> {
+        let target = Endpoint::parse("target", url, log.operator)?;
+        Ok(Box::new(SqlPromotion { source, target, log, timeout }))
     }
 
     fn stored_target(&self, draft: &mut Draft) -> Result<Option<Box<dyn Target>>, CommandError> {

@@ -733,8 +733,18 @@ pub(super) async fn counter_statements(
     sink: Option<&str>,
 ) -> Result<Vec<String>, CommandError> {
     let mut database = target.connect(operator, STATEMENT_TIMEOUT).await?;
+    let written = written_tables(&mut database, sink).await?;
+    let statements = counters::statements(target.address(), source, &written).await;
+    statements.map_err(|error| failed(error.into()))
+}
+
+/// Lists the tables that `sink`, or any sink, has written.
+pub(super) async fn written_tables(
+    target: &mut Database,
+    sink: Option<&str>,
+) -> Result<Vec<WrittenTable>, CommandError> {
     let sql = "SELECT connector, source_table, target_table FROM highwater_tables WHERE source_table <> ''";
-    let rows = match database.rows(sql).await {
+    let rows = match target.rows(sql).await {
         Err(error) if error.cause == Cause::NotFound => Vec::new(),
         rows => rows?,
     };
@@ -743,9 +753,7 @@ pub(super) async fn counter_statements(
         let is_wanted = sink.is_none_or(|name| name == connector) && !has_placeholder_name(&target);
         if is_wanted { Some(WrittenTable { source, target }) } else { None }
     };
-    let written: Vec<_> = rows.into_iter().filter_map(written).collect();
-    let statements = counters::statements(target.address(), source, &written).await;
-    statements.map_err(|error| failed(error.into()))
+    Ok(rows.into_iter().filter_map(written).collect())
 }
 
 /// Formats a group of schema objects that were not copied. All `omissions` must have the same

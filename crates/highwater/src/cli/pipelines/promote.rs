@@ -4,7 +4,7 @@ use highwater_api::build;
 use highwater_control::error::CommandError;
 use highwater_control::kind::CutoverLog;
 use highwater_control::text::safe;
-use highwater_pipeline::cutover::{Cutover, CutoverOptions};
+use highwater_pipeline::cutover::CutoverOptions;
 use highwater_pipeline::internal::PromotedCopy;
 use serde_json::json;
 
@@ -32,8 +32,7 @@ pub(super) async fn run(
     let copy = PromotedCopy::locate(api, name, destination, &mut options).await?;
     if let PromotedCopy::Pending(mut ends) = copy {
         add_passwords_of_file(&mut ends, terminal);
-        let urls = ends.urls.each_ref().map(String::as_str);
-        Cutover::new(&registry.kinds, &log, urls, options)?.promote(api).await?;
+        Box::pin(PromotedCopy::promote(api, &registry.kinds, &log, &ends, options)).await?;
     }
 
     let text = format!(

@@ -17,7 +17,7 @@ mod fallback;
 mod large_objects;
 pub(super) mod marker;
 mod privileges;
-mod promotion;
+pub(super) mod promotion;
 mod rehearsal;
 mod reversal;
 mod saved_triggers;
@@ -56,6 +56,16 @@ fn is_essential(object: &str) -> bool {
     ESSENTIAL.iter().any(|kind| object.starts_with(kind))
 }
 
+/// Gives `target` the parts of its address that the stored `sink` decides.
+fn adopt_address(target: &mut Endpoint, sink: &Value, log: &CutoverLog<'_>) {
+    if let Some(stored) = sink_settings(sink) {
+        if stored.part("options").contains(READ_WRITE_OPTION) {
+            target.override_read_only();
+        }
+        target.keep_schema_of(stored, log.operator);
+    }
+}
+
 pub(super) struct SqlCutover<'a> {
     pub(super) source: Endpoint,
     pub(super) target: Endpoint,
@@ -88,12 +98,7 @@ impl CutoverTarget for SqlCutover<'_> {
     }
 
     fn adopt(&mut self, sink: &Value) {
-        if let Some(stored) = sink_settings(sink) {
-            if stored.part("options").contains(READ_WRITE_OPTION) {
-                self.target.override_read_only();
-            }
-            self.target.keep_schema_of(stored, self.log.operator);
-        }
+        adopt_address(&mut self.target, sink, self.log);
     }
 
     fn narrow(&mut self, narrowing: Narrowing) {
@@ -110,16 +115,6 @@ impl CutoverTarget for SqlCutover<'_> {
 
     fn fallback(&mut self) -> Option<&mut dyn FallbackTarget> {
         Some(self)
-    }
-
-    async fn prepare_promotion(
-        &mut self,
-        pipeline: &Pipeline,
-        options: &mut CopyOptions,
-        is_sink_stopped: bool,
-    ) -> Result<Vec<Rejected>, CommandError> {
-        let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
-        Box::pin(self.prepare_for_applications(pipeline, options, stage)).await
     }
 
     async fn markers(&mut self) -> Result<Vec<Marker>, CommandError> {

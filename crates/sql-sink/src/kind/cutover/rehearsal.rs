@@ -15,7 +15,7 @@ use highwater_verify::{
     Changes, CopyOptions, Database, Engine, ForeignKey, Listed, RowEffect, Scope, TableName,
 };
 
-use super::steps::CutoverSessions;
+use super::steps::{CutoverSessions, check_foreign_keys, refresh_statistics};
 use super::{SqlCutover, extension_rows, marker};
 use crate::kind::access::record_privileges;
 use crate::kind::config::configure_comparison;
@@ -121,8 +121,15 @@ impl RehearsalTarget for SqlCutover<'_> {
         let results = [
             self.log.settle(&differences),
             self.set_counters(&mut sessions, scope).await,
-            self.check_foreign_keys(&mut sessions.target, &unchecked.foreign_keys, false).await,
-            self.refresh_statistics(&mut sessions.writer, &unchecked.tables).await,
+            check_foreign_keys(self.log, &mut sessions.target, &unchecked.foreign_keys, false)
+                .await,
+            refresh_statistics(
+                self.log,
+                self.target.engine,
+                &mut sessions.writer,
+                &unchecked.tables,
+            )
+            .await,
         ];
 
         let endpoints = [&self.source, &self.target];

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use highwater_control::connector::Pipeline;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::kind::{CUTOVER_REFUSED, CutoverTarget as _, Difference, Marker, refused};
+use highwater_control::kind::{
+    CUTOVER_REFUSED, CutoverLog, CutoverTarget as _, Difference, Marker, refused,
+};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::internal::omitted_extension_tables;
 use highwater_control::selection::selected;
@@ -128,9 +130,15 @@ impl SqlCutover<'_> {
             .await?;
         let unchecked =
             Unchecked::of(&mut sessions.target, &copies, captured.scope(), options).await?;
-        self.check_foreign_keys(&mut sessions.target, &unchecked.foreign_keys, marker.is_final())
-            .await?;
-        self.refresh_statistics(&mut sessions.writer, &unchecked.tables).await
+        check_foreign_keys(
+            self.log,
+            &mut sessions.target,
+            &unchecked.foreign_keys,
+            marker.is_final(),
+        )
+        .await?;
+        refresh_statistics(self.log, self.target.engine, &mut sessions.writer, &unchecked.tables)
+            .await
     }
 
     pub(super) async fn set_counters(
@@ -229,84 +237,84 @@ impl SqlCutover<'_> {
         self.log.say("large objects", &format!("{} of {total} copied", copied.written));
         Ok(())
     }
+}
 
-    /// Searches the target database for rows that violate a foreign key. Such rows can exist
-    /// because the sink may write with foreign key checks disabled.
-    pub(super) async fn check_foreign_keys(
-        &mut self,
-        target: &mut Database,
-        keys: &[ForeignKey],
-        is_live: bool,
-    ) -> Result<(), CommandError> {
-        let mut names = Vec::new();
-        let mut queries = Vec::new();
-        for key in keys {
-            if target.rows(&format!("{} LIMIT 1", key.violations)).await?.is_empty() {
-                continue;
-            }
-            let name = format!("{} of {}", key.name, key.table);
-            if key.is_validated {
-                names.push(name);
-                queries.push(format!("{};", key.violations));
-            } else {
-                self.log.warn(&format!(
-                    "rows violate the foreign key {name}, which is NOT VALID; this query lists them \
-                     in the target: {};",
-                    key.violations
-                ));
-            }
+/// Searches the target database for rows that violate a foreign key. Such rows can exist
+/// because the sink may write with foreign key checks disabled.
+pub(super) async fn check_foreign_keys(
+    log: &CutoverLog<'_>,
+    target: &mut Database,
+    keys: &[ForeignKey],
+    is_live: bool,
+) -> Result<(), CommandError> {
+    let mut names = Vec::new();
+    let mut queries = Vec::new();
+    for key in keys {
+        if target.rows(&format!("{} LIMIT 1", key.violations)).await?.is_empty() {
+            continue;
         }
-
-        if !names.is_empty() {
-            let repair = if is_live {
-                "Correct them there"
-            } else {
-                "Correct them in the source, or replace the target's rows of both tables with highwater snapshot if the source is right"
-            };
-            return Err(refused(
-                &format!("rows of the target violate the foreign key {}", names.join(", and ")),
-                format!(
-                    "these queries list the rows in the target. {repair}; then {RETRY}\n{}",
-                    indented(&queries)
-                ),
+        let name = format!("{} of {}", key.name, key.table);
+        if key.is_validated {
+            names.push(name);
+            queries.push(format!("{};", key.violations));
+        } else {
+            log.warn(&format!(
+                "rows violate the foreign key {name}, which is NOT VALID; this query lists them \
+                 in the target: {};",
+                key.violations
             ));
         }
-
-        self.log.say("foreign keys", &format!("{} checked", keys.len()));
-        Ok(())
     }
 
-    pub(super) async fn refresh_statistics(
-        &mut self,
-        writer: &mut WritableSession,
-        copies: &[TableName],
-    ) -> Result<(), CommandError> {
-        let engine = self.target.engine;
-        let mut skipped = Vec::new();
-        for table in copies {
-            let name = table.quoted(engine);
-            let sql = match engine {
-                // PostgreSQL only warns if the user may not analyze the table.
-                Engine::Postgres => format!(
-                    "ANALYZE {name}; SELECT 'error' FROM pg_class, pg_database WHERE pg_class.oid = {}::regclass \
-                     AND datname = current_database() AND NOT pg_has_role(relowner, 'USAGE') AND NOT pg_has_role(datdba, 'USAGE')",
-                    engine.literal(&name)
-                ),
-                Engine::MySql => format!("ANALYZE TABLE {name}"),
-            };
-
-            let rows = writer.rows(&sql).await?;
-            if rows.iter().flatten().any(|field| field.eq_ignore_ascii_case("error")) {
-                skipped.push(table);
-            }
-        }
-
-        if !skipped.is_empty() {
-            self.log.warn(&format!("the owner must run ANALYZE on {}", listed(&skipped)));
-        }
-        self.log.say("statistics", &format!("{} tables analyzed", copies.len() - skipped.len()));
-        Ok(())
+    if !names.is_empty() {
+        let repair = if is_live {
+            "Correct them there"
+        } else {
+            "Correct them in the source, or replace the target's rows of both tables with highwater snapshot if the source is right"
+        };
+        return Err(refused(
+            &format!("rows of the target violate the foreign key {}", names.join(", and ")),
+            format!(
+                "these queries list the rows in the target. {repair}; then {RETRY}\n{}",
+                indented(&queries)
+            ),
+        ));
     }
+
+    log.say("foreign keys", &format!("{} checked", keys.len()));
+    Ok(())
+}
+
+pub(super) async fn refresh_statistics(
+    log: &CutoverLog<'_>,
+    engine: Engine,
+    writer: &mut WritableSession,
+    copies: &[TableName],
+) -> Result<(), CommandError> {
+    let mut skipped = Vec::new();
+    for table in copies {
+        let name = table.quoted(engine);
+        let sql = match engine {
+            // PostgreSQL only warns if the user may not analyze the table.
+            Engine::Postgres => format!(
+                "ANALYZE {name}; SELECT 'error' FROM pg_class, pg_database WHERE pg_class.oid = {}::regclass \
+                 AND datname = current_database() AND NOT pg_has_role(relowner, 'USAGE') AND NOT pg_has_role(datdba, 'USAGE')",
+                engine.literal(&name)
+            ),
+            Engine::MySql => format!("ANALYZE TABLE {name}"),
+        };
+
+        let rows = writer.rows(&sql).await?;
+        if rows.iter().flatten().any(|field| field.eq_ignore_ascii_case("error")) {
+            skipped.push(table);
+        }
+    }
+
+    if !skipped.is_empty() {
+        log.warn(&format!("the owner must run ANALYZE on {}", listed(&skipped)));
+    }
+    log.say("statistics", &format!("{} tables analyzed", copies.len() - skipped.len()));
+    Ok(())
 }
 
 /// Joins the first few table names with commas, followed by a count of the remaining tables.

@@ -77,7 +77,9 @@ impl DefinitionCatalog {
                 if rules.is_tested_value_in(self.engine, &column.generated) {
                     lost.push(("generation expression", format!("{name}.{}", column.name)));
                 }
-                if rules.is_tested_value_in(self.engine, &column.other_clauses) {
+                if is_masked && column.other_clauses.contains("CHECK (")
+                    || rules.is_tested_value_in(self.engine, &column.other_clauses)
+                {
                     lost.push(("column clause", format!("{name}.{}", column.name)));
                 }
                 if is_masked && column.is_custom && !column.base.is_empty() {

@@ -18,7 +18,7 @@ const BOUNDARIES: [&str; 20] = [
 /// Returns true if `sql` gives `column` of `table` a hidden value, or matches the column with one.
 pub(super) fn shows_value(engine: Engine, sql: &str, table: &str, column: &HiddenColumn) -> bool {
     // Dynamic SQL can get its table's name from an argument.
-    if !mentions(sql, table) && !mentions(sql, &column.name) {
+    if !(mentions(sql, table) || mentions(sql, "execute") && mentions(sql, &column.name)) {
         return false;
     }
 
