@@ -46,6 +46,21 @@ MYSQL = f"""
     CREATE FUNCTION twice(n int) RETURNS int DETERMINISTIC RETURN 2 * n;
     CREATE TABLE visits (id int PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 2; {VIEWS}"""
 
+TENANTS = """
+    CREATE TABLE notes (id int PRIMARY KEY, tenant varchar(20) DEFAULT 'PRIVATE-a', status varchar(9) DEFAULT 'new',
+        CONSTRAINT known CHECK (status IN ('new', 'paid')), CONSTRAINT banned CHECK (tenant <> 'PRIVATE-b'));
+    INSERT INTO notes (id, tenant) VALUES (1, 'own'), (2, 'PRIVATE-a');"""
+
+TENANT_CODE = """
+    ALTER TABLE notes REPLICA IDENTITY FULL;
+    CREATE INDEX theirs ON notes (id) WHERE tenant = 'PRIVATE-a'; CREATE INDEX ours ON notes (id) WHERE tenant = 'own';
+    CREATE PROCEDURE variable() LANGUAGE plpgsql AS
+        $$DECLARE t text := 'PRIVATE-a'; BEGIN DELETE FROM notes WHERE tenant = t; END$$;
+    CREATE PROCEDURE dynamic() LANGUAGE plpgsql AS
+        $$BEGIN EXECUTE format('DELETE FROM notes WHERE tenant = %L', 'PRIVATE-a'); END$$;
+    CREATE PROCEDURE seed() LANGUAGE sql AS $$INSERT INTO notes VALUES (9, 'PRIVATE-a')$$;
+    CREATE PROCEDURE settle(t text) LANGUAGE sql AS $$UPDATE notes SET status = 'paid' WHERE tenant = t$$;"""
+
 DEFINITIONS = """SELECT definition FROM pg_views WHERE schemaname = 'public';
     SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef; SELECT pg_get_expr(relpartbound, oid) FROM pg_class;
     SELECT prosrc FROM pg_proc WHERE pronamespace = 'public'::regnamespace"""
@@ -122,6 +137,50 @@ class Promotion(BankTest):
         self.assertIn("PARTITION BY HASH", self.new.run("SHOW CREATE TABLE visits"))
         self.assertNotIn("PRIVATE", self.new.run("SHOW CREATE TABLE users"))
         self.assertIn("was promoted", self.shell("highwater pipeline apply bank.yaml"))
+
+    def promote_tenant(self, engine: str, more: str = "") -> str:
+        """Promotes one tenant's copy, and returns the objects that its plan has named."""
+        self.start(engine, TENANTS + more, applies=False, where={"notes": "tenant = 'own'"})
+        [named] = re.findall("hidden value: (.*)", self.shell("highwater pipeline plan bank.yaml"))
+        self.assertRegex(named, r"check constraint banned of \w+.notes, default \w+.notes.tenant")
+        self.assertNotIn("known", named)
+
+        self.shell("highwater pipeline apply bank.yaml --yes")
+        self.shell(f"{PROMOTE} --yes")
+        with self.assertRaisesRegex(RuntimeError, "known"):
+            self.new.run("UPDATE notes SET status = 'void'")
+        return str(named)
+
+    def test_no_postgres_definition_shows_another_tenant(self) -> None:
+        named = self.promote_tenant("postgres", TENANT_CODE)
+        self.assertRegex(named, r"index theirs .*public.dynamic.*public.seed.*public.variable")
+        objects = "SELECT indexdef FROM pg_indexes; SELECT pg_get_constraintdef(oid) FROM pg_constraint"
+        self.assertNotIn("PRIVATE", self.new.run(f"{DEFINITIONS}; {objects}"))
+        self.assertEqual(self.new.run("CALL settle('own'); SELECT status, to_regclass('ours') FROM notes"), "paid|ours")
+
+    def test_no_mysql_definition_shows_another_tenant(self) -> None:
+        self.promote_tenant("mysql")
+        self.assertNotIn("PRIVATE", self.new.run("SHOW CREATE TABLE notes"))
+
+    def test_a_stored_copy_gains_partitions_and_the_checks_of_masked_columns(self) -> None:
+        visits = """CREATE TABLE visits (id serial PRIMARY KEY, email text CONSTRAINT mail CHECK (email LIKE '%@%'))
+                PARTITION BY RANGE (id);
+            CREATE TABLE first_visits PARTITION OF visits FOR VALUES FROM (0) TO (10);
+            CREATE VIEW ids AS SELECT id FROM visits; INSERT INTO visits (email) VALUES ('PRIVATE@a')"""
+        mask = {"visits.email": {"template": "{hash}@example.com"}}
+        self.start("postgres", visits, schema="tables", mask=mask, mask_key=KEY)
+        self.shell("highwater pipeline verify bank")
+        self.assertEqual(self.new.run("SELECT relkind FROM pg_class WHERE relname = 'visits'"), "r")
+
+        self.spec["destinations"]["moved"]["schema"] = "full"
+        self.file.write_text(json.dumps(self.spec))
+        self.shell("highwater pipeline apply bank.yaml --yes")
+        self.shell(f"{PROMOTE} --yes")
+
+        self.new.run("INSERT INTO visits (email) VALUES ('new@a')")
+        self.assertEqual(self.new.run("SELECT id FROM first_visits JOIN ids USING (id) ORDER BY 1"), "1\n2")
+        with self.assertRaisesRegex(RuntimeError, "mail"):
+            self.new.run("INSERT INTO visits (email) VALUES ('none')")
 
     def test_a_copy_that_only_excludes_columns_gains_its_views(self) -> None:
         users = "CREATE TABLE users (id serial PRIMARY KEY, email text);"

@@ -77,6 +77,13 @@ class Copy(Case):
         self.put("enters", "1")
         self.expect("enters")
 
+        # A promotion waits for the last change, and the file then leaves the copy alone.
+        self.put("last", "1")
+        self.highwater("pipeline", "promote", "itsm", "--destination", "copy", "--yes")
+        self.assertEqual(self.sql("SELECT sys_id FROM urgent ORDER BY 1").split(), ["enters", "last"])
+        self.apply(self.copy)
+        self.assertEqual(self.server.rest("GET", "/connectors"), ["itsm"])
+
 
 class Long(Case):
     def start_all(self) -> dict[str, Any]:

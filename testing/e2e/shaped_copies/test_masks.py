@@ -135,11 +135,12 @@ class Masks(ShapedCopies):
         self.create()
         self.sql(
             """CREATE DOMAIN address AS text CHECK (VALUE LIKE '%@%');
-            CREATE TABLE guests (id int PRIMARY KEY, email address, host address)"""
+            CREATE TABLE guests (id int PRIMARY KEY, email address, host address,
+                CONSTRAINT corp CHECK (email NOT LIKE '%@corp.test'))"""
         )
         self.describe({"users.email": MASKS["users.email"], "guests.email": MASKS["users.email"]})
         planned = self.highwater("pipeline", "plan", self.file)
-        self.assertIn("hidden value: check constraint mail of public.users, domain public.guests.email.", planned)
+        self.assertIn("hidden value: check constraint corp of public.guests, domain public.guests.email.", planned)
 
     def test_a_new_mask_or_key_permutes_full_unique_columns(self):
         self.create()

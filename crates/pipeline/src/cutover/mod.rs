@@ -373,12 +373,7 @@ impl CutoverRun<'_> {
     }
 
     async fn is_sink_stopped(&self, pipeline: &Pipeline) -> Result<bool, CommandError> {
-        self.has_stopped(&pipeline.sink.name).await
-    }
-
-    /// Returns true once a connector and all its tasks have stopped.
-    async fn has_stopped(&self, name: &str) -> Result<bool, CommandError> {
-        is_stopped(self.api, name).await
+        is_stopped(self.api, &pipeline.sink.name).await
     }
 
     async fn report(&mut self, pipeline: &Pipeline) -> Result<CutoverReport, CommandError> {
@@ -422,6 +417,7 @@ async fn stop_and_wait(api: &dyn Server, name: &str) -> Result<(), CommandError>
     Ok(())
 }
 
+/// Returns true once a connector and all its tasks have stopped.
 async fn is_stopped(api: &dyn Server, name: &str) -> Result<bool, CommandError> {
     let client = Client::new(api);
     let status = through_outage(async || client.status(name).await).await?;

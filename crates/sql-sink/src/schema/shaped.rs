@@ -221,8 +221,9 @@ impl TableRules {
         };
     }
 
-    fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
-        let values = self.values_of(&column.name);
+    /// Removes the clauses of a column that quote a hidden value.
+    fn remove_hidden_values(&self, engine: Engine, column: &mut DefinedColumn) {
+        let original = column.definition(engine);
         if self.hides_default(engine, column) {
             column.default.clear();
         }
@@ -232,6 +233,16 @@ impl TableRules {
             }
         }
 
+        // A MySQL table is created from its source's own lines.
+        let definition = column.definition(engine);
+        if definition != original {
+            column.line = definition;
+        }
+    }
+
+    fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
+        let values = self.values_of(&column.name);
+        self.remove_hidden_values(engine, column);
         if values != CopiedValues::Original {
             for clause in [
                 &mut column.identity,

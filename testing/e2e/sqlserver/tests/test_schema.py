@@ -107,6 +107,23 @@ destinations:
         offered = self.server.rest("GET", "/highwater/v1/pipelines/shop/tables")["tables"]
         self.assertIn("dbo.Orders", [table["name"] for table in offered])
 
+    def test_a_promoted_copy_continues_the_counters_and_checks_its_keys(self):
+        self.sql(f"GRANT VIEW DEFINITION TO {READER}")
+        target, file = Schema.create("postgres"), new_folder() / "pipeline.yaml"
+        rules = {"mask": {"Customers.Name": "nobody"}, "rename": {"Customers.Id": "Number"}}
+        destinations = {"copy": {"url": target.url(), "schema": "full"} | rules}
+        file.write_text(json.dumps({"name": "shop", "source": {"url": self.url}, "destinations": destinations}))
+        self.assertRegex(self.command("pipeline", "apply", str(file), "--yes"), r"hidden value: .*Customers.Name")
+
+        promoted = self.command("pipeline", "promote", "shop", "--destination", "copy", "--yes")
+        self.assertIn("does not get the source's triggers", promoted)
+        target.run("""INSERT INTO dbo."Customers" ("Name") VALUES ('new')""")
+        target.run('INSERT INTO dbo."Orders" ("Customer") VALUES (13)')
+        self.assertEqual(target.run('SELECT "Id" FROM dbo."Orders" WHERE "Customer" = 13'), "502")
+        with self.assertRaisesRegex(RuntimeError, "foreign key"):
+            target.run('INSERT INTO dbo."Orders" ("Customer") VALUES (9)')
+        self.assertIn("was promoted", self.command("pipeline", "apply", str(file)))
+
     def test_a_key_keeps_its_order_at_the_default_level(self):
         self.table("Pairs", "a int NOT NULL, b int NOT NULL, PRIMARY KEY (b, a)")
         self.captured()

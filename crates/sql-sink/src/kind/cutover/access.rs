@@ -85,9 +85,7 @@ impl SqlCutover<'_> {
     }
 
     pub(super) fn warn_once(&self, text: &str) {
-        if self.log.warnings().iter().all(|earlier| earlier != text) {
-            self.log.warn(text);
-        }
+        super::promotion::warn_once(self.log, text);
     }
 
     /// Protects the routines that were just created, because the cut-over may not follow.

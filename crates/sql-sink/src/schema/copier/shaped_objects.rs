@@ -43,6 +43,9 @@ const SKIPPED_KINDS: [&str; 10] = [
     "COMMENT",
 ];
 
+/// The kinds under which PostgreSQL's catalog lists the objects of a single partition.
+const PARTITION_KINDS: [&str; 3] = ["index", "check constraint", "foreign key"];
+
 /// The kinds through which the copy could read another database without the rules.
 const REMOTE_KINDS: [&str; 3] = ["FOREIGN DATA WRAPPER", "SERVER", "FOREIGN TABLE"];
 
@@ -281,6 +284,16 @@ impl Copier {
         if source.engine == Engine::MySql {
             script.append(self.plan_mysql_objects(&source, &gaps, others).await?);
             return Ok(script);
+        }
+
+        // The objects of a single partition come neither with its table nor from the dump.
+        for OtherObject { kind, name, table, .. } in others {
+            if PARTITION_KINDS.contains(&kind.as_str())
+                && table.as_ref().is_some_and(|root| source.table(root).is_some())
+            {
+                let change = DdlChange::new(kind, name, String::new());
+                script.omissions.push(change.omitted(Reason::Unsupported));
+            }
         }
 
         let [early, late, never] = objects.divide(&gaps);

@@ -14,6 +14,10 @@ const REFUSAL: &str = "
         OR EXISTS (SELECT FROM pg_publication_rel WHERE prrelid = plain)
     THEN RAISE 'the table has policies, rules, privileges on columns or a publication'; END IF;";
 
+/// Lists the sequences of the identity columns, whose names the new table needs.
+const IDENTITIES: &str = "SELECT objid FROM pg_depend JOIN pg_sequence ON seqrelid = objid
+    WHERE classid = 'pg_class'::regclass AND refobjid = plain AND deptype = 'i'";
+
 /// Lists the statements that give the new table everything that belongs to the `plain` one, or uses it.
 /// They are printed while that table still has its name. The sequence of a serial column and the views
 /// must move before it is dropped, and its indexes' names are free only afterwards.
@@ -62,6 +66,9 @@ pub(in crate::schema) fn partition_copy(source: &DefinedTable) -> String {
          SELECT array_agg(statement ORDER BY step) INTO statements FROM ({TRANSFERS}) transfers;
          SELECT string_agg(quote_ident(attname), ', ') INTO names FROM pg_attribute
              WHERE attrelid = plain AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
+         FOR item IN {IDENTITIES} LOOP
+             EXECUTE format('ALTER SEQUENCE %s RENAME TO highwater_old_%s', item.objid::regclass, item.objid);
+         END LOOP;
          ALTER TABLE {name} RENAME TO highwater_unpartitioned;
          EXECUTE format('CREATE TABLE %s (LIKE %s INCLUDING ALL EXCLUDING INDEXES EXCLUDING CONSTRAINTS) %s',
              {quoted_name}, plain, {key});

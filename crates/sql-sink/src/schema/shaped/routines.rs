@@ -155,7 +155,8 @@ impl<'a> Routine<'a> {
 
     /// Returns true if the token at `at` is the table of an `INSERT` that gives the column a hidden value.
     fn inserts_value(&self, at: usize, variables: &BTreeSet<&str>) -> bool {
-        let mut before = self.tokens[..at].iter().rev().take(3);
+        // The `INSERT ON` of a trigger inserts nothing.
+        let mut before = self.tokens[..at].iter().rev().take(3).take_while(|it| **it != "on");
         if unquoted(self.tokens[at]) != self.table
             || !before.any(|it| matches!(*it, "into" | "insert"))
         {
