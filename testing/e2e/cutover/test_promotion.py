@@ -53,6 +53,7 @@ TENANTS = """
 
 TENANT_CODE = """
     ALTER TABLE notes REPLICA IDENTITY FULL;
+    CREATE DOMAIN firm AS varchar(20) CHECK (VALUE <> 'PRIVATE-c'); ALTER TABLE notes ALTER tenant TYPE firm;
     CREATE INDEX theirs ON notes (id) WHERE tenant = 'PRIVATE-a'; CREATE INDEX ours ON notes (id) WHERE tenant = 'own';
     CREATE PROCEDURE variable() LANGUAGE plpgsql AS
         $$DECLARE t text := 'PRIVATE-a'; BEGIN DELETE FROM notes WHERE tenant = t; END$$;

@@ -3,8 +3,9 @@
 //!
 //! `gaps` chooses the views, routines and triggers that fit such a copy, and `literals` finds the
 //! constants in a definition. `hidden` tells which of them a copy must not show, and `routines` follows
-//! them through procedural code. `losses` names what the tables lose.
+//! them through procedural code. `domains` does so for types. `losses` names what the tables lose.
 
+mod domains;
 pub(super) mod gaps;
 mod hidden;
 mod literals;
@@ -389,6 +390,7 @@ impl DefinitionCatalog {
             return;
         }
 
+        let domains = self.quoting_domains(selection);
         let mut all = BTreeMap::<TableName, TableRules>::new();
         self.tables.retain(|table| match selection.shape_of(&table.name.to_string()) {
             // A table can be created before the source has described it.
@@ -435,6 +437,10 @@ impl DefinitionCatalog {
                 });
             }
             for column in &mut table.columns {
+                if domains.iter().any(|domain| domain.is_domain_of(column)) {
+                    column.declared.clone_from(&column.base);
+                    column.is_custom = false;
+                }
                 rules.apply_to_column(self.engine, column);
             }
             for name in &mut table.key {

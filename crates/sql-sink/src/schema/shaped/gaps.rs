@@ -69,6 +69,13 @@ impl CopyGaps {
 
         // Another schema can have a table of the same name. The target then has the last word.
         absent_tables.retain(|name| tables.iter().all(|it| it.table != *name));
+        // An object that uses a missing domain is left out as one that uses a missing table is.
+        for domain in source.quoting_domains(selection) {
+            let quoted = [&domain.schema, &domain.name].map(|it| Engine::Postgres.quoted(it));
+            for schema in [&domain.schema, &quoted[0]] {
+                absent_tables.extend([&domain.name, &quoted[1]].map(|it| format!("{schema}.{it}")));
+            }
+        }
         Self { engine: source.engine, absent_tables, tables }
     }
 

@@ -63,6 +63,7 @@ fn written_values(written: &TableShapeSpec, column: &str) -> Option<CopiedValues
 impl DefinitionCatalog {
     /// Lists the defaults, domains, indexes, checks and partitions of an unshaped catalog that a copy does not get.
     pub(in crate::schema) fn losses(&self, selection: &Selection) -> Vec<Omission> {
+        let domains = self.quoting_domains(selection);
         let mut lost = Vec::new();
         for table in &self.tables {
             let name = &table.name;
@@ -82,7 +83,9 @@ impl DefinitionCatalog {
                 {
                     lost.push(("column clause", format!("{name}.{}", column.name)));
                 }
-                if is_masked && column.is_custom && !column.base.is_empty() {
+                if is_masked && column.is_custom && !column.base.is_empty()
+                    || domains.iter().any(|domain| domain.is_domain_of(column))
+                {
                     lost.push(("domain", format!("{name}.{}", column.name)));
                 }
             }
