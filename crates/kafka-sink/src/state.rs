@@ -105,6 +105,8 @@ pub(crate) struct TopicContent {
     pub(crate) revision: u32,
     pub(crate) is_dropped: bool,
     pub(crate) is_envelope: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_simple: bool,
     pub(crate) is_avro: bool,
     pub(crate) has_value_schema: bool,
     pub(crate) columns: Vec<TopicColumn>,
@@ -195,6 +197,7 @@ impl TopicState {
         let mut is_replaced = old.table_id != next.table_id
             || old.key != next.key
             || old.is_envelope != next.is_envelope
+            || old.is_simple != next.is_simple
             || old.is_avro != next.is_avro
             || old.has_value_schema != next.has_value_schema;
 

@@ -3,7 +3,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use highwater_cdc::encode::{BinaryMode, DecimalMode, TimeMode, ValueModes};
-use highwater_cdc::schema::LogicalType;
+use highwater_cdc::rules::events::SimpleType;
+use highwater_cdc::schema::described_types::DescribedType;
+use highwater_cdc::schema::{Dialect, LogicalType};
 use highwater_data::Decimal;
 use jiff::SignedDuration;
 use jiff::civil::{Date, date};
@@ -29,6 +31,8 @@ pub(crate) enum ValueEncoding {
     IsoTime,
     Base64,
     Hex,
+    /// A timestamp in RFC 3339, whose offset is UTC if it has one.
+    Rfc3339,
     /// A representation from which the source's text cannot be recovered.
     Irreversible,
 }
@@ -79,6 +83,18 @@ impl ValueEncoding {
         }
     }
 
+    /// Returns the representation of a type in the format `simple`.
+    pub(crate) fn of_simple(described: &DescribedType) -> Self {
+        let is_zoned = matches!(described.logical, LogicalType::ZonedTimestamp { .. });
+        let is_in_utc = matches!(described.dialect, Dialect::Postgres | Dialect::MySql);
+        match SimpleType::of(described) {
+            _ if described.logical == LogicalType::Binary => Self::Base64,
+            SimpleType::Number | SimpleType::Text => Self::SourceText,
+            SimpleType::Timestamp if is_in_utc || !is_zoned => Self::Rfc3339,
+            _ => Self::Irreversible,
+        }
+    }
+
     const fn of_time(kind: &LogicalType, mode: TimeMode) -> Self {
         use LogicalType::{SignedTime, Time, Timestamp};
 
@@ -108,7 +124,7 @@ impl ValueEncoding {
     /// Returns the PostgreSQL type whose text [`Self::decode`] gives.
     pub(crate) const fn type_name(self) -> &'static str {
         match self {
-            Self::SourceText | Self::Bit | Self::Irreversible => "text",
+            Self::SourceText | Self::Bit | Self::Rfc3339 | Self::Irreversible => "text",
             Self::Unscaled(_) | Self::VariableDecimal | Self::DecimalText => "numeric",
             Self::Days | Self::IsoDate => "date",
             Self::Time(_) | Self::Timestamp(_) | Self::IsoTime => "timestamp",
@@ -153,6 +169,7 @@ impl ValueEncoding {
                 let bytes = STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text)).ok()?;
                 format!("\\x{}", base16ct::lower::encode_string(&bytes))
             }
+            (Self::Rfc3339, _) => text.replacen('T', " ", 1).replace('Z', "+00"),
             (Self::Hex, _) => format!("\\x{text}"),
         })
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::apply::split_type;
 use highwater_cdc::encode::{Format, JsonEncoder, NameMode, TimeMode};
+use highwater_cdc::rules::events::SimpleTable;
 use highwater_cdc::schema::described_types::{DescribedType, DescribedTypes};
 use highwater_cdc::schema::internal::{is_excluded, may_be_left_out, may_be_masked};
 use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
@@ -13,6 +14,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::layout::TopicLayout;
+use super::message_key::RecordKey;
 use super::source_block::SQL_SERVER;
 use crate::error::{Result, unusable_topic};
 use crate::settings::KafkaSinkSettings;
@@ -108,6 +110,8 @@ impl LayoutContext<'_> {
             content: self.content(&description, &schema),
             names: description.columns.iter().map(|it| it.name.clone()).collect(),
             relaxed: schema.relaxed(),
+            simple: self.settings.is_simple.then(|| SimpleTable::new(name, &description)),
+            record_key: RecordKey::Primary,
             description,
             key,
             omittable,
@@ -163,6 +167,7 @@ impl LayoutContext<'_> {
             fields: vec![field],
             is_optional: column.is_optional,
             encoding: match types.column(described) {
+                typed if self.settings.is_simple => ValueEncoding::of_simple(&typed),
                 DescribedType {
                     dialect: Dialect::Oracle, logical: LogicalType::Binary, ..
                 } => ValueEncoding::Base64,
@@ -184,6 +189,7 @@ impl LayoutContext<'_> {
             revision: description.identity.revision,
             is_dropped: description.identity.is_dropped,
             is_envelope: modes.is_some(),
+            is_simple: self.settings.is_simple,
             is_avro: self.settings.is_avro(),
             has_value_schema: modes.is_some_and(|it| it.value_schema),
             columns: columns.collect(),

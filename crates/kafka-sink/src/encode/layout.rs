@@ -7,17 +7,19 @@ use highwater_cdc::Cell;
 use highwater_cdc::apply::{self, Images, Members, join_keys, key_text, reached_keys, runs_action};
 use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
 use highwater_cdc::encode::Format;
+use highwater_cdc::rules::events::SimpleTable;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, TableSchema};
 use highwater_connector::text::row_data;
 use highwater_connector::{CascadeColumn, TableDescription};
 use serde_json::value::RawValue;
 
+use super::message_key::RecordKey;
 use crate::state::TopicContent;
 use crate::value_text::trim_fraction;
 
 pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
-type TrailRow<'a> = Vec<apply::Cell<Cow<'a, str>>>;
+pub(super) type TrailRow<'a> = Vec<apply::Cell<Cow<'a, str>>>;
 
 /// The rows of one change, with a cell for each column.
 pub(crate) struct ChangedRows<'a> {
@@ -56,6 +58,9 @@ pub(crate) struct TopicLayout {
     /// The schema for a row that has NULL in a required column, because it predates `SET NOT NULL`.
     pub(super) relaxed: TableSchema,
     pub(super) is_binlog: bool,
+    /// `None` in other formats than `simple`.
+    pub(super) simple: Option<SimpleTable>,
+    pub(super) record_key: RecordKey,
 }
 
 impl TopicLayout {

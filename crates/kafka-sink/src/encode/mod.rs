@@ -2,11 +2,14 @@
 //!
 //! `describe` builds a table's `layout`, which reads the trail's rows. `source_block` reads the rest
 //! of the envelope. The encoders of `highwater_cdc` then write the keys and values. `events` encodes
-//! what only `mode: events` has.
+//! what only `mode: events` has. `simple` writes the format of that name,
+//! and `message_key` replaces the keys.
 
 mod describe;
 mod events;
 mod layout;
+mod message_key;
+mod simple;
 mod source_block;
 
 use std::borrow::Cow;
@@ -16,6 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
 use highwater_cdc::encode::{Encoder as _, Format, JsonEncoder, TimeMode, ValuesEncoder};
+use highwater_cdc::schema::TableSchema;
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Cell, Change, Op, ValueError};
 use highwater_connector::{
@@ -38,7 +42,7 @@ use crate::state::TopicState;
 /// The header with a record's id. A redelivered record has the same id.
 pub(crate) const ID_HEADER: &str = "hw.id";
 
-pub(crate) const NEEDS_ROW_FORMAT: &str = "must be row, because the format debezium needs a PostgreSQL, MySQL, MariaDB or SQL Server source";
+pub(crate) const NEEDS_ROW_FORMAT: &str = "must be simple or row, because the format debezium needs a PostgreSQL, MySQL, MariaDB or SQL Server source";
 
 type RowChange<'a> = Change<'a, &'a [Cell<'a>], &'a TrailSource<'a>>;
 type EncodeResult<T> = Result<T, DataError>;
@@ -123,6 +127,21 @@ impl TopicEncoder {
 
     /// Returns the records of a row change or a truncate. A key change is a delete and a create.
     pub(crate) async fn encode(
+        &mut self,
+        layout: &TopicLayout,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        rows: &ChangedRows<'_>,
+    ) -> EncodeResult<Vec<OutgoingRecord>> {
+        let records = match &layout.simple {
+            Some(table) => self.encode_simple((layout, table), record, event, rows).await?,
+            None => self.encode_change(layout, record, event, rows).await?,
+        };
+        self.with_message_keys(layout, rows, records).await
+    }
+
+    /// Encodes a change in the format `debezium` or `row`.
+    async fn encode_change(
         &mut self,
         layout: &TopicLayout,
         record: &LogRecord,
@@ -244,13 +263,22 @@ impl TopicEncoder {
     }
 
     async fn key(&mut self, layout: &TopicLayout, row: &[Cell<'_>]) -> EncodeResult<Option<Bytes>> {
+        self.key_in(&layout.schema, &layout.topic, row).await
+    }
+
+    async fn key_in(
+        &mut self,
+        schema: &TableSchema,
+        topic: &Arc<str>,
+        row: &[Cell<'_>],
+    ) -> EncodeResult<Option<Bytes>> {
         let Some(Converter::Avro(avro)) = &self.avro_keys else {
-            return self.json.key(&layout.schema, row, None).map_err(unfit);
+            return self.json.key(schema, row, None).map_err(unfit);
         };
-        let Some(key) = self.values.key(&layout.schema, row, None).map_err(unfit)? else {
+        let Some(key) = self.values.key(schema, row, None).map_err(unfit)? else {
             return Ok(None);
         };
-        avro.from_connect(&layout.topic, key.schema.as_ref(), &key.value).await
+        avro.from_connect(topic, key.schema.as_ref(), &key.value).await
     }
 
     /// Returns a key as JSON without its schema, as Kafka Connect's header converter writes it.

@@ -130,7 +130,8 @@ impl<'a> ClusterCheck<'a> {
     ) -> Result<usize> {
         let wanted = self.settings.table_topic(name, table.has_key);
         let is_known = state.topics.contains_key(name);
-        if !is_known && !table.has_key && self.settings.modes.is_none() {
+        if !is_known && !table.has_key && self.settings.modes.is_none() && !self.settings.is_simple
+        {
             self.operator.warn(&safe(format!(
                 "table {} has no primary key, so in the format row any change but an insert stops it",
                 table.name

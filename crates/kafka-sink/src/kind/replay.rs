@@ -27,6 +27,11 @@ struct AfterImage {
 }
 
 #[derive(Deserialize)]
+struct SimpleRow {
+    row: Option<ReplayedRow>,
+}
+
+#[derive(Deserialize)]
 struct SchemaPayload {
     payload: AfterImage,
 }
@@ -114,6 +119,8 @@ fn lacks_unchanged_value(record: &ReadRecord) -> bool {
 fn parse_row(json: &Bytes, content: &TopicContent) -> Option<ReplayedRow> {
     if content.has_value_schema {
         serde_json::from_slice::<SchemaPayload>(json).ok()?.payload.after
+    } else if content.is_simple {
+        serde_json::from_slice::<SimpleRow>(json).ok()?.row
     } else if content.is_envelope {
         serde_json::from_slice::<AfterImage>(json).ok()?.after
     } else {

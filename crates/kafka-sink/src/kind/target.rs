@@ -1,7 +1,7 @@
 //! The steps of a plan, or of `highwater replicate`, for one cluster.
 
 use async_trait::async_trait;
-use highwater_cdc::rules::events::outbox;
+use highwater_cdc::rules::events::{MESSAGE_KEY, SIMPLE, outbox};
 use highwater_cdc::rules::shape;
 use highwater_connector::patterns;
 use highwater_control::connector::is_set;
@@ -105,13 +105,14 @@ impl Target for KafkaTarget {
         let is_row = is_set(&sink, FORMAT, "row");
         let source_class = plain(&draft.source_config["connector.class"]).to_lowercase();
         if !is_row
+            && !is_set(&sink, FORMAT, SIMPLE)
             && draft.source.is_none()
             && !source_class.contains("sqlserver")
             && !has_only_outbox(&sink)
         {
             return Err(rejected(
                 &format!("the format {NEEDS_ROW_FORMAT}"),
-                format!("set format: row, or {FORMAT}=row"),
+                format!("set format: simple or format: row, which is the setting {FORMAT}"),
             ));
         }
         if draft.stored_sink.is_some()
@@ -205,6 +206,9 @@ fn check_changes(changes: &SettingChanges<'_>) -> CommandResult<()> {
             REGISTRY_URL if changes.of(key).is_some_and(|urls| urls.contains(&"")) => {
                 changes.refuse_partial(key, MIXED)?
             }
+            MESSAGE_KEY => changes.operator.warn(
+                "events under the new message_key can overtake earlier ones that consumers have not read",
+            ),
             EXCLUDED_COLUMNS | shape::SETTING => changes.operator.warn(
                 "earlier records keep their values until compaction or retention removes them",
             ),

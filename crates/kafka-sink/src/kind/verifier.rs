@@ -176,7 +176,8 @@ impl ComparedTopics {
                 content.columns.iter().filter(|it| it.encoding == ValueEncoding::Irreversible)
             {
                 let column = format!("{name}.{}", column.source_name);
-                unchecked.push(format!("{column}: Debezium's form of its type cannot be compared"));
+                let form = if content.is_simple { "the simple" } else { "Debezium's" };
+                unchecked.push(format!("{column}: {form} form of its type cannot be compared"));
                 options.base.ignored_columns.push(column);
             }
         }

@@ -1,6 +1,6 @@
 //! The sink's configuration keys.
 
-use highwater_cdc::rules::events::{WHEN_KEYS, outbox};
+use highwater_cdc::rules::events::{MESSAGE_KEY_KEYS, SIMPLE, WHEN_KEYS, outbox};
 use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, Path, String};
@@ -46,8 +46,8 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     TOPICS: String, Some(DEFAULT_TOPICS), High;
     /// Whether the topics are a copy of the tables, or get only the changes that the application made.
     MODE: Choice(&["copy", "events"]), Some("copy"), High;
-    /// The value of a record: Debezium's envelope, or the plain row.
-    FORMAT: Choice(&["debezium", "row"]), Some("debezium"), High;
+    /// The value of a record: Debezium's envelope, the plain row, or the event of format: simple.
+    FORMAT: Choice(&["debezium", "row", SIMPLE]), Some("debezium"), High;
     /// Whether records commit in Kafka transactions. Without them, a restart can repeat records.
     DELIVERY: Choice(&["exactly_once", "at_least_once"]), Some("exactly_once"), Medium;
     /// The timeout of a Kafka transaction. A source transaction is split after half of it.
@@ -141,6 +141,7 @@ pub fn definition() -> ConfigDef {
             CLIENT_KEYS,
             selection::KEYS,
             shape::KEYS,
+            MESSAGE_KEY_KEYS,
             WHEN_KEYS,
             outbox::KEYS,
         ]

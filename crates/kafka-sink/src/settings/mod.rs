@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use highwater_cdc::encode::{JSON_CONVERTER, NameMode, ValueModes};
 use highwater_cdc::rules::events::outbox::Outbox;
-use highwater_cdc::rules::events::{BEGIN, WHEN, When};
+use highwater_cdc::rules::events::{BEGIN, MESSAGE_KEY, MessageKeys, SIMPLE, WHEN, When};
 use highwater_connector::{Config, Problem};
 use highwater_data::{AvroConverter, Role};
 use highwater_destination::selection::Selection;
@@ -40,7 +40,9 @@ pub(crate) struct KafkaSinkSettings {
     /// Whether the events of each table follow its current rows.
     pub(crate) sends_first_rows: bool,
     pub(crate) outbox: Option<Outbox>,
-    /// Debezium's representation of values. `None` in the format `row`.
+    pub(crate) is_simple: bool,
+    pub(crate) message_keys: MessageKeys,
+    /// Debezium's representation of values. `None` in the other formats.
     pub(crate) modes: Option<ValueModes>,
     /// `None` for at-least-once delivery.
     pub(crate) transaction_timeout: Option<Duration>,
@@ -68,6 +70,8 @@ impl KafkaSinkSettings {
             is_events: is_events(config),
             outbox: Outbox::read(config, is_events(config))?,
             sends_first_rows: is_events(config) && config.text(BEGIN) == "snapshot",
+            is_simple: config.text(FORMAT) == SIMPLE,
+            message_keys: read_message_keys(config)?,
             modes: read_modes(config)?,
             transaction_timeout: is_transactional.then(|| config.millis(TRANSACTION_TIMEOUT)),
             compression: match config.text(COMPRESSION) {
@@ -149,6 +153,22 @@ fn read_selection(config: &Config) -> Result<Selection, Problem> {
     }
 }
 
+fn read_message_keys(config: &Config) -> Result<MessageKeys, Problem> {
+    let keys = MessageKeys::read(config)?;
+    if keys.is_empty() {
+        return Ok(keys);
+    }
+
+    let why = if !is_events(config) {
+        "needs mode: events, because compaction and tombstones in a copy need one key for each row"
+    } else if config.text(FORMAT) == "row" {
+        "needs the format simple or debezium, because in the format row only the key names a deleted row"
+    } else {
+        return Ok(keys);
+    };
+    Err(Problem::new(MESSAGE_KEY, why))
+}
+
 fn read_new_topic(config: &Config) -> Result<NewTopic, Problem> {
     if let Some(key) = [PARTITIONS, REPLICATION].iter().find(|key| config.int(key) == 0) {
         return Err(Problem::new(key, "must be positive, or -1 for the cluster's default"));
@@ -167,7 +187,13 @@ fn read_new_topic(config: &Config) -> Result<NewTopic, Problem> {
 }
 
 fn read_modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
-    if config.text(FORMAT) == "row" {
+    if config.text(FORMAT) == SIMPLE && config.given(REGISTRY_URL).is_some() {
+        return Err(Problem::new(
+            REGISTRY_URL,
+            "does not apply to the format simple, which is JSON",
+        ));
+    }
+    if matches!(config.text(FORMAT), "row" | SIMPLE) {
         return match DEBEZIUM_KEYS.iter().find(|key| key.default != Some(config.text(key.name))) {
             Some(key) => Err(Problem::new(key.name, "applies only to the format debezium")),
             None => Ok(None),

@@ -108,7 +108,8 @@ impl Publisher {
                     let cause = event.envelope.code.as_deref().unwrap_or("a gap");
                     events.note_gap(record, event.qualified_table(), cause);
                 }
-                false
+                // Only this format can tell the topic's consumers too.
+                is_wanted && self.topics.settings.is_simple
             }
             TableEvent::SnapshotEnd => {
                 events.note_merged(record, event.qualified_table());
@@ -151,6 +152,13 @@ impl Publisher {
                 return Ok(());
             }
             return self.send_change(record, event, &layout).await;
+        }
+
+        if matches!(kind, TableEvent::Gap(_)) {
+            let is_sent = !layout.content.is_dropped
+                && !self.topics.is_former_name(&layout)
+                && !self.open(&layout).await?.remote.is_compacted;
+            return if is_sent { self.send_change(record, event, &layout).await } else { Ok(()) };
         }
 
         let is_read = kind == TableEvent::SnapshotBegin && !layout.content.is_dropped;

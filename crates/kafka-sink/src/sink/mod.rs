@@ -9,6 +9,7 @@
 mod events;
 mod holds;
 mod marks;
+mod message_keys;
 mod outbox;
 mod publisher;
 mod status;

@@ -21,6 +21,7 @@ use highwater_table_sink::internal::{Defect, decode_entry, describe};
 
 use super::events::EventState;
 use super::holds::TableHolds;
+use super::message_keys::KeyFinder;
 use super::outbox::{OutboxCache, OutboxOutcome};
 use super::stops::{EncodeFailure, TableStop};
 use super::topics::{OpenTopic, TopicSet};
@@ -62,6 +63,7 @@ pub(crate) struct Publisher {
     /// The generation to which the cached versions belong.
     generation: Option<Generation>,
     descriptions: Descriptions,
+    key_finder: KeyFinder,
     /// The version of each table that was used last.
     layouts: HashMap<String, (u32, Arc<TopicLayout>)>,
 }
@@ -147,6 +149,7 @@ impl Publisher {
             encoder: None,
             generation: None,
             descriptions: Descriptions::default(),
+            key_finder: KeyFinder::default(),
             layouts: HashMap::new(),
         }
     }
@@ -194,6 +197,7 @@ impl Publisher {
     ) -> Result<Option<Arc<TopicLayout>>> {
         if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
             self.descriptions = Descriptions::default();
+            self.key_finder = KeyFinder::default();
             self.layouts.clear();
             self.encoder = None;
         }
@@ -208,9 +212,17 @@ impl Publisher {
         let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
         let Some(description) = Box::pin(found).await? else { return Ok(None) };
         let version = description.version;
+        let settings = &self.topics.settings;
+        let message_key =
+            self.key_finder.find(&*self.context, &self.trail.topic, settings, &description);
+        let message_key = Box::pin(message_key).await?;
+
         let encoder = get_or_create_encoder(&mut self.encoder, &self.topics, record)?;
         let layout = encoder.layout(&record.from.topic, event, description, self.topics.states());
-        let layout = Arc::new(layout?);
+        let mut layout = layout?;
+        layout.set_message_key(message_key);
+
+        let layout = Arc::new(layout);
         self.layouts.insert(table.to_owned(), (version, Arc::clone(&layout)));
         Ok(Some(layout))
     }
@@ -271,8 +283,10 @@ impl Publisher {
         };
 
         for mut record in records {
-            if self.events.is_some() && event.operation == Operation::Truncate {
-                // Each partition's consumer must know which of its records precede the truncate.
+            if self.events.is_some()
+                && matches!(event.operation, Operation::Truncate | Operation::Gap)
+            {
+                // Each partition's consumer must know which of its records precede a truncate or a gap.
                 for partition in 1..topic.remote.partitions {
                     let copy = OutgoingRecord { partition: Some(partition), ..record.clone() };
                     self.transaction.stage(copy).await?;
@@ -287,8 +301,9 @@ impl Publisher {
         self.uncommitted.insert(Arc::clone(&layout.topic));
         self.rows += 1;
 
-        // Debezium's consumers expect a placeholder, but compaction then removes the real value.
-        if rows.is_partial() && (topic.remote.is_compacted || !layout.content.is_envelope) {
+        // These formats name an omitted value, but compaction then removes the real one.
+        let names_omissions = layout.content.is_envelope || layout.content.is_simple;
+        if rows.is_partial() && (topic.remote.is_compacted || !names_omissions) {
             self.topics.note_defect(Some(table), Defect::PartialRow);
         }
         Ok(())

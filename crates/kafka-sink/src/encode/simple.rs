@@ -1,0 +1,76 @@
+//! Encodes the records of the format `simple`. Their keys are those of the format `row`, whose bytes stay
+//! the same when a key column is widened.
+
+use highwater_cdc::Cell;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::events::{FilterTransition, SimpleEvent, SimpleTable};
+use highwater_connector::{Hw, LogRecord, STATES_HEADER};
+use highwater_data::DataError;
+use highwater_kafka::OutgoingRecord;
+
+use super::layout::TrailRow;
+use super::{ChangedRows, EncodeResult, ID_HEADER, TopicEncoder, TopicLayout};
+
+/// Returns the id of one of a change's records.
+fn id_of(record: &LogRecord, event: &ChangeEvent<'_>, part: u32) -> String {
+    let id =
+        if part == 0 { event.id.clone() } else { Hw { part, ..event.hw.clone() }.record_id_text() };
+    if event.hw.lane.is_some() || event.hw.repeats_from_us.is_some() {
+        return id;
+    }
+    // A restarted snapshot can give one position to two rows, and a consumer would drop the second.
+    format!("{id}:{}", record.offset)
+}
+
+/// Returns the operation of each event that a change becomes, with the row that has its key.
+fn parts<'r, 'a>(
+    operation: Operation,
+    rows: &'r ChangedRows<'a>,
+    is_events: bool,
+) -> Vec<(Operation, Option<&'r TrailRow<'a>>)> {
+    if rows.is_key_changed && !is_events {
+        // Compaction must remove the old key.
+        vec![(Operation::Delete, rows.before.as_ref()), (Operation::Insert, rows.after.as_ref())]
+    } else {
+        vec![(operation, rows.after.as_ref().or(rows.before.as_ref()))]
+    }
+}
+
+impl TopicEncoder {
+    /// Returns the records of a row change, a truncate or a gap.
+    pub(super) async fn encode_simple(
+        &mut self,
+        (layout, table): (&TopicLayout, &SimpleTable),
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        rows: &ChangedRows<'_>,
+    ) -> EncodeResult<Vec<OutgoingRecord>> {
+        let is_events = self.settings.is_events;
+        let transition = FilterTransition::of(&record.headers);
+
+        let mut records = Vec::with_capacity(1);
+        for (part, (operation, row)) in (0..).zip(parts(event.operation, rows, is_events)) {
+            let key = match row {
+                Some(row) => self.key(layout, &layout.cells(row, |_| Cell::Absent)).await?,
+                None => None,
+            };
+            let id = id_of(record, event, part);
+            let json = table
+                .write(&SimpleEvent { operation, transition, ..SimpleEvent::new(&id, event) })
+                .map_err(|error| DataError::unfit(format!("it {error}")))?;
+
+            let mut outgoing = self.record(layout, key.clone(), Some(json.into()));
+            // `verify` learns from this header that a copy's row is partial.
+            if rows.is_partial() && !event.states.is_empty() {
+                outgoing.headers.push((STATES_HEADER.into(), event.states.encode().into()));
+            }
+            outgoing.headers.push((ID_HEADER.into(), id.into()));
+            records.push(outgoing);
+
+            if operation == Operation::Delete && key.is_some() && !is_events {
+                records.push(self.record(layout, key, None));
+            }
+        }
+        Ok(records)
+    }
+}
