@@ -7,6 +7,7 @@ pub(crate) mod copy;
 mod message_keys;
 mod needs;
 mod obstacles;
+mod outbox;
 mod publication;
 pub(crate) mod removal;
 mod renames;

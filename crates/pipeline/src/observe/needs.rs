@@ -64,6 +64,7 @@ impl Checks<'_> {
         Box::pin(self.check_whole_rows(changes, &mut unmet)).await?;
         Box::pin(self.check_triggers(changes, &mut unmet)).await?;
         Box::pin(self.check_message_keys(changes, &mut unmet)).await?;
+        Box::pin(self.check_outboxes(changes)).await?;
         Ok(unmet)
     }
 

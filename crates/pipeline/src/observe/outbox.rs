@@ -1,0 +1,50 @@
+//! Checks the columns of a new or changed outbox against the source's catalog.
+
+use highwater_cdc::rules::events::outbox::{Outbox, SETTING, members_of};
+use highwater_control::error::CommandError;
+use highwater_control::kind::setting;
+
+use super::checks::Checks;
+use crate::model::pipeline::Kind;
+use crate::plan::changes::{Changes, DestinationChange};
+
+/// Returns a destination's outbox table if the file changes it. With `rename`, the catalog does not
+/// have the names that count, so only the sink can check them.
+fn changed_outbox(
+    DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+) -> Option<Outbox> {
+    let text = setting(&change.after, SETTING);
+    let is_stored = change.before.as_ref().is_some_and(|before| setting(before, SETTING) == text);
+    let renames = wanted.spec.part.shape.members().any(|(key, _)| key == "rename");
+    if is_stored || renames || wanted.spec.outbox_table().is_none() {
+        return None;
+    }
+    Outbox::new(&members_of(text)?).ok()
+}
+
+impl Checks<'_> {
+    /// Fails if an outbox table lacks a column that its events need.
+    pub(super) async fn check_outboxes(&self, changes: &Changes<'_>) -> Result<(), CommandError> {
+        let changed =
+            changes.destinations.iter().filter_map(|it| Some((it.wanted, changed_outbox(it)?)));
+        let changed = Vec::from_iter(changed);
+        if changed.is_empty() {
+            return Ok(());
+        }
+
+        let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
+        for (wanted, outbox) in changed {
+            let line = wanted.spec.events.get(SETTING).map_or(wanted.part.line, |text| text.line);
+            for (_, columns) in
+                catalog.tables.iter().filter(|(name, _)| outbox.has_table(name, None))
+            {
+                let captured = columns.iter().filter(|column| !column.is_excluded);
+                let names = Vec::from_iter(captured.map(|column| column.described.name.as_str()));
+                outbox
+                    .check_columns(&names, wanted.kind == Kind::Copy)
+                    .map_err(|it| self.wanted.spec.mistake(line, it.cause, it.suggestion))?;
+            }
+        }
+        Ok(())
+    }
+}
