@@ -65,7 +65,7 @@ class Outbox(BusTest):
 
         self.receiver.respond = delay_the_first_step
         self.sql(WRITE_EVENT)
-        self.sql(insert(1) + insert(2) + "UPDATE outbox SET type = 'Sent';" + insert(3) + "TRUNCATE outbox;" + insert(4))
+        self.sql(f"{insert(1)} {insert(2)} UPDATE outbox SET type = 'Sent'; {insert(3)} TRUNCATE outbox; {insert(4)}")
         self.both_get([{"order": 1, "total": 19.9}, *({"n": number} for number in range(1, 5))])
         first, slow, following, *_ = self.receiver.requests
         self.assertIn(b"19.90", first.body)

@@ -2,7 +2,7 @@
 //! change of its events needs. No I/O.
 
 use highwater_api::lifecycle::{Effect, PlanStep};
-use highwater_cdc::rules::events::{BEGIN, WHEN};
+use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
 use highwater_control::kind::{Settings, setting};
 
 use super::changes::{Change, DestinationChange};
@@ -95,6 +95,15 @@ pub(crate) fn steps(
     if wanted.spec.stream.is_none() && !when.is_empty() && when != setting(before, WHEN) {
         let sentence = format!("Stop sending {key} the changes that its new when leaves out.");
         steps.push(step(Effect::Stop, part, vec![WHEN.to_owned()], sentence));
+    }
+
+    // Without its outbox, a destination that lists no tables gets all of them.
+    if setting(after, outbox::SETTING) != setting(before, outbox::SETTING) {
+        let sentence = format!(
+            "Stop sending {key} its present events, because its outbox changes. Without one, it gets the \
+             whole rows of all selected tables."
+        );
+        steps.push(step(Effect::Stop, part, vec![outbox::SETTING.to_owned()], sentence));
     }
     steps
 }
