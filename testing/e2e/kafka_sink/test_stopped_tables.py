@@ -48,6 +48,11 @@ class StoppedTables(BusTest):
         self.sql("DELETE FROM orders WHERE id = 2")
         self.catches_up()
 
+    def test_a_deselected_table_keeps_a_warning(self):
+        self.stop_orders()
+        self.deliver(SMALL, exclude_tables=["orders"])
+        self.reports("topic bus.orders lacks the last changes")
+
     def test_a_topic_that_keeps_every_change_waits_at_its_position(self):
         self.send_large_row(SMALL | {"kafka.topic.config.cleanup.policy": "delete"})
         self.reports(HELD)

@@ -15,8 +15,8 @@ use highwater_verify::TableName;
 
 use super::connectors;
 use crate::model::intent::PartIntent;
+use crate::model::pipeline::KAFKA_MODE;
 use crate::observe::copy::CheckedCopy;
-use crate::plan::defaults::KAFKA_MODE;
 use crate::waiting::catch_up;
 
 type Result<T> = std::result::Result<T, CommandError>;

@@ -15,6 +15,9 @@ use super::record::Record;
 use super::{NOT_FOUND, StoredConnector};
 use crate::source::plan::TRAIL;
 
+/// The setting with which a destination of [`Kind::Copy`] gets events instead.
+pub(crate) const KAFKA_MODE: &str = "kafka.mode";
+
 /// The kinds of destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::direct;
 use super::shape::settings::stored_shape;
-use crate::model::pipeline::Kind;
+use crate::model::pipeline::{KAFKA_MODE, Kind};
 use crate::model::policy::EntryPolicy;
 use crate::webhook::WEBHOOK_MODE;
 
@@ -23,8 +23,6 @@ pub(crate) const READ_ORDER: &str = "snapshot.read.order";
 /// The common name of the setting with which a source omits the values that an update leaves alone.
 pub(crate) const UNCHANGED_VALUES: &str = "unchanged.values.mode";
 pub(crate) const OMIT: &str = "omit";
-
-pub(crate) const KAFKA_MODE: &str = "kafka.mode";
 
 /// A destination, as far as it affects its source.
 pub(crate) struct TrailReader<'a> {

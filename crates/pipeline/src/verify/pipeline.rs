@@ -21,8 +21,8 @@ use highwater_control::units::grouped;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use crate::model::pipeline::KAFKA_MODE;
 use crate::model::{listed, route};
-use crate::plan::defaults::KAFKA_MODE;
 use crate::verify::report::UNCHECKED;
 use crate::verify::verdict::DIFFERENT;
 
