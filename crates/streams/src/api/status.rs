@@ -31,7 +31,7 @@ fn refresh_warnings(service: Arc<Service>) {
     runtime.spawn(async move {
         let Ok(_only_refresh) = service.refreshing.try_lock() else { return };
         for stream in service.registry.all() {
-            if stream.checker.is_stale() {
+            if stream.checker.is_stale(&stream.resource, &service.schemas).await {
                 service.warnings(&stream).await;
             }
         }

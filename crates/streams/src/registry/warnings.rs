@@ -30,6 +30,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 #[derive(Default)]
 struct LatestCheck {
     started: Option<Instant>,
+    /// The result of [`described_until`] when the check started.
+    described_until: Option<i64>,
     warnings: Vec<CodedWarning>,
 }
 
@@ -74,10 +76,13 @@ impl Checker {
         self.latest.lock().warnings.clone()
     }
 
-    pub(crate) fn is_stale(&self) -> bool {
+    /// Returns true if the latest check is old, or a table has changed since.
+    pub(crate) async fn is_stale(&self, resource: &Resource, schemas: &SchemaCache) -> bool {
+        let described_until = described_until(resource, schemas).await;
         let latest = self.latest.lock();
         let interval = if latest.warnings.is_empty() { REFRESH_INTERVAL } else { RECHECK_INTERVAL };
         latest.started.is_none_or(|started| started.elapsed() >= interval)
+            || latest.described_until != described_until
     }
 
     /// Returns all warnings about a stream, and remembers them for [`Self::latest`].
@@ -89,6 +94,7 @@ impl Checker {
         config: &StreamsConfig,
     ) -> Vec<Warning> {
         let started = Some(Instant::now());
+        let described_until = described_until(resource, schemas).await;
         let mut found = self.review(resource, schemas, config).await.warnings;
         if let Some(creation) = creation.filter(|_| resource.rules.filters_values())
             && let Ok(Some(tables)) = schemas.tables_of(&resource.source()).await
@@ -127,7 +133,7 @@ impl Checker {
             found.push(Warning::new(Warning::UNMATCHED, what));
         }
 
-        *self.latest.lock() = LatestCheck { started, warnings: coded };
+        *self.latest.lock() = LatestCheck { started, described_until, warnings: coded };
         found
     }
 
@@ -228,6 +234,16 @@ impl Checker {
         review.warnings.extend((!is_answered).then(Warning::unanswered));
         review
     }
+}
+
+/// Returns the end of the schema topic, for a stream whose warnings depend on its trail's tables.
+async fn described_until(resource: &Resource, schemas: &SchemaCache) -> Option<i64> {
+    let Resource { rules, when, masks, shape, .. } = resource;
+    let is_plain = rules.is_empty() && when.is_empty() && masks.is_empty() && shape.is_empty();
+    if is_plain || !resource.reads_trail() {
+        return None;
+    }
+    schemas.end_offset(&resource.source().topic).await
 }
 
 async fn shape_warnings(

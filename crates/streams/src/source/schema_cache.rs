@@ -47,6 +47,13 @@ impl SchemaCache {
         }
     }
 
+    /// Returns the end of a trail's schema topic, which moves whenever a table is described.
+    pub(crate) async fn end_offset(&self, trail: &str) -> Option<i64> {
+        let topic = schema_topic(trail);
+        self.log.topic(&topic).await.ok()??;
+        self.log.end_offset(&TopicPartition::first(&topic)).await.ok()
+    }
+
     /// Returns the shared reader of the topic `<server>.schema`, which stores the table
     /// descriptions of the source server `server`.
     ///
