@@ -32,7 +32,7 @@ pub mod internal {
     pub use crate::event::{Gap, TableEvent, decode_entry, describe};
     pub use crate::reread::{RequestPace, Rereads};
     pub use crate::state::{CopyEvent, CopyState, Defect, short_histories};
-    pub use crate::status::{CopyStatus, LOG_WHOLE_ROWS, REQUEST_SNAPSHOT, defect_warning};
+    pub use crate::status::{CopyStatus, LOG_WHOLE_ROWS, REQUEST_SNAPSHOT};
 }
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

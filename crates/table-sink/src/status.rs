@@ -1,5 +1,7 @@
 //! Derives a sink's warnings from the states of its copies, so each ends with its cause. No I/O.
 
+use std::collections::BTreeMap;
+
 use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::Fact;
 use highwater_connector::remedy::Action;
@@ -13,16 +15,24 @@ const MAX_WARNINGS: usize = 10;
 /// The last step of most remedies.
 pub const REQUEST_SNAPSHOT: &str = "request a snapshot of the table";
 
-/// The step before the snapshot that repairs partial rows. A sink does not know the source's engine, so it
-/// names no statement.
+/// The step before the snapshot that repairs partial rows, if the source has named no statement.
 pub const LOG_WHOLE_ROWS: &str = "make the source log whole rows (see docs/applications/webhooks.md#replace-whole-documents), and ";
 
-/// Returns the warning of a copy's defect. `copy` names the copy, as in "topic orders".
-pub fn defect_warning(copy: &str, table: &str, state: &CopyState) -> Option<String> {
+/// Returns the warning of a copy's defect. `statement` makes the source log the table's whole rows.
+fn defect_warning(
+    copy: &str,
+    table: &str,
+    state: &CopyState,
+    statement: Option<&str>,
+) -> Option<String> {
+    let log_whole_rows = match statement {
+        Some(sql) => format!("to make the source log whole rows, run there {sql}, then "),
+        None => LOG_WHOLE_ROWS.to_owned(),
+    };
     let (cause, preparation) = match state.defect()? {
         Defect::NotAdopted => ("it had other programs' rows", "let the sink remove rows, and "),
         Defect::SkippedChange => ("a change was skipped", "fix the cause, and "),
-        Defect::PartialRow => ("a row was sent without its unchanged values", LOG_WHOLE_ROWS),
+        Defect::PartialRow => ("a row was sent without its unchanged values", &*log_whole_rows),
         Defect::UnloggedCascade => ("the source ran a foreign key action without logging it", ""),
         Defect::Replaced => (
             "the copy, the table, some changes or the form of the rows were replaced",
@@ -41,6 +51,7 @@ pub fn defect_warning(copy: &str, table: &str, state: &CopyState) -> Option<Stri
 pub struct CopyStatus<'a> {
     /// The pipeline that the warnings name in their snapshot command.
     pipeline: Option<&'a str>,
+    whole_row_statements: BTreeMap<String, String>,
     warnings: Vec<CodedWarning>,
     incomplete: Vec<&'a str>,
     kept: Vec<(&'a str, &'a KeptRows)>,
@@ -53,18 +64,31 @@ impl<'a> CopyStatus<'a> {
         Self { pipeline, ..Self::default() }
     }
 
+    /// Adds the SQL that makes the source log whole rows, by table.
+    #[must_use]
+    pub fn with_whole_row_statements(mut self, statements: BTreeMap<String, String>) -> Self {
+        self.whole_row_statements = statements;
+        self
+    }
+
     /// Reports a copy's defect, and lists its table among those that need a snapshot.
     pub fn add_defect(&mut self, copy: &str, table: &'a str, state: &CopyState) {
-        if let Some(mut warning) = defect_warning(copy, table, state) {
-            if let Some(pipeline) = self.pipeline
-                && state.lasting_defect().is_some_and(|defect| defect != Defect::Replaced)
-            {
-                warning =
-                    format!("{warning}, {DISCARDS}: {}", Action::snapshot(table).of(pipeline));
-            }
-            self.warn(warning_code::COPY_INCOMPLETE, table, warning);
+        if state.defect().is_some() {
+            self.warn_about_defect(copy, table, state);
             self.incomplete.push(table);
         }
+    }
+
+    /// Reports a copy's defect without listing its table. `copy` names the copy, as in "topic orders".
+    pub fn warn_about_defect(&mut self, copy: &str, table: &str, state: &CopyState) {
+        let statement = self.whole_row_statements.get(table).map(String::as_str);
+        let Some(mut warning) = defect_warning(copy, table, state, statement) else { return };
+        if let Some(pipeline) = self.pipeline
+            && state.lasting_defect().is_some_and(|defect| defect != Defect::Replaced)
+        {
+            warning = format!("{warning}, {DISCARDS}: {}", Action::snapshot(table).of(pipeline));
+        }
+        self.warn(warning_code::COPY_INCOMPLETE, table, warning);
     }
 
     /// Reports the rows that the guard on removals has kept in a copy.
@@ -98,5 +122,29 @@ impl<'a> CopyStatus<'a> {
             facts.push((SWEPT_ROWS_FACT, swept_rows.to_string()));
         }
         facts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::CopyEvent;
+
+    #[test]
+    fn the_remedy_for_a_partial_row_has_the_statement_of_its_own_table() {
+        let mut state = CopyState::default();
+        state.apply(CopyEvent::Damaged(Defect::PartialRow));
+        let statements = BTreeMap::from([("s.a".to_owned(), "ALTER a".to_owned())]);
+        let mut status =
+            CopyStatus::with_commands(Some("shop")).with_whole_row_statements(statements);
+
+        status.warn_about_defect("topic a", "s.a", &state);
+        status.add_defect("topic b", "s.b", &state);
+
+        let (named, general) = (&status.warnings[0].text, &status.warnings[1].text);
+        assert!(named.contains("ALTER a, then request a snapshot"), "{named}");
+        assert!(named.ends_with("highwater snapshot shop s.a"), "{named}");
+        assert!(general.contains(LOG_WHOLE_ROWS), "{general}");
+        assert_eq!(status.incomplete, ["s.b"]);
     }
 }

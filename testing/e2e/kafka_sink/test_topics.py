@@ -216,14 +216,16 @@ class Topics(BusTest):
     def test_an_unchanged_long_value_has_the_placeholder(self):
         self.start_bus()
         self.sql(f"UPDATE customers SET name = {LONG_TEXT}")
-        self.deliver()
+        statement = "ALTER TABLE public.customers REPLICA IDENTITY FULL"
+        self.assertIn(statement, self.deliver())
         self.mirrors("customers")
         self.sql("UPDATE customers SET card = 'new'")
         self.has("customers", "1|__debezium_unavailable_value|new")
         self.reports("without its unchanged values")
+        self.assertRegex(self.status(), "REPLICA IDENTITY FULL, then .*: highwater snapshot shop public.customers")
         self.assertIn("log whole rows", self.verify(code=1))
 
-        self.sql("ALTER TABLE customers REPLICA IDENTITY FULL")
+        self.sql(statement)
         self.highwater("snapshot", "shop", "public.customers")
         self.mirrors("customers")
         self.assertNotIn("log whole rows", self.verify() + self.status())

@@ -74,4 +74,10 @@ pub trait RebuildStore: Send + Sync {
 
     /// Asks the source to read tables for this sink only, with an operator's consent.
     async fn request_reads(&self, trail: &str, tables: &[String]) -> Result<(), ConnectorError>;
+
+    /// Asks the source for the SQL that makes it log whole rows, by table. A table is missing if it
+    /// needs none, if the SQL would harm the application, or if the source does not answer.
+    async fn whole_row_statements(&self, _trail: &str) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
 }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::internal::ReadReason;
@@ -26,6 +27,9 @@ use parking_lot::Mutex;
 pub(crate) use self::requester::ReadRequester;
 use crate::Result;
 
+/// The time for which a sink waits for the source's part of a remedy.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The rebuilds of one run of a task. The default has none, and offers none.
 #[derive(Default)]
 pub struct Rebuilds {
@@ -38,6 +42,8 @@ pub struct Rebuilds {
     new_stops: Mutex<BTreeSet<String>>,
     /// The tables whose requested read has begun, until the requester finds that it has not ended.
     begun: Mutex<BTreeSet<String>>,
+    /// The source's answer for each table that has had a partial row.
+    whole_row_statements: Mutex<BTreeMap<String, Option<String>>>,
     accepted_offset: AtomicI64,
     confirmed_offset: AtomicI64,
 }
@@ -98,6 +104,29 @@ impl Rebuilds {
     /// Returns the name of the sink's pipeline, if it has one.
     pub fn pipeline(&self) -> Option<&str> {
         self.pipeline.as_deref()
+    }
+
+    /// Asks the source how it can log the whole rows of `tables`. A run asks once for each table,
+    /// because every question may be a failed login (rule R8).
+    pub async fn ask_for_whole_row_statements(&self, mut tables: Vec<String>) {
+        tables.retain(|table| !self.whole_row_statements.lock().contains_key(table));
+        let Some(store) = self.store() else { return };
+        if tables.is_empty() {
+            return;
+        }
+
+        let question = store.whole_row_statements(&self.trail);
+        let mut answer = tokio::time::timeout(SOURCE_TIMEOUT, question).await.unwrap_or_default();
+        for table in tables {
+            let statement = answer.remove(&table);
+            self.whole_row_statements.lock().insert(table, statement);
+        }
+    }
+
+    /// Returns the SQL that [`Self::ask_for_whole_row_statements`] has received, by table.
+    pub fn whole_row_statements(&self) -> BTreeMap<String, String> {
+        let answers = self.whole_row_statements.lock();
+        answers.iter().filter_map(|(table, sql)| Some((table.clone(), sql.clone()?))).collect()
     }
 
     /// Offers a rebuild of a table that an error has stopped, or that ignores a setting.

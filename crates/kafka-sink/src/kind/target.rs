@@ -21,7 +21,8 @@ use serde_json::{Map, Value};
 
 use super::checks::{ClusterCheck, PlannedTable};
 use super::verifier::TopicVerifier;
-use super::{CommandResult, command_error, read_settings, settings_of, whole_rows};
+use super::whole_rows::Omissions;
+use super::{CommandResult, command_error, read_settings, settings_of};
 use crate::connector::CLASS;
 use crate::encode::NEEDS_ROW_FORMAT;
 use crate::settings::access::{Caller, URL_START, parse_brokers};
@@ -130,8 +131,16 @@ impl Target for KafkaTarget {
         let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? else {
             return Ok(());
         };
-        if is_row && let Some(source) = &mut source {
-            whole_rows::check(api, draft, source, &received).await?;
+        let is_copy = !is_set(&sink, MODE, "events") && !has_only_outbox(&sink);
+        if (is_row || is_copy)
+            && let Some(source) = &mut source
+        {
+            let omissions = Omissions::find(api, draft, source, &received).await?;
+            if is_row {
+                omissions.require_none()?;
+            } else if let Some(note) = omissions.into_note() {
+                api.operator().note(&note);
+            }
         }
 
         let narrowing = draft.narrowing(api).await?;

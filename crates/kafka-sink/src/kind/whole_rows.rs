@@ -1,5 +1,5 @@
-//! Rejects the format `row` for tables whose updates can lack values, as for a webhook that
-//! replaces documents.
+//! Finds the tables whose updates can lack values. The format `row` is rejected for them, like a
+//! webhook that replaces documents. Other formats mark such values, so they only get a note.
 
 use std::collections::BTreeSet;
 
@@ -17,43 +17,73 @@ const OMITTABLE_COLUMNS: &str = "
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_attribute ON attrelid = c.oid
     WHERE relkind = 'r' AND reltoastrelid <> 0 AND relreplident <> 'f' AND attlen = -1 AND NOT attisdropped";
 
-pub(super) async fn check(
-    api: &dyn Server,
-    draft: &Draft,
-    source: &mut Database,
-    received: &ReceivedTables,
-) -> CommandResult<()> {
-    // Tables that are already copied only get the sink's warning, so that they do not block other edits.
-    let copied = copied_tables(api, draft).await?;
+/// The newly copied tables whose updates can omit values.
+#[derive(Default)]
+pub(super) struct Omissions {
+    /// The statements that make the source log whole rows.
+    statements: BTreeSet<String>,
+    /// The tables whose replica identity those statements set.
+    tables: BTreeSet<String>,
+}
 
-    let mut fixes = BTreeSet::new();
-    let mut tables = BTreeSet::new();
-    if source.engine == Engine::Postgres {
-        let rows = source.rows(OMITTABLE_COLUMNS).await?;
-        for [schema, table, column, quoted] in rows.into_iter().flat_map(<[String; 4]>::try_from) {
-            let name = qualified_name(&schema, &table);
-            let mut sent = received.tables.get(&name).into_iter().flat_map(|it| &it.columns);
-            if !copied.contains(&name) && sent.any(|it| it.name == column && !it.is_key) {
-                fixes.insert(format!("ALTER TABLE {quoted} REPLICA IDENTITY FULL"));
-                tables.insert(name);
+impl Omissions {
+    pub(super) async fn find(
+        api: &dyn Server,
+        draft: &Draft,
+        source: &mut Database,
+        received: &ReceivedTables,
+    ) -> CommandResult<Self> {
+        // Tables that are already copied only get the sink's warning, so that they do not block other edits.
+        let copied = copied_tables(api, draft).await?;
+
+        let mut found = Self::default();
+        if source.engine == Engine::Postgres {
+            let rows = source.rows(OMITTABLE_COLUMNS).await?;
+            for [schema, table, column, quoted] in
+                rows.into_iter().flat_map(<[String; 4]>::try_from)
+            {
+                let name = qualified_name(&schema, &table);
+                let mut sent = received.tables.get(&name).into_iter().flat_map(|it| &it.columns);
+                if !copied.contains(&name) && sent.any(|it| it.name == column && !it.is_key) {
+                    found.statements.insert(format!("ALTER TABLE {quoted} REPLICA IDENTITY FULL"));
+                    found.tables.insert(name);
+                }
             }
+        } else if copied.is_empty()
+            && !source.value("SELECT @@GLOBAL.binlog_row_image").await?.starts_with("FULL")
+        {
+            found.statements.insert("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
         }
-    } else if copied.is_empty()
-        && !source.value("SELECT @@GLOBAL.binlog_row_image").await?.starts_with("FULL")
-    {
-        fixes.insert("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
+        Ok(found)
     }
 
-    if fixes.is_empty() {
-        return Ok(());
+    /// Fails unless the format `row` would get every value.
+    pub(super) fn require_none(self) -> CommandResult<()> {
+        if self.statements.is_empty() {
+            return Ok(());
+        }
+
+        let mut error = rejected(
+            "the format row replaces each row whole, but the source's updates can omit unchanged values",
+            format!(
+                "use the format debezium, or run in the source database: {}",
+                Vec::from_iter(self.statements).join("; ")
+            ),
+        );
+        error.details.tables_without_old_rows.extend(self.tables);
+        Err(error)
     }
-    let mut error = rejected(
-        "the format row replaces each row whole, but the source's updates can omit unchanged values",
-        format!(
-            "use the format debezium, or run in the source database: {}",
-            Vec::from_iter(fixes).join("; ")
-        ),
-    );
-    error.details.tables_without_old_rows.extend(tables);
-    Err(error)
+
+    /// Returns the note for a copy in a format that marks omitted values.
+    pub(super) fn into_note(self) -> Option<String> {
+        if self.statements.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "The source's updates can omit unchanged long values. A compacted topic then loses them, and \
+             the pipeline is degraded. To prevent that, run in the source database: {}",
+            Vec::from_iter(self.statements).join("; ")
+        ))
+    }
 }

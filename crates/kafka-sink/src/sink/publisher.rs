@@ -352,6 +352,13 @@ impl Publisher {
         Ok(())
     }
 
+    /// Gets the statements that the status names for topics with partial rows.
+    fn ask_for_remedies(&self) -> impl Future<Output = ()> + use<> {
+        let rebuilds = rebuilds_of(&self.reporter);
+        let tables = status::tables_with_partial_rows(&self.topics);
+        async move { rebuilds.ask_for_whole_row_statements(tables).await }
+    }
+
     pub(super) fn publish_status(&self) {
         let Self { topics, outbox, stops, holds, reporter, .. } = self;
         let mut facts = status::facts(topics, outbox, stops, holds, reporter, self.swept_rows);
@@ -398,6 +405,7 @@ impl Destination for Publisher {
 
     async fn recover(&mut self) -> Result<()> {
         self.find_replaced_topics().await?;
+        self.ask_for_remedies().await;
         self.publish_status();
         Ok(())
     }
@@ -451,6 +459,7 @@ impl Destination for Publisher {
             self.reporter.stop_confirming();
         }
         self.uncommitted.clear();
+        self.ask_for_remedies().await;
         self.publish_status();
         Ok(())
     }

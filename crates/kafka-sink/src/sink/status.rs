@@ -7,7 +7,7 @@ use highwater_connector::text::hide_row_data;
 use highwater_connector::{Fact, name_parts, qualified_name};
 use highwater_destination::Reporter;
 use highwater_destination::internal::rebuilds_of;
-use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT, defect_warning};
+use highwater_table_sink::internal::{CopyStatus, Defect, REQUEST_SNAPSHOT};
 
 use super::holds::TableHolds;
 use super::outbox::OutboxCache;
@@ -29,7 +29,8 @@ pub(super) fn facts(
 ) -> Vec<Fact> {
     let departed = reporter.departed_tables();
     let rebuilds = rebuilds_of(reporter);
-    let mut status = CopyStatus::with_commands(rebuilds.pipeline());
+    let mut status = CopyStatus::with_commands(rebuilds.pipeline())
+        .with_whole_row_statements(rebuilds.whole_row_statements());
     let mut stopped = Vec::new();
     let mut causes = serde_json::Map::new();
 
@@ -107,6 +108,13 @@ pub(super) fn facts(
     facts
 }
 
+/// Returns the tables whose topics have rows without their unchanged values.
+pub(super) fn tables_with_partial_rows(topics: &TopicSet) -> Vec<String> {
+    let partial =
+        topics.states().values().filter(|it| it.copy.defect() == Some(Defect::PartialRow));
+    partial.map(|state| state.content.table.clone()).collect()
+}
+
 fn without_container(table: &str) -> String {
     match &name_parts(table)[..] {
         [.., schema, name] => qualified_name(schema, name),
@@ -143,11 +151,7 @@ fn add_defect<'a>(status: &mut CopyStatus<'a>, topic: &str, state: &'a TopicStat
         }
         // A placeholder is part of Debezium's format.
         Defect::PartialRow if state.content.is_envelope => {
-            status.warn(
-                COPY_INCOMPLETE,
-                table,
-                defect_warning(&copy, table, &state.copy).unwrap_or_default(),
-            );
+            status.warn_about_defect(&copy, table, &state.copy);
         }
         _ => status.add_defect(&copy, table, &state.copy),
     }

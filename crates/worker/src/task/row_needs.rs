@@ -50,7 +50,8 @@ impl RowNeeds {
             shape: DestinationShape::read(config).unwrap_or_default(),
             rules: Rules::default(),
             whole_rows: ReplacingWebhook::of(|key| config.text(key)).is_some()
-                || config.text("kafka.format") == "row",
+                || config.text("kafka.format") == "row"
+                || config.text("kafka.mode") == "copy",
         };
         if config.text("http.mode") == "copy"
             && let Some(given) = connector.rules(config)

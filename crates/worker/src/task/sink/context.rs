@@ -337,4 +337,10 @@ impl RebuildStore for WorkerSinkContext {
     async fn request_reads(&self, trail: &str, tables: &[String]) -> Result<(), ConnectorError> {
         self.running_herder().await.request_reads(&self.connector, trail, tables).await
     }
+
+    async fn whole_row_statements(&self, trail: &str) -> BTreeMap<String, String> {
+        let herder = self.running_herder().await;
+        let catalog = herder.catalog(trail).await.unwrap_or_default();
+        catalog.old_values.into_iter().filter_map(|it| Some((it.table, it.sql?))).collect()
+    }
 }
