@@ -14,7 +14,7 @@ from testing.e2e.matrix.compare import Check, Fault
 from testing.e2e.matrix.destinations import PIPELINE, SqlCopy
 from testing.e2e.matrix.judge import MISSED_CHANGES, Judge
 from testing.e2e.matrix.model import Type, Write, column
-from testing.e2e.matrix.pipeline import CommandFailed, Pipeline
+from testing.e2e.matrix.pipeline import PREREQUISITE, CommandFailed, Pipeline
 from testing.e2e.matrix.rules import Rule
 from testing.e2e.matrix.sources import UNLOGGED_CASCADES
 from testing.e2e.matrix.workload import PARTS
@@ -207,15 +207,18 @@ def lose_data_folder(pipeline: Pipeline, judge: Judge) -> None:
     apply_as_advised(pipeline)
 
 
-def apply_as_advised(pipeline: Pipeline, *flags: str) -> None:
-    """Applies the file, and again with each flag or consent of a recovery that a refusal names."""
+def apply_as_advised(pipeline: Pipeline, *flags: str, done: frozenset[str] = frozenset()) -> None:
+    """Applies the file, and again after each flag, statement or consent of a recovery that a refusal names."""
     try:
         pipeline.apply(*flags)
     except CommandFailed as refusal:
         advised = [it for it in ("--recover", "--reveal-missing") if it in str(refusal) and it not in flags]
-        if not advised and not any(target.allow_takeover(str(refusal)) for target in pipeline.targets.values()):
+        statements = set(PREREQUISITE.findall(str(refusal))) - done
+        if statements:
+            pipeline.database.run(";".join(statements))
+        elif not advised and not any(target.allow_takeover(str(refusal)) for target in pipeline.targets.values()):
             raise
-        apply_as_advised(pipeline, *flags, *advised[:1])
+        apply_as_advised(pipeline, *flags, *advised[:1], done=done | statements)
 
 
 def cascade(pipeline: Pipeline, judge: Judge) -> None:
@@ -313,7 +316,12 @@ EVENTS = (
         loses_changes=True,
     ),
     Event(
-        "lost-data-folder", "Highwater's data folder is lost", lose_data_folder, causes=AFTER_A_GAP, loses_changes=True
+        "lost-data-folder",
+        "Highwater's data folder is lost",
+        lose_data_folder,
+        # The folder had the acknowledgements, and the columns are still sent without a review.
+        causes=(*AFTER_A_GAP, UNREVIEWED),
+        loses_changes=True,
     ),
     # It is the last event, because its foreign keys stay.
     Event(
