@@ -226,7 +226,8 @@ class KafkaTopics(Target):
         self.received.append(str(read))
         latest = {record["key"]: record["payload"] for record in read}
         values = [json.loads(value) for value in latest.values() if value]
-        rows = [value["after"] for value in values] if self.format == "debezium" else values
+        member = {"debezium": "after", "simple": "row"}.get(self.format)
+        rows = [value[member] for value in values] if member else values
         return [records.as_text(row) for row in rows if row]
 
     def set_available(self, is_available: bool) -> None:
@@ -421,6 +422,7 @@ DESTINATIONS = (
     Destination("iceberg", "Iceberg", IcebergCopy),
     Destination("kafka", "Kafka, `format: debezium`", partial(KafkaTopics, record_format="debezium")),
     Destination("kafka-row", "Kafka, `format: row`", partial(KafkaTopics, record_format="row")),
+    Destination("kafka-simple", "Kafka, `format: simple`", partial(KafkaTopics, record_format="simple")),
     Destination("kafka-events", "Kafka, `mode: events`", KafkaEvents),
     Destination("webhook-copy", "A webhook, `mode: copy`", CopyWebhook),
     Destination("webhook-events", "A webhook, `mode: events`", EventWebhook),

@@ -14,6 +14,7 @@ use highwater_control::text::safe;
 use serde_json::json;
 
 use super::checks::Checks;
+use super::triggers::is_polled;
 use crate::file::message_key::KEY;
 use crate::listing::listed;
 use crate::model::pipeline::Kind;
@@ -51,7 +52,7 @@ impl Checks<'_> {
         let source = &changes.source.after;
         let Some(catalog) = self.rule_catalog(source).await? else { return Ok(()) };
         for destination in changes.destinations.iter().filter(|it| has_keys_to_check(it)) {
-            let need = self.message_key_need(destination, &catalog)?;
+            let need = self.message_key_need(source, destination, &catalog)?;
             if destination.wanted.kind != Kind::Webhook {
                 unmet.add(source, need);
             } else if !need.tables.is_empty() {
@@ -64,6 +65,7 @@ impl Checks<'_> {
 
     fn message_key_need<'c>(
         &self,
+        source: &Settings,
         destination: &'c DestinationChange<'_>,
         catalog: &'c SourceCatalog,
     ) -> Result<UnmetNeed<'c>> {
@@ -106,6 +108,9 @@ impl Checks<'_> {
             let is_new = earlier.0.get(written) != Some(columns);
             match key_columns(columns, description, catalog, config) {
                 Ok(found) if is_new && found.iter().any(|column| !column.key) => {
+                    if is_polled(source) {
+                        self.report_polled(destination, line, name)?;
+                    }
                     tables.extend(catalog.old_values.iter().find(|it| it.table == *name));
                 }
                 Err(error) if is_new || matches!(error, MessageKeyError::Excluded { .. }) => {
@@ -116,6 +121,26 @@ impl Checks<'_> {
             }
         }
         Ok(UnmetNeed { destination: &spec.key, line, need: RowNeed::MessageKey, tables })
+    }
+
+    /// Reports a key outside the primary key of a source that has no old values.
+    fn report_polled(
+        &self,
+        destination: &DestinationChange<'_>,
+        line: usize,
+        table: &str,
+    ) -> Result<()> {
+        let key = &destination.wanted.spec.key;
+        let cause = format!(
+            "{KEY} of {key} needs the old values of {table}, which the source does not have"
+        );
+        if destination.wanted.kind != Kind::Webhook {
+            return Err(self.wanted.spec.mistake(line, cause, format!("remove {KEY}")));
+        }
+
+        let warning = format!("{cause}, so its updates and deletes are sent one at a time");
+        self.context.api.operator().warn(&safe(warning));
+        Ok(())
     }
 }
 

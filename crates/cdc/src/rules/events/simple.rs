@@ -66,7 +66,7 @@ impl SimpleTable {
         let SimpleEvent { id, operation, change, transition, schema_change } = *event;
         let images = change.envelope.before.iter().chain(&change.envelope.after);
         let image_bytes: usize = images.map(|image| image.get().len()).sum();
-        if image_bytes > 0 && self.columns.is_empty() {
+        if image_bytes > 0 && !self.is_described {
             return Err(SimpleError::Undescribed);
         }
 

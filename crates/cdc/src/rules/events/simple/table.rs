@@ -64,6 +64,7 @@ pub struct SimpleTable {
     /// The members `schema` and `table`, which all events share.
     pub(super) names: String,
     pub(super) columns: Vec<SimpleColumn>,
+    pub(super) is_described: bool,
 }
 
 impl SimpleTable {
@@ -72,7 +73,11 @@ impl SimpleTable {
         let mut parts = name.map(name_parts).unwrap_or_default();
         let table = Value::from(parts.pop());
         let schema = Value::from(parts.pop());
-        Self { names: format!(r#""schema":{schema},"table":{table}"#), columns: Vec::new() }
+        Self {
+            names: format!(r#""schema":{schema},"table":{table}"#),
+            columns: Vec::new(),
+            is_described: false,
+        }
     }
 
     /// Prepares a table with the qualified name and the description that it has after the destination's shape.
@@ -88,7 +93,7 @@ impl SimpleTable {
             kind: SimpleType::of(&types.column(column)),
             mask: None,
         });
-        Self { columns: columns.collect(), ..Self::undescribed(Some(name)) }
+        Self { columns: columns.collect(), is_described: true, ..Self::undescribed(Some(name)) }
     }
 
     /// Prepares a table for a made-up insert, whose values are written as they are.
