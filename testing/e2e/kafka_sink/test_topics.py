@@ -226,6 +226,10 @@ class Topics(BusTest):
         self.assertIn("log whole rows", self.verify(code=1))
 
         self.sql(statement)
+        self.write({"bus": self.destination(), "late": self.destination(topics="bus.late.{table}")})
+        self.apply("--yes")
+        self.has("late.customers", *self.sql("SELECT * FROM customers").splitlines())
+
         self.highwater("snapshot", "shop", "public.customers")
         self.mirrors("customers")
         self.assertNotIn("log whole rows", self.verify() + self.status())

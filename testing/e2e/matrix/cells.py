@@ -75,9 +75,12 @@ def pairwise(cells: Sequence[Cell]) -> list[Cell]:
         (sources[(row + place) % len(sources)], destination, rule)
         for (row, destination), (place, rule) in itertools.product(enumerate(destinations), enumerate(rules))
     }
+    hardest = {event.name: event.hardest_source for event in EVENTS}
     chosen = set()
     for number, event in enumerate(events):
         able = list(dict.fromkeys(cell.source for cell in cells if cell.event == event))
+        if hardest[event] in able:
+            able = [hardest[event]]
         runners = sources if number == 0 else [able[number % len(able)]]
         chosen |= {cell for cell in cells if cell.event == event and cell.source in runners and cell[:3] in routes}
 

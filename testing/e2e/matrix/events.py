@@ -241,6 +241,8 @@ class Event:
     causes: tuple[str, ...] = ()
     # Whether the source may be unable to deliver some changes.
     loses_changes: bool = False
+    # The source that a selection uses, because the event is harmless for the others.
+    hardest_source: str = ""
 
 
 INCOMPLETE = "incomplete tables"
@@ -304,6 +306,7 @@ EVENTS = (
         "An update leaves a long value unchanged",
         keep_long_value,
         causes=("REPLICA IDENTITY", INCOMPLETE, UNREVIEWED),
+        hardest_source="postgres",
     ),
     Event("cancelled-snapshot", "A snapshot is cancelled", cancel_snapshots, causes=("stale", INCOMPLETE)),
     # A lake's outage looks like a wrong path, which the sink does not retry.
@@ -325,6 +328,10 @@ EVENTS = (
     ),
     # It is the last event, because its foreign keys stay.
     Event(
-        "cascade", "A delete cascades", cascade, causes=(UNLOGGED_CASCADES, "foreign key", INCOMPLETE, MISSED_CHANGES)
+        "cascade",
+        "A delete cascades",
+        cascade,
+        causes=(UNLOGGED_CASCADES, "foreign key", INCOMPLETE, MISSED_CHANGES),
+        hardest_source="mariadb",
     ),
 )

@@ -2,11 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::client::Server;
+use super::client::{Server, log};
 use super::sessions::{pos, rows};
-use super::trails::{TRAIL, envelope, hw, record};
+use super::trails::{TRAIL, describe, envelope, hw, orders, record};
+use crate::config::StreamsConfig;
+use crate::registry::Checker;
 use crate::resource::Resource;
 use crate::source::log::decode;
+use crate::source::schema_cache::SchemaCache;
 
 const CHANGES: [(&str, &str); 7] = [
     ("open", r#""op":"c","after":{"id":1,"state":"open"}"#),
@@ -108,4 +111,19 @@ fn a_number_is_the_same_however_it_is_written() {
     }
     assert!(!shown(&[("exclude", ids("2.0"))]).contains("paid"));
     assert!(shown(&[("exclude", ids(r#""2.0000000000000000001""#))]).contains("paid"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_warnings_are_stale_as_soon_as_a_table_changes() {
+    let memory = log();
+    let schemas = SchemaCache::new(memory.clone());
+    let rules = json!([{"action": "include", "filter": {"objectNames": ["*.orders"]}}]);
+    let resource = parse(&rules).unwrap();
+    let checker = Checker::default();
+
+    checker.warnings(&resource, None, &schemas, &StreamsConfig::new("memory")).await;
+    assert!(!checker.is_stale(&resource, &schemas).await);
+
+    describe(&memory, &orders(2));
+    assert!(checker.is_stale(&resource, &schemas).await);
 }
