@@ -31,6 +31,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn load_new_layouts(&mut self) -> Result<(), Stopped> {
         let changes = self.miner.take_table_changes();
         self.follow_objects();
+        self.note_successors();
         if !changes.added.is_empty() || std::mem::take(&mut self.migrations.has_new_names) {
             self.note_listed_objects();
         }

@@ -207,6 +207,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.miner.take_table_changes();
         self.follow_objects();
+        self.note_successors();
         self.note_listed_objects();
         for table in self.miner.objects().tables() {
             self.load_layout(&table, position)?;

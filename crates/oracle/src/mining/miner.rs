@@ -1,7 +1,7 @@
 //! Reads redo step by step.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::time::Instant;
 
 use highwater_connector::remedy::RESTART_TASK;
@@ -19,6 +19,7 @@ use crate::{
 use super::advance::Advance;
 use super::dictionary_build::{logs_with_dictionary, unavailable_in_range_mode};
 use super::failure::{MiningError, unreadable};
+use super::later_renames::LaterRenames;
 use super::logs::plan::Plan;
 use super::logs::safe_end::safe_end;
 use super::logs::survey::{list, survey};
@@ -41,6 +42,7 @@ const MAX_RETRIES: u32 = 20;
 enum ScanFor {
     DroppedObjects,
     Positions,
+    Renames,
 }
 
 /// The starting point of mining.
@@ -98,6 +100,7 @@ pub struct Miner {
     /// The tables whose rows the last step could not decode.
     undecoded: BTreeSet<TableName>,
     positional: PositionalDecoder,
+    renames: LaterRenames,
     /// Exclusive upper bound on the SCNs that mining may read.
     limit: Scn,
     /// The SCN up to which redo was available when the last LogMiner query was planned.
@@ -139,6 +142,7 @@ impl Miner {
             keeps_undecoded: false,
             undecoded: BTreeSet::new(),
             positional: PositionalDecoder::default(),
+            renames: LaterRenames::default(),
             limit: Scn::MAX,
             redo_end: Scn::MAX,
         };
@@ -284,6 +288,23 @@ impl Miner {
         has_advanced
     }
 
+    /// Continues the search for renames of tables. Returns [`Step::Idle`] once it has reached `until`.
+    pub(crate) fn search_renames(
+        &mut self,
+        session: &mut dyn Session,
+        until: Scn,
+    ) -> Result<Step, MiningError> {
+        if self.renames.scanned >= until {
+            return Ok(Step::Idle);
+        }
+        self.scan_ahead(session, self.renames.scanned, ScanFor::Renames)
+    }
+
+    /// Returns true if the search has found a statement that gives a table this name.
+    pub(crate) fn has_later_rename(&self, name: &TableName, during: &RangeInclusive<Scn>) -> bool {
+        self.renames.gives_name(name, during)
+    }
+
     /// Returns a table's layout with the names that it had right after a statement at `scn`, if the
     /// search proves them. `object` is the statement's table, if its row has that.
     pub(crate) fn layout_after(
@@ -367,6 +388,7 @@ impl Miner {
                 std::iter::from_fn(|| join.pop()).for_each(|ddl| match purpose {
                     ScanFor::DroppedObjects => self.objects.scan(&ddl),
                     ScanFor::Positions => self.positional.scan(&ddl),
+                    ScanFor::Renames => self.renames.scan(&ddl),
                 });
             }
             ControlFlow::Continue(())
@@ -384,6 +406,7 @@ impl Miner {
                 self.is_scanning = self.objects.unscanned().is_some();
             }
             ScanFor::Positions => self.positional.scanned(plan.until),
+            ScanFor::Renames => self.renames.scanned = plan.until,
         }
         self.retries = 0;
         Ok(Step::Scanned)
@@ -567,6 +590,7 @@ impl Miner {
     pub fn applied(&mut self, step: StagedStep) {
         self.at = step.after;
         self.positional.advance(self.at.cursor().scn);
+        self.renames.advance(self.at.cursor().scn);
         self.lagging = None;
         self.unnamed.clear();
         if let StepEnd::Cut(ddl) = step.ended_by {

@@ -14,6 +14,7 @@ mod fake;
 pub mod first_start;
 pub(crate) mod followed_names;
 pub(crate) mod lagging;
+mod later_renames;
 pub(crate) mod logs;
 mod miner;
 pub mod objects;

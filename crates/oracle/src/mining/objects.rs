@@ -138,6 +138,11 @@ impl CapturedObjects {
         self.tables.contains_key(&object)
     }
 
+    /// Returns true if the last lookup showed the object under the name with which it is captured.
+    pub(crate) fn lists(&self, object: ObjectId) -> bool {
+        self.holds(object) && !self.unlisted.contains(&object)
+    }
+
     /// Returns true if a DDL statement may have added database objects to a captured table. Returns
     /// false for the frequent case of creating or dropping an uncaptured table.
     pub fn may_gain_by(&self, ddl: &RedoRow) -> bool {

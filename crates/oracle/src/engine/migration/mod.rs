@@ -9,6 +9,7 @@
 //! - `listed` keeps a pipeline's renamed table captured, with the session of `unmined_names`.
 //! - `renaming` follows a table through names that the dictionary no longer has.
 //! - `redefinition` and `cascade` find the tables that change without a statement that names them.
+//! - `successors` finds the rows that a table got before it took another table's name.
 //! - `renumbering` reads the tables of a transaction that a restart cannot resume with proof.
 //! - `starting_over` reports what happened while a connector had lost its position.
 //!
@@ -25,6 +26,7 @@ mod renaming;
 mod renumbering;
 mod reread;
 mod starting_over;
+mod successors;
 mod undecodable;
 mod unmined_names;
 mod waiting;
@@ -72,6 +74,7 @@ pub(super) struct Migrations {
     joins: joining::Joins,
     following: Following,
     redefinitions: redefinition::Redefinitions,
+    successors: successors::Successors,
     /// Whether a statement since the last step may have given a name to another object.
     pub(super) has_new_names: bool,
     /// The tables that have had a gap record since their last snapshot began.
@@ -102,6 +105,7 @@ impl Migrations {
             joins: joining::Joins::default(),
             following,
             redefinitions: redefinition::Redefinitions::default(),
+            successors: successors::Successors::default(),
             has_new_names: false,
             gapped: BTreeSet::new(),
             snapshot_requests: BTreeMap::new(),

@@ -42,11 +42,15 @@ impl<O: RecordOutput> Engine<O> {
         let table = match self.migrations.undecodable.get(&row.object) {
             Some(table) => table.clone(),
             None => {
-                let table = match self.miner.objects().table_of(row) {
-                    Some(table) if self.is_decodable(row, &table) => return Ok(false),
-                    Some(table) => Some(table),
-                    None => self.outdate_suspects(row),
-                };
+                let named = self.miner.objects().table_of(row);
+                if let Some(table) = &named
+                    && self.is_decodable(row, table)
+                    && !self.precedes_name(row, table)?
+                {
+                    return Ok(false);
+                }
+
+                let table = named.or_else(|| self.outdate_suspects(row));
                 // The later pieces of a large object name no column, so they would look decodable.
                 self.migrations.undecodable.insert(row.object, table.clone());
                 table
@@ -219,7 +223,7 @@ impl<O: RecordOutput> Engine<O> {
         if &*change.sql == PLACEHOLDER {
             return Some(match self.migrations.waiting.contains_key(&*change.table) {
                 true => "the table cannot be captured now",
-                false => "LogMiner cannot decode them with the table's present definition",
+                false => "the table's present name or definition does not match them",
             });
         }
         // The dictionary may show supplemental logging that was added after this change.

@@ -4,7 +4,7 @@ use highwater_oracle::engine::OnTableChange;
 use highwater_oracle_sim::{Ddl, Script};
 
 use super::replica::Capture;
-use super::{assert_converges, database, running};
+use super::{STEADY, assert_converges, database, insert, running};
 
 fn rename(script: &Script, renames: &[(&str, &str)]) {
     for (from, to) in renames {
@@ -57,6 +57,32 @@ fn a_swap_of_tables_is_three_renames() {
         let capture = migrate(&script, is_stopped, || rename(&script, &swap));
         assert_eq!(actions(&capture), "table_renamed table_renamed table_renamed");
         assert_eq!(capture.warnings(), "");
+    }
+}
+
+#[test]
+fn the_rows_that_fill_a_rebuilt_table_are_no_changes_of_the_table_that_it_replaces() {
+    for is_stopped in [false, true] {
+        // `X` is not captured.
+        for work_table in ["C", "X"] {
+            for end in [Ddl::Drop, Ddl::Rename("OLD".to_owned())] {
+                let script = database(false);
+                let mut capture = migrate(&script, is_stopped, || {
+                    script.create_table(work_table, &["P".to_owned(), "Q".to_owned()]);
+                    script.commit(&[insert(work_table, 1), insert(STEADY, 2)]);
+                    script.define("A", &end);
+                    rename(&script, &[(work_table, "A")]);
+                });
+
+                let before = capture.operations("A");
+                assert!(!before.split(' ').any(|it| it == "c"), "{work_table} {end:?}: {before}");
+                assert!(capture.operations(STEADY).ends_with("snapshot_end c"));
+
+                script.commit(&[insert("A", 2)]);
+                assert_converges(&mut capture);
+                assert_eq!(capture.operations("A"), format!("{before} c"));
+            }
+        }
     }
 }
 
