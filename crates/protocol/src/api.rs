@@ -69,6 +69,8 @@ macro_rules! apis {
 
             impl Request for $request {
                 type Response = $response;
+
+                apis!(@throttle $name);
             }
         )*
 
@@ -88,6 +90,15 @@ macro_rules! apis {
                 visitor.visit::<$request>();
                 visitor.visit::<$response>();
             )*
+        }
+    };
+    // These responses have no throttle time.
+    (@throttle WriteTxnMarkers) => {};
+    (@throttle SaslHandshake) => {};
+    (@throttle SaslAuthenticate) => {};
+    (@throttle $name:ident) => {
+        fn throttle_time_ms(response: &Self::Response) -> i32 {
+            response.throttle_time_ms
         }
     };
     (@message $name:ident, $versions:expr, $flexible:literal, $message:ident) => {

@@ -51,4 +51,9 @@ pub trait Message: Sized {
 pub trait Request: Message {
     /// The type of the response body.
     type Response: Message;
+
+    /// Returns the time for which a quota throttles the client after a response, in milliseconds.
+    fn throttle_time_ms(_response: &Self::Response) -> i32 {
+        0
+    }
 }

@@ -1,22 +1,27 @@
 //! Cached cluster metadata (brokers and partition leaders), request routing and retries.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use highwater_net::Backoff;
 use highwater_protocol::{
     ErrorCode, MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
     Request,
 };
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use super::connection::{CallError, Connection, Limits};
+use super::failover::first_response;
 use super::pool::Pool;
 use crate::KafkaError;
 use crate::error::sanitize_message;
 use crate::security::Bootstrap;
+
+/// Interval at which a request without a response checks that its broker is still in the cluster.
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A failed attempt, classified by whether a retry can succeed.
 #[derive(Debug)]
@@ -62,6 +67,12 @@ pub(crate) struct Cluster {
 #[derive(Debug, Default)]
 struct MetadataCache {
     brokers: HashMap<i32, String>,
+    /// Addresses that earlier responses listed and the latest one does not.
+    removed: HashSet<String>,
+    /// Time of the last request that looked for removed brokers.
+    removal_checked_at: Option<Instant>,
+    /// The broker that last answered a request for any broker. It is asked first.
+    responsive: Option<String>,
     controller: Option<i32>,
     topics: HashMap<String, CachedTopic>,
     /// Number of metadata responses cached so far. It lets a request that failed on an old leader
@@ -94,6 +105,7 @@ impl Cluster {
     }
 
     /// Retries `attempt` with backoff until it succeeds, fails permanently or `retry_for` elapses.
+    /// A quota's throttle time does not count.
     pub(crate) async fn persist<T, F>(
         &self,
         mut attempt: impl FnMut() -> F,
@@ -101,18 +113,19 @@ impl Cluster {
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        let deadline = Instant::now() + self.retry_for;
+        let start = Instant::now();
+        let quota = &self.limits.quota;
         let mut backoff = Backoff::default();
         let mut last_error = None;
         loop {
-            match timeout_at(deadline, attempt()).await {
-                Ok(Ok(value)) => return Ok(value),
-                Ok(Err(Failure::Final(error))) => return Err(error),
-                Ok(Err(Failure::Transient(error))) => last_error = Some(error),
-                Err(_) => return Err(last_error.unwrap_or_else(|| self.unreachable("timed out"))),
+            match quota.within(start, self.retry_for, attempt()).await {
+                Some(Ok(value)) => return Ok(value),
+                Some(Err(Failure::Final(error))) => return Err(error),
+                Some(Err(Failure::Transient(error))) => last_error = Some(error),
+                None => return Err(last_error.unwrap_or_else(|| self.unreachable("timed out"))),
             }
             let pause = backoff.next_delay();
-            if Instant::now() + pause >= deadline {
+            if Instant::now() + pause >= quota.deadline(start, self.retry_for) {
                 return Err(last_error.unwrap_or_else(|| self.unreachable("timed out")));
             }
             sleep(pause).await;
@@ -156,8 +169,50 @@ impl Cluster {
         leader: &Leader,
         request: &R,
     ) -> Result<R::Response, Failure> {
-        let asked = async { self.pool.connection(&leader.address).await?.call(request).await };
-        asked.await.map_err(|error| self.failed(leader, error))
+        self.ask_at(&leader.address, request).await.map_err(|error| self.failed(leader, error))
+    }
+
+    async fn ask_at<R: Request>(
+        &self,
+        address: &str,
+        request: &R,
+    ) -> Result<R::Response, CallError> {
+        let connection = self.pool.connection(address).await?;
+        self.unless_removed(&connection, connection.call(request)).await
+    }
+
+    /// Awaits a response, but closes its connection once the cluster has removed the broker.
+    ///
+    /// A cluster moves the work of a broker that hangs long before a request to it times out.
+    pub(crate) async fn unless_removed<T>(
+        &self,
+        connection: &Connection,
+        response: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        tokio::select! {
+            biased;
+            response = response => response,
+            () = self.removal(connection.address()) => {
+                Err(connection.close("the broker did not respond and has left the cluster"))
+            }
+        }
+    }
+
+    /// Waits until the metadata no longer lists a broker. Boxed, because every request carries it.
+    fn removal<'a>(&'a self, address: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            loop {
+                sleep(REMOVAL_CHECK_INTERVAL).await;
+                let is_due = self.known.lock().claim_removal_check(Instant::now());
+                if is_due {
+                    // After a failure, the request's own timeout still applies.
+                    let _ = self.metadata(Some(&[])).await;
+                }
+                if self.known.lock().removed.contains(address) {
+                    return;
+                }
+            }
+        })
     }
 
     /// Returns a connection to a partition's leader.
@@ -223,24 +278,26 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// Sends a request to the controller, or to any broker if none is known. On old clusters only
-    /// the controller changes topics.
+    /// Sends a request to the controller, or to another broker if the controller does not respond.
+    /// On old clusters only the controller changes topics. With KRaft, every broker forwards them.
     pub(crate) async fn ask_controller<R: Request>(
         &self,
         request: &R,
     ) -> Result<R::Response, Failure> {
         self.metadata(Some(&[])).await?;
-        let Some(address) = self.known.lock().controller_address() else {
-            return self.ask_any(request).await;
-        };
-        let asked = async { self.pool.connection(&address).await?.call(request).await };
-        asked.await.map_err(|error| self.failure(error))
+        let announced = self.known.lock().controller_first();
+        let addresses = if announced.is_empty() { self.addresses() } else { announced };
+        let connection = self.responsive_connection(addresses).await?;
+        let answer = self.unless_removed(&connection, connection.call(request)).await;
+        answer.map_err(|error| self.failure(error))
     }
 
-    /// Sends a request to any reachable broker.
+    /// Sends a request that is safe to repeat to any broker that responds.
     pub(crate) async fn ask_any<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
-        let asked = async { self.any_connection().await?.call(request).await };
-        asked.await.map_err(|error| self.failure(error))
+        let answered = first_response(&self.pool, self.addresses(), request).await;
+        let (connection, answer) = answered.map_err(|error| self.failure(error))?;
+        self.known.lock().responsive = Some(connection.address().to_owned());
+        Ok(answer)
     }
 
     /// Sends a request to every known broker. Returns each address with its response.
@@ -251,8 +308,8 @@ impl Cluster {
         let brokers: Vec<String> = self.known.lock().brokers.values().cloned().collect();
         let mut answers = Vec::with_capacity(brokers.len());
         for address in brokers {
-            let asked = async { self.pool.connection(&address).await?.call(request).await };
-            let answer = asked.await.map_err(|error| self.failure(error))?;
+            let answer = self.ask_at(&address, request).await;
+            let answer = answer.map_err(|error| self.failure(error))?;
             answers.push((address, answer));
         }
         Ok(answers)
@@ -264,7 +321,7 @@ impl Cluster {
         min_version: i16,
         why: &str,
     ) -> Result<(), Failure> {
-        let connection = self.any_connection().await.map_err(|error| self.failure(error))?;
+        let connection = self.responsive_connection(self.addresses()).await?;
         match connection.version::<R>() {
             Ok(version) if version >= min_version => Ok(()),
             _ => {
@@ -274,21 +331,18 @@ impl Cluster {
         }
     }
 
-    /// Connects to the first reachable broker. Tries the bootstrap addresses, then those from
-    /// metadata.
-    async fn any_connection(&self) -> Result<Arc<Connection>, CallError> {
-        let mut last_error = CallError::Lost("no broker address is configured".to_owned());
-        for address in self.addresses() {
-            match self.pool.connection(&address).await {
-                Ok(connection) => return Ok(connection),
-                // Do not send rejected credentials to further brokers.
-                Err(denied @ CallError::Denied(_)) => return Err(denied),
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
+    /// Returns a connection on which one of these brokers has just responded.
+    async fn responsive_connection(
+        &self,
+        addresses: Vec<String>,
+    ) -> Result<Arc<Connection>, Failure> {
+        let probe = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let answered = first_response(&self.pool, addresses, &probe).await;
+        answered.map(|(connection, _)| connection).map_err(|error| self.failure(error))
     }
 
+    /// Returns the bootstrap addresses and then those from metadata, but the last responsive one
+    /// first.
     fn addresses(&self) -> Vec<String> {
         let given = self
             .bootstrap
@@ -297,11 +351,13 @@ impl Cluster {
             .map(str::trim)
             .filter(|address| !address.is_empty());
         let mut addresses: Vec<String> = given.map(str::to_owned).collect();
-        for announced in self.known.lock().brokers.values() {
+        let known = self.known.lock();
+        for announced in known.brokers.values() {
             if !addresses.contains(announced) {
                 addresses.push(announced.clone());
             }
         }
+        addresses.sort_by_key(|address| known.responsive.as_ref() != Some(address));
         addresses
     }
 
@@ -333,18 +389,36 @@ impl MetadataCache {
         })
     }
 
-    fn controller_address(&self) -> Option<String> {
-        self.brokers.get(&self.controller?).cloned()
+    /// Returns the addresses of all brokers, the controller's first.
+    fn controller_first(&self) -> Vec<String> {
+        let mut brokers: Vec<(&i32, &String)> = self.brokers.iter().collect();
+        brokers.sort_by_key(|(id, _)| self.controller != Some(**id));
+        brokers.into_iter().map(|(_, address)| address.clone()).collect()
+    }
+
+    /// Returns true if the caller should fetch the list of brokers for all waiting requests.
+    fn claim_removal_check(&mut self, now: Instant) -> bool {
+        let has_one_broker = self.brokers.len() == 1 && self.removed.is_empty();
+        let is_recent = self.removal_checked_at.is_some_and(|at| now < at + REMOVAL_CHECK_INTERVAL);
+        if has_one_broker || is_recent {
+            return false;
+        }
+        self.removal_checked_at = Some(now);
+        true
     }
 
     fn update(&mut self, answer: &MetadataResponse) {
         self.response_count += 1;
         let response_number = self.response_count;
+        self.removed.extend(std::mem::take(&mut self.brokers).into_values());
         self.brokers = answer
             .brokers
             .iter()
             .map(|broker| (broker.node_id, address(&broker.host, broker.port)))
             .collect();
+        for listed in self.brokers.values() {
+            self.removed.remove(listed);
+        }
         self.controller = Some(answer.controller_id);
         for topic in &answer.topics {
             let Some(name) = &topic.name else { continue };
@@ -436,6 +510,7 @@ mod tests {
             max_frame: 1 << 20,
             lease: None,
             brokers: crate::BrokerFilter::default(),
+            quota: crate::network::quota::Quota::default(),
         };
         Cluster::new("one:9092, three:9092".into(), limits, Duration::from_secs(1))
     }
@@ -457,7 +532,25 @@ mod tests {
         let cluster = cluster();
         cluster.known.lock().update(&answer(1));
         assert_eq!(cluster.addresses(), ["one:9092", "three:9092", "[::1]:9092"]);
-        assert_eq!(cluster.known.lock().controller_address().unwrap(), "[::1]:9092");
+        assert_eq!(cluster.known.lock().controller_first(), ["[::1]:9092", "one:9092"]);
+
+        cluster.known.lock().responsive = Some("three:9092".to_owned());
+        assert_eq!(cluster.addresses(), ["three:9092", "one:9092", "[::1]:9092"]);
+    }
+
+    #[test]
+    fn broker_counts_as_removed_only_while_the_metadata_omits_it() {
+        let mut cache = MetadataCache::default();
+        let mut without_first = answer(2);
+        without_first.brokers.remove(0);
+        cache.update(&without_first);
+        assert!(cache.removed.is_empty(), "it was never listed");
+
+        cache.update(&answer(1));
+        cache.update(&without_first);
+        assert_eq!(cache.removed, HashSet::from(["one:9092".to_owned()]));
+        cache.update(&answer(1));
+        assert!(cache.removed.is_empty());
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use highwater_protocol::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Message, Reader, Request,
     ResponseHeader, frame,
@@ -15,16 +16,21 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 use super::broker_filter::BrokerFilter;
 use super::counters::{self, OpenConnection};
 use super::lease::{Lease, Leased};
+use super::quota::Quota;
 use super::{sasl, tls};
 use crate::security::{Sasl, Security};
 
 /// Maximum number of in-flight requests per connection.
 const IN_FLIGHT: usize = 64;
+
+/// Time after which an unused connection is closed. Azure Event Hubs and load balancers drop idle
+/// connections without notice, from 240 s on, and the next request would wait for its whole timeout.
+const MAX_IDLE: Duration = Duration::from_secs(180);
 
 /// Maximum initial size of a response buffer, in bytes. For larger responses, the buffer grows only
 /// as data arrives.
@@ -46,6 +52,8 @@ pub(crate) struct Limits {
     /// If set, the connection sends requests only while this lease on a group assignment is valid.
     pub(crate) lease: Option<Lease>,
     pub(crate) brokers: BrokerFilter,
+    /// The throttle time of all connections that share these limits.
+    pub(crate) quota: Quota,
 }
 
 /// The reason that a request has no usable response.
@@ -86,6 +94,26 @@ struct PendingRequest {
     answer: oneshot::Sender<Bytes>,
 }
 
+/// The state that a connection shares with the task that reads its socket.
+#[derive(Debug, Default)]
+struct Liveness {
+    /// The error that closed the connection, if a specific one is known.
+    ended: OnceLock<CallError>,
+    /// The time by which the broker must respond. It remains if the caller stops waiting.
+    response_due: Mutex<Option<Instant>>,
+}
+
+/// Closes a connection when dropped, unless it was emptied.
+struct CloseGuard<'a>(Option<&'a AbortHandle>);
+
+impl Drop for CloseGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(task) = self.0 {
+            task.abort();
+        }
+    }
+}
+
 /// An open connection. Dropping it closes it.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -102,8 +130,11 @@ pub(crate) struct Connection {
     /// Keeps other requests off the connection during reauthentication, which takes the write lock.
     /// Enqueuing a request takes the read lock.
     line: RwLock<()>,
-    /// The error that closed the connection, if a specific one is known.
-    ended: Arc<OnceLock<CallError>>,
+    liveness: Arc<Liveness>,
+    /// The throttle time of this connection.
+    quota: Quota,
+    /// See [`Limits::quota`].
+    shared_quota: Quota,
 }
 
 impl Drop for Connection {
@@ -149,8 +180,8 @@ impl Connection {
     ) -> Self {
         let (outgoing, queue) = mpsc::channel(IN_FLIGHT);
         let address = Arc::<str>::from(address);
-        let ended = Arc::default();
-        let task = run(io, queue, limits.max_frame, Arc::clone(&address), Arc::clone(&ended));
+        let liveness = Arc::default();
+        let task = run(io, queue, limits.max_frame, Arc::clone(&address), Arc::clone(&liveness));
         Self {
             address,
             outgoing,
@@ -161,14 +192,18 @@ impl Connection {
             sasl: None,
             renew_at: Mutex::default(),
             line: RwLock::default(),
-            ended,
+            liveness,
+            quota: Quota::default(),
+            shared_quota: limits.quota.clone(),
         }
     }
 
     /// Authenticates, if SASL is configured.
     async fn log_in(&self) -> Result<(), CallError> {
         let Some(sasl) = &self.sasl else { return Ok(()) };
-        let lifetime = sasl::log_in(self, sasl).await?;
+        // Boxed, because the future of every request contains that of a login.
+        let login: BoxFuture<'_, _> = Box::pin(sasl::log_in(self, sasl));
+        let lifetime = login.await?;
         let renewed = |lifetime: Duration| lifetime.mul_f64(rand::random_range(REAUTH_FRACTION));
         *self.renew_at.lock() = lifetime.map(|lifetime| Instant::now() + renewed(lifetime));
         Ok(())
@@ -189,12 +224,28 @@ impl Connection {
             return Ok(());
         }
         tracing::debug!(address = %self.address, "reauthenticating");
-        self.log_in().await.inspect_err(|_| self.task.abort())
+        // The connection is unusable after a login that failed or was abandoned halfway.
+        let mut guard = CloseGuard(Some(&self.task));
+        self.log_in().await?;
+        guard.0.take();
+        Ok(())
     }
 
-    /// Returns true if the connection is closed.
+    /// Returns the broker's address.
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Closes the connection, which fails all its requests. Returns the error for the caller's own.
+    pub(super) fn close(&self, why: &str) -> CallError {
+        self.task.abort();
+        self.lost(why)
+    }
+
+    /// Returns true if the connection is closed, or if a response is overdue.
     pub(crate) fn is_closed(&self) -> bool {
-        self.outgoing.is_closed()
+        let response_due = *self.liveness.response_due.lock();
+        self.outgoing.is_closed() || response_due.is_some_and(|due| due < Instant::now())
     }
 
     /// Returns the highest version of request `R` that both sides support.
@@ -219,6 +270,9 @@ impl Connection {
         request: &R,
         time_limit: Duration,
     ) -> Result<R::Response, CallError> {
+        if let Some(until) = self.quota.throttled_until() {
+            sleep_until(until).await;
+        }
         self.renew().await?;
         let version = self.version::<R>()?;
         let answer = self.exchange(request, version, time_limit, ConnectionUse::Shared).await?;
@@ -240,13 +294,17 @@ impl Connection {
     /// Enqueues a request without waiting, so that requests are sent in call order. Returns a
     /// future for the response.
     ///
-    /// Returns `None` if the queue is full, or if the connection must reauthenticate first.
+    /// Returns `None` if the queue is full, or if the connection is throttled or must
+    /// reauthenticate first.
     pub(crate) fn begin<R: Request>(
         self: &Arc<Self>,
         request: &R,
     ) -> Result<Option<impl Future<Output = Result<R::Response, CallError>> + use<R>>, CallError>
     {
         let version = self.version::<R>()?;
+        if self.quota.throttled_until().is_some() {
+            return Ok(None);
+        }
         if self.needs_reauthentication() {
             let connection = Arc::clone(self);
             tokio::spawn(async move { connection.renew().await });
@@ -266,8 +324,9 @@ impl Connection {
         let connection = Arc::clone(self);
         Ok(Some(async move {
             let time_limit = connection.request_timeout;
-            let answer = timeout(time_limit, async { response.await.ok() }).await;
-            let answer = connection.response_or_error::<R>(answer.ok(), time_limit)?;
+            let start = Instant::now().into();
+            let answer = connection.quota.within(start, time_limit, response).await;
+            let answer = connection.response_or_error::<R>(answer.map(Result::ok), time_limit)?;
             connection.read::<R>(answer, version)
         }))
     }
@@ -275,9 +334,16 @@ impl Connection {
     /// Decodes a response. Trailing bytes are ignored, as in Kafka's clients, because some brokers
     /// send them.
     fn read<R: Request>(&self, mut answer: Bytes, version: i16) -> Result<R::Response, CallError> {
-        ResponseHeader::decode(&mut answer, R::KEY, version)
+        let response = ResponseHeader::decode(&mut answer, R::KEY, version)
             .and_then(|_| R::Response::decode(&mut Reader::new(answer), version))
-            .map_err(|error| self.malformed::<R>(&error))
+            .map_err(|error| self.malformed::<R>(&error))?;
+
+        if let Ok(millis @ 1..) = u64::try_from(R::throttle_time_ms(&response)) {
+            tracing::debug!(address = %self.address, millis, "throttled by a quota");
+            self.quota.throttle(Duration::from_millis(millis));
+            self.shared_quota.throttle(Duration::from_millis(millis));
+        }
+        Ok(response)
     }
 
     /// Encodes a request and returns it with the receiver for its response.
@@ -303,16 +369,19 @@ impl Connection {
         line: ConnectionUse,
     ) -> Result<Bytes, CallError> {
         let (outgoing, response) = self.encode_call(request, version);
+        let start = Instant::now();
         let exchange = async {
             let shared = match line {
                 ConnectionUse::Shared => Some(self.line.read().await),
                 ConnectionUse::Alone => None,
             };
+            self.liveness.response_due.lock().get_or_insert(start + time_limit);
             self.outgoing.send(outgoing).await.ok()?;
             drop(shared);
             response.await.ok()
         };
-        self.response_or_error::<R>(timeout(time_limit, exchange).await.ok(), time_limit)
+        let answer = self.quota.within(start.into(), time_limit, exchange).await;
+        self.response_or_error::<R>(answer, time_limit)
     }
 
     /// Returns the response bytes, or the error for a missing response. `answer` is `None` after a
@@ -329,10 +398,9 @@ impl Connection {
             }
             None => {
                 // Responses arrive in order, so all later requests would time out too.
-                self.task.abort();
                 counters::unanswered();
                 let waited = time_limit.as_millis();
-                Err(self.lost(&format!("no response to {:?} within {waited} ms", R::KEY)))
+                Err(self.close(&format!("no response to {:?} within {waited} ms", R::KEY)))
             }
         }
     }
@@ -380,7 +448,7 @@ impl Connection {
 
     /// Returns the error that closed the connection, or a `Lost` error with the text `otherwise`.
     fn close_error(&self, otherwise: &str) -> CallError {
-        self.ended.get().cloned().unwrap_or_else(|| self.lost(otherwise))
+        self.liveness.ended.get().cloned().unwrap_or_else(|| self.lost(otherwise))
     }
 
     pub(super) fn lost(&self, detail: &str) -> CallError {
@@ -435,7 +503,7 @@ async fn run(
     mut queue: mpsc::Receiver<Outgoing>,
     max_frame: usize,
     address: Arc<str>,
-    close_cause: Arc<OnceLock<CallError>>,
+    liveness: Arc<Liveness>,
 ) {
     let _open = OpenConnection::count();
     let (read, write) = tokio::io::split(io);
@@ -443,13 +511,13 @@ async fn run(
     let (pending, mut waiting) = mpsc::channel(IN_FLIGHT);
     let ended = tokio::select! {
         ended = write_requests(write, &mut queue, &pending) => ended,
-        ended = read_answers(read, &mut waiting, max_frame) => ended,
+        ended = read_answers(read, &mut waiting, max_frame, &liveness) => ended,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "connection closed");
         if let denied @ CallError::Denied(_) = tls::failure(&address, &error) {
             // A connection ends only once, so the cell is empty.
-            let _ = close_cause.set(denied);
+            let _ = liveness.ended.set(denied);
         }
     }
 }
@@ -459,7 +527,13 @@ async fn write_requests(
     queue: &mut mpsc::Receiver<Outgoing>,
     waiting: &mpsc::Sender<PendingRequest>,
 ) -> std::io::Result<()> {
-    while let Some(Outgoing { frame, pending }) = queue.recv().await {
+    loop {
+        let Outgoing { frame, pending } = match timeout(MAX_IDLE, queue.recv()).await {
+            Ok(Some(outgoing)) => outgoing,
+            // A request such as JoinGroup can be pending for longer.
+            Err(_) if waiting.capacity() < waiting.max_capacity() => continue,
+            Ok(None) | Err(_) => break,
+        };
         if waiting.send(pending).await.is_err() {
             break;
         }
@@ -473,10 +547,12 @@ async fn read_answers(
     read: impl AsyncRead + Unpin,
     waiting: &mut mpsc::Receiver<PendingRequest>,
     max_frame: usize,
+    liveness: &Liveness,
 ) -> std::io::Result<()> {
     let mut read = BufReader::new(read);
     loop {
         let answer = read_frame(&mut read, max_frame).await?;
+        *liveness.response_due.lock() = None;
         let pending = waiting
             .try_recv()
             .map_err(|_| protocol_error("received a response with no request pending"))?;
@@ -513,4 +589,40 @@ async fn read_frame(
 
 fn protocol_error(what: &str) -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::InvalidData, what.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{DuplexStream, duplex};
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Returns a connection, and the broker's end of it.
+    fn silent_connection() -> (Connection, DuplexStream) {
+        let limits = Limits {
+            connect: Duration::from_secs(1),
+            request: Duration::from_secs(1),
+            max_frame: 1 << 20,
+            lease: None,
+            brokers: BrokerFilter::default(),
+            quota: Quota::default(),
+        };
+        let (io, broker) = duplex(1 << 10);
+        (Connection::over(io, "one:9092", &limits), broker)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_connection_is_closed_unless_a_request_is_pending() {
+        let (idle, _idle_broker) = silent_connection();
+        let (waiting, _waiting_broker) = silent_connection();
+        let (request, _response) = waiting.encode_call(&ApiVersionsRequest::default(), 0);
+        assert!(waiting.outgoing.send(request).await.is_ok());
+
+        sleep(MAX_IDLE / 2).await;
+        assert!(!idle.is_closed());
+        sleep(MAX_IDLE).await;
+        assert!(idle.is_closed());
+        assert!(!waiting.is_closed());
+    }
 }

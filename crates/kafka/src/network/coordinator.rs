@@ -59,7 +59,8 @@ impl Coordinator {
         time_limit: Duration,
     ) -> Result<R::Response, Failure> {
         let connection = self.connection().await?;
-        match connection.call_within(request, time_limit).await {
+        let answer = connection.call_within(request, time_limit);
+        match self.cluster.unless_removed(&connection, answer).await {
             Ok(answer) => Ok(answer),
             Err(error) => {
                 if matches!(error, CallError::Lost(_)) {

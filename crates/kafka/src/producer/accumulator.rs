@@ -21,6 +21,7 @@ use super::shared_state::{RecordClass, SharedState, State};
 use super::transaction_coordinator::TransactionCoordinator;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::Limits;
+use crate::network::quota::Quota;
 use crate::{Acknowledgement, BrokerFilter, KafkaError, OutgoingRecord, WriterSettings};
 
 /// Maximum time that a blocked writer waits before it checks the state again.
@@ -57,6 +58,7 @@ pub(super) fn cluster(settings: &WriterSettings, brokers: BrokerFilter) -> Arc<C
         max_frame: MAX_RESPONSE_BYTES,
         lease: settings.lease.clone(),
         brokers,
+        quota: Quota::default(),
     };
     Arc::new(Cluster::new(settings.bootstrap.clone(), limits, settings.delivery_timeout))
 }
@@ -96,7 +98,7 @@ impl Accumulator {
     /// timeout or the group lease has expired.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.shared.state();
-        state.expire(Instant::now(), self.delivery_timeout);
+        state.expire(Instant::now(), self.cluster.limits.quota.extend(self.delivery_timeout));
         state
     }
 
@@ -158,7 +160,7 @@ impl Accumulator {
         state.check()?;
         let entered = state.enter(class, record, partition, now);
         if entered.is_none() {
-            state.expire(now, self.delivery_timeout);
+            state.expire(now, self.cluster.limits.quota.extend(self.delivery_timeout));
         }
         drop(state);
         // Wake the sender if the limits are reached, or if the record needs its attention.

@@ -158,7 +158,7 @@ impl Sender {
         let mut wake = now + Duration::from_secs(1);
         let queues = {
             let mut state = shared.state();
-            state.expire(now, self.delivery_timeout);
+            state.expire(now, self.cluster.limits.quota.extend(self.delivery_timeout));
             state.check().ok()?;
             // Records of a transaction wait for its commit anyway.
             if self.transactions.is_none() {
@@ -236,8 +236,11 @@ impl Sender {
     ) -> bool {
         match connection.begin(request) {
             Ok(Some(answer)) => {
+                let cluster = Arc::clone(&self.cluster);
+                let connection = Arc::clone(connection);
                 self.events.spawn(async move {
-                    SenderEvent::Answered { queue, sequence, answer: answer.await }
+                    let answer = cluster.unless_removed(&connection, answer).await;
+                    SenderEvent::Answered { queue, sequence, answer }
                 });
             }
             Ok(None) => {

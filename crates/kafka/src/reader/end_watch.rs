@@ -317,8 +317,10 @@ impl LongPoll {
             Some(connection) => connection,
             None => Connection::open(&self.address, limits, security).await?,
         };
-        let connection = self.connection.insert(connection);
-        connection.call_within(&request(partitions), MAX_POLL_WAIT + limits.request).await
+        let connection: &Connection = self.connection.insert(connection);
+        let poll = request(partitions);
+        let answer = connection.call_within(&poll, MAX_POLL_WAIT + limits.request);
+        cluster.unless_removed(connection, answer).await
     }
 
     /// Sends the watermarks in a fetch response to their watchers. For partitions with an error,

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::network::cluster::{Cluster, Failure, refused};
 use crate::network::connection::Limits;
+use crate::network::quota::Quota;
 use crate::{Bootstrap, BrokerFilter, KafkaError};
 use end_watch::Watches;
 
@@ -159,6 +160,7 @@ impl Reader {
             max_frame: frame::DEFAULT_MAX,
             lease: None,
             brokers,
+            quota: Quota::default(),
         };
         let cluster = Arc::new(Cluster::new(bootstrap.into(), limits, settings.retry_for));
         let watches = Arc::new(Watches::new(Arc::clone(&cluster)));

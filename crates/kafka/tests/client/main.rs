@@ -15,6 +15,7 @@ mod embedded;
 mod fake;
 mod fetching;
 mod grouping;
+mod hanging;
 mod proxy;
 mod securing;
 mod server;
