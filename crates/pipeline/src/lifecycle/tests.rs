@@ -478,6 +478,30 @@ fn only_a_setting_that_the_file_had_is_removed_and_a_lifted_mask_needs_consent()
 }
 
 #[test]
+fn only_a_new_oracle_source_of_consumers_reads_an_undecodable_table_again() {
+    const MODE: &str = "cdc.table.change.handling.mode";
+    let kinds = kinds();
+    let mode_after = |server: &Fake, settings: &str, destinations: &str| {
+        let file = format!(
+            "name: shop\nsource: {{url: 'oracle://u@h/d', tables: [HR.A], settings: {{{settings}}}}}\n\
+             {destinations}"
+        );
+        let (_, next) = server.plan(&kinds, &file).unwrap();
+        (next.connectors[0].config.get(MODE).cloned().unwrap_or_default(), next)
+    };
+
+    let stream = "destinations: {app: {stream: {}}}";
+    let empty = Fake::default();
+    assert_eq!(mode_after(&empty, "", stream).0, "snapshot");
+    assert_eq!(mode_after(&empty, &format!("{MODE}: fail"), stream).0, "fail");
+    assert_eq!(mode_after(&empty, "cdc.snapshot.mode: on_signal", stream).0, "");
+
+    let (mode, stored) = mode_after(&empty, "", "");
+    assert_eq!(mode, "");
+    assert_eq!(mode_after(&stored, "", stream).0, "");
+}
+
+#[test]
 fn an_exclusion_cannot_move_to_the_source_in_one_change() {
     let kinds = kinds();
     let file = |source: &str, copy: &str| {

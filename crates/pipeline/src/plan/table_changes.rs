@@ -1,10 +1,13 @@
-//! Lets a new pipeline with a copy follow migrations, if its source would otherwise stop at them.
+//! Lets a new pipeline follow migrations, if its source would otherwise stop at them.
 
 use highwater_connector::UrlForm;
-use highwater_control::kind::Draft;
+use highwater_control::kind::{Draft, Settings};
 use highwater_control::operator::Operator;
 use highwater_verify::Engine;
-use serde_json::Value;
+use serde_json::{Map, Value};
+
+use crate::model::pipeline::Kind;
+use crate::source::plan::writes_trail;
 
 /// The key under which most sources read a changed table again by default. A source that has its
 /// own name for it stops by default.
@@ -30,13 +33,10 @@ pub(crate) fn setting(
 ) -> Option<(String, Value)> {
     let key = form.key(MODE);
     let config = draft.source_config.as_object()?;
-    // An operator who has turned snapshots off does not get one by default (rule R7).
-    let omits_snapshots =
-        config.iter().any(|(key, mode)| key.ends_with(".snapshot.mode") && mode != "initial");
     // A command leaves a source alone that it shares with other destinations (rule U8).
     let may_change_source =
         draft.stored_source.is_none() || draft.options.is_from_file && draft.stored_sink.is_none();
-    if key == MODE || !may_change_source || config.contains_key(key) || omits_snapshots {
+    if key == MODE || !may_change_source || config.contains_key(key) || omits_snapshots(config) {
         return None;
     }
     operator.detail(&format!(
@@ -44,4 +44,27 @@ pub(crate) fn setting(
          record for them. To stop instead, set {key}=fail."
     ));
     Some((key.to_owned(), "snapshot".into()))
+}
+
+/// Returns the default of a file's new source with the `given` settings, if all its `destinations`
+/// are webhooks and streams. They report a gap, which another sink may ignore. A copy gets [`setting`].
+pub(crate) fn default_for_consumers(
+    form: &dyn UrlForm,
+    given: &Settings,
+    destinations: &[Kind],
+) -> Option<(String, String)> {
+    let key = form.key(MODE);
+    let config: Map<String, Value> =
+        given.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();
+    let all_report_gaps = !destinations.is_empty()
+        && destinations.iter().all(|kind| matches!(kind, Kind::Webhook | Kind::Stream));
+
+    let is_wanted =
+        key != MODE && all_report_gaps && writes_trail(&config) && !omits_snapshots(&config);
+    is_wanted.then(|| (key.to_owned(), "snapshot".to_owned()))
+}
+
+/// Returns true if the operator has turned snapshots off, and so gets none by default (rule R7).
+fn omits_snapshots(config: &Map<String, Value>) -> bool {
+    config.iter().any(|(key, mode)| key.ends_with(".snapshot.mode") && mode != "initial")
 }

@@ -20,6 +20,7 @@ use serde_json::{Map, Value, json};
 use super::defaults::{TrailReader, of_new_source};
 use super::shape::settings::STREAM_MASK_KEY;
 use super::shape::source_columns::unlisted_patterns;
+use super::table_changes::default_for_consumers;
 use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, moved_keys, password_reference, resolve_url,
 };
@@ -153,6 +154,10 @@ impl<'a> Wanted<'a> {
             engine,
             &Vec::from_iter(readers),
         ));
+        if let Some(form) = form {
+            let kinds = Vec::from_iter(destinations.iter().map(|it| it.kind));
+            source.defaults.extend(default_for_consumers(form, &source.keys, &kinds));
+        }
         Ok(Self { spec, source, spelling: reader.spelling, destinations })
     }
 }

@@ -17,7 +17,7 @@ UNSUPPORTED_OPERATION = 255
 
 
 class HistoryTest(unittest.TestCase):
-    """Captures the table T. A copy reads a table again where needed; a stream reports the table as stale, or stops."""
+    """Captures the table T. A copy reads a table again where needed; the mode `fail` reports it as stale, or stops."""
 
     def setUp(self):
         self.pipeline = self.enterContext(replication("oracle", "postgres"))
@@ -63,8 +63,9 @@ class HistoryTest(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.await_copy(*rows)
 
-    def start_stream(self, **source):
-        done = self.apply({"app": {"stream": {}}}, **source)
+    def start_stream(self, settings=None, **source):
+        settings = {"cdc.table.change.handling.mode": "fail", **(settings or {})}
+        done = self.apply({"app": {"stream": {}}}, settings=settings, **source)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.await_record("snapshot_end")
 
