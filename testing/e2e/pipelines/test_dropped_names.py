@@ -47,6 +47,26 @@ class DroppedNames(ShopTest):
         self.expect("customers", "1|Ada|new")
         self.assertNotIn("CARD-1", self.highwater("topic", "read", "shop"))
 
+    def test_an_excluded_table_of_the_source(self):
+        self.serve()
+        self.write(self.copy(), exclude_tables=["salaries"])
+        self.apply()
+        self.expect("customers", "1|Ada")
+
+        self.write(self.copy())
+        self.assertRegex(self.apply(code=3), r"! reveal .*salaries")
+        self.highwater("connector", "stop", "shop")
+        self.sql("UPDATE salaries SET amount = 'SALARY-2'; DROP TABLE salaries")
+        self.assertRegex(self.apply(code=3), r"! reveal .*salaries")
+
+        self.highwater("connector", "resume", "shop")
+        printed = self.apply()
+        self.assertIn("Remove the dropped public.salaries", printed)
+        self.assertNotRegex(printed, r"(?m)^\s*(! \w+|read) ")
+        self.sql("UPDATE customers SET name = 'Grace'")
+        self.expect("customers", "1|Grace")
+        self.assertNotIn("SALARY", self.highwater("topic", "read", "shop"))
+
     def test_a_source_that_can_be_moved_back_keeps_the_names(self):
         source = Database()
         self.addCleanup(source.stop)

@@ -502,6 +502,19 @@ fn only_a_new_oracle_source_of_consumers_reads_an_undecodable_table_again() {
 }
 
 #[test]
+fn a_source_reveals_a_dropped_table_unless_it_has_passed_the_drop() {
+    let kinds = kinds();
+    let file = "name: shop\nsource: {url: 'postgres://u@h/d', exclude_tables: [a]}";
+    let (_, mut server) = Fake::default().plan(&kinds, file).unwrap();
+    let excluded = server.connectors[0].config.get_mut("table.exclude.list").unwrap();
+    excluded.push_str(r",public\.gone");
+
+    let (effects, _) = server.plan(&kinds, file).unwrap();
+    let revealing = effects.steps.iter().find(|step| step.effect == Effect::Reveal).unwrap();
+    assert_eq!(revealing.names, ["public.gone"]);
+}
+
+#[test]
 fn an_exclusion_cannot_move_to_the_source_in_one_change() {
     let kinds = kinds();
     let file = |source: &str, copy: &str| {

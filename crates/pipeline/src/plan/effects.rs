@@ -20,7 +20,7 @@ use serde_json::json;
 use super::changes::{Change, Changes, DestinationChange};
 use super::defaults::has_kafka_events;
 use super::events;
-use super::names::{Catalog, Column, compiled};
+use super::names::{Catalog, Column, absent_entries, compiled};
 use super::removal::removal;
 use super::shape::effects::ShapeDifference;
 use super::shape::source_columns::{is_covered, revealed_names};
@@ -279,11 +279,14 @@ impl EffectPlanner<'_> {
         });
 
         let moves = match self.catalog {
-            Some(catalog) => TableMoves::of_tables(
-                &before,
-                [&self.captured_before, &self.captured_after],
-                &catalog.tables,
-            ),
+            Some(Catalog { tables, .. }) => {
+                let captured = [&self.captured_before, &self.captured_after];
+                let mut moves = TableMoves::of_tables(&before, captured, tables);
+                // A source that has not passed a table's drop would send its last changes.
+                let lifted = missing_from(&after.exclude_tables, &before.exclude_tables);
+                moves.revealed.extend(names_of(&absent_entries(&lifted, tables)));
+                moves
+            }
             None => TableMoves::of_entries(&before, &after),
         };
         // The source reads a table that joins by itself.
@@ -619,12 +622,7 @@ impl EffectPlanner<'_> {
         }
 
         // An entry that matches no table can still stand for one that was renamed.
-        let names: Vec<_> = all.iter().map(|table| table.name.to_string()).collect();
-        let vanished = |entries: Vec<String>| -> Vec<String> {
-            let matches =
-                |entry: &String| compiled(std::slice::from_ref(entry)).unmatched(&names).is_empty();
-            names_of(&entries.into_iter().filter(|entry| !matches(entry)).collect::<Vec<_>>())
-        };
+        let vanished = |entries: Vec<String>| names_of(&absent_entries(&entries, all));
         let lifted = missing_from(&after.exclude_tables, &before.exclude_tables);
         // A lifted exclusion that does match a table can stand for a renamed one too. A copy reports such
         // a table itself, but a webhook does not, so for a webhook every lifted exclusion counts.

@@ -44,6 +44,15 @@ pub(crate) fn compiled(list: &[String]) -> Patterns {
     Patterns::new(list, false).unwrap_or_default()
 }
 
+/// Returns the entries of a list of tables that match none of `tables`.
+pub(crate) fn absent_entries(entries: &[String], tables: &[Listed]) -> Vec<String> {
+    let names: Vec<_> = tables.iter().map(|table| table.name.to_string()).collect();
+    let absent = entries
+        .iter()
+        .filter(|entry| !compiled(std::slice::from_ref(*entry)).unmatched(&names).is_empty());
+    absent.cloned().collect()
+}
+
 /// Fails at the first name that selects nothing.
 pub(crate) fn confirm(
     wanted: &Wanted<'_>,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan, PlanState};
 use highwater_control::connector::PASSWORD;
+use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::selection::internal::versions;
+use highwater_verify::Listed;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Result, captured_columns, store_lists};
@@ -13,9 +15,11 @@ use crate::file::PipelineSpec;
 use crate::lifecycle::apply::{apply_spec, plan_spec};
 use crate::model::Context;
 use crate::model::pipeline::{ObservedPipelines, Pipeline};
+use crate::observe::checks::Checks;
 use crate::plan::changes::Changes;
 use crate::plan::exclusions::dropped::{DroppedNames, Removal};
 use crate::plan::exclusions::with_patches;
+use crate::plan::names::absent_entries;
 use crate::plan::url_references::USER;
 use crate::plan::wanted::Wanted;
 use crate::source::replica_identity::may_lack_identity;
@@ -57,6 +61,13 @@ impl DroppedNames {
         let existing = Box::pin(captured_columns(context, spec, pipeline)).await?;
         for removal in &mut removals {
             removal.retain_absent(&existing);
+            // The captured columns say nothing about a table that the source leaves out.
+            if removal.is_of_source() && !removal.entries.exclude_tables.is_empty() {
+                let checks = Checks { context, wanted: &wanted, pipeline };
+                let tables = Box::pin(all_tables(&checks)).await;
+                let entries = &mut removal.entries.exclude_tables;
+                *entries = tables.map(|all| absent_entries(entries, &all)).unwrap_or_default();
+            }
         }
         removals.retain(|removal| !removal.is_empty());
         if removals.is_empty() {
@@ -127,6 +138,15 @@ impl DroppedNames {
         }
         plan
     }
+}
+
+/// Lists the tables of the stored source's database. Returns `None` if it cannot be queried.
+async fn all_tables(checks: &Checks<'_>) -> Option<Vec<Listed>> {
+    let config = &checks.pipeline.source.as_ref()?.config;
+    let mut endpoint = checks.endpoint(config).ok()??;
+    let operator = checks.context.api.operator();
+    let mut database = endpoint.connect(operator, STATEMENT_TIMEOUT).await.ok()?;
+    database.tables().await.ok()
 }
 
 fn lacks_consent(request: &FileRequest, plan: &PipelinePlan) -> bool {

@@ -22,7 +22,7 @@ use crate::model::selection::{Lists, list_keys, missing_from, names_of};
 use crate::plan::changes::{Change, Changes};
 use crate::plan::effects::step;
 use crate::plan::names::compiled;
-use crate::source::plan::TABLES;
+use crate::source::plan::{EXCLUDED_TABLES, TABLES};
 
 /// With more dropped tables and columns than this in one copy, a removal needs consent.
 const MAX_DROPPED: usize = 2_000;
@@ -50,7 +50,6 @@ impl Removal {
         if let Some(mut source) = Self::of(name, &changes.source) {
             // A source does not describe the tables that it leaves out.
             source.entries.tables.clear();
-            source.entries.exclude_tables.clear();
             all.push(source);
         }
 
@@ -64,8 +63,10 @@ impl Removal {
         // Values that are read again can arrive under new ids, so only their names keep them hidden.
         if changes.form.is_none_or(|form| form.kind().can_reread_dropped_values()) {
             for removal in &mut all {
-                removal.entries.exclude_tables.clear();
                 removal.entries.columns.clear();
+                if !removal.is_of_source() {
+                    removal.entries.exclude_tables.clear();
+                }
             }
         }
 
@@ -91,7 +92,7 @@ impl Removal {
         self.entries == Lists::default()
     }
 
-    const fn is_of_source(&self) -> bool {
+    pub(crate) const fn is_of_source(&self) -> bool {
         self.destination.is_none()
     }
 
@@ -135,7 +136,10 @@ impl Removal {
         }
 
         if self.is_of_source() {
-            return drops.have_ended(&compiled(std::slice::from_ref(entry))).then_some(next);
+            // An excluded table has no description. It is absent, and the source has caught up since.
+            let has_ended =
+                key == EXCLUDED_TABLES || drops.have_ended(&compiled(std::slice::from_ref(entry)));
+            return has_ended.then_some(next);
         }
 
         let revealed = &withheld_by(config, versions)? - &withheld_by(&next, versions)?;
@@ -206,7 +210,7 @@ pub(super) mod tests {
     use highwater_connector::{Column, TableIdentity};
 
     use super::*;
-    use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES};
+    use crate::source::plan::EXCLUDED_COLUMNS;
 
     /// Describes the versions of table `s.NAME`. A column is `ID:NAME`, `-ID` is a dropped one, and
     /// `-` drops the table.
