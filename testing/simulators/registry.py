@@ -25,6 +25,11 @@ class Registry(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.schemas: list[str] = []
+        # The ids of the versions of each subject of Confluent's API.
+        self.subjects: dict[str, list[int]] = {}
+        # The value of the Authorization header that Confluent's subjects need, if any.
+        self.authorization: str | None = None
+        self.is_read_only = False
         # The global ids of the versions of each Apicurio artifact, by its path.
         self.artifacts: dict[str, list[int]] = {}
         self.references: dict[int, list[Any]] = {}
@@ -86,14 +91,32 @@ class Handler(BaseHTTPRequestHandler):
     server: Registry
 
     def do_POST(self) -> None:
-        """Registers a schema."""
+        """Registers a schema, or looks it up."""
         body = self.read_body()
-        if re.fullmatch(r"/subjects/[^/]+/versions", self.path):
-            self.answer(200, {"id": self.server.register(json.loads(body)["schema"])})
+        if subject := re.fullmatch(r"/subjects/([^/]+)(/versions)?", self.path):
+            self.use_subject(unquote(subject[1]), json.loads(body)["schema"], adds=bool(subject[2]))
         elif found := re.fullmatch(r"/apis/registry/v(.)/groups/([^/]+)/artifacts", urlsplit(self.path).path):
             self.create_artifact(found[1], unquote(found[2]), body)
         else:
             self.not_found()
+
+    def use_subject(self, subject: str, schema: str | None, adds: bool = False) -> None:
+        """Adds a schema to a subject, or sends its version. Without a schema, sends the latest version."""
+        registry = self.server
+        versions = registry.subjects.get(subject, [])
+        found = [number for number in versions if schema in (None, registry.schemas[number - 1])]
+        if registry.authorization not in (None, self.headers.get("Authorization")):
+            self.answer(401, {"error_code": 401, "message": "Unauthorized"})
+        elif adds and registry.is_read_only:
+            self.answer(403, {"error_code": 40301, "message": "the mock registry is read-only"})
+        elif found:
+            self.answer(200, {"id": found[-1], "schema": registry.schemas[found[-1] - 1]})
+        elif adds and schema:
+            number = registry.register(schema)
+            registry.subjects.setdefault(subject, []).append(number)
+            self.answer(200, {"id": number})
+        else:
+            self.answer(404, {"error_code": 40403 if versions else 40401, "message": f"not found in {subject}"})
 
     def create_artifact(self, api: str, group: str, body: str) -> None:
         """Registers a schema with Apicurio's API."""
@@ -112,6 +135,8 @@ class Handler(BaseHTTPRequestHandler):
         by_name = re.fullmatch(r"/apis/registry/v(.)/groups/([^/]+/artifacts/[^/]+)(?:/versions/([^/]+))?/?(\w*)", path)
         if confluent := re.fullmatch(r"/schemas/ids/(\d+)", path):
             self.send_schema(int(confluent[1]))
+        elif latest := re.fullmatch(r"/subjects/([^/]+)/versions/latest", path):
+            self.use_subject(latest[1], None)
         elif by_id:
             self.send_part(int(by_id[2]) - (CONTENT_IDS if by_id[1] == "content" else 0), by_id[3] or "content")
         elif by_name and (versions := self.server.artifacts.get(by_name[2])):

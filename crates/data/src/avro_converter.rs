@@ -9,10 +9,10 @@ use highwater_config::{Config, ConfigDef, ConfigKey, Importance, KeyType, Proble
 use highwater_net::Backoff;
 use parking_lot::Mutex;
 
-use crate::avro::AvroSchema;
+use crate::avro::{AvroSchema, continued};
 use crate::cache::Cache;
 use crate::error::DataError;
-use crate::registry::{Login, Registry, RequestPolicy, Server};
+use crate::registry::{Login, Registry, RequestPolicy, Server, SubjectAccess};
 use crate::role::Role;
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
@@ -174,6 +174,7 @@ pub struct AvroConverter {
     registry: Registry,
     role: Role,
     auto_register: bool,
+    continues_subjects: bool,
     keep_null: bool,
     /// A cache of registered schemas, keyed by topic and the Connect schema's memory address. Each
     /// entry keeps its Connect schema alive, so that the address cannot be reused.
@@ -181,11 +182,19 @@ pub struct AvroConverter {
     /// The schema last registered for each topic. This cache serves transforms that build a new but
     /// equal schema for every record.
     latest: Mutex<Cache<String, Registered>>,
-    /// A cache of schema ids, keyed by topic and Avro schema text. It serves transforms that build
-    /// a new schema for every record and alternate between several schemas.
-    ids: Mutex<Cache<(String, Arc<str>), u32>>,
+    /// A cache of the registry's schemas and their ids, keyed by topic and the wanted Avro schema's
+    /// text. It serves transforms that build a new schema for every record and alternate between
+    /// several schemas.
+    ids: Mutex<Cache<(String, Arc<str>), StoredSchema>>,
     /// A cache of the schemas for deserialization, keyed by registry id.
     by_id: Mutex<Cache<u32, AvroSchema>>,
+}
+
+/// A schema that the registry has.
+#[derive(Clone, Debug)]
+struct StoredSchema {
+    avro: AvroSchema,
+    id: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -217,12 +226,34 @@ impl AvroConverter {
             registry,
             role,
             auto_register: config.flag(AUTO_REGISTER),
+            continues_subjects: false,
             by_identity: Mutex::new(Cache::new(size)),
             keep_null: config.flag(KEEP_NULL),
             latest: Mutex::new(Cache::new(size)),
             ids: Mutex::new(Cache::new(size)),
             by_id: Mutex::new(Cache::new(size)),
         })
+    }
+
+    /// Makes the converter continue what a subject already has. It uses a version that can hold the
+    /// values, and otherwise registers a schema that is fitted to the latest version.
+    #[must_use]
+    pub const fn continuing_subjects(mut self) -> Self {
+        self.continues_subjects = true;
+        self
+    }
+
+    /// Tests the registry's URL and login by reading the subject of a topic.
+    ///
+    /// # Errors
+    /// Fails if no registry answers at the URL, or if it rejects the login.
+    pub async fn subject_access(&self, topic: &str) -> Result<SubjectAccess, DataError> {
+        self.registry.access_to(&self.subject(topic)).await
+    }
+
+    fn subject(&self, topic: &str) -> String {
+        let role = if self.role == Role::Key { "key" } else { "value" };
+        format!("{topic}-{role}")
     }
 
     pub(crate) const fn registry(&self) -> &Registry {
@@ -287,19 +318,63 @@ impl AvroConverter {
 
         let avro = AvroSchema::of(schema)?;
         let key = (topic.to_owned(), Arc::clone(avro.text()));
-        let cached = self.ids.lock().get(&key).copied();
-        let id = match cached {
-            Some(id) => id,
+        let subject = self.subject(topic);
+        let cached = self.ids.lock().get(&key).cloned();
+        let stored = match cached {
+            Some(stored) => stored,
+            None if self.continues_subjects => {
+                self.continue_subject(&subject, schema, avro).await?
+            }
             None => {
-                let role = if self.role == Role::Key { "key" } else { "value" };
-                let subject = format!("{topic}-{role}");
-                self.registry.id_of(&subject, avro.text(), self.auto_register).await?
+                let id = self.registry.id_of(&subject, avro.text(), self.auto_register).await?;
+                StoredSchema { avro, id }
             }
         };
-        self.ids.lock().put(key, id);
-        let registered = Registered { schema: schema.clone(), avro, id };
+        self.ids.lock().put(key, stored.clone());
+        let registered = Registered { schema: schema.clone(), avro: stored.avro, id: stored.id };
         self.latest.lock().put(topic.to_owned(), registered.clone());
         Ok(registered)
+    }
+
+    /// Returns the version of a subject with which the values of `schema` are written. `avro` is the
+    /// schema that a new subject gets.
+    async fn continue_subject(
+        &self,
+        subject: &str,
+        schema: &Schema,
+        mut avro: AvroSchema,
+    ) -> Result<StoredSchema, DataError> {
+        // The id is part of a key's bytes, so a schema that is in use comes before the latest one.
+        if let Some(id) = self.registry.find(subject, avro.text()).await? {
+            return Ok(StoredSchema { avro, id });
+        }
+
+        if let Some(version) = self.registry.latest(subject).await?
+            && let Ok(latest) = AvroSchema::parse(&version.schema)
+            && let Some(earlier) = latest.schema()
+        {
+            let fitted = continued(schema, earlier);
+            if fitted == *earlier {
+                return Ok(StoredSchema { avro: latest, id: version.id });
+            }
+
+            // Other key columns are a change that the subject's compatibility level must judge.
+            if self.role != Role::Key
+                && let Ok(fitted) = AvroSchema::of(&fitted)
+            {
+                avro = fitted;
+                if let Some(id) = self.registry.find(subject, avro.text()).await? {
+                    return Ok(StoredSchema { avro, id });
+                }
+            }
+        }
+
+        let id = if self.auto_register {
+            self.registry.add(subject, avro.text()).await?
+        } else {
+            self.registry.id_of(subject, avro.text(), false).await?
+        };
+        Ok(StoredSchema { avro, id })
     }
 
     /// Deserializes a value.

@@ -54,6 +54,7 @@ pub use json::{DecimalFormat, JsonConverter, JsonOptions};
 pub use logical::{DAY, Logical};
 pub use plain::{PLAIN_CONVERTERS, PlainConverter, SIMPLE_HEADER_CONVERTER};
 pub use primitive::Primitive;
+pub use registry::SubjectAccess;
 pub use role::Role;
 pub use schema::{Field, Fields, Schema, Type};
 pub use value::{Header, Map, SchemaAndValue, Struct, Value};

@@ -3,6 +3,7 @@
 //!
 //! Schema details that Avro cannot express are kept in extra attributes.
 
+mod continuation;
 mod decode;
 mod default;
 mod definition;
@@ -16,6 +17,7 @@ use crate::error::DataError;
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
 
+pub(crate) use continuation::continued;
 use node::Node;
 
 /// A parsed Avro schema, as a registry stores it under an id.

@@ -8,6 +8,7 @@ mod access;
 pub(crate) mod apicurio;
 mod exchange;
 mod server;
+mod subject;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::error::DataError;
 
 use exchange::Call;
 pub(crate) use server::{Login, Server};
+pub use subject::SubjectAccess;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const MAX_RESPONSE_BYTES: usize = 16 << 20;

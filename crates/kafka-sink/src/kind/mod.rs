@@ -1,9 +1,11 @@
 //! Kafka topics as the target of a pipeline.
 //!
-//! `target` has the steps of a plan, with `checks` of the cluster and `whole_rows` of the source.
+//! `target` has the steps of a plan, with `checks` of the cluster, `registry` of the schema registry
+//! and `whole_rows` of the source.
 //! `verifier` compares the tables with the topics that `replay` reads.
 
 mod checks;
+mod registry;
 mod replay;
 mod target;
 mod verifier;

@@ -22,13 +22,13 @@ use serde_json::{Map, Value};
 use super::checks::{ClusterCheck, PlannedTable};
 use super::verifier::TopicVerifier;
 use super::whole_rows::Omissions;
-use super::{CommandResult, command_error, read_settings, settings_of};
+use super::{CommandResult, command_error, read_settings, registry, settings_of};
 use crate::connector::CLASS;
 use crate::encode::NEEDS_ROW_FORMAT;
 use crate::settings::access::{Caller, URL_START, parse_brokers};
 use crate::settings::keys::{
-    CLIENT_KEYS, FORMAT, KEY_SCHEMAS, MODE, PARTITIONS, PASSWORD, REGISTRY_URL, REPLICATION,
-    SERVERS, TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
+    CLIENT_KEYS, FORMAT, KEY_SCHEMAS, MODE, PARTITIONS, PASSWORD, REGISTRY_LOGIN, REGISTRY_URL,
+    REPLICATION, SERVERS, TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
 };
 
 pub(super) struct KafkaTarget {
@@ -180,7 +180,12 @@ impl Target for KafkaTarget {
             return Ok(());
         }
 
+        let has_registry_login = !is_unknown(REGISTRY_LOGIN);
         let settings = read_settings(values, caller)?;
+        if has_registry_login {
+            registry::check(operator, &settings, &draft.trail).await.map_err(command_error)?;
+        }
+
         // An outbox's topics are known only from its events.
         if let Some(outbox) = &settings.outbox {
             let lists_tables = settings.selection.lists_tables();

@@ -29,6 +29,9 @@ pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// Kafka never compacts the active segment, and each start reads the whole state topic.
 const STATE_SEGMENT_BYTES: usize = 50 << 20;
 
+const PROBE_OPTIONS: [(&str, &str); 3] =
+    [("max.retries", "1"), ("http.connect.timeout.ms", "10000"), ("http.read.timeout.ms", "10000")];
+
 pub(crate) struct KafkaSinkSettings {
     pub(crate) connector: String,
     pub(crate) caller: Caller,
@@ -98,10 +101,14 @@ impl KafkaSinkSettings {
     /// Returns the converter of keys or values, or `None` for JSON.
     pub(crate) fn avro(&self, role: Role) -> Result<Option<AvroConverter>, Problem> {
         let Some(options) = &self.registry else { return Ok(None) };
-        AvroConverter::new(options, role).map(Some).map_err(|problems| {
-            let messages: Vec<_> = problems.into_iter().map(|it| it.message).collect();
-            Problem::new(REGISTRY_URL, messages.join("; "))
-        })
+        new_converter(options, role).map(Some)
+    }
+
+    /// Returns a converter that does not keep a plan waiting, or `None` without a registry.
+    pub(crate) fn registry_probe(&self) -> Result<Option<AvroConverter>, Problem> {
+        let Some(mut options) = self.registry.clone() else { return Ok(None) };
+        options.extend(PROBE_OPTIONS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        new_converter(&options, Role::Value).map(Some)
     }
 
     /// Returns the state topic. By default it has the prefix of the other topics, so that one grant
@@ -131,6 +138,13 @@ impl KafkaSinkSettings {
         }
         topic
     }
+}
+
+fn new_converter(options: &BTreeMap<String, String>, role: Role) -> Result<AvroConverter, Problem> {
+    AvroConverter::new(options, role).map(AvroConverter::continuing_subjects).map_err(|problems| {
+        let messages: Vec<_> = problems.into_iter().map(|it| it.message).collect();
+        Problem::new(REGISTRY_URL, messages.join("; "))
+    })
 }
 
 pub(crate) fn is_events(config: &Config) -> bool {
