@@ -48,8 +48,8 @@ impl Publisher {
 
         // The producer's sequence numbers are invalid in a recreated topic, so the task must restart.
         let written = self.topics.open.values().map(|open| &open.remote).chain([state_topic]);
-        let mut written = written.chain(self.outbox.topics.values().map(|remote| &**remote));
-        if let Some(lost) = written.find(|it| !exists(&it.name, &it.id)) {
+        let of_outbox = self.outbox.topics.values().map(|remote| &**remote);
+        if let Some(lost) = written.chain(of_outbox).find(|it| !exists(&it.name, &it.id)) {
             return Err(CODES
                 .interrupted(format!("topic {} was deleted, or is no longer visible", lost.name)));
         }

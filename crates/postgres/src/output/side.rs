@@ -73,7 +73,8 @@ impl Output {
             let trail = self.settings.prefix.as_str().into();
             TableSchema::new([&self.database, schema, table], trail, 0, Vec::new(), Key::None)
         });
-        let op = Op::<&[Cell<'_>]>::Ddl { statement: STATEMENT, is_inferred: true, change: None };
+        let op: Op<'_, &[Cell<'_>]> =
+            Op::Ddl { statement: STATEMENT, is_inferred: true, change: None };
         let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
 
         let mut records = Vec::with_capacity(1);
