@@ -69,30 +69,40 @@ pub(crate) fn of_pipeline_files(herder: &Herder) -> Vec<Finding> {
 /// Returns a finding if the offsets topic was lost and recreated. In that case every source starts
 /// from the beginning without any other warning.
 async fn of_offsets(herder: &Herder) -> Option<Finding> {
-    let are_restored = timeout(MOVES_TIMEOUT, Box::pin(are_offsets_restored(herder))).await;
-    if are_restored.unwrap_or(false) {
+    let sources = timeout(MOVES_TIMEOUT, Box::pin(restarted_sources(herder))).await;
+    let sources = sources.unwrap_or_else(|_| herder.shared.lost_offsets.clone());
+    if sources.is_empty() {
         return None;
     }
 
+    let (severity, reason, remedy) = if sources.iter().all(|name| has_caught_up(herder, name)) {
+        (
+            Severity::Note,
+            "the sources have started over and caught up, so some records were delivered twice",
+            "check the consumers that cannot handle duplicates",
+        )
+    } else {
+        (
+            Severity::Error,
+            "sources have started over: records that they had delivered are delivered again",
+            "for each source, run highwater connector stop NAME, then highwater offsets set NAME with the \
+             position to resume from, then highwater connector resume NAME; or let a database source catch up",
+        )
+    };
+
     let topic = &herder.config.offsets_topic;
-    let finding = Finding::new(
-        Severity::Error,
-        "OFFSETS_LOST",
-        format!(
-            "topic {topic} did not exist at startup and was recreated, although connectors existed"
-        ),
-        "sources have started over: records that they had delivered are delivered again",
-        "for each source, run highwater connector stop NAME, then highwater offsets set NAME with the \
-         position to resume from, then highwater connector resume NAME; or restore the topic and restart the \
-         server",
+    let what = format!(
+        "topic {topic} did not exist at startup and was recreated, although connectors existed"
     );
+    let finding = Finding::new(severity, "OFFSETS_LOST", what, reason, remedy);
     Some(finding.about(format!("topic {topic}")))
 }
 
-/// Returns true if each source that has lost its offsets was deleted, or was moved by a person. The
-/// history of moves was lost with the offsets, so each move in it is a later one.
-async fn are_offsets_restored(herder: &Herder) -> bool {
+/// Returns the sources that have lost their offsets, and that no person has moved since. The history
+/// of moves was lost with the offsets, so each move in it is a later one.
+async fn restarted_sources(herder: &Herder) -> Vec<String> {
     let existing = herder.names();
+    let mut sources = Vec::new();
     for name in &herder.shared.lost_offsets {
         let is_sink = herder.plan(name).is_ok_and(|plan| plan.sink().is_some());
         if is_sink || !existing.contains(name) {
@@ -101,10 +111,20 @@ async fn are_offsets_restored(herder: &Herder) -> bool {
 
         let moves = herder.shared.offsets.moves(name).await.unwrap_or_default();
         if moves.iter().all(|it| it.is_automatic) {
-            return false;
+            sources.push(name.clone());
         }
     }
-    true
+    sources
+}
+
+/// Returns true if a source has passed a barrier since its task began, on this server or another.
+fn has_caught_up(herder: &Herder, name: &str) -> bool {
+    let on_peers = herder.of_peers(|peer| {
+        let facts = peer.connectors.get(name)?.freshness.as_ref()?;
+        facts.get("delivered_until").cloned()
+    });
+    !on_peers.is_empty()
+        || herder.shared.freshness.lock().get(name).is_some_and(|it| it.delivered_until.is_some())
 }
 
 /// Reports the other workers of the group that this worker cannot reach.
