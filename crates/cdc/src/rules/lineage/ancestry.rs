@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::{Column, TableDescription};
+use highwater_connector::{Column, TableDescription, TableKey};
 
 use super::relatives::Originals;
 use super::{Lineage, LineageVersion, Names, VersionRelation};
@@ -167,6 +167,25 @@ impl Lineage {
         let newest = id.and_then(|id| self.newest(id)).map(|table| table.table.clone());
         let former = self.followed.of(id).into_iter().flatten().cloned();
         newest.into_iter().chain([name.to_owned()]).chain(former).collect()
+    }
+
+    /// Returns true if the table that `key` names had got another name by the log position `at`.
+    pub(crate) fn has_left_name(&self, key: &TableKey, at: &str) -> bool {
+        let Some(described) = self.description(key) else {
+            // Without a version, the key means the name's latest holder, or a new table once that is dropped.
+            let newest = self.holder(&key.table).and_then(|id| self.newest(id));
+            return newest.is_some_and(|it| it.table != key.table && !it.identity.is_dropped);
+        };
+
+        let id = &described.identity.id;
+        let versions = self.versions.values().map(|version| &*version.description);
+        let reached =
+            versions.filter(|it| it.identity.id == *id && it.from_position.as_str() <= at);
+        let in_force = reached.max_by_key(|it| it.identity.revision);
+        id.is_some()
+            && in_force.is_some_and(|it| {
+                it.table != key.table && it.identity.revision > described.identity.revision
+            })
     }
 
     /// Returns the id of the latest table with this name.

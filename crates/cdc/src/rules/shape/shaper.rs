@@ -9,8 +9,8 @@ use super::error::{ShapeError, ShapeRule};
 use super::record::{is_cascade_only, without_statements};
 use super::spec::DestinationShape;
 use super::table::TableShape;
-use crate::decode::ChangeEvent;
 use crate::decode::internal::JournalField;
+use crate::decode::{ChangeEvent, Operation};
 use crate::rules::{Aliases, Lineage};
 
 /// The result of shaping one record for a destination.
@@ -57,7 +57,20 @@ impl TrailShaper {
             return Ok(ShapedRecord { table: None, record: None });
         }
 
-        let table = self.table(lineage, event)?;
+        let mut table = self.table(lineage, event)?;
+        if let Some(target) = table.as_deref().and_then(TableShape::target_name)
+            && let Some(name) = vacated_name(lineage, event)
+        {
+            // `target` belongs to the table's new name, whose snapshot may have been sent already. The
+            // empty snapshot may only clear the name under which the earlier rows were sent.
+            let bare = TableDescription { table: name, ..TableDescription::default() };
+            let former = self.shape.bind_alone(&Lineage::default(), &bare, &[], &[])?;
+            if former.target_name() == Some(target) {
+                return Ok(ShapedRecord { table: None, record: None });
+            }
+            table = Some(Arc::new(former));
+        }
+
         let record = match &table {
             // These readers repeat no foreign key actions. They report them from the source's record.
             Some(table) => table.apply(record, event)?.filter(|shaped| !is_cascade_only(shaped)),
@@ -111,6 +124,17 @@ impl TrailShaper {
         }
         Ok(bound.entry(version).or_insert(bind(&description)?).clone())
     }
+}
+
+/// Returns the table name of a mark of the empty snapshot that a renamed table gets under its old name.
+fn vacated_name(lineage: &Lineage, event: &ChangeEvent<'_>) -> Option<String> {
+    if !matches!(event.operation, Operation::SnapshotBegin | Operation::SnapshotEnd) {
+        return None;
+    }
+
+    let table = event.qualified_table()?.to_owned();
+    let key = TableKey { table, version: event.hw.table_version.unwrap_or_default() };
+    lineage.has_left_name(&key, &event.hw.position).then_some(key.table)
 }
 
 impl TableShape {

@@ -426,3 +426,41 @@ fn types_are_stored_with_a_new_version_and_never_begin_one() {
     let described = DescribedTypes::of(&new).column(&new.columns[0]);
     assert_eq!((described.logical, described.length), (LogicalType::Text, Some(40)));
 }
+
+/// Returns the name under which a begin mark of `s.t` is sent. The table has been `s.u` since position 5.
+fn marked_table(rules: &Value, position: &str, version: u32) -> Value {
+    let mut renamed = table(2, &["1 id integer"]);
+    renamed.table = "s.u".into();
+    renamed.from_position = "5".into();
+    let mut lineage = Lineage::default();
+    lineage.add(Arc::new(table(1, &["1 id integer"])));
+    lineage.add(Arc::new(renamed));
+
+    let mut mark = record("snapshot_begin", &Value::Null, &Value::Null, "");
+    let hw = json!({"v": 1, "g": "07", "pos": position, "i": 0, "tv": version});
+    mark.headers = vec![("hw".into(), hw.to_string().into())];
+    let event = ChangeEvent::decode(0, None, mark.value.as_deref(), &mark.headers).unwrap();
+
+    let spec = ShapeSpec::parse(&rules.to_string()).unwrap();
+    let shaper = TrailShaper::new(DestinationShape::new(spec, None).unwrap());
+    let result = shaper.apply(&lineage, &mark, &event).unwrap();
+    let Some(kept) = result.record else { return Value::Null };
+    let named = result.table.unwrap().with_target_name(kept);
+    let value: Value = serde_json::from_slice(&named.value.unwrap()).unwrap();
+    value["source"]["table"].clone()
+}
+
+#[test]
+fn the_empty_snapshot_of_a_former_name_never_clears_the_renamed_copy() {
+    let of_old_name = json!({"t": {"name": "sales"}});
+    let of_new_name = json!({"u": {"name": "sales"}});
+    let of_both = json!({"t": {"name": "drafts"}, "u": {"name": "sales"}});
+
+    // Some sources give such a mark no version.
+    for version in [0, 1] {
+        assert_eq!(marked_table(&of_old_name, "6", version), Value::Null);
+        assert_eq!(marked_table(&of_new_name, "6", version), "t");
+        assert_eq!(marked_table(&of_both, "6", version), "drafts");
+    }
+    assert_eq!(marked_table(&of_old_name, "4", 1), "sales");
+}
