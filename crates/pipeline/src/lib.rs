@@ -15,6 +15,7 @@
 //! - [`repair`]: makes one copy equal again, through the trail.
 //! - [`guided`]: checks and creates a new pipeline for a request.
 //! - [`waiting`]: waits until a destination has caught up.
+//! - `import`: translates a Debezium connector into a file.
 //! - `lenient`: decodes JSON that may lack members.
 //! - `membership`: decides which connectors belong together.
 
@@ -26,6 +27,7 @@ pub mod file;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 pub mod guided;
+mod import;
 mod lenient;
 pub mod lifecycle;
 mod listing;
@@ -51,6 +53,9 @@ pub mod internal {
     pub use crate::execute::cutover_state::store_cutover_state;
     pub use crate::execute::promotion::store_promotion;
     pub use crate::execute::reservation::{interrupt_change, is_taken_over};
+    pub use crate::import::{
+        ImportChoices, ImportedPipeline, offset_holder, translate_connector, without_taken_slot,
+    };
     pub use crate::lifecycle::apply::is_last_applied;
     pub use crate::lifecycle::file::{held, report_file};
     pub use crate::lifecycle::hiding::{exposed_parts, hide_first};

@@ -116,7 +116,7 @@ impl SourceConnector for PostgresConnector {
         let settings = Settings::new(config)?;
         let mut change = change.clone();
         if let Some(wanted) = change.wanted.as_ref().filter(|wanted| is_debezium_offset(wanted)) {
-            if settings.modes.is_none() {
+            if !settings.accepts_debezium_offset {
                 let ConnectorError { what, remedy, .. } = formats_unstated_error(wanted);
                 return Ok(OffsetDecision::Refused { what, remedy });
             }

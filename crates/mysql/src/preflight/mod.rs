@@ -177,7 +177,7 @@ pub(crate) fn stored_offset(
 
     // Without Debezium's formats, record keys would differ from Debezium's, and a row's later changes
     // would go to another partition (rule R6).
-    if is_debezium_offset(offset) && settings.shared.modes.is_none() {
+    if is_debezium_offset(offset) && !settings.accepts_debezium_offset {
         let what = "the offset was written by Debezium, but the configuration does not specify the formats that Debezium used";
         return Err(ConnectorError {
             remedy: "set debezium.defaults=true".to_owned(),

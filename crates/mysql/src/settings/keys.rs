@@ -250,6 +250,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Whether a trail also gets the changes of rows that the first snapshot has yet to read.
         /// Otherwise the snapshot's rows contain them. Set it before the first start.
         "consumers.need.events": Boolean, Some("false"), Low;
+        /// Whether a trail may resume from Debezium's offset, although it has no records in Debezium's
+        /// formats. highwater connector import sets it for a pipeline whose destination writes them.
+        "debezium.takeover": Boolean, Some("false"), Low;
         /// Whether the three tables highwater_* of a SQL sink are captured. A cut-over that moves the
         /// source sets false.
         "bookkeeping.tables.enabled": Boolean, Some("true"), Low;

@@ -42,6 +42,8 @@ pub struct Settings {
     pub(crate) is_handover: bool,
     /// Whether changes are delivered before the first snapshot has reached their rows.
     pub(crate) needs_events: bool,
+    /// Whether the source may resume from Debezium's offset (rule R6).
+    pub(crate) accepts_debezium_offset: bool,
     pub(crate) expects_gtid_gaps: bool,
     pub(crate) is_bigint_precise: bool,
     /// The value of `include.schema.changes`.
@@ -78,6 +80,8 @@ impl Settings {
                 && !shared.snapshot.may_start_over()
                 && !shared.is_per_table;
         Ok(Self {
+            accepts_debezium_offset: shared.modes.is_some()
+                || !shared.is_per_table && config.flag("debezium.takeover"),
             shared,
             stops_at_restore,
             login: login(config),

@@ -185,6 +185,9 @@ fn running_keys() -> Vec<ConfigKey> {
         /// Whether a trail gets every change although the first snapshot is interrupted. Its unfinished
         /// tables then start again as incremental snapshots. Otherwise their rows contain the changes.
         "consumers.need.events": Boolean, Some("false"), Low;
+        /// Whether a trail may resume from Debezium's offset, although it has no records in Debezium's
+        /// formats. highwater connector import sets it for a pipeline whose destination writes them.
+        "debezium.takeover": Boolean, Some("false"), Low;
         /// The prefixes of the logical decoding messages that the trail gets, for the destinations whose
         /// setting outbox names them. A pipeline sets it. Requires PostgreSQL 14.
         "outbox.message.prefixes": KeyType::List, Some(""), Low;

@@ -130,6 +130,8 @@ pub(crate) struct Settings {
     pub(crate) stops_at_restore: bool,
     /// Whether an interrupted first snapshot must not replace any change.
     pub(crate) needs_events: bool,
+    /// Whether the source may resume from Debezium's offset (rule R6).
+    pub(crate) accepts_debezium_offset: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
     pub(crate) follows_loss: bool,
     /// The token of the cut-over that is handing the trail over to this database.
@@ -211,6 +213,8 @@ impl Settings {
                 && !source.snapshot.may_start_over()
                 && !source.is_per_table,
             needs_events: config.flag(highwater_cdc::schema::NEED_EVENTS_KEY),
+            accepts_debezium_offset: source.modes.is_some()
+                || !source.is_per_table && config.flag("debezium.takeover"),
             handover: config.given(HANDOVER_KEY).map(str::to_owned),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
             adopt: match config.text("slot.adopt") {

@@ -79,7 +79,7 @@ pub(crate) async fn plan(
             _ => (Some(offset), offset.clone()),
         },
     };
-    if is_debezium_offset(&wanted) && settings.modes.is_none() {
+    if is_debezium_offset(&wanted) && !settings.accepts_debezium_offset {
         return Err(formats_unstated_error(&wanted));
     }
     let change = OffsetChange { current: base.cloned(), wanted: Some(wanted), allow_skip: true };

@@ -20,7 +20,7 @@ pub(crate) fn read(
     offset: &SourceOffset,
     settings: &Settings,
 ) -> Result<StoredOffset, ConnectorError> {
-    if is_debezium_offset(offset) && settings.modes.is_none() {
+    if is_debezium_offset(offset) && !settings.accepts_debezium_offset {
         return Err(formats_unstated_error(offset));
     }
     StoredOffset::read(offset).map_err(|error| {

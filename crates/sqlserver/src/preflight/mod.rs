@@ -35,7 +35,7 @@ pub(crate) fn stored_offset(
 fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
     let is_debeziums =
         offset.0.contains_key("event_serial_no") && !offset.0.contains_key("version");
-    match is_debeziums && settings.source.modes.is_none() {
+    match is_debeziums && !settings.accepts_debezium_offset {
         true => Err(DIALECT.wrong_config(
             "the offset is Debezium's, so debezium.defaults=true or all format keys must be set",
         )),

@@ -174,6 +174,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Confirms that row-level security hides no row from the login. Otherwise, a snapshot of a table
         /// with a filter policy is refused.
         "snapshot.row.security.exempt": Boolean, Some("false"), Low;
+        /// Whether a trail may resume from Debezium's offset, although it has no records in Debezium's
+        /// formats. highwater connector import sets it for a pipeline whose destination writes them.
+        "debezium.takeover": Boolean, Some("false"), Low;
         /// The response when a table's changes were lost with its capture instance, or its values changed
         /// without row events. snapshot: the table is read again. warn: the status reports the table as stale.
         /// fail: as warn, but lost changes stop the task. Empty: snapshot, or fail with snapshot.mode no_data

@@ -74,6 +74,8 @@ pub struct Settings {
     pub(crate) instance_list: String,
     /// Whether the operator has confirmed that row-level security hides no row from the user.
     pub(crate) is_policy_exempt: bool,
+    /// Whether the source may resume from Debezium's offset (rule R6).
+    pub(crate) accepts_debezium_offset: bool,
     /// Whether the first snapshots replace changes that were lost with a data folder.
     pub(crate) follows_loss: bool,
     /// Whether the pipeline may recover from a lost position by itself.
@@ -106,6 +108,8 @@ impl Settings {
         let all_databases: Vec<_> =
             config.list("database.names").iter().map(ToString::to_string).collect();
         Ok(Self {
+            accepts_debezium_offset: source.modes.is_some()
+                || !source.is_per_table && config.flag("debezium.takeover"),
             source,
             login: login(config),
             version_base: if all_databases.len() > 1 { version_base(database) } else { 0 },

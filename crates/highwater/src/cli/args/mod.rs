@@ -437,6 +437,15 @@ pub(crate) struct Import {
     /// Do not copy the offset: start with a snapshot, and on PostgreSQL with a new slot.
     #[arg(long)]
     pub(crate) no_offset: bool,
+    /// Only write a new pipeline file, whose Kafka destination continues the connector's topics.
+    #[arg(long, value_name = "FILE", requires = "brokers", conflicts_with = "pipeline")]
+    pub(crate) write_pipeline: Option<PathBuf>,
+    /// The brokers of the connector's topics for --write-pipeline, as HOST:PORT with commas.
+    #[arg(long, value_name = "LIST", requires = "write_pipeline")]
+    pub(crate) brokers: Option<String>,
+    /// Replace the connector with the pipeline of this file, which --write-pipeline has written.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) pipeline: Option<PathBuf>,
 }
 
 /// The `--wait` flag of the commands that start tasks.

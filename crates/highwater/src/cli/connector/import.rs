@@ -21,7 +21,9 @@ use crate::cli::api::{Api, decode_or_default, segment};
 use crate::cli::args::Import;
 #[cfg(not(feature = "oracle"))]
 use crate::cli::omitted::oracle as import_oracle;
+use crate::cli::pipelines::import::{self as pipeline_file, ImportedFile};
 use crate::output::{self, Report, shell_word};
+use crate::server::TIME_LIMIT;
 
 /// The class of Debezium's Oracle connector.
 const ORACLE_CLASS: &str = "io.debezium.connector.oracle.OracleConnector";
@@ -79,7 +81,21 @@ impl DebeziumSnapshot {
     }
 }
 
-pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CommandError> {
+pub(crate) async fn run(mut api: Api, arguments: &Import) -> Result<Report, CommandError> {
+    let file = arguments.pipeline.as_deref().map(ImportedFile::read).transpose()?;
+    if file.is_some() {
+        // The server ends a pipeline's change at this limit, and says why.
+        api.response_timeout += TIME_LIMIT;
+    }
+    import(&api, arguments, file.as_ref()).await
+}
+
+/// Imports the connector as it is, or as the pipeline of `file`.
+async fn import(
+    api: &Api,
+    arguments: &Import,
+    file: Option<&ImportedFile>,
+) -> Result<Report, CommandError> {
     let connect = Api::foreign(&arguments.from)?;
     let path = format!("/connectors/{}", segment(&arguments.name));
     let connect_error = |error: CommandError| {
@@ -96,24 +112,36 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
 
     let debezium_config = connect.get(&format!("{path}/config")).await.map_err(connect_error)?;
     let settings: ImportedSettings = decode_or_default(&debezium_config).map_err(connect_error)?;
+    if let Some(target) = &arguments.write_pipeline {
+        let config = translated(&debezium_config, &settings, arguments)?;
+        return pipeline_file::write(target, &config, arguments);
+    }
+
     let stored = read_offsets().await?;
     let offset = stored.body.offsets.body.first().map_or(&Value::Null, |entry| &entry.offset);
 
     let is_oracle = settings.class.trim() == ORACLE_CLASS;
-    let (config, mut notes) = if is_oracle {
+    let (config, mut notes) = if let Some(file) = file {
+        let config = translated(&debezium_config, &settings, arguments)?;
+        (file.offset_holder(&config, !arguments.no_offset)?, Vec::new())
+    } else if is_oracle {
         import_oracle::translated(&debezium_config, &stored.json, arguments)?
     } else {
         (translated(&debezium_config, &settings, arguments)?, Vec::new())
     };
     let renamed = if is_oracle { config.get("name").map(output::plain) } else { None };
-    let name = renamed.as_ref().unwrap_or(&arguments.name);
+    let name = file.map(ImportedFile::name).or(renamed.as_deref()).unwrap_or(&arguments.name);
     let config = Value::from(config);
     let highwater_path = format!("/connectors/{}", segment(name));
 
     check_new(api, name).await?;
     check_resumable(&settings, offset, arguments.no_offset)?;
     check_config(api, name, &config, arguments.no_offset).await?;
-    notes.extend(import_notes(&settings, offset, arguments.no_offset));
+    notes.extend(offset_notes(&settings, offset, arguments.no_offset));
+    notes.extend(match file {
+        Some(file) => file.plan(api).await?,
+        None => topic_notes(&settings),
+    });
 
     if arguments.dry_run {
         let mut text = format!("connector {name} can be imported; nothing was changed");
@@ -154,6 +182,14 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
         return Err(error.remedy(remedy));
     }
 
+    match file {
+        Some(file) => file.apply(api, &notes).await,
+        None => start(api, name, created).await,
+    }
+}
+
+/// Starts the imported connector, and waits until it runs.
+async fn start(api: &Api, name: &str, created: Value) -> Result<Report, CommandError> {
     let watch = resume(api, name, true).await?;
     let status = match watch.settled().await? {
         Some(status) => status,
@@ -267,9 +303,8 @@ fn translated(
     Ok(config)
 }
 
-/// Returns messages that tell the user which parts of the Debezium connector are imported and which
-/// are not.
-fn import_notes(settings: &ImportedSettings, offset: &Value, no_offset: bool) -> Vec<String> {
+/// Returns messages that tell the user which parts of the Debezium connector's position are imported.
+fn offset_notes(settings: &ImportedSettings, offset: &Value, no_offset: bool) -> Vec<String> {
     let mut notes = Vec::new();
     if no_offset {
         let note = "the offset is not copied, so this is a first start, with a snapshot unless snapshot.mode prevents one";
@@ -284,6 +319,17 @@ fn import_notes(settings: &ImportedSettings, offset: &Value, no_offset: bool) ->
         notes.push("the old slot keeps WAL until you drop it".to_owned());
     }
 
+    if !DebeziumSnapshot::of(offset).incremental_snapshot_collections.is_null() {
+        let note =
+            "an incremental snapshot is in progress and is not carried over; request it again";
+        notes.push(note.to_owned());
+    }
+    notes
+}
+
+/// Returns messages about the topics of a connector that is imported as it is.
+fn topic_notes(settings: &ImportedSettings) -> Vec<String> {
+    let mut notes = Vec::new();
     let converters = [
         ("key.converter", &settings.key_converter),
         ("value.converter", &settings.value_converter),
@@ -295,12 +341,6 @@ fn import_notes(settings: &ImportedSettings, offset: &Value, no_offset: bool) ->
             "Kafka Connect does not reveal its worker's {}, so this server's are used; if they differ, add --set",
             unset.join(" and ")
         ));
-    }
-
-    if !DebeziumSnapshot::of(offset).incremental_snapshot_collections.is_null() {
-        let note =
-            "an incremental snapshot is in progress and is not carried over; request it again";
-        notes.push(note.to_owned());
     }
 
     let note = "topics and their records are not copied; to keep them, run the server with --kafka on the same cluster";

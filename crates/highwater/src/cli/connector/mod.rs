@@ -44,7 +44,7 @@ pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report,
         ConnectorCommand::Validate { file, connect } => {
             configs::validate(&api, file, *connect).await
         }
-        ConnectorCommand::Import(arguments) => import::run(&api, arguments).await,
+        ConnectorCommand::Import(arguments) => Box::pin(import::run(api, arguments)).await,
         ConnectorCommand::Plugins { all } => configs::plugins(&api, *all).await,
         ConnectorCommand::Delete { name, drop_slot: true } => delete_and_release(&api, name).await,
         ConnectorCommand::Delete { name, drop_slot: false } => delete(&api, name).await,

@@ -8,6 +8,7 @@ pub(super) mod capture;
 pub(super) mod cutover;
 mod follow;
 mod foreground;
+pub(super) mod import;
 pub(super) mod pipeline;
 mod plans;
 mod progress;

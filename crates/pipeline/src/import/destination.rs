@@ -1,0 +1,206 @@
+//! Translates the keys that decide Debezium's topics and records.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::rules::events::BEGIN;
+use highwater_control::connector::has_snapshot_rows;
+use highwater_control::error::CommandError;
+use highwater_control::kind::Settings;
+use serde_json::json;
+
+use super::Translator;
+use super::source::{Product, SourceAddress};
+use crate::file::{DestinationSpec, PartSpec, Text};
+
+const REGISTRY_URL: &str = "kafka.schema.registry.url";
+const REGISTRY_LOGIN: &str = "kafka.schema.registry.user.info";
+const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
+const SKIPPED_OPERATIONS: &str = "skipped.operations";
+
+/// The keys that a Kafka destination has under the same name.
+const SAME_KEYS: [&str; 16] = [
+    "binary.handling.mode",
+    "decimal.handling.mode",
+    "field.name.adjustment.mode",
+    HEARTBEAT_INTERVAL,
+    "heartbeat.topics.prefix",
+    "interval.handling.mode",
+    "message.key.columns",
+    "provide.transaction.metadata",
+    "schema.name.adjustment.mode",
+    SKIPPED_OPERATIONS,
+    "time.precision.mode",
+    "tombstones.on.delete",
+    "topic.heartbeat.name",
+    "topic.heartbeat.prefix",
+    "topic.transaction",
+    "unavailable.value.placeholder",
+];
+
+/// Kafka Connect's keys, each with the destination's.
+const RENAMED_KEYS: [(&str, &str); 3] = [
+    ("producer.override.compression.type", "kafka.compression.type"),
+    ("topic.creation.default.partitions", "kafka.topic.partitions"),
+    ("topic.creation.default.replication.factor", "kafka.topic.replication.factor"),
+];
+
+/// The options of Confluent's Avro converter, each with the destination's key.
+const REGISTRY_OPTIONS: [(&str, &str); 3] = [
+    ("schema.registry.url", REGISTRY_URL),
+    ("basic.auth.user.info", REGISTRY_LOGIN),
+    ("auto.register.schemas", "kafka.schema.registry.auto.register"),
+];
+
+fn transform_advice(class: &str) -> &'static str {
+    match class.rsplit('.').next() {
+        Some("ExtractNewRecordState") => {
+            "format: row sends plain rows, but with the source's text for decimals and times"
+        }
+        Some("EventRouter") => "use the destination's outbox",
+        Some("RegexRouter" | "ByLogicalTableRouter") => {
+            "change the destination's topics, or set kafka.route.regex and kafka.route.replacement"
+        }
+        _ => "a pipeline runs no transforms; use when, where, mask, rename or exclude_columns",
+    }
+}
+
+impl Translator<'_> {
+    pub(super) fn destination(
+        &mut self,
+        address: &SourceAddress,
+    ) -> Result<DestinationSpec, CommandError> {
+        let brokers = self.choices.brokers.trim().trim_start_matches("kafka://");
+        if brokers.is_empty() || brokers.contains(['@', '/', '?']) {
+            return Err(CommandError::usage(
+                "--brokers must be a list of brokers, without a login",
+            )
+            .remedy("write it as HOST:9092,HOST:9092"));
+        }
+        let url = format!("kafka://{brokers}");
+
+        let mut values = self.record_settings();
+        self.converters(&mut values);
+        self.list_transforms();
+
+        // A new trail begins exactly at Debezium's offset, so the destination needs all of it.
+        let reads_rows = !self.choices.takes_offset && has_snapshot_rows(&json!(self.rest));
+        let begin = if reads_rows { "snapshot" } else { "earliest" };
+        values.insert(BEGIN.to_owned(), begin.to_owned());
+
+        let mut settings = BTreeMap::new();
+        if let Some(urls) = values.get_mut(REGISTRY_URL).filter(|urls| urls.contains('@')) {
+            *urls = without_logins(urls);
+            settings.insert(REGISTRY_LOGIN.to_owned(), self.variable_for(REGISTRY_LOGIN));
+        }
+        for (key, value) in values {
+            let text = self.written(&key, value);
+            settings.insert(key, text);
+        }
+
+        let SourceAddress { prefix, database, .. } = address;
+        let topics = match address.product {
+            Product::SqlServer => format!("{prefix}.{database}.{{schema}}.{{table}}"),
+            _ => format!("{prefix}.{{schema}}.{{table}}"),
+        };
+        Ok(DestinationSpec {
+            key: "kafka".to_owned(),
+            part: PartSpec { url: Some(url.into()), settings, ..PartSpec::default() },
+            mode: Some("events".into()),
+            of_kind: BTreeMap::from([("topics", Text::from(topics))]),
+            ..DestinationSpec::default()
+        })
+    }
+
+    fn record_settings(&mut self) -> Settings {
+        // Debezium leaves out truncates by default.
+        let mut values = Settings::from([(SKIPPED_OPERATIONS.to_owned(), "t".to_owned())]);
+        for (old, new) in SAME_KEYS.map(|key| (key, key)).into_iter().chain(RENAMED_KEYS) {
+            values.extend(self.take(old).map(|value| (new.to_owned(), value)));
+        }
+
+        for (key, value) in self.take_all("topic.creation.default.") {
+            values.insert(key.replacen("topic.creation.default", "kafka.topic.config", 1), value);
+        }
+
+        // The source runs the query, at the same interval.
+        if self.rest.contains_key("heartbeat.action.query")
+            && let Some(interval) = values.get(HEARTBEAT_INTERVAL)
+        {
+            self.rest.insert(HEARTBEAT_INTERVAL.to_owned(), interval.clone());
+        }
+        values
+    }
+
+    fn converters(&mut self, values: &mut Settings) {
+        let key_format = self.converter("key", values);
+        let value_format = self.converter("value", values);
+        // Equal formats follow from the registry's URL, or from its absence.
+        if key_format != value_format {
+            values.insert("kafka.key.format".to_owned(), key_format.to_owned());
+            values.insert("kafka.value.format".to_owned(), value_format.to_owned());
+        }
+    }
+
+    /// Translates the converter of keys or of values, and returns its format.
+    fn converter(&mut self, role: &str, values: &mut Settings) -> &'static str {
+        let key = format!("{role}.converter");
+        let format = match self.take(&key).as_deref() {
+            Some("org.apache.kafka.connect.json.JsonConverter") => "json",
+            Some("io.confluent.connect.avro.AvroConverter") => "avro",
+            Some("org.apache.kafka.connect.storage.StringConverter") if role == "key" => "string",
+            Some(_) => {
+                self.list_untranslated(&key, "a destination writes JSON or Confluent's Avro");
+                "json"
+            }
+            None => {
+                let advice = format!(
+                    "Kafka Connect does not reveal its worker's converter; check that it is JSON, \
+                     and kafka.{role}.schemas.enable"
+                );
+                self.list_untranslated(&key, &advice);
+                "json"
+            }
+        };
+
+        let schemas = self.take(&format!("{key}.schemas.enable"));
+        if format == "json" && schemas.is_none_or(|it| !it.eq_ignore_ascii_case("false")) {
+            values.insert(format!("kafka.{role}.schemas.enable"), "true".to_owned());
+        }
+
+        self.rest.remove(&format!("{key}.basic.auth.credentials.source"));
+        for (option, setting) in REGISTRY_OPTIONS {
+            let option = format!("{key}.{option}");
+            if let Some(value) = self.take(&option)
+                && format == "avro"
+                && values.insert(setting.to_owned(), value.clone()).is_some_and(|it| it != value)
+            {
+                self.list_untranslated(&option, "keys and values share this setting");
+            }
+        }
+        if format == "avro" && !values.contains_key(REGISTRY_URL) {
+            self.list_untranslated(&key, &format!("give the destination {REGISTRY_URL}"));
+        }
+
+        for option in self.take_all(&key).into_keys() {
+            self.list_untranslated(&option, "a Kafka destination has no such option");
+        }
+        format
+    }
+
+    fn list_transforms(&mut self) {
+        let options = self.take_all("transforms");
+        self.take_all("predicates");
+
+        let names = options.get("transforms").map_or("", String::as_str);
+        for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            let class = options.get(&format!("transforms.{name}.type")).map_or("", String::as_str);
+            self.list_untranslated(&format!("transforms.{name}"), transform_advice(class.trim()));
+        }
+    }
+}
+
+/// Removes the login from each URL of a list. A password may contain a comma.
+fn without_logins(urls: &str) -> String {
+    let parts = urls.split("://").map(|part| part.rsplit_once('@').map_or(part, |(_, rest)| rest));
+    parts.collect::<Vec<_>>().join("://")
+}

@@ -1,0 +1,98 @@
+//! Prepares the start of an imported file at Debezium's offset.
+
+use highwater_cdc::rules::events::BEGIN;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, setting};
+
+use super::source::Product;
+use super::{DEFAULT_SLOT, SLOT, TAKEOVER, UNTRANSLATED};
+use crate::file::PipelineSpec;
+use crate::source::plan::TRAIL;
+
+/// The keys of a connector for which a file has the source's URL.
+const URL_KEYS: [&str; 6] = [
+    "connector.class",
+    "database.hostname",
+    "database.port",
+    "database.user",
+    "database.dbname",
+    "database.names",
+];
+
+/// Returns the configuration of a connector that stores the offset under the pipeline's name, and
+/// never runs. `spec` was read from `text`, and `config` is Debezium's.
+///
+/// # Errors
+/// If the file has an unresolved comment, or would not continue where Debezium stops.
+pub fn offset_holder(
+    spec: &PipelineSpec,
+    text: &str,
+    config: &Settings,
+    takes_offset: bool,
+) -> Result<Settings, CommandError> {
+    let product = Product::of_class(setting(config, "connector.class"))?;
+    if let Some(at) = text.lines().position(|line| line.trim_start().starts_with(UNTRANSLATED)) {
+        let suggestion = "follow the comment or accept the difference, then delete the comment";
+        return Err(spec.mistake(at + 1, "a setting of Debezium is not translated", suggestion));
+    }
+    if takes_offset {
+        require_same_position(spec, config, product)?;
+    }
+
+    let mut holder = config.clone();
+    holder.retain(|key, _| URL_KEYS.contains(&key.as_str()));
+    let settings = spec.source.settings.iter();
+    holder.extend(settings.map(|(key, text)| (key.clone(), text.value.clone())));
+    if let Some(password) = &spec.source.password {
+        holder.insert("database.password".to_owned(), password.value.clone());
+    }
+    Ok(holder)
+}
+
+fn require_same_position(
+    spec: &PipelineSpec,
+    config: &Settings,
+    product: Product,
+) -> Result<(), CommandError> {
+    let mut required = vec![(TAKEOVER, "true"), (TRAIL, setting(config, TRAIL).trim())];
+    if product == Product::Postgres {
+        required.push((SLOT, config.get(SLOT).map_or(DEFAULT_SLOT, |slot| slot.trim())));
+    }
+
+    for (key, value) in required {
+        let given = spec.source.settings.get(key);
+        if given.is_none_or(|text| text.value != value) {
+            return Err(spec.mistake(
+                given.map_or(spec.source.line, |text| text.line),
+                "the source would not resume from Debezium's offset",
+                format!("write {key}: {value} in its settings"),
+            ));
+        }
+    }
+
+    for destination in &spec.destinations {
+        let is_events = destination.mode.as_ref().is_some_and(|mode| mode.value == "events");
+        let begin = destination.part.settings.get(BEGIN);
+        if is_events && begin.is_none_or(|text| text.value == "now") {
+            return Err(spec.mistake(
+                destination.part.line,
+                "the destination could miss the first changes after Debezium's offset",
+                format!("write {BEGIN}: earliest in its settings"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a file's text with an unused slot name, so that it can be planned while Debezium has the
+/// slot. Every line keeps its number.
+pub fn without_taken_slot(spec: &PipelineSpec, text: &str) -> String {
+    let Some(slot) = spec.source.settings.get(SLOT) else { return text.to_owned() };
+    let lines = text.lines().zip(1_usize..).map(|(line, number)| match line.split_once(SLOT) {
+        Some((start, rest)) if number == slot.line => {
+            format!("{start}{SLOT}{}", rest.replacen(&slot.value, "highwater_import_check", 1))
+        }
+        _ => line.to_owned(),
+    });
+    lines.collect::<Vec<_>>().join("\n") + "\n"
+}
