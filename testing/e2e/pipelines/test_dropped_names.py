@@ -51,7 +51,7 @@ class DroppedNames(ShopTest):
         self.serve()
         self.write(self.copy(), exclude_tables=["salaries"])
         self.apply()
-        self.expect("customers", "1|Ada")
+        self.expect("customers", "1|Ada|CARD-1")
 
         self.write(self.copy())
         self.assertRegex(self.apply(code=3), r"! reveal .*salaries")
@@ -64,7 +64,7 @@ class DroppedNames(ShopTest):
         self.assertIn("Remove the dropped public.salaries", printed)
         self.assertNotRegex(printed, r"(?m)^\s*(! \w+|read) ")
         self.sql("UPDATE customers SET name = 'Grace'")
-        self.expect("customers", "1|Grace")
+        self.expect("customers", "1|Grace|CARD-1")
         self.assertNotIn("SALARY", self.highwater("topic", "read", "shop"))
 
     def test_a_source_that_can_be_moved_back_keeps_the_names(self):
