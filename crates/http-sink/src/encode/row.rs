@@ -17,6 +17,8 @@ pub(super) struct RequestPart {
     operation: Operation,
     /// The key that a row has left, if this request deletes the row there.
     pub(super) old_key: Option<String>,
+    /// Whether it is one of the two requests of an update that changes the key.
+    is_key_change: bool,
 }
 
 /// Splits a change into requests. The error continues a sentence about the record.
@@ -24,7 +26,7 @@ pub(super) fn parts(
     change: &ChangeEvent<'_>,
     settings: &Settings,
 ) -> Result<Vec<RequestPart>, String> {
-    let single_part = |operation| RequestPart { operation, old_key: None };
+    let single_part = |operation| RequestPart { operation, old_key: None, is_key_change: false };
     let is_per_row = settings.is_per_row();
     Ok(match change.operation {
         // A tombstone without a table follows the delete of the same row.
@@ -54,8 +56,8 @@ pub(super) fn parts(
         }
         Operation::Update if let old_key @ Some(_) = old_key(change) => {
             vec![
-                RequestPart { operation: Operation::Delete, old_key },
-                single_part(Operation::Insert),
+                RequestPart { operation: Operation::Delete, old_key, is_key_change: true },
+                RequestPart { operation: Operation::Insert, old_key: None, is_key_change: true },
             ]
         }
         operation => vec![single_part(operation)],
@@ -140,6 +142,9 @@ impl RequestPart {
             ("highwater-omitted", omitted.join(",")),
             ("highwater-filter", transition.map_or("", FilterTransition::name).to_owned()),
         ];
+        if self.is_key_change {
+            headers.push(("highwater-key-change", "true".to_owned()));
+        }
         headers.retain(|(_, value)| !value.is_empty());
         headers
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_api::lifecycle::{FileRequest, PipelinePlan, PlanState};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, url_flag};
-use highwater_control::text::shell_word;
+use highwater_control::text::{safe, shell_word};
 
 use super::apply::{plan_spec, preview_spec};
 use super::hiding::dropped_masks::keep_dropped_masks;
@@ -17,7 +17,8 @@ use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
 use crate::model::pipeline::ObservedPipelines;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
-use crate::model::{Context, UNCONFIRMED};
+use crate::model::{Context, UNCONFIRMED, listed};
+use crate::plan::events::sole_form_changes;
 use crate::plan::exclusions::dropped::DroppedNames;
 use crate::plan::identity::FileIdentity;
 use crate::plan::moved_source::after_cutover;
@@ -68,7 +69,7 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
     let reservation = reserve_within(spec.name(), timeout).await?;
     let api = reservation.interruptible(context.api);
     let context = Context { api: &api, ..context };
-    let result = Box::pin(in_place::apply(context, request, &spec)).await;
+    let result = Box::pin(apply_or_keep_event_forms(context, request, &spec)).await;
 
     let reported = match &result {
         Ok(plan) if plan.state != PlanState::Planned => {
@@ -90,6 +91,31 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
             .kept("the stored pipeline, apart from the new exclusions, which apply as written")),
         result => result,
     }
+}
+
+/// Applies a file. If only the new form of a stored webhook's events lacks consent, the webhook keeps its
+/// form and the rest is applied, because the same command needed no consent in release 0.5.0 (rule U8).
+async fn apply_or_keep_event_forms(
+    context: Context<'_>,
+    request: &FileRequest,
+    spec: &PipelineSpec,
+) -> Result<PipelinePlan> {
+    let plan = Box::pin(in_place::apply(context, request, spec)).await?;
+    let Some(webhooks) = sole_form_changes(&plan) else { return Ok(plan) };
+
+    let spec = PipelineSpec { keeps_event_forms: true, ..spec.clone() };
+    let plan = Box::pin(in_place::apply(context, request, &spec)).await?;
+    if plan.state != PlanState::Planned {
+        let path = if request.path.is_empty() { "FILE" } else { request.path.as_str() };
+        context.api.operator().warn(&safe(format!(
+            "an update that enters or leaves a where still reaches {} as an insert or a delete. \
+             Sending it as an update needs consent: highwater pipeline apply {} --yes{}",
+            listed(&webhooks),
+            shell_word(path),
+            url_flag(context.api)
+        )));
+    }
+    Ok(plan)
 }
 
 fn spec_of(request: &FileRequest) -> Result<PipelineSpec> {

@@ -1,7 +1,7 @@
 //! The settings that a webhook of events gets without its file naming them, and the consent that a
 //! change of its events needs. No I/O.
 
-use highwater_api::lifecycle::{Effect, PlanStep};
+use highwater_api::lifecycle::{Effect, PipelinePlan, PlanState, PlanStep};
 use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
 use highwater_control::kind::{Settings, setting};
 
@@ -62,7 +62,7 @@ pub(crate) fn complete(spec: &PipelineSpec, Change { before, after }: &mut Chang
     }
 
     // Only somebody who applies a file can consent to another form of the receiver's events.
-    let can_ask = !spec.is_edit && !spec.is_unattended;
+    let can_ask = !spec.is_edit && !spec.is_unattended && !spec.keeps_event_forms;
     if after.contains_key(VERSION) {
         // An export spells out the default, which must not restart the webhook.
         if rewrites_updates(before) && rewrites_updates(after) && !before.contains_key(VERSION) {
@@ -108,6 +108,16 @@ pub(crate) fn steps(
     steps
 }
 
+/// Returns the webhooks whose events a plan changes, if nothing else in it waits for consent.
+pub(crate) fn sole_form_changes(plan: &PipelinePlan) -> Option<Vec<String>> {
+    if plan.state != PlanState::Planned {
+        return None;
+    }
+
+    let held = plan.steps.iter().filter(|step| step.effect.needs_consent());
+    held.map(|step| (step.names == [VERSION]).then(|| step.part.clone())).collect()
+}
+
 /// Changes the `rest` of an exported webhook's settings, so that its file implies the `stored` ones.
 pub(crate) fn export(stored: &Settings, rest: &mut Settings) {
     if !is_events(stored) {
@@ -148,6 +158,7 @@ mod tests {
         let applied = PipelineSpec::default();
         let edit = PipelineSpec { is_edit: true, ..PipelineSpec::default() };
         let unattended = PipelineSpec { is_unattended: true, ..PipelineSpec::default() };
+        let unconfirmed = PipelineSpec { keeps_event_forms: true, ..PipelineSpec::default() };
         let plain = webhook(&[]);
         let released = webhook(&[FILTER]);
         let current = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
@@ -155,6 +166,7 @@ mod tests {
         assert_eq!(completed(&applied, Some(&released), &released), current);
         assert_eq!(completed(&edit, Some(&released), &released), released);
         assert_eq!(completed(&unattended, Some(&released), &released), released);
+        assert_eq!(completed(&unconfirmed, Some(&released), &released), released);
         assert_eq!(completed(&unattended, Some(&plain), &released), current);
         assert_eq!(completed(&unattended, None, &released), current);
         assert_eq!(completed(&applied, Some(&plain), &plain), plain);
