@@ -42,6 +42,10 @@ pub struct NewDestination {
     pub mode: Option<String>,
     /// Whether a database's existing rows may be replaced.
     pub overwrite: bool,
+    /// The members `mode`, `format`, `topics`, `when`, `message_key`, `outbox` and `batch` of a
+    /// pipeline file, in YAML or JSON.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub events: String,
 }
 
 /// The tables and columns that a part gains and loses. Everything else stays as it is.

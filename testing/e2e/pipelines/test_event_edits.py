@@ -35,9 +35,35 @@ class EventEdits(ShopTest):
         wait_until("a delete arrives", lambda: '"op":"d"' in self.sent())
         self.export_has_empty_plan()
 
-        self.assertIn("http.events.version", self.apply(code=3))
+        self.assertIn("http.events.version", self.highwater("pipeline", "plan", self.file))
+        self.assertIn("needs consent", self.apply())
+        self.assertNotIn("http.events.version", self.server.rest("GET", "/connectors/shop-hook/config"))
         self.apply("--yes")
         wait_until("the warning ends", lambda: "http.events.version" not in self.server.run(["status"]).stdout)
         self.sql("UPDATE orders SET note = 'open'")
         wait_until("an update arrives", lambda: '"filter":"entered"' in self.sent())
         self.export_has_empty_plan()
+
+    def test_an_edit_adds_a_webhook_with_the_keys_of_events(self) -> None:
+        self.serve()
+        self.write({"app": {"stream": {}}})
+        self.apply()
+
+        events = "format: simple\nwhen: {orders: delete}\nbatch: {size: 5}"
+        added = {"name": "hook", "url": self.receiver.origin, "mode": "events", "events": events}
+        self.server.rest("POST", "/highwater/v1/pipelines/shop/edit", {"add": added, "apply": True})
+        self.sql("INSERT INTO orders VALUES (2, 'new'); DELETE FROM orders WHERE id = 1")
+        wait_until("the delete arrives", lambda: '"operation":"delete"' in self.sent())
+        self.assertNotIn('"operation":"insert"', self.sent())
+        self.assertIn("batch: {size: 5}", self.export_has_empty_plan())
+
+    def test_both_requests_of_a_changed_key_are_marked(self) -> None:
+        self.serve()
+        settings = {"http.body": "row", "http.url.path": "/{key}"}
+        self.write({"hook": {"url": self.receiver.origin, "mode": "events", "settings": settings}})
+        self.apply()
+
+        self.sql("UPDATE orders SET id = 2; DELETE FROM orders")
+        wait_until("the last delete arrives", lambda: [it.method for it in self.receiver.requests].count("DELETE") == 2)
+        marks = [(it.path, it.headers.get("highwater-key-change")) for it in self.receiver.requests[-3:]]
+        self.assertEqual(marks, [("/1", "true"), ("/2", "true"), ("/2", None)])

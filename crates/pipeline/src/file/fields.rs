@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{nearest, url_passwords};
+use highwater_control::error::CommandError;
 use highwater_control::kind::SchemaLevel;
 use serde_json::{Map, Value};
 
-use super::tree::{YamlContent, YamlNode};
+use super::tree::{self, YamlContent, YamlNode};
 use super::{
     DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenBatch, WrittenEvents,
-    WrittenShape, acknowledge,
+    WrittenShape, acknowledge, place,
 };
 
 pub(super) const PIPELINE_KEYS: &[&str] =
@@ -250,24 +251,18 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
 
     let mut members = UnreadMembers::of(node, &subject, &[SOURCE_KEYS, DESTINATION_KEYS].concat())?;
     let schema = members.choice("schema", &["none", "tables", "full"])?;
-    let of_kind = [
-        ("topics", members.word("topics")?),
-        ("format", members.choice("format", &["debezium", "row", "simple"])?),
-    ];
     let mut destination = DestinationSpec {
         key,
-        of_kind: of_kind.into_iter().filter_map(|(key, text)| Some((key, text?))).collect(),
         name: members.word("name")?,
         schema: schema.and_then(|level| SchemaLevel::named(&level.value)),
         overwrite: members.flag("overwrite")?.unwrap_or_default(),
         audit: members.flag("audit")?,
-        mode: members.choice("mode", &["events", "copy"])?,
         secret: members.text("secret")?,
-        batch: members.take("batch").map(WrittenBatch::read).transpose()?,
-        events: WrittenEvents::read(&mut members)?,
         stream: members.0.remove("stream").map(stream).transpose()?,
         part: part(line, &subject, &mut members)?,
+        ..DestinationSpec::default()
     };
+    destination.read_events(&mut members)?;
     destination.select_outbox_table()?;
 
     let PartSpec { url, settings, .. } = &destination.part;
@@ -281,6 +276,38 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
             Err(Mistake::new(line, format!("{subject} has no url"), suggestion))
         }
         _ => Ok(destination),
+    }
+}
+
+impl DestinationSpec {
+    /// Reads the keys that describe events from a text that has nothing else.
+    pub(crate) fn parse_events(&mut self, text: &str) -> std::result::Result<(), CommandError> {
+        const KEYS: &[&str] =
+            &["mode", "format", "topics", "when", "message_key", "outbox", "batch"];
+        if text.trim().is_empty() {
+            return Ok(());
+        }
+
+        let members = tree::parse(text).and_then(|it| UnreadMembers::of(it, "the text", KEYS));
+        members.and_then(|mut it| self.read_events(&mut it)).map_err(|mistake| {
+            let place = place("", mistake.line);
+            mistake.into_error(&place)
+        })
+    }
+
+    fn read_events(&mut self, members: &mut UnreadMembers) -> Result<()> {
+        let of_kind = [
+            ("topics", members.word("topics")?),
+            ("format", members.choice("format", &["debezium", "row", "simple"])?),
+        ];
+        self.of_kind = of_kind.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
+
+        if let Some(mode) = members.choice("mode", &["events", "copy"])? {
+            self.mode = Some(mode);
+        }
+        self.batch = members.take("batch").map(WrittenBatch::read).transpose()?;
+        self.events = WrittenEvents::read(members)?;
+        Ok(())
     }
 }
 

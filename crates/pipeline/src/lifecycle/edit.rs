@@ -136,8 +136,7 @@ fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Re
     }
 
     let text = |value: &Option<String>| value.clone().map(Text::from);
-    spec.destinations.retain(|destination| destination.key != new.name);
-    spec.destinations.push(DestinationSpec {
+    let mut added = DestinationSpec {
         key: new.name.clone(),
         part: PartSpec {
             url: text(&new.url),
@@ -149,7 +148,11 @@ fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Re
         secret: text(&new.secret),
         stream: new.url.is_none().then(Map::new),
         ..DestinationSpec::default()
-    });
+    };
+    added.parse_events(&new.events)?;
+
+    spec.destinations.retain(|destination| destination.key != new.name);
+    spec.destinations.push(added);
     Ok(())
 }
 
