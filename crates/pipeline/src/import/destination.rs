@@ -14,6 +14,7 @@ use crate::file::{DestinationSpec, PartSpec, Text};
 
 const REGISTRY_URL: &str = "kafka.schema.registry.url";
 const REGISTRY_LOGIN: &str = "kafka.schema.registry.user.info";
+const NEW_TOPICS: &str = "topic.creation.default.";
 const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
 const SKIPPED_OPERATIONS: &str = "skipped.operations";
 
@@ -118,8 +119,8 @@ impl Translator<'_> {
             values.extend(self.take(old).map(|value| (new.to_owned(), value)));
         }
 
-        for (key, value) in self.take_all("topic.creation.default.") {
-            values.insert(key.replacen("topic.creation.default", "kafka.topic.config", 1), value);
+        for (key, value) in self.take_all(NEW_TOPICS) {
+            values.insert(format!("kafka.topic.config.{}", &key[NEW_TOPICS.len()..]), value);
         }
 
         // The source runs the query, at the same interval.
