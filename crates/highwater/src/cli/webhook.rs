@@ -92,9 +92,9 @@ fn table(attempts: &[Attempt]) -> String {
             attempt.records.to_string(),
             or_dash(&attempt.status),
             attempt.duration_ms.to_string(),
-            safe(attempt.rows.first().and_then(|row| row.operation.as_deref()).unwrap_or("-")),
             safe(attempt.rows.first().map_or("-", |row| &row.table)),
             first_key(attempt),
+            safe(attempt.rows.first().and_then(|row| row.operation.as_deref()).unwrap_or("-")),
             attempt
                 .status
                 .map_or_else(|| safe(or_dash(&attempt.error)), |_| safe(&attempt.response)),
@@ -107,9 +107,9 @@ fn table(attempts: &[Attempt]) -> String {
         "RECORDS",
         "STATUS",
         "MS",
-        "OPERATION",
         "TABLE",
         "KEY",
+        "OPERATION",
         "RESPONSE",
     ];
     output::table(
