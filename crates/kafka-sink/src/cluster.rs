@@ -190,6 +190,16 @@ impl TargetCluster {
             .ok_or_else(|| CODES.interrupted(format!("the new topic {} is not ready", topic.name)))
     }
 
+    /// Like [`Self::ensure`], for the state topic, which can do without its segment size.
+    pub(crate) async fn ensure_state(&self, topic: &NewTopic) -> Result<RemoteTopic> {
+        if let Some(existing) = self.describe(&topic.name).await? {
+            return Ok(existing);
+        }
+
+        self.admin.create_own_topic(topic).await.map_err(cluster_error)?;
+        self.ensure(topic).await
+    }
+
     /// Returns the offset range of each partition, including open transactions.
     pub(crate) async fn extents(&self, topic: &RemoteTopic) -> Result<Vec<Range<i64>>> {
         let mut extents = Vec::new();

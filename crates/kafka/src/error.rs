@@ -121,6 +121,11 @@ impl KafkaError {
     pub fn is(&self, code: ErrorCode) -> bool {
         self.code() == Some(code.0)
     }
+
+    /// Returns true if the cluster, or the policy of a managed service, rejected a topic's settings.
+    pub fn rejects_settings(&self) -> bool {
+        self.is(ErrorCode::INVALID_CONFIG) || self.is(ErrorCode::POLICY_VIOLATION)
+    }
 }
 
 /// Maximum number of characters shown from a broker's message.

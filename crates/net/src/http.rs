@@ -44,6 +44,19 @@ pub async fn read_response(
     Ok(Some(Response::from(response).map(|_| body.into())))
 }
 
+/// Normalizes a URL to which paths are appended. The result is safe to print.
+///
+/// # Errors
+/// Returns the rest of a sentence that begins with the URL's name.
+pub fn base_url(text: &str) -> Result<String, &'static str> {
+    let url = reqwest::Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or("must begin with https:// or http://")?;
+    if url.authority().contains('@') || url.query().or(url.fragment()).is_some() {
+        return Err("must not have a user, password, query or fragment");
+    }
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
 /// Iterates over an error and its causes, outermost first.
 pub fn causes<'a>(
     error: &'a (dyn Error + 'static),

@@ -8,6 +8,7 @@
 //! | TLS for a client, from settings | [`tls::ClientTls`] |
 //! | TLS for a client, from parsed certificates | [`tls::client_config`] |
 //! | TLS for a listener, with certificate reload | [`tls::ServerTls`] |
+//! | AWS credentials, and IAM logins | [`aws::Credentials`], [`aws::Signer`] |
 //! | A limit on a listener's connections | [`ConnectionLimiter`] |
 //!
 //! ```
@@ -24,6 +25,7 @@
 //! assert!((50..=100).contains(&delay.as_millis()));
 //! ```
 
+pub mod aws;
 mod backoff;
 pub mod http;
 mod limiter;

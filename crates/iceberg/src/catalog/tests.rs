@@ -210,7 +210,12 @@ fn a_bad_setting_is_named() {
         (bucket, "iceberg.s3.endpoint", "http://other", "is not named"),
         (bucket, "iceberg.s3.metadata.endpoint", "http://other", "is not named"),
         (bucket, "iceberg.s3.container.endpoint", "http://other", "is not named"),
-        ("iceberg:s3://b?role-arn=r", "iceberg.s3.sts.endpoint", "http://other", "is not named"),
+        (
+            "iceberg:s3://b?role-arn=r&token-file=/token",
+            "iceberg.s3.sts.endpoint",
+            "http://other",
+            "is not named",
+        ),
         ("iceberg:s3://b?role-arn=r", "iceberg.s3.token.file", "/token", "worker.allowed_paths"),
         (rest, "iceberg.catalog.headers", "Host=other", "NAME=VALUE"),
         (rest, "iceberg.catalog.location", "lake", "absolute"),

@@ -8,7 +8,6 @@ use highwater_connector::files::expand_home;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use super::name::{TableName, escape};
-use super::s3_login::amazon_token_service;
 use super::target::{
     Allowed, CATALOG_URI, CONTAINER_ENDPOINT, CREDENTIAL, DEFAULT_REGION, ENDPOINT, HEADERS,
     KEY_ID, LOCATION, METADATA_ENDPOINT, OAUTH2_SCOPE, OAUTH2_URI, PREFIX, REGION, ROLE_ARN,
@@ -98,7 +97,9 @@ impl TargetUrl {
             target.urls.push(amazon_endpoint(target.get(REGION).unwrap_or(DEFAULT_REGION)));
         }
         if target.get(ROLE_ARN).is_some() && target.get(STS_ENDPOINT).is_none() {
-            target.urls.push(amazon_token_service(target.get(REGION).unwrap_or(DEFAULT_REGION)));
+            target.urls.push(highwater_net::aws::token_service(
+                target.get(REGION).unwrap_or(DEFAULT_REGION),
+            ));
         }
         Ok(target)
     }

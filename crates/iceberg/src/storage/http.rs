@@ -144,16 +144,6 @@ fn root_cause(error: reqwest::Error) -> String {
     causes(&error.without_url()).last().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Normalizes a URL to which paths are appended. The result is safe to print.
-pub(crate) fn base_url(text: &str) -> Result<String, &'static str> {
-    let url = reqwest::Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-    let url = url.ok_or("must begin with https:// or http://")?;
-    if url.authority().contains('@') || url.query().or(url.fragment()).is_some() {
-        return Err("must not have a user, password, query or fragment");
-    }
-    Ok(url.as_str().trim_end_matches('/').to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,6 @@
 //! Files in local folders and in S3. Every call blocks, and checks the operator's allow-lists,
 //! because locations also come from catalogs and from other writers' metadata.
 
-mod credentials;
 mod http;
 mod lease;
 mod local;
@@ -17,9 +16,9 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use highwater_connector::AllowedPaths;
+pub(crate) use highwater_net::http::base_url;
 
-pub(crate) use self::credentials::Credentials;
-pub(crate) use self::http::{Http, UrlCheck, base_url, block_on, is_throttled};
+pub(crate) use self::http::{Http, UrlCheck, block_on, is_throttled};
 pub(crate) use self::lease::{Lease, Renewal};
 use self::local::LocalFile;
 pub(crate) use self::location::Location;

@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use highwater_net::http::{Request, Response};
+use highwater_net::aws::Credentials;
+use highwater_net::http::{Request, Response, base_url};
 use http_body_util::BodyExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{
@@ -17,9 +18,9 @@ use object_store::{
     ClientOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig,
 };
 
-use super::http::{Http, base_url, block_on};
+use super::Depth;
+use super::http::{Http, block_on};
 use super::lease::{Lease, Leases};
-use super::{Credentials, Depth};
 use crate::error::{Error, Result};
 
 /// Short failures are retried here. After a longer one, the worker restarts the task.
@@ -55,15 +56,16 @@ impl S3 {
             ..RetryConfig::default()
         };
         let has_endpoint = settings.endpoint != amazon_endpoint(&settings.region);
+        let transport = Transport { http: http.clone(), peer: Peer::Own };
         let builder = AmazonS3Builder::new()
-            .with_http_connector(Transport { http: http.clone(), peer: Peer::Own })
+            .with_http_connector(transport.clone())
             .with_endpoint(settings.endpoint)
             .with_region(&settings.region)
             .with_disable_bulk_delete(true)
-            .with_retry(retry);
+            .with_retry(retry.clone());
         let credentials = settings
             .credentials
-            .map(|it| it.provider(builder.clone(), http.clone()))
+            .map(|it| it.provider(HttpClient::new(transport), retry))
             .transpose()?;
         Ok(Self {
             builder,
@@ -191,19 +193,17 @@ impl From<object_store::Error> for Error {
 
 /// Carries the requests of `object_store`.
 #[derive(Clone, Debug)]
-pub(super) struct Transport {
-    pub(super) http: Http,
-    pub(super) peer: Peer,
+struct Transport {
+    http: Http,
+    peer: Peer,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Peer {
+enum Peer {
     /// A server that gets the operator's credentials.
     Own,
     /// A server that gets a catalog's credentials.
     Leased,
-    /// The one URL to which every request goes.
-    Fixed(http::Uri),
 }
 
 impl HttpConnector for Transport {
@@ -215,11 +215,7 @@ impl HttpConnector for Transport {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (mut head, body) = request.into_parts();
-        if let Peer::Fixed(url) = &self.peer {
-            head.uri = url.clone();
-        }
-
+        let (head, body) = request.into_parts();
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
         let response = self.http.send(request).await;
         let is_denied = response.as_ref().is_ok_and(is_credential_rejection);

@@ -51,7 +51,11 @@ impl<'a> ClusterCheck<'a> {
                 SinkState::read(&self.cluster, &topic, &StateOwner::of(self.settings).await?)
                     .await?
             }
-            None => self.validate_creation(&state_topic).await.map(|_| SinkState::default())?,
+            None => {
+                // The sink leaves these settings out if the cluster rejects them.
+                self.validate_creation(&state_topic.without_segment_settings()).await?;
+                SinkState::default()
+            }
         };
         // The permission for the transactional id can only be tested by using it, which would fence a
         // running sink. So only a new sink is tested.

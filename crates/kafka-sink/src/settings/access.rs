@@ -6,9 +6,11 @@ use std::path::Path;
 
 use highwater_connector::{Config, KeyType, Problem};
 use highwater_control::host::Host;
-use highwater_kafka::{Bootstrap, BrokerFilter, Security};
+use highwater_kafka::{Bootstrap, BrokerFilter, Sasl, Security, TokenLogin};
 
-use super::keys::{CLIENT_KEYS, REGISTRY_CA, REGISTRY_LOGIN, REGISTRY_URL, SERVERS, TOKEN_URL};
+use super::keys::{
+    AWS_TOKEN_FILE, CLIENT_KEYS, REGISTRY_CA, REGISTRY_LOGIN, REGISTRY_URL, SERVERS, TOKEN_URL,
+};
 
 pub(crate) const URL_START: &str = "kafka://";
 const DEFAULT_PORT: &str = "9092";
@@ -81,6 +83,10 @@ pub(super) fn read_bootstrap(config: &Config, caller: &Caller) -> Result<Bootstr
     let security = Security::parse(&client_properties(config, caller)?).map_err(|error| {
         Problem::new("kafka.security.protocol", format!("has an invalid login: {error}"))
     })?;
+    let login = security.sasl.as_ref().and_then(Sasl::token_login);
+    if let Some((setting, url)) = login.as_ref().and_then(TokenLogin::aws_endpoint) {
+        caller.check_url(&format!("kafka.{setting}"), url)?;
+    }
     Ok(Bootstrap::new(brokers.join(",")).with(security))
 }
 
@@ -91,6 +97,11 @@ fn client_properties(config: &Config, caller: &Caller) -> Result<String, Problem
         let Some(given) = config.given(key.name) else { continue };
         let value = match key.name {
             TOKEN_URL => token_url(given.trim(), caller)?,
+            // The link is kept, because Kubernetes rotates a token by replacing it.
+            AWS_TOKEN_FILE => {
+                caller.resolve(AWS_TOKEN_FILE, given.trim())?;
+                given.trim().to_owned()
+            }
             name if key.key_type == KeyType::Path => caller.resolve(name, given)?,
             _ => given.to_owned(),
         };
@@ -184,6 +195,7 @@ mod tests {
             ("kafka.ssl.ca.location", "ca.pem"),
             ("kafka.ssl.certificate.location", "client.pem"),
             ("kafka.ssl.key.location", "client.key"),
+            (AWS_TOKEN_FILE, "/identity"),
             (TOKEN_URL, "file:token"),
             (TOKEN_URL, "https://login.example/token"),
         ] {
@@ -193,5 +205,24 @@ mod tests {
 
         let config = Config::default().with(REGISTRY_URL, "https://registry.example");
         assert!(read_registry(&config, &server).is_err());
+    }
+
+    #[test]
+    fn aws_credential_service_needs_the_allow_list() {
+        let only_brokers = Arc::new(|url: &str| {
+            if url.starts_with(URL_START) { Ok(()) } else { Err("is not allowed".to_owned()) }
+        });
+        let host = Host::new(AllowedPaths::new("paths", []), only_brokers, Bootstrap::new(""));
+        let server = Caller::server(host);
+
+        for key in ["kafka.sasl.aws.metadata.endpoint", "kafka.sasl.aws.container.endpoint"] {
+            let config = Config::default()
+                .with(SERVERS, "broker.example:9098")
+                .with("kafka.security.protocol", "SASL_SSL")
+                .with("kafka.sasl.mechanism", "OAUTHBEARER")
+                .with("kafka.sasl.aws.region", "eu-west-1")
+                .with(key, "http://credentials.example");
+            assert_eq!(read_bootstrap(&config, &server).unwrap_err().key, key);
+        }
     }
 }

@@ -26,6 +26,7 @@ pub(crate) const REGISTRY_LOGIN: &str = "kafka.schema.registry.user.info";
 pub(crate) const REGISTRY_CA: &str = "kafka.schema.registry.ca.location";
 pub(crate) const PASSWORD: &str = "kafka.sasl.password";
 pub(crate) const TOKEN_URL: &str = "kafka.sasl.oauthbearer.token.endpoint.url";
+pub(crate) const AWS_TOKEN_FILE: &str = "kafka.sasl.aws.token.file";
 
 pub(crate) const DEFAULT_TOPICS: &str = "{trail}.{schema}.{table}";
 const NAME_MODES: &[&str] = &["none", "avro", "avro_unicode"];
@@ -120,6 +121,27 @@ pub(crate) const CLIENT_KEYS: &[ConfigKey] = &keys! {
     "kafka.sasl.oauthbearer.scope": String, Some(""), Low;
     /// The SASL extensions, as NAME=VALUE with commas.
     "kafka.sasl.oauthbearer.extensions": String, Some(""), Low;
+    /// The region of an Amazon MSK cluster. With OAUTHBEARER, it selects the IAM login.
+    "kafka.sasl.aws.region": String, Some(""), Low;
+    /// The access key ID for the IAM login.
+    "kafka.sasl.aws.access.key.id": Password, Some(""), Low;
+    /// The secret access key for the IAM login.
+    "kafka.sasl.aws.secret.access.key": Password, Some(""), Low;
+    /// The session token of temporary keys.
+    "kafka.sasl.aws.session.token": Password, Some(""), Low;
+    /// The instance metadata service that supplies credentials instead of keys, under
+    /// worker.allowed_urls. Empty: no such service is contacted.
+    "kafka.sasl.aws.metadata.endpoint": String, Some(""), Low;
+    /// The role that is assumed with the web identity in kafka.sasl.aws.token.file, instead of keys.
+    "kafka.sasl.aws.role.arn": String, Some(""), Low;
+    /// The token service that grants that role, under worker.allowed_urls. Empty: Amazon's in the
+    /// region.
+    "kafka.sasl.aws.sts.endpoint": String, Some(""), Low;
+    /// The full URL at which a container's agent supplies credentials instead of keys, under
+    /// worker.allowed_urls.
+    "kafka.sasl.aws.container.endpoint": String, Some(""), Low;
+    /// A file in worker.allowed_paths with the web identity, or the token for the container's agent.
+    AWS_TOKEN_FILE: String, Some(""), Low;
     /// A PEM file with the token endpoint's certificate authorities.
     "kafka.https.ca.location": Path, Some(""), Low;
     /// A PEM file with the brokers' certificate authorities. Empty: those of the operating system.

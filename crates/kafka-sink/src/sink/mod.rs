@@ -102,7 +102,7 @@ impl KafkaStore {
     /// Applies an operator's change of the offset. The sink keeps the ownership of its topics.
     pub(crate) async fn move_checkpoint(&self, trail: &str, offset: Option<i64>) -> Result<()> {
         let cluster = TargetCluster::new(&self.settings);
-        let topic = cluster.ensure(&self.settings.state_topic(trail)).await?;
+        let topic = cluster.ensure_state(&self.settings.state_topic(trail)).await?;
         let (state, mut transaction) = self.take_over(&cluster, topic).await?;
 
         let skips_records = offset > state.applied().next_offset;
@@ -157,7 +157,7 @@ impl Store for KafkaStore {
             return Err(invalid_setting(Problem::new("topics", "must be one trail")));
         };
         let cluster = TargetCluster::new(&self.settings);
-        let topic = cluster.ensure(&self.settings.state_topic(&trail.topic)).await?;
+        let topic = cluster.ensure_state(&self.settings.state_topic(&trail.topic)).await?;
         let (state, transaction) = self.take_over(&cluster, topic).await.map_err(for_task)?;
 
         let mut applied = state.applied();

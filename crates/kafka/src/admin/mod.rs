@@ -64,6 +64,14 @@ impl NewTopic {
     pub fn of_one(name: &str) -> Self {
         Self { name: name.to_owned(), partitions: 1, replication: -1, configs: BTreeMap::new() }
     }
+
+    /// Returns the topic without `segment.*` settings, which some managed services reject.
+    #[must_use]
+    pub fn without_segment_settings(&self) -> Self {
+        let mut topic = self.clone();
+        topic.configs.retain(|name, _| !name.starts_with("segment."));
+        topic
+    }
 }
 
 /// A topic's metadata.
@@ -146,9 +154,24 @@ impl Admin {
         let mut durable = topic.clone();
         durable.configs.insert(FLUSH.to_owned(), DURABLE.to_owned());
         match self.create_topic(&durable).await {
-            Err(error) if error.is(ErrorCode::INVALID_CONFIG) => {
+            Err(error) if error.rejects_settings() => {
                 durable.configs.retain(|name, _| !name.starts_with(INTERNAL_SETTING_PREFIX));
                 self.create_topic(&durable).await
+            }
+            other => other,
+        }
+    }
+
+    /// Like [`Self::create_durable_topic`], for a topic whose settings Highwater has chosen. Small
+    /// segments only speed up compaction, so they are left out if the cluster rejects them.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or is unreachable.
+    pub async fn create_own_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
+        let plain = topic.without_segment_settings();
+        match self.create_durable_topic(topic).await {
+            Err(error) if error.rejects_settings() && plain.configs != topic.configs => {
+                self.create_durable_topic(&plain).await
             }
             other => other,
         }

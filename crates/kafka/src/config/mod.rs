@@ -2,12 +2,14 @@
 //!
 //! Dependency rule: this module may import the `security` module.
 
+mod iam;
 mod oauth;
 pub mod properties;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::security::iam::REGION as AWS_REGION;
 use crate::security::oauth::MECHANISM as OAUTHBEARER;
 use crate::security::{Pem, PemPlace, Tls, jaas};
 use crate::{Mechanism, Password, Sasl, Security};
@@ -130,7 +132,7 @@ struct Settings {
 
 impl Settings {
     fn refuse_unknown(&mut self) {
-        let supported = || KNOWN.into_iter().chain(oauth::SETTINGS);
+        let supported = || KNOWN.into_iter().chain(oauth::SETTINGS).chain(iam::SETTINGS);
         let is_known =
             |key: &str| supported().any(|name| name == key) || IGNORED_SETTINGS.contains(&key);
         let unknown: Vec<&String> = self.values.keys().filter(|key| !is_known(key)).collect();
@@ -171,7 +173,9 @@ impl Settings {
         self.refuse_unused(name, "sasl.", sasl);
         self.refuse_unused(name, "https.", sasl);
         self.refuse_unused(name, "ssl.", tls);
-        Security { tls: tls.then(|| self.tls()), sasl: if sasl { self.sasl() } else { None } }
+        let tls = tls.then(|| self.tls());
+        self.require_verified_tls_for_iam(tls.as_ref().is_some_and(|tls| tls.verify_host));
+        Security { tls, sasl: if sasl { self.sasl() } else { None } }
     }
 
     /// Reports an error for a setting that starts with `prefix`, such as `sasl.`, if the security
@@ -210,7 +214,14 @@ impl Settings {
         if mechanism_name == OAUTHBEARER {
             return self.token_login().map_err(|problem| self.add_problem(problem)).ok();
         }
-        if let Some(key) = oauth::SETTINGS.into_iter().find(|key| self.given(key).is_some()) {
+        if mechanism_name == "AWS_MSK_IAM" {
+            self.add_problem(format!(
+                "for Amazon MSK's IAM login, set sasl.mechanism={OAUTHBEARER} and {AWS_REGION}"
+            ));
+            return None;
+        }
+        let mut token_settings = oauth::SETTINGS.into_iter().chain(iam::SETTINGS);
+        if let Some(key) = token_settings.find(|key| self.given(key).is_some()) {
             self.add_problem(format!("{key} has an effect only with sasl.mechanism={OAUTHBEARER}"));
         }
 

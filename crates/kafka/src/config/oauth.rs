@@ -8,6 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use super::Settings;
 use crate::Sasl;
+use crate::security::iam::REGION;
 use crate::security::jaas;
 use crate::security::oauth::{ClientCredentials, TokenLogin, TokenSource};
 
@@ -21,7 +22,7 @@ const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
 const METHOD: &str = "sasl.oauthbearer.method";
 const HANDLER: &str = "sasl.login.callback.handler.class";
-const CA_FILE: &str = "https.ca.location";
+pub(super) const CA_FILE: &str = "https.ca.location";
 
 /// The settings that only this mechanism uses.
 pub(super) const SETTINGS: [&str; 11] = [
@@ -43,6 +44,11 @@ type JaasOptions = BTreeMap<String, String>;
 
 impl Settings {
     pub(super) fn token_login(&self) -> Result<Sasl, String> {
+        if let Some(iam) = self.iam_login()? {
+            let login = TokenLogin { source: TokenSource::Iam(iam), extensions: BTreeMap::new() };
+            return login.to_sasl().map_err(|error| error.to_string());
+        }
+
         self.check_token_method()?;
         let options = self.given("sasl.jaas.config").map(jaas::parse_oauth).transpose();
         let options = options.map_err(|problem| format!("sasl.jaas.config {problem}"))?;
@@ -69,7 +75,8 @@ impl Settings {
         }
         if self.given(HANDLER).is_some_and(|it| !it.ends_with(".OAuthBearerLoginCallbackHandler")) {
             return Err(format!(
-                "{HANDLER} names a Java class that Highwater cannot run; remove it, and set {URL}"
+                "{HANDLER} names a Java class that Highwater cannot run; remove it, and set {URL}, \
+                 or {REGION} for Amazon MSK"
             ));
         }
         if self.given("sasl.username").or_else(|| self.given("sasl.password")).is_some() {

@@ -12,7 +12,7 @@ use highwater_protocol::{
 use super::connection::{CallError, Connection};
 use super::tokens;
 use crate::error::sanitize_message;
-use crate::security::oauth::{self, TokenLogin};
+use crate::security::oauth::{self, TokenLogin, TokenSource};
 use crate::security::{Mechanism, Sasl, scram};
 
 /// Length of the random SCRAM nonce in bytes.
@@ -77,9 +77,11 @@ async fn send_token(
     let message = answer.error_message.filter(|message| !message.is_empty());
     let why = message.unwrap_or_else(|| text(answer.auth_bytes));
     let why = sanitize_message(&why.replace(token.reveal(), "(token)"));
-    Err(connection.lost(&format!(
-        "the broker rejected the OAUTHBEARER token: {why}; check its expiry, issuer and audience"
-    )))
+    let advice = match login.source {
+        TokenSource::Iam(_) => "check the region, the clock and the right kafka-cluster:Connect",
+        TokenSource::File(_) | TokenSource::Endpoint(_) => "check its expiry, issuer and audience",
+    };
+    Err(connection.lost(&format!("the broker rejected the OAUTHBEARER token: {why}; {advice}")))
 }
 
 /// Authenticates with PLAIN, which sends the password itself (RFC 4616).

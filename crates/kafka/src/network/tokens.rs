@@ -9,11 +9,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_config::files;
+use highwater_net::aws::{Presigning, Signer, SigningError};
 use highwater_net::http::{Client, HttpError, Request, header};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::connection::CallError;
+use crate::security::iam::{self, IamLogin};
 use crate::security::oauth::{ClientCredentials, TokenSource, bearer_token, read_token_response};
 use crate::{Password, Pem, PemPlace, Tls};
 
@@ -25,10 +27,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// after which a connection logs in again.
 const RENEWAL_SHARE: f64 = 0.8;
 
+/// The longest use of an IAM token. Credentials are renewed five minutes before they expire, so a
+/// token never outlives those that signed it.
+const IAM_TOKEN_LIFETIME: Duration = Duration::from_secs(120);
+
 type SharedTokenCache = Arc<tokio::sync::Mutex<TokenCache>>;
 
 /// One token serves all clients of the process, because identity providers limit their requests.
-static CACHES: LazyLock<Mutex<HashMap<ClientCredentials, SharedTokenCache>>> =
+static CACHES: LazyLock<Mutex<HashMap<TokenSource, SharedTokenCache>>> =
     LazyLock::new(Mutex::default);
 
 /// The last answer of an identity provider.
@@ -38,6 +44,8 @@ struct TokenCache {
     token: Option<(Password, Instant)>,
     failure: Option<CallError>,
     next_request: Option<Instant>,
+    /// Holds the AWS credentials of an IAM login between its tokens.
+    signer: Option<Signer>,
 }
 
 impl TokenCache {
@@ -74,26 +82,29 @@ impl TokenCache {
     }
 }
 
-fn cache_of(credentials: &ClientCredentials) -> SharedTokenCache {
-    Arc::clone(CACHES.lock().entry(credentials.clone()).or_default())
+fn cache_of(source: &TokenSource) -> SharedTokenCache {
+    Arc::clone(CACHES.lock().entry(source.clone()).or_default())
 }
 
 /// Returns the token for a login.
 pub(super) async fn current(source: &TokenSource) -> Result<Password, CallError> {
-    let credentials = match source {
-        TokenSource::File(path) => return read_file(path),
-        TokenSource::Endpoint(credentials) => credentials,
-    };
+    if let TokenSource::File(path) = source {
+        return read_file(path);
+    }
 
-    let mut cache = cache_of(credentials).lock_owned().await;
+    let mut cache = cache_of(source).lock_owned().await;
     if !cache.is_due(Instant::now()) {
         return cache.current(Instant::now());
     }
 
     // A task of its own stores the answer even if this connection times out first.
-    let credentials = credentials.clone();
+    let source = source.clone();
     let renewal = tokio::spawn(async move {
-        let answer = fetch(&credentials).await;
+        let answer = match &source {
+            TokenSource::File(path) => return read_file(path),
+            TokenSource::Endpoint(credentials) => fetch(credentials).await,
+            TokenSource::Iam(login) => sign(login, &mut cache.signer).await,
+        };
         cache.store(answer, Instant::now());
         cache.current(Instant::now())
     });
@@ -102,9 +113,7 @@ pub(super) async fn current(source: &TokenSource) -> Result<Password, CallError>
 
 /// Notes that a broker has rejected the token, for example after its signing key was withdrawn.
 pub(super) async fn note_rejection(source: &TokenSource) {
-    if let TokenSource::Endpoint(credentials) = source {
-        cache_of(credentials).lock().await.renew_soon(Instant::now());
-    }
+    cache_of(source).lock().await.renew_soon(Instant::now());
 }
 
 /// Reads a token file. Every failure can be retried, because another program may be replacing it.
@@ -121,20 +130,58 @@ fn read_file(path: &Path) -> Result<Password, CallError> {
     bearer_token(&text).ok_or_else(|| failure("must hold one bearer token and nothing else"))
 }
 
-async fn fetch(credentials: &ClientCredentials) -> Result<(Password, Duration), CallError> {
-    let request = token_request(credentials)?;
-    let authorities = credentials
-        .ca_file
-        .clone()
-        .map(|path| Pem { setting: "https.ca.location", place: PemPlace::File(path) });
-    let is_https = request.uri().scheme_str() == Some("https");
+/// Returns the client for an endpoint. Only an `https` URL needs a trust store.
+fn http_client(url: &str, ca_file: Option<&Path>) -> Result<Client, CallError> {
+    let authorities = ca_file
+        .map(|path| Pem { setting: "https.ca.location", place: PemPlace::File(path.to_owned()) });
+    let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
     let tls = is_https.then(|| Tls { authorities, ..Tls::default() }.config());
-    let client = Client {
+    Ok(Client {
         tls: tls.transpose().map_err(CallError::Lost)?,
         connect_timeout: ENDPOINT_TIMEOUT,
         response_timeout: ENDPOINT_TIMEOUT,
         max_response_bytes: MAX_TOKEN_BYTES,
+    })
+}
+
+/// Signs a token for Amazon MSK. A signer that fails is not kept, so its CA file is read again.
+async fn sign(
+    login: &IamLogin,
+    kept: &mut Option<Signer>,
+) -> Result<(Password, Duration), CallError> {
+    let signer = match kept.take() {
+        Some(signer) => signer,
+        None => new_signer(login)?,
     };
+
+    let host = format!("kafka.{}.amazonaws.com", login.region);
+    let request = Presigning {
+        host: &host,
+        service: "kafka-cluster",
+        region: &login.region,
+        query: &[("Action", "kafka-cluster:Connect")],
+    };
+    let signed_url = signer.presign(&request).await.map_err(|error| signing_failure(&error))?;
+    *kept = Some(signer);
+    Ok((iam::token(&signed_url), IAM_TOKEN_LIFETIME))
+}
+
+fn new_signer(login: &IamLogin) -> Result<Signer, CallError> {
+    let url = login.credentials.endpoint(&iam::NAMES).map_or("", |(_, url)| url);
+    let client = http_client(url, login.ca_file.as_deref())?;
+    Signer::new(login.credentials.clone(), client).map_err(|error| signing_failure(&error))
+}
+
+fn signing_failure(error: &SigningError) -> CallError {
+    match error {
+        SigningError::Rejected(_) => CallError::Denied(error.to_string()),
+        SigningError::Unavailable(_) => CallError::Lost(error.to_string()),
+    }
+}
+
+async fn fetch(credentials: &ClientCredentials) -> Result<(Password, Duration), CallError> {
+    let request = token_request(credentials)?;
+    let client = http_client(&credentials.url, credentials.ca_file.as_deref())?;
 
     // No error quotes the body, which may repeat the secret.
     let response = client.send(request).await.map_err(transport_failure)?;

@@ -2,6 +2,7 @@
 //!
 //! Dependency rule: this module does no I/O and must not import the crate's other modules.
 
+pub(crate) mod iam;
 pub(crate) mod jaas;
 pub(crate) mod oauth;
 pub(crate) mod scram;

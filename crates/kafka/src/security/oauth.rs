@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::iam::{self, IamLogin};
 use super::{Mechanism, Password, Sasl};
 
 pub(crate) const MECHANISM: &str = "OAUTHBEARER";
@@ -27,11 +28,12 @@ pub struct TokenLogin {
     pub(crate) extensions: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum TokenSource {
     /// A file that another program renews.
     File(PathBuf),
     Endpoint(ClientCredentials),
+    Iam(IamLogin),
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -52,12 +54,19 @@ impl fmt::Debug for ClientCredentials {
 }
 
 impl TokenLogin {
-    /// Returns the URL that the client credentials are sent to.
+    /// Returns the URL that the login contacts for its token or its AWS credentials.
     pub fn endpoint(&self) -> Option<&str> {
         match &self.source {
             TokenSource::File(_) => None,
             TokenSource::Endpoint(credentials) => Some(&credentials.url),
+            TokenSource::Iam(_) => self.aws_endpoint().map(|(_, url)| url),
         }
+    }
+
+    /// Returns the URL that supplies AWS credentials, after the name of its setting.
+    pub fn aws_endpoint(&self) -> Option<(&'static str, &str)> {
+        let TokenSource::Iam(login) = &self.source else { return None };
+        login.credentials.endpoint(&iam::NAMES)
     }
 
     /// Returns the file that the login reads: the token, or the endpoint's CA.
@@ -65,6 +74,9 @@ impl TokenLogin {
         match &self.source {
             TokenSource::File(path) => Some(path),
             TokenSource::Endpoint(credentials) => credentials.ca_file.as_deref(),
+            TokenSource::Iam(login) => {
+                login.credentials.token_file().map(Path::new).or(login.ca_file.as_deref())
+            }
         }
     }
 

@@ -16,6 +16,7 @@ mod fake;
 mod fetching;
 mod grouping;
 mod hanging;
+mod managed;
 mod proxy;
 mod securing;
 mod server;

@@ -38,7 +38,7 @@ impl Log for KafkaLog {
     }
 
     async fn create_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
-        self.admin.create_durable_topic(topic).await
+        self.admin.create_own_topic(topic).await
     }
 
     async fn fetch(

@@ -203,7 +203,7 @@ async fn create(admin: &Admin, name: &str, configs: &[(&str, &str)]) -> Result<b
         configs: configs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
         ..NewTopic::of_one(name)
     };
-    admin.create_durable_topic(&topic).await
+    admin.create_own_topic(&topic).await
 }
 
 /// The purpose of a topic, which determines the settings that it needs.

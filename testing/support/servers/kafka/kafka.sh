@@ -28,6 +28,8 @@ Keys with a meaning of their own; any other is a broker setting (auto.create.top
   client.auth=none|requested|required
                   whether TLS asks clients for a certificate (none)
   feature=NAME=LEVEL    a feature's level when the storage is made, such as transaction.version=1
+  cluster=ID, controller=PORT  for one of several nodes: their cluster id, and this node's port in
+                  controller.quorum.voters. Start them at the same time, each with its node.id
   heap=SIZE       the JVM's heap (384m)
   jvm="OPTIONS"   other JVM options than those that make a short life cheap
 
@@ -113,6 +115,7 @@ free_port() {
 
 # What start was told, apart from settings of the broker.
 security=plaintext advertise= password= client_auth=none features=() heap=384m jvm=$brief settings=()
+cluster= controller=
 
 read_options() {
     local option
@@ -123,6 +126,8 @@ read_options() {
             password=*) password=${option#*=} ;;
             client.auth=*) client_auth=${option#*=} ;;
             feature=*) features+=(--feature "${option#*=}") ;;
+            cluster=*) cluster=${option#*=} ;;
+            controller=*) controller=${option#*=} ;;
             heap=*) heap=${option#*=} ;;
             jvm=*) jvm=${option#*=} ;;
             *=*) settings+=("$option") ;;
@@ -196,9 +201,9 @@ TLS
 
 # Settings given last win.
 make_settings() {
-    local dir=$1 port=$2 internal controller
+    local dir=$1 port=$2 internal
     internal=$(free_port)
-    controller=$(free_port)
+    controller=${controller:-$(free_port)}
     cat <<SETTINGS
 process.roles=broker,controller
 node.id=1
@@ -242,7 +247,7 @@ format() {
     esac
     # shellcheck disable=SC2086  # several options
     (become_java -Xmx128m $brief kafka.tools.StorageTool format -c "$dir/server.properties" \
-        -t "$(head -c 16 /dev/urandom | base64 | tr '+/' 'ab' | tr -d '=')" \
+        -t "${cluster:-$(head -c 16 /dev/urandom | base64 | tr '+/' 'ab' | tr -d '=')}" \
         "${users[@]}" "${features[@]}") >"$dir/format.log" 2>&1 ||
         { cat "$dir/format.log" >&2; return 1; }
 }
