@@ -9,7 +9,8 @@ use highwater_control::host::Host;
 use highwater_kafka::{Bootstrap, BrokerFilter, Sasl, Security, TokenLogin};
 
 use super::keys::{
-    AWS_TOKEN_FILE, CLIENT_KEYS, REGISTRY_CA, REGISTRY_LOGIN, REGISTRY_URL, SERVERS, TOKEN_URL,
+    AWS_TOKEN_FILE, CLIENT_KEYS, REGISTRY_CA, REGISTRY_LOGIN, REGISTRY_REGISTERS, REGISTRY_URL,
+    SERVERS, TOKEN_URL,
 };
 
 pub(crate) const URL_START: &str = "kafka://";
@@ -131,7 +132,11 @@ pub(super) fn read_registry(
     config: &Config,
     caller: &Caller,
 ) -> Result<Option<BTreeMap<String, String>>, Problem> {
+    let only_looks_up = config.text(REGISTRY_REGISTERS) == "false";
     let Some(urls) = config.given(REGISTRY_URL) else {
+        if only_looks_up {
+            return Err(Problem::new(REGISTRY_REGISTERS, format!("requires {REGISTRY_URL}")));
+        }
         return match [REGISTRY_LOGIN, REGISTRY_CA].iter().find(|key| config.given(key).is_some()) {
             Some(key) => Err(Problem::new(key, format!("requires {REGISTRY_URL}"))),
             None => Ok(None),
@@ -148,6 +153,9 @@ pub(super) fn read_registry(
     }
 
     let mut options = vec![("schema.registry.url", urls.to_owned())];
+    if only_looks_up {
+        options.push(("auto.register.schemas", "false".to_owned()));
+    }
     if let Some(login) = config.given(REGISTRY_LOGIN) {
         options.push(("basic.auth.credentials.source", "USER_INFO".to_owned()));
         options.push(("basic.auth.user.info", login.to_owned()));

@@ -24,6 +24,7 @@ pub(crate) const VALUE_SCHEMAS: &str = "kafka.value.schemas.enable";
 pub(crate) const REGISTRY_URL: &str = "kafka.schema.registry.url";
 pub(crate) const REGISTRY_LOGIN: &str = "kafka.schema.registry.user.info";
 pub(crate) const REGISTRY_CA: &str = "kafka.schema.registry.ca.location";
+pub(crate) const REGISTRY_REGISTERS: &str = "kafka.schema.registry.auto.register";
 pub(crate) const PASSWORD: &str = "kafka.sasl.password";
 pub(crate) const TOKEN_URL: &str = "kafka.sasl.oauthbearer.token.endpoint.url";
 pub(crate) const AWS_TOKEN_FILE: &str = "kafka.sasl.aws.token.file";
@@ -76,6 +77,8 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     REGISTRY_LOGIN: Password, Some(""), Low;
     /// A PEM file with the registry's certificate authorities. Empty: those of the operating system.
     REGISTRY_CA: Path, Some(""), Low;
+    /// Whether a schema is registered if its subject has no fitting one. Otherwise its table stops.
+    REGISTRY_REGISTERS: Boolean, Some("true"), Low;
 };
 
 /// The keys that apply only to Debezium's format.
