@@ -60,8 +60,10 @@ impl RunningSink {
     pub(super) fn note_loss(&mut self, partition: &TopicPartition, count: i64) {
         let mut reported = Shortfall::default();
         reported.add_facts(&self.task.facts());
-        // A copy with a checkpoint stops at a real loss, so its jumps are harmless.
-        if !reported.is_empty() || self.task.begin(partition) == Begin::Earliest {
+        // A new copy starts from snapshots, so its jumps are harmless. Nothing replaces the first
+        // records of a sink that begins now, and it has no checkpoint that would reveal their loss.
+        let begin = self.task.begin(partition);
+        if !reported.is_empty() || matches!(begin, Begin::Earliest | Begin::Now) {
             self.shortfall.current.add_lost(&partition.topic, count);
             self.shortfall.is_unstored = true;
         }
