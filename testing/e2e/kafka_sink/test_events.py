@@ -4,6 +4,7 @@
 
 import json
 
+from testing.e2e.consumers import retention
 from testing.e2e.kafka_sink.bus import BusTest
 from testing.support.waiting import wait_until
 
@@ -65,6 +66,26 @@ class Events(BusTest):
         self.gets("orders", "ttt")
         self.assertEqual({record["partition"] for record in self.records("orders")}, {0, 1, 2})
         self.assertNotIn("bus", self.verify())
+        self.assertRegex(self.highwater("pipeline", "show", "shop"), r"\nbus +events ")
+
+    def test_the_loss_of_the_first_records_is_reported(self):
+        self.start_bus()
+        copy = {"copy": self.login("copy")}
+        self.write(copy)
+        self.apply()
+        self.write(copy | {"bus": self.destination(mode="events")})
+        self.apply("--yes")
+        self.highwater("connector", "stop", "shop-bus")
+
+        self.sql("UPDATE orders SET note = 'lost'")
+        self.expect("orders", "1|lost")
+        retention.delete_before(self.server.kafka, "shop", retention.end_offset(self.server.kafka, "shop"))
+        self.highwater("connector", "resume", "shop-bus")
+        self.sql("INSERT INTO orders VALUES (2, 'kept')")
+        self.gets("orders", "c")
+
+        self.restart()
+        self.reports("records_lost")
 
     def test_a_stopped_table_continues_from_its_own_position(self):
         self.start_bus()

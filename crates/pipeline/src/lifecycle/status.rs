@@ -13,6 +13,7 @@ use crate::file::PipelineSpec;
 use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestination, form_of};
 use crate::model::selection::{Lists, names_of};
 use crate::model::{Context, StoredConnector, refused};
+use crate::plan::defaults::has_kafka_events;
 use crate::plan::export::{source_url, spec};
 use crate::plan::shape::effects::shape_sentences;
 use crate::plan::wanted::WEBHOOK_URL;
@@ -124,7 +125,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     });
     let destinations = pipeline.members.iter().map(|member| {
         let mut part = status_with_lists(&member.stored, &Lists::of(&member.stored.shown, None));
-        (part.name, part.kind) = (member.key.clone(), member.kind.name().to_owned());
+        (part.name, part.kind) = (member.key.clone(), kind_name(member).to_owned());
         part.place = place(context, member);
         part.shape = shape_sentences(&member.stored.shown, &member.key);
         part.state = state(
@@ -153,6 +154,11 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         source,
         destinations: destinations.collect(),
     })
+}
+
+/// Names the kind of a destination. Topics of events are managed like a copy, but keep no rows.
+fn kind_name(member: &StoredDestination) -> &'static str {
+    if has_kafka_events(&member.stored.shown) { "events" } else { member.kind.name() }
 }
 
 fn promoted_copies(pipeline: &Pipeline) -> Vec<String> {

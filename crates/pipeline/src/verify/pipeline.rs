@@ -11,7 +11,6 @@ use highwater_api::repair::{
 use highwater_api::verify::{
     ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
-use highwater_control::connector::is_set;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{Client, if_found};
 use highwater_control::kind::INCOMPLETE;
@@ -21,7 +20,6 @@ use highwater_control::units::grouped;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::model::pipeline::KAFKA_MODE;
 use crate::model::{listed, route};
 use crate::verify::report::UNCHECKED;
 use crate::verify::verdict::DIFFERENT;
@@ -60,7 +58,7 @@ pub async fn verify(
     recheck: Option<Duration>,
 ) -> Result<Verified, CommandError> {
     let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
-    let copies = copies_of(api, &pipeline).await?.into_iter();
+    let copies = pipeline.destinations.iter().filter(|it| it.kind == "copy");
     if let Some(only) = only.filter(|only| copies.clone().all(|copy| copy.name != *only)) {
         let names: Vec<_> = copies.map(|copy| &copy.name).collect();
         let what = format!("pipeline {} has no copy named {}", safe(name), safe(only));
@@ -82,24 +80,9 @@ pub(crate) async fn verify_as_is(
     sinks: &[&str],
 ) -> Result<Verified, CommandError> {
     let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
-    let copies = copies_of(api, &pipeline).await?.into_iter();
+    let copies = pipeline.destinations.iter().filter(|it| it.kind == "copy");
     let request = build!(VerifyRequest { recheck_seconds: Some(0), as_is: true });
     compare(api, copies.filter(|copy| sinks.contains(&copy.part.as_str())), &request).await
-}
-
-/// Returns the destinations that keep rows. Topics of events have none, as a webhook has none.
-async fn copies_of<'a>(
-    api: &dyn Server,
-    pipeline: &'a PipelineStatus,
-) -> Result<Vec<&'a PartStatus>, CommandError> {
-    let mut copies = Vec::new();
-    for destination in pipeline.destinations.iter().filter(|it| it.kind == "copy") {
-        let config = Client::new(api).config(&destination.part).await?;
-        if !config.is_some_and(|config| is_set(&config, KAFKA_MODE, "events")) {
-            copies.push(destination);
-        }
-    }
-    Ok(copies)
 }
 
 async fn compare(

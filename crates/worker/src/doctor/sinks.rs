@@ -97,7 +97,7 @@ fn of_missed_changes(
         Severity::Warning,
         "WEBHOOK_COPY_DIFFERS",
         shortfall.facts.get("missed_changes")?.clone(),
-        "a webhook for events gets no snapshot in place of missed changes",
+        "a destination of events gets no snapshot in place of missed changes",
         ending_advice("compare the receiver with the source"),
     );
 
