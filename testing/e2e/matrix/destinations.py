@@ -298,6 +298,10 @@ class EventTarget(Target):
     def new_records(self) -> list[records.Record]:
         """Returns the records that have arrived since the last call."""
 
+    def event_keys(self) -> dict[str, Any]:
+        # A poll cannot tell an insert from an update, and has no old values.
+        return {} if self.site.database.is_polled else self.rule.event_keys()
+
     def note_start(self) -> None:
         if self.first_due is None:
             self.first_due = len(self.model.changes)
@@ -316,7 +320,7 @@ class EventTarget(Target):
             is_announced = allowance.is_log_lost and has_gap
             is_unlogged = allowance.are_cascades_unlogged and change.is_cascaded
             is_early = self.first_due is None or index < self.first_due
-            if change.table in tables:
+            if change.table in tables and (not self.event_keys() or self.rule.sends_event(change)):
                 changes.append((change, is_announced or is_unlogged or is_early))
 
         names = {*map(self.rule.target_name, tables), *self.rule.waiting_tables(self.model)}
@@ -334,6 +338,9 @@ class EventTarget(Target):
 class EventWebhook(Webhook, EventTarget):
     mode = "events"
 
+    def keys(self) -> dict[str, Any]:
+        return super().keys() | self.event_keys()
+
 
 class KafkaEvents(EventTarget, KafkaTopics):
     def __init__(self, site: Site) -> None:
@@ -342,7 +349,7 @@ class KafkaEvents(EventTarget, KafkaTopics):
 
     def keys(self) -> dict[str, Any]:
         # Events remove no keys, so a takeover adopts no topics.
-        return super().keys() | {"mode": "events", "settings": QUICK_RETRIES}
+        return super().keys() | {"mode": "events", "settings": QUICK_RETRIES} | self.event_keys()
 
     def new_records(self) -> list[records.Record]:
         found = []

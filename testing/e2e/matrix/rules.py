@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from testing.e2e.matrix.model import SHORT_LENGTH, Column, Model, Row, Type
+from testing.e2e.matrix.model import SHORT_LENGTH, Change, Column, Model, Row, Type
 
 # Every value that must not arrive has this text.
 HIDDEN = "HIDDEN"
@@ -39,6 +39,8 @@ class Rule:
     # The only columns that are sent, or none for all.
     listed: tuple[str, ...] = ()
     renames: Mapping[str, str] = field(default_factory=dict)
+    # Whether destinations of events also have `when` and `message_key`, which a copy cannot have.
+    chooses_events: bool = False
 
     @property
     def items(self) -> str:
@@ -149,6 +151,15 @@ class Rule:
             keys["rename"][self.items] = self.target_name(self.items)
         return keys
 
+    def event_keys(self) -> dict[str, Any]:
+        """Returns the further keys of a destination of events."""
+        if not self.chooses_events:
+            return {}
+        return {"when": {self.parts: "insert, update"}, "message_key": {self.parts: ["item"]}}
+
+    def sends_event(self, change: Change) -> bool:
+        return not (self.chooses_events and change.table == self.parts and change.after is None)
+
     def _named(self, model: Model, ids: Iterable[str]) -> dict[str, str]:
         """Returns those of the ids that still exist, by TABLE.COLUMN."""
         tables = {name: model.tables[name] for name in (self.items, self.parts)}
@@ -159,7 +170,7 @@ RULES = (
     Rule("none", "No rule"),
     Rule("exclusion", "`exclude_columns` in the source", excluded_in_source=SECRETS),
     Rule("where", "`where` with a comparison", condition=f"region = '{SELECTED_REGION}'"),
-    Rule("mask", "`mask` with a hash and a constant", masks={"secret": HASH, "pin": "redacted"}),
+    Rule("mask", "`mask` with a hash and a constant", masks={"secret": HASH, "pin": "redacted"}, chooses_events=True),
     Rule(
         "columns",
         "`columns` with `rename`",
