@@ -8,8 +8,10 @@ from typing import Any
 
 from testing.e2e.kafka_sink.bus import BusTest, read_topic
 from testing.e2e.libraries.pages import samples
+from testing.e2e.pipelines.shop import PASSWORD
 from testing.e2e.pipelines.tail import events_until
 from testing.support.http_sink import Request
+from testing.support.mysql import Database
 from testing.support.waiting import wait_until
 
 PAGE = "applications/outbox.md"
@@ -54,6 +56,12 @@ class Outbox(BusTest):
             return f"{self.payloads()} {self.published()} {self.server.run(['status']).stdout}"
 
         wait_until("the events arrive", lambda: self.payloads() == expected == self.published(), 60, 0.2, details)
+
+    def both_warn(self, text: str) -> None:
+        def statuses() -> list[str]:
+            return [str(self.server.rest("GET", f"/connectors/shop-{name}/status")) for name in ("billing", "bus")]
+
+        wait_until(f"both report {text}", lambda: all(text in it for it in statuses()), 60, 0.2, lambda: str(statuses()))
 
     def test_the_recipe_delivers_only_payloads_in_order(self) -> None:
         text = self.recipe()
@@ -104,6 +112,56 @@ class Outbox(BusTest):
         self.assertIn("shop-events", trail)
         self.assertNotIn("unasked", trail)
 
-        self.sql(emit(51, transactional=False))
-        self.reports("not transactional")
-        self.assertEqual(len(self.published()), 51)
+        self.sql(emit(-4, transactional=False) + emit(51))
+        self.both_get([{"order": 1}, *({"n": number} for number in range(1, 52))])
+        self.both_warn("not transactional")
+
+    def test_a_rejected_event_holds_only_the_outbox(self) -> None:
+        self.start_bus()
+        self.sql(CREATE_TABLE)
+        small = {"kafka.topic.config.max.message.bytes": 2000}
+        self.deliver(small, mode="events", outbox={"table": "outbox"}, tables=["orders"])
+
+        large = insert(2).replace('{"n"', '{"pad": "' + "x" * 3000 + '", "n"')
+        self.sql(f"{insert(1)} {large} {insert(3)} INSERT INTO orders VALUES (2, 'a')")
+        self.reports("the outbox is stopped by KAFKA_SINK_RECORD_REJECTED")
+        self.has("orders", "2|a")
+        self.restart()
+        self.sql("INSERT INTO orders VALUES (3, 'b')")
+        self.has("orders", "2|a", "3|b")
+        self.assertEqual(self.published(), [{"n": 1}])
+
+        self.bus.run(f"highwater topic set {TOPIC} max.message.bytes=100000").check_returncode()
+        wait_until("the outbox continues", lambda: len(self.published()) >= 3, 60, 0.2, self.status)
+        self.assertEqual([event["n"] for event in self.published()], [1, 2, 3])
+        self.assertEqual(len(self.records("orders")), 2)
+
+    def test_a_lost_slot_is_reported(self) -> None:
+        self.file.write_text(self.recipe().replace("outbox: {table: outbox}\n", MESSAGES))
+        self.apply()
+        self.sql(emit(1))
+        self.both_get([{"n": 1}])
+
+        self.server.kill()
+        wait_until("the slot is free", lambda: self.sql("SELECT bool_or(active) FROM pg_replication_slots") == "f")
+        self.sql(emit(2) + "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+        self.restart()
+        wait_until("the source has failed", lambda: "pipeline recover" in self.server.run(["status"]).stdout)
+        self.highwater("pipeline", "recover", "shop", "--yes")
+        self.both_warn("missed changes")
+        self.sql(emit(3))
+        self.both_get([{"n": 1}, {"n": 3}])
+
+    def test_mariadb_has_an_outbox_table(self) -> None:
+        database = Database()
+        self.addCleanup(database.stop)
+        database.start()
+        database.run(f"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app")
+        columns = "id serial PRIMARY KEY, aggregatetype text, aggregateid int, type text, payload json"
+        database.run(f"CREATE TABLE outbox ({columns}); {insert(0)}", "shop")
+        self.file.write_text(self.recipe().replace(self.url("shop"), f"mysql://app@127.0.0.1:{database.port}/shop"))
+        self.apply()
+
+        database.run(f"BEGIN; {insert(1)} {insert(2)} DELETE FROM outbox; COMMIT; {insert(3)}", "shop")
+        self.both_get([{"n": number} for number in (1, 2, 3)])
+        self.assertEqual({record["key"] for record in read_topic(self.broker, TOPIC)}, {"1"})

@@ -11,7 +11,7 @@ use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::events::outbox::{Outbox, OutboxEvent};
 use highwater_cdc::rules::{Aliases, RowFormat};
-use highwater_connector::{SinkRecord, name_parts};
+use highwater_connector::{LogRecord, SinkRecord, name_parts};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -75,13 +75,23 @@ impl Encoder {
 
     /// Encodes a logical decoding message. A replayed dead letter may have a former prefix.
     pub(super) fn encode_outbox_message(
-        &self,
+        &mut self,
         record: &SinkRecord,
         topic_id: &str,
         message: &TrailMessage<'_>,
     ) -> Result<Vec<Message>, String> {
         let Some(outbox) = &self.settings.outbox else { return Ok(Vec::new()) };
-        let Some(event) = outbox.event_of_message(message)? else { return Ok(Vec::new()) };
+        let event = match outbox.event_of_message(message) {
+            Ok(Some(event)) => event,
+            Ok(None) => return Ok(Vec::new()),
+            // Nobody can correct a message, so a stop would only delay the events after it.
+            Err(why) => {
+                let LogRecord { timestamp, offset, .. } = &record.original;
+                let text = format!("a record of the outbox was left out, because it {why}");
+                self.missed.warn(format!("outbox@{timestamp}-{offset}"), text);
+                return Ok(Vec::new());
+            }
+        };
         Ok(vec![self.with_event(self.message(record, topic_id)?, outbox, &event, None)?])
     }
 
