@@ -25,7 +25,6 @@ mod tests;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use highwater_cdc::columns::ColumnRules;
-use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::filter::{NameFilter, Patterns};
 use highwater_cdc::internal::{DROPPED_EXCLUSIONS, DroppedExclusions};
 use highwater_cdc::rules::Lineage;
@@ -160,10 +159,6 @@ impl Selection {
         spellings(tables).iter().any(|table| self.columns.matches(&format!("{table}.{column}")))
     }
 
-    fn selects_field(&self, field: &JournalField) -> bool {
-        field.passes(&self.tables, &self.columns) && !self.shape.withholds(field)
-    }
-
     /// Decides about a table with these qualified names, which include those of its parents.
     fn selects(&self, names: &[String]) -> bool {
         let NameFilter { include, exclude } = &self.tables;
@@ -180,6 +175,12 @@ impl Selection {
     #[must_use]
     pub fn for_events(self, when: When) -> Self {
         Self { shape: self.shape.for_events(), events: Some(when), ..self }
+    }
+
+    /// Returns the selection of a destination whose readers see the key of every delete.
+    #[must_use]
+    pub fn showing_deleted_keys(self) -> Self {
+        Self { shape: self.shape.showing_deleted_keys(), ..self }
     }
 
     pub(crate) const fn is_for_events(&self) -> bool {

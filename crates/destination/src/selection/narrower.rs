@@ -8,6 +8,7 @@ use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
 use highwater_cdc::internal::ReadReason;
+use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
@@ -108,6 +109,8 @@ pub(crate) struct Narrower {
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
     stops: ShapeStops,
+    /// For each table whose latest change could show the key of a failing row, the warning.
+    undecided: BTreeMap<String, String>,
     awaited: AwaitedTables,
     /// `None` for a copy.
     events: Option<EventSelection>,
@@ -121,6 +124,14 @@ fn is_cacheable(record: &SinkRecord) -> bool {
     headers.len() == 1
         && record.is_raw()
         && value.as_deref().is_some_and(|it| is_source_envelope(stated_format(headers), it))
+}
+
+fn held_field(field: &str) -> CodedWarning {
+    let text = format!(
+        "`new: hold` leaves out the journal entries of {field}, which is no column of a captured table; \
+         capture the table that has this field, or set `new: send`"
+    );
+    CodedWarning::new("NOT_CAPTURED", [field], text)
 }
 
 fn config_error(what: String, remedy: String) -> ConnectorError {
@@ -176,6 +187,7 @@ impl Narrower {
             refusals: BTreeMap::new(),
             warnings: Vec::new(),
             stops: ShapeStops::default(),
+            undecided: BTreeMap::new(),
             awaited: AwaitedTables::watch(context, &trail.topic, selector),
             events: EventSelection::of(&selection),
             outdated: BTreeSet::new(),
@@ -219,6 +231,7 @@ impl Narrower {
             events.forget_names();
         }
         self.stops.review(&selector);
+        self.undecided.retain(|table, _| selector.current().any(|it| it.table.table == *table));
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
         self.warnings.extend(selector.outdated_names());
@@ -301,7 +314,10 @@ impl Narrower {
         // Each row of a journal can belong to another field.
         let is_journal = event.qualified_table() == Some(JournalField::TABLE);
         let is_compared = self.events.as_ref().is_some_and(EventSelection::compares_values);
-        if is_edited || is_journal || is_compared || !is_cacheable(record) {
+        // Only `narrow` notices that the source has stopped logging old rows.
+        let is_watched =
+            decision.bound_shape().is_some_and(|it| it.may_send_failing_key(event.operation));
+        if is_edited || is_journal || is_compared || is_watched || !is_cacheable(record) {
             return;
         }
 
@@ -358,7 +374,7 @@ impl Narrower {
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(&decision));
         if narrowed.is_written()
             && let Some(field) = JournalField::of(&event)
-            && !self.selector.lock().selection().selects_field(&field)
+            && !self.selector.lock().selects_field(&field)
         {
             narrowed.admission = Admission::Unselected;
             narrowed.withheld = Some(field);
@@ -389,6 +405,7 @@ impl Narrower {
             }
 
             if let Some(shape) = decision.bound_shape() {
+                self.note_undecided(&decision.table.table, shape, &event);
                 match shape.apply_with(original, &event, change) {
                     Ok(Some(shaped)) => narrowed.record = Some(SinkRecord::raw(shaped)),
                     Ok(None) => narrowed.admission = Admission::Filtered,
@@ -418,6 +435,14 @@ impl Narrower {
         let operation = if is_direct { Operation::SnapshotRow } else { event.operation };
         narrowed.subject = Some((decision, operation));
         Ok(narrowed)
+    }
+
+    fn note_undecided(&mut self, table: &str, shape: &shape::TableShape, event: &ChangeEvent<'_>) {
+        if let Some(warning) = shape.undecided(event) {
+            self.undecided.insert(table.to_owned(), warning);
+        } else if shape.may_send_failing_key(event.operation) {
+            self.undecided.remove(table);
+        }
     }
 
     /// Gives a destination of events a gap record in place of a change that its rules fail for.
@@ -583,6 +608,9 @@ impl Narrower {
         };
         let mut warnings = self.stops.add_facts(&repair, facts);
         warnings.extend(self.events.iter().flat_map(EventSelection::warnings));
+        for (table, text) in &self.undecided {
+            warnings.push(CodedWarning::new(Warning::UNDECIDABLE, [table], text.clone()));
+        }
 
         // A table without a new record has not stored that its rules have changed.
         let mut omissions = committed.clone();
@@ -593,6 +621,7 @@ impl Narrower {
         }
 
         for omission in omissions.values() {
+            warnings.extend(selector.unreleasable_fields(omission).iter().map(|it| held_field(it)));
             let Some(table) = selector.unfilled(omission) else { continue };
             append_fact(facts, "tables_unfilled", ", ", table);
             if self.stops.contains(table) || rebuilds.is_requested(table) {

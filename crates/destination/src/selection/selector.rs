@@ -494,6 +494,30 @@ impl Selector {
         Some(table)
     }
 
+    /// Returns true if the sink receives the entries of a journal field.
+    pub(super) fn selects_field(&self, field: &JournalField) -> bool {
+        let Selection { tables, columns, shape, .. } = &self.selection;
+        field.passes(tables, columns)
+            && !shape.withholds(field)
+            && !shape.waits_with_table(&self.lineage, field)
+    }
+
+    /// Returns the names of the listed journal fields in an omission that no review can release.
+    pub(super) fn unreleasable_fields(&self, omission: &Omission) -> BTreeSet<String> {
+        let Selection { tables, columns, shape, .. } = &self.selection;
+        if self.by_id.get(&omission.id).is_none_or(|it| it.table.table != JournalField::TABLE) {
+            return BTreeSet::new();
+        }
+
+        let mut names = BTreeSet::new();
+        for field in omission.columns.iter().filter_map(|text| JournalField::parse(text)) {
+            if field.passes(tables, columns) && shape.holds_for_good(&self.lineage, &field) {
+                names.insert(field.name);
+            }
+        }
+        names
+    }
+
     /// Returns the name of the table if it lacks rows or values that are selected now.
     pub(super) fn unfilled(&self, omission: &Omission) -> Option<&str> {
         let decision = self.by_id.get(&omission.id);
@@ -508,7 +532,7 @@ impl Selector {
         };
         let mut fields = omission.columns.iter().filter_map(|text| JournalField::parse(text));
         let lacks_entries = decision.table.table == JournalField::TABLE
-            && fields.any(|field| self.selection.selects_field(&field));
+            && fields.any(|field| self.selects_field(&field));
 
         (omission.lacks_rows
             || omission.is_misshaped

@@ -3,8 +3,10 @@
 //!
 //! `gaps` chooses the views, routines and triggers that fit such a copy, and `literals` finds the
 //! constants in a definition. `hidden` tells which of them a copy must not show, and `routines` follows
-//! them through procedural code. `domains` does so for types. `losses` names what the tables lose.
+//! them through procedural code. `domains` does so for types. `comments` removes free text. `losses`
+//! names what the tables lose.
 
+mod comments;
 mod domains;
 pub(super) mod gaps;
 mod hidden;
@@ -413,8 +415,14 @@ impl DefinitionCatalog {
             }
         });
 
+        let spec = selection.shape().spec();
+        let hides_values = spec.has_masks() || spec.has_filters() || spec.has_column_lists();
         let no_rules = TableRules::default();
         for table in &mut self.tables {
+            if hides_values && self.engine == Engine::MySql {
+                comments::remove_from(table);
+            }
+
             let rules = all.get(&table.name).unwrap_or(&no_rules);
             table.has_hidden_bounds =
                 rules.hides_bounds(table) || selection.copy_name(&table.name.to_string()).is_some();

@@ -366,9 +366,8 @@ impl TableShape {
     /// Returns a warning if an update or delete from PostgreSQL lacks the old values that the condition tests.
     /// Other sources cannot be made to log them for one table.
     pub fn undecided(&self, change: &ChangeEvent<'_>) -> Option<String> {
-        if !matches!(change.operation, Operation::Update | Operation::Delete)
-            || !self.tests_other_than_key()
-        {
+        // The warning about a table that stops is that of its stop.
+        if !self.may_send_failing_key(change.operation) || self.may_be_unchecked {
             return None;
         }
 
@@ -377,9 +376,40 @@ impl TableShape {
             return None;
         }
 
-        let described = DescribedType::of(&self.source, self.source.columns.first()?);
-        let remedy = "give it REPLICA IDENTITY FULL";
-        (described.database == Some(Dialect::Postgres)).then(|| self.sent_keys_warning(remedy))
+        self.is_from_postgres().then(|| self.sent_keys_warning("give it REPLICA IDENTITY FULL"))
+    }
+
+    /// Returns true if such a change shows readers a failing row's key, unless it has its old row.
+    pub fn may_send_failing_key(&self, operation: Operation) -> bool {
+        self.shows_deleted_keys
+            && matches!(operation, Operation::Update | Operation::Delete)
+            && self.tests_other_than_key()
+    }
+
+    /// Fails if readers must not get the key of a row that may never have matched.
+    pub(super) fn check_undecided_key(&self) -> Result<(), ShapeError> {
+        if !(self.shows_deleted_keys && self.may_be_unchecked && self.is_from_postgres()) {
+            return Ok(());
+        }
+
+        let table = &self.source.table;
+        let parts = name_parts(table).into_iter();
+        let quoted: Vec<_> = parts.map(|it| format!("\"{}\"", it.replace('"', "\"\""))).collect();
+        let what = format!(
+            "the source does not log the old rows of {table}, so a change could show the key of a row \
+             that fails the condition"
+        );
+        let remedy = format!(
+            "run in the source database: ALTER TABLE {} REPLICA IDENTITY FULL",
+            quoted.join(".")
+        );
+        Err(self.error(what, &remedy))
+    }
+
+    fn is_from_postgres(&self) -> bool {
+        self.source.columns.first().is_some_and(|column| {
+            DescribedType::of(&self.source, column).database == Some(Dialect::Postgres)
+        })
     }
 
     fn tests_other_than_key(&self) -> bool {
@@ -388,9 +418,13 @@ impl TableShape {
     }
 
     fn sent_keys_warning(&self, remedy: &str) -> String {
+        let effect = if self.may_be_unchecked {
+            "a delete, or a change of a row that fails `where`, is replaced by a gap"
+        } else {
+            "a change of a row that fails `where` is sent as a delete of its key"
+        };
         format!(
-            "the source does not log the old rows of {}, so a change of a row that fails `where` is \
-             sent as a delete of its key; {remedy}",
+            "the source does not log the old rows of {}, so {effect}; {remedy}",
             self.source.table
         )
     }

@@ -1,5 +1,6 @@
 //! Decides which entries of a shape apply to a table version (rule R16).
 
+mod journal;
 pub(super) mod review;
 #[cfg(test)]
 mod tests;

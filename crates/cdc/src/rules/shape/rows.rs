@@ -197,6 +197,9 @@ impl TableShape {
         let old = old.or_else(|| new.clone().map(|new| self.key_only(new)));
         let old = old.ok_or_else(|| self.missing_value_error("its old row"))?;
         let old_matches = self.test_row(&old)?;
+        if old_matches.is_none() && (has_old || !new_matches) {
+            self.check_undecided_key()?;
+        }
         if self.is_for_events && operation == Operation::Update {
             // Without a new row, the old one must name the key.
             let old = (has_old || !new_matches).then_some(old);

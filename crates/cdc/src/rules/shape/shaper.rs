@@ -35,7 +35,7 @@ pub struct TrailShaper {
 impl TrailShaper {
     /// Creates a shaper that has seen no table.
     pub fn new(shape: DestinationShape) -> Self {
-        Self { shape, bound: Mutex::default() }
+        Self { shape: shape.showing_deleted_keys(), bound: Mutex::default() }
     }
 
     /// Returns the rules.
@@ -53,7 +53,9 @@ impl TrailShaper {
         record: &LogRecord,
         event: &ChangeEvent<'_>,
     ) -> Result<ShapedRecord, ShapeError> {
-        if JournalField::of(event).is_some_and(|field| self.shape.withholds(&field)) {
+        if let Some(field) = JournalField::of(event)
+            && (self.shape.withholds(&field) || self.shape.waits_with_table(lineage, &field))
+        {
             return Ok(ShapedRecord { table: None, record: None });
         }
 

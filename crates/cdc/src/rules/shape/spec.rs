@@ -267,6 +267,7 @@ pub struct DestinationShape {
     pub(super) every_table: Option<ShapeEntry>,
     pub(super) key: Option<hmac::Key>,
     pub(super) is_for_events: bool,
+    pub(super) shows_deleted_keys: bool,
 }
 
 impl DestinationShape {
@@ -314,7 +315,15 @@ impl DestinationShape {
         // A review changes no rule, so a webhook's dead letters stay valid.
         let rules = spec.clone().with_reviewed(None).to_setting();
         let digest = new_id(&[&rules, &key.as_ref().map(key_id).unwrap_or_default()]);
-        Ok(Self { spec, digest, entries, every_table, key, is_for_events: false })
+        Ok(Self {
+            spec,
+            digest,
+            entries,
+            every_table,
+            key,
+            is_for_events: false,
+            shows_deleted_keys: false,
+        })
     }
 
     /// Returns the rules for a destination of events. An update that enters or leaves a condition then
@@ -322,6 +331,13 @@ impl DestinationShape {
     #[must_use]
     pub fn for_events(self) -> Self {
         Self { is_for_events: true, ..self }
+    }
+
+    /// Returns the rules for a destination whose readers see the key of every delete, even if they
+    /// never had its row.
+    #[must_use]
+    pub fn showing_deleted_keys(self) -> Self {
+        Self { shows_deleted_keys: true, ..self }
     }
 
     /// Returns true if there are no rules.
@@ -357,14 +373,12 @@ impl DestinationShape {
     /// Returns true if the entries of a ServiceNow journal field must be left out: the field is
     /// hidden or waits for a review, or they may belong to a row that fails a condition.
     pub fn withholds(&self, field: &JournalField) -> bool {
-        let tables = || field.tables.iter().filter(|table| *table != JournalField::TABLE);
-        if self.spec.holds_new() {
-            let mut reviewed = tables().filter_map(|table| self.spec.reviewed()?.get(table));
-            if !reviewed.any(|columns| columns.contains(&field.name)) {
-                return true;
-            }
-        }
+        self.holds_field(field) || self.hides_field(field)
+    }
 
+    /// Returns true if a rule leaves out the entries of a journal field.
+    pub(super) fn hides_field(&self, field: &JournalField) -> bool {
+        let tables = || field.tables.iter().filter(|table| *table != JournalField::TABLE);
         let entries =
             self.entries.iter().filter(|it| tables().any(|table| it.matches_table(table)));
         let entries = self.with_general_condition(entries.collect());

@@ -119,6 +119,34 @@ fn an_update_that_crosses_a_condition_stays_an_update_for_events() {
 }
 
 #[test]
+fn the_condition_for_every_table_shows_no_key_of_a_row_without_its_old_values() {
+    let spec = ShapeSpec::parse(r#"{"*": {"where": "region = 'eu'"}}"#).unwrap();
+    let copy = DestinationShape::new(spec, None).unwrap();
+    let mut source = people();
+    DescribedTypes::new(Dialect::Postgres).store_in(&mut source);
+    let [copy, topic] = [copy.clone(), copy.showing_deleted_keys()]
+        .map(|shape| shape.bind(&Lineage::default(), &source, &[]).unwrap().unwrap());
+
+    let inside = json!({"id": 1, "region": "eu", "note": "a"});
+    let outside = json!({"id": 2, "region": "us", "note": "b"});
+    let key = json!({"id": 2});
+    let absent = Value::Null;
+    for (op, before, after, fails) in [
+        ("u", &absent, &inside, false),
+        ("u", &outside, &outside, false),
+        ("u", &absent, &outside, true),
+        ("u", &key, &inside, true),
+        ("d", &key, &absent, true),
+    ] {
+        let change = record(op, before, after, "");
+        assert!(sent(&copy, &change).is_ok());
+        let remedy = sent(&topic, &change).err().map(|error| error.remedy);
+        let expected = r#"run in the source database: ALTER TABLE "s"."t" REPLICA IDENTITY FULL"#;
+        assert_eq!(remedy.as_deref(), fails.then_some(expected), "{op} {before} {after}");
+    }
+}
+
+#[test]
 fn anything_outside_the_subset_is_rejected() {
     let deep = format!("{}a = 1{}", "(".repeat(33), ")".repeat(33));
     let long = format!("a in (1{})", ",1".repeat(9_000));

@@ -259,6 +259,9 @@ impl<'a> DestinationView<'a> {
     /// Returns true if ServiceNow's journal may have entries that the `earlier` rules held back. A description
     /// does not tell which columns are journal fields, so any column counts.
     fn releases_journal_field(&self, earlier: &Self) -> bool {
+        if !self.tables.waiting(&earlier.shape).is_subset(&self.tables.waiting(&self.shape)) {
+            return true;
+        }
         if !earlier.shape.spec().holds_new() {
             return false;
         }

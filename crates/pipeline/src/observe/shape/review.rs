@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::rules::shape::DestinationShape;
 use highwater_connector::TableDescription;
@@ -124,6 +125,15 @@ impl Checks<'_> {
                 self.context.api.operator().note(&format!(
                     "Add `new: hold` to {key}, so that later tables and columns wait until you have \
                      reviewed them."
+                ));
+            }
+            if is_changed
+                && view.shape.spec().holds_new()
+                && review.reviewed.contains_key(JournalField::TABLE)
+            {
+                self.context.api.operator().note(&format!(
+                    "With `new: hold`, {key} gets only the journal entries whose field is a column of \
+                     one of its tables."
                 ));
             }
             set_reviewed(change, Some(review.reviewed));

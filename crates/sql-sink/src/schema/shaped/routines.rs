@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::hidden::HiddenColumn;
 use super::literals::{is_one_of, matches_with, quoted_values};
-use super::token_length;
+use super::{comments, token_length};
 use crate::schema::text::mentions;
 use crate::types::Engine;
 
@@ -20,6 +20,10 @@ pub(super) fn shows_value(engine: Engine, sql: &str, table: &str, column: &Hidde
     // Dynamic SQL can get its table's name from an argument.
     if !(mentions(sql, table) || mentions(sql, "execute") && mentions(sql, &column.name)) {
         return false;
+    }
+
+    if mentions(sql, &column.name) && comments::quote_value(engine, sql, column) {
+        return true;
     }
 
     let routine = Routine { engine, sql, tokens: code_tokens(engine, sql), table, column };

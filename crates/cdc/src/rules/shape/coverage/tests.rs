@@ -215,6 +215,24 @@ fn a_hold_keeps_back_the_journal_entries_of_an_unreviewed_field() {
 }
 
 #[test]
+fn journal_entries_wait_with_their_table() {
+    let later = [table("2", "leads", 1, "id email notes"), table("3", "tags", 1, "id notes")];
+    let lineage = lineage(&[&[users()][..], &later[..]].concat());
+    for (field, waits, is_held_for_good) in [
+        ("notes,s.leads", true, false),
+        ("notes,s.tags", false, false),
+        ("notes,s.uncaptured", false, true),
+        // The rule of this table leaves its entries out anyway.
+        ("notes,s.users", false, false),
+    ] {
+        let parsed = JournalField::parse(field).unwrap();
+        assert_eq!(reviewed(None, None).waits_with_table(&lineage, &parsed), waits, "{field}");
+        let hold = reviewed(Some("hold"), None);
+        assert_eq!(hold.holds_for_good(&lineage, &parsed), is_held_for_good, "{field}");
+    }
+}
+
+#[test]
 fn a_rule_is_unmatched_until_a_table_has_its_name_in_any_case() {
     let shape = reviewed(None, None);
     for (name, expected) in [("users", 0), ("USERS", 0), ("\"Users\"", 0), ("all_users", 1)] {

@@ -1,0 +1,46 @@
+//! Decides which of ServiceNow's journal entries wait for a review (rule R16).
+
+use std::collections::BTreeSet;
+
+use highwater_connector::TableDescription;
+
+use crate::decode::internal::JournalField;
+use crate::rules::Lineage;
+use crate::rules::shape::spec::DestinationShape;
+
+impl DestinationShape {
+    /// Returns true if `new` is hold, and the field is no reviewed column of one of its tables.
+    pub(crate) fn holds_field(&self, field: &JournalField) -> bool {
+        self.spec().holds_new()
+            && !self.reviewed_lists(field).iter().any(|columns| columns.contains(&field.name))
+    }
+
+    /// Returns true if the entries of a journal field belong to a table that waits.
+    pub fn waits_with_table(&self, lineage: &Lineage, field: &JournalField) -> bool {
+        // A reviewed parent class gets the entries of its children, whether those are captured or not.
+        self.needs_review()
+            && self.reviewed_lists(field).is_empty()
+            && owners(lineage, field).iter().any(|table| self.waiting(lineage, table).is_some())
+    }
+
+    /// Returns true if a hold keeps back a journal field that no review can release, because no
+    /// captured table has it as a column.
+    pub fn holds_for_good(&self, lineage: &Lineage, field: &JournalField) -> bool {
+        let mut columns = owners(lineage, field).into_iter().flat_map(|table| &table.columns);
+        self.holds_field(field)
+            && !self.hides_field(field)
+            && columns.all(|column| column.name != field.name)
+    }
+
+    /// Returns the reviewed columns of each reviewed table that has the field's records.
+    fn reviewed_lists(&self, field: &JournalField) -> Vec<&BTreeSet<String>> {
+        let tables = field.tables.iter().filter(|table| *table != JournalField::TABLE);
+        tables.filter_map(|table| self.spec().reviewed()?.get(table)).collect()
+    }
+}
+
+/// Returns the described tables that have the field's records.
+fn owners<'a>(lineage: &'a Lineage, field: &JournalField) -> Vec<&'a TableDescription> {
+    let tables = lineage.existing().filter(|table| table.table != JournalField::TABLE);
+    tables.filter(|table| field.tables.contains(&table.table)).collect()
+}
