@@ -34,6 +34,11 @@ class FixedSettings(ShopTest):
         self.apply()
         self.expect("orders", "1|old order")
 
+        self.write({"copy": self.login("other") | {"mask": {"customers.card": "hidden"}}})
+        self.assertIn("has not moved there", " ".join(self.apply("--in-place", "--yes", code=3).split()))
+        self.assertNotIn("/other", self.highwater("pipeline", "export", "shop"))
+
+        self.write({"copy": self.login("copy")})
         self.file.write_text(self.file.read_text().replace("127.0.0.1", "localhost"))
         printed = self.apply("--yes", code=3)
         self.assertNotIn("connector patch", printed)

@@ -104,14 +104,17 @@ class NewTables(ShopTest):
         self.write({"staging": self.login("copy") | rules | {"exclude_tables": ["salaries"]}})
         self.assertRegex(self.apply("--yes", code=3), r'pay"? REPLICA IDENTITY FULL')
 
-    def test_a_table_that_one_condition_releases_is_reported_until_it_logs_old_rows(self) -> None:
+    def test_a_table_that_one_condition_releases_shows_no_other_key_until_it_logs_old_rows(self) -> None:
         self.serve()
         where = {"*": "tenant = 7", "customers": "true", "orders": "true"}
         self.start({"where": where, "exclude_tables": ["salaries"]})
         self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text, tenant int);
-            INSERT INTO notes VALUES (1, 'own', 7), (2, 'other', 8)""")
+            INSERT INTO notes VALUES (1, 'own', 7), (424242, 'other', 8)""")
         self.expect("notes", "1|own|7")
         self.sql("UPDATE notes SET body = 'changed'")
+        self.fence(2)
+        self.expect("notes", "1|changed|7")
+        self.assertNotRegex(self.sent(), r"\b424242\b")
 
         def warns() -> bool:
             return "old rows of public.notes" in " ".join(self.server.run(["status"]).stdout.split())
@@ -120,8 +123,11 @@ class NewTables(ShopTest):
         self.assertRegex(self.apply("--yes", code=3), r'notes"? REPLICA IDENTITY FULL')
 
         self.apply("--yes", "--set-replica-identity")
+        self.highwater("snapshot", "shop", "public.notes")
         self.sql("UPDATE notes SET body = 'again'")
+        wait_until("the webhook continues", lambda: "again" in self.sent())
         wait_until("the warnings end", lambda: not warns(), 60, 0.5)
+        self.assertNotRegex(self.sent(), r"\b424242\b")
 
     def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
         self.serve()

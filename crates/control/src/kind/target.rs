@@ -64,6 +64,16 @@ pub trait Target {
         Settings::new()
     }
 
+    /// Returns whether the target has the checkpoint of `sink`, as one that has moved with its data
+    /// does. By default, that is unknown.
+    async fn has_checkpoint(
+        &mut self,
+        _operator: &dyn Operator,
+        _sink: &str,
+    ) -> Result<Option<bool>, CommandError> {
+        Ok(None)
+    }
+
     /// Returns the verifier for `highwater verify`, or rejects options that do not apply.
     fn verifier(
         &self,

@@ -157,14 +157,17 @@ impl<'a> FileChange<'a> {
         wanted: &'a Wanted<'a>,
     ) -> Result<Self> {
         let name = &pipeline.name;
-        let mut changes = Changes::between(context, wanted, pipeline, observed)?;
+        let checks = Checks { context, wanted, pipeline };
+        let mut changes = match Changes::between(context, wanted, pipeline, observed) {
+            Ok(changes) => changes,
+            Err(refusal) => return Err(Box::pin(checks.review_move(refusal)).await),
+        };
         require_running(context, pipeline, &changes)?;
         // A creation that has failed may need other values.
         if pipeline.record.starting.is_empty() {
             fixed_settings::check(context.api.operator(), wanted, &changes)?;
         }
         recovery::begin_before_gaps(&mut changes);
-        let checks = Checks { context, wanted, pipeline };
         let checked = Box::pin(checks.run(&mut changes)).await;
         let mut checked =
             checked.map_err(|error| advise_of_renamed_copy(context, &changes, error))?;

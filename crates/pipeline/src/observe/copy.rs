@@ -314,9 +314,9 @@ impl Checks<'_> {
 }
 
 /// Supplies a file's password to [`TargetKind::target`], which takes secrets from an operator.
-struct TargetLogin<'a> {
-    operator: &'a dyn Operator,
-    password: Option<&'a String>,
+pub(super) struct TargetLogin<'a> {
+    pub(super) operator: &'a dyn Operator,
+    pub(super) password: Option<&'a String>,
 }
 
 impl Operator for TargetLogin<'_> {

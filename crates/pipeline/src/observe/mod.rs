@@ -5,6 +5,7 @@ pub(crate) mod checks;
 pub(crate) mod command;
 pub(crate) mod copy;
 mod message_keys;
+mod moved_target;
 mod needs;
 mod obstacles;
 mod outbox;

@@ -24,7 +24,7 @@ const BEGIN: &str = "begin";
 const SLOT: &str = "slot.name";
 
 pub(super) const RENAME_PIPELINE: &str = "give the new pipeline another name";
-pub(super) const RENAME_TARGET: &str = "give the new target another name in destinations";
+pub(crate) const RENAME_TARGET: &str = "give the new target another name in destinations";
 
 /// Describes the move of a source whose address differs in `keys`.
 pub(super) fn moved_source(

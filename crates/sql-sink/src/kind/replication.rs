@@ -402,6 +402,15 @@ impl Target for SqlTarget {
         Settings::from([(SINK_URL.to_owned(), self.endpoint.url(false))])
     }
 
+    async fn has_checkpoint(
+        &mut self,
+        operator: &dyn Operator,
+        sink: &str,
+    ) -> Result<Option<bool>, CommandError> {
+        let mut target = self.endpoint.connect(operator, STATEMENT_TIMEOUT).await?;
+        super::rules::has_checkpoint(&mut target, sink).await.map(Some)
+    }
+
     fn sink_match(&self, sink: &Value) -> SinkMatch {
         match sink_address(sink) {
             Some(place) if place == self.endpoint.place() => SinkMatch::Exact,

@@ -25,6 +25,19 @@ pub(super) async fn read(target: &mut Database) -> Result<Vec<String>, CommandEr
     Ok(target.rows(&sql).await?.concat())
 }
 
+/// Returns true if the sink has written to this target.
+pub(super) async fn has_checkpoint(
+    target: &mut Database,
+    sink: &str,
+) -> Result<bool, CommandError> {
+    if !has_table(target, OFFSETS).await? {
+        return Ok(false);
+    }
+    let name = target.engine.literal(sink);
+    let sql = format!("SELECT connector FROM {OFFSETS} WHERE connector = {name}");
+    Ok(!target.rows(&sql).await?.is_empty())
+}
+
 /// Replaces a sink's record. Returns false if the sink has no checkpoint in the target yet, or if
 /// another server has written that checkpoint.
 pub(super) async fn store(

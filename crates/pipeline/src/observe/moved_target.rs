@@ -1,0 +1,66 @@
+//! Checks that a copy's new address has its data, before `--in-place` is offered for it.
+//!
+//! The stored sink starts there before any other check, under its stored rules. It would fill or
+//! overwrite any other target with rows that the file may hide.
+
+use highwater_control::error::CommandError;
+use highwater_control::text::safe;
+
+use super::checks::Checks;
+use super::copy::TargetLogin;
+use crate::file::MASK;
+use crate::model::pipeline::Kind;
+use crate::plan::fixed_settings::RENAME_TARGET;
+use crate::plan::shape::settings::stored_shape;
+use crate::plan::wanted::WantedDestination;
+
+impl Checks<'_> {
+    /// Returns `refusal`, without its offer to follow a copy's target if that would be unsafe.
+    pub(crate) async fn review_move(&self, mut refusal: CommandError) -> CommandError {
+        let moved = refusal.details.in_place.as_ref().and_then(|change| {
+            let mut all = self.wanted.destinations.iter();
+            all.find(|it| it.kind == Kind::Copy && it.part.name == change.connector)
+        });
+        let Some(destination) = moved else { return refusal };
+
+        let obstacle = match self.has_checkpoint(destination).await {
+            Ok(Some(false)) => {
+                "it lacks the copy's checkpoint, so the copy has not moved there".to_owned()
+            }
+            Ok(None) if self.has_other_rules(destination) => {
+                "if it has moved with its data, apply the address before the new rules".to_owned()
+            }
+            Ok(_) => return refusal,
+            Err(error) => format!("a move is followed only once it can be read: {}", error.what),
+        };
+        refusal.details.in_place = None;
+        refusal.remedy(safe(format!("{RENAME_TARGET}; {obstacle}")))
+    }
+
+    async fn has_checkpoint(
+        &self,
+        destination: &WantedDestination<'_>,
+    ) -> Result<Option<bool>, CommandError> {
+        let WantedDestination { url, part, .. } = destination;
+        let kind = self.context.kinds.target(url)?;
+        let password_key = kind.target(url, &())?.password_key();
+
+        // The stored password must not be sent to another address, so only the file's is used.
+        let mut given = part.keys.clone();
+        given.retain(|key, value| Some(key.as_str()) == password_key && !value.contains(MASK));
+        let resolved = self.resolve(&given)?;
+        let login = TargetLogin {
+            operator: self.context.api.operator(),
+            password: password_key.and_then(|key| resolved.get(key)),
+        };
+
+        let mut target = kind.target(url, &login)?;
+        target.has_checkpoint(&login, &part.name).await
+    }
+
+    fn has_other_rules(&self, destination: &WantedDestination<'_>) -> bool {
+        let written = stored_shape(&destination.part.keys).with_reviewed(None);
+        let member = self.pipeline.member(&destination.part.name, false);
+        member.is_some_and(|it| stored_shape(&it.stored.config).with_reviewed(None) != written)
+    }
+}
