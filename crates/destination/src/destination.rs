@@ -1,5 +1,7 @@
 //! The part of a sink that writes and commits.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use highwater_connector::ConnectorError;
 
@@ -49,6 +51,12 @@ pub trait Destination: Send + 'static {
     /// Does the work that follows a commit, unless the task is stopping.
     async fn maintain(&mut self) -> Result<()> {
         Ok(())
+    }
+
+    /// Returns the longest time between two calls of [`Self::check`] between source transactions, if the
+    /// commit policy's may be too long.
+    fn check_interval(&self) -> Option<Duration> {
+        None
     }
 
     /// Looks for changes that no record announces, such as a dropped table. Runs after each batch,

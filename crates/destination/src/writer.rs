@@ -74,7 +74,12 @@ impl<D: Destination> Writer<D> {
                 let received = timeout(OPEN_TIMEOUT, self.messages.recv()).await;
                 return received.map_err(|_| self.reporter.errors.interrupted(what));
             }
-            if let Ok(message) = timeout(self.policy.idle_after(), self.messages.recv()).await {
+
+            let mut wait = self.policy.idle_after();
+            if !self.round.is_open() && self.pending.is_empty() {
+                wait = wait.min(self.destination.check_interval().unwrap_or(wait));
+            }
+            if let Ok(message) = timeout(wait, self.messages.recv()).await {
                 return Ok(message);
             }
             self.commit_if_due(true).await?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use highwater_cdc::apply::Applied;
+use highwater_cdc::debezium::side::Transaction;
 use highwater_destination::StoredCheckpoint;
 use highwater_kafka::{OutgoingRecord, ReadRecord};
 use highwater_table_sink::internal::{CopyEvent, CopyState, Defect};
@@ -80,6 +81,9 @@ pub(crate) struct CheckpointNotes {
     pub(crate) tables: TablePositions,
     #[serde(default, skip_serializing_if = "MissedChanges::is_empty")]
     pub(crate) missed: MissedChanges,
+    /// The counts of a source transaction that this commit splits, for its `END` record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transaction: Option<Transaction>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -217,7 +221,9 @@ impl TopicState {
         // Avro's bytes do not have the names, so a renamed key changes only its schema id.
         self.has_old_keys |= match old.key == next.key {
             true => old.key_schema != next.key_schema,
-            false => next.is_avro && old.key_schema == next.key_schema,
+            false => {
+                next.is_avro && !next.key_schema.is_empty() && old.key_schema == next.key_schema
+            }
         };
         // Without a key, a second read would only repeat the rows.
         if is_replaced && !next.key.is_empty() {

@@ -137,6 +137,15 @@ OPERATIONS = [
         SCHEMALESS | {"skipped.operations": "none", "tombstones.on.delete": "false"},
     ),
     shop("partitions", SCHEMALESS | THREE_PARTITIONS),
+    shop("skipped_deletes", SCHEMALESS | {"skipped.operations": "d,t"}),
+    Case("placeholder", SHOP + LARGE, ["UPDATE toasted SET n = 1;"], {"unavailable.value.placeholder": "unchanged"}),
+    shop("string_keys", SCHEMALESS | {"key.converter": STRING}),
+    Case(
+        "marked_deletes",
+        SHARDS,
+        [SHARD_CHANGES],
+        SCHEMALESS | transforms(unwrap={"type": UNWRAP, "delete.tombstone.handling.mode": "rewrite"}),
+    ),
 ]
 
 COLUMNS = [
@@ -178,6 +187,7 @@ SIDE_CHANNELS = [
         ],
         {"heartbeat.interval.ms": "500", "heartbeat.action.query": BEAT},
     ),
+    Case("plain_heartbeats", SHARDS, [Await("__debezium-heartbeat.plain_heartbeats")], {"heartbeat.interval.ms": "500"}),
     shop("transactions", {"provide.transaction.metadata": "true"}, short=True),
     Case("messages", SHOP, [MESSAGES]),
     Case("messages_included", SHOP, [MESSAGES], SCHEMALESS | {"message.prefix.include.list": "aud.*"}),
@@ -235,6 +245,7 @@ TRANSFORMS = [
             "route.tombstone.on.empty.payload": "true",
         },
     ),
+    Case("shared_topic", SHARDS, [SHARD_CHANGES], SCHEMALESS | transforms(route=LOGICAL_TABLE)),
     Case("logical_table", SHARDS, [SHARD_CHANGES], transforms(route=LOGICAL_TABLE)),
     shop("partition_routing", SCHEMALESS | THREE_PARTITIONS | transforms(partition=PARTITION)),
     shop("timezone", transforms(zone={"type": DEBEZIUM + "TimezoneConverter", "converted.timezone": "Europe/Berlin"})),

@@ -9,13 +9,26 @@ from testing.peers.debezium.sides import Highwater
 CASE_NAMES = {
     *("defaults", "schemaless", "partitions", "exclude", "names_none", "names_avro", "names_unicode", "avro"),
     *("types", "arrays", "modes_double", "infinite", "not_a_number", "avro_types"),
+    *("truncate", "skipped_deletes", "key_columns", "placeholder", "string_keys", "marked_deletes"),
+    *("plain_heartbeats", "transactions", "logical_table", "shared_topic"),
 }
 SINK_KEYS = {
     "key.converter.schemas.enable": "kafka.key.schemas.enable",
     "value.converter.schemas.enable": "kafka.value.schemas.enable",
     "value.converter.schema.registry.url": "kafka.schema.registry.url",
     "topic.creation.default.partitions": "kafka.topic.partitions",
-    "column.exclude.list": "column.exclude.list",
+    "transforms.route.topic.regex": "kafka.route.regex",
+    "transforms.route.topic.replacement": "kafka.route.replacement",
+    "transforms.unwrap.delete.tombstone.handling.mode": "delete.tombstone.handling.mode",
+}
+# The settings that a compacted copy rejects, by their names in the sink.
+LOSSY_KEYS = {
+    *("tombstones.on.delete", "skipped.operations", "message.key.columns"),
+    *("kafka.route.regex", "delete.tombstone.handling.mode"),
+}
+SHARED_KEYS = {
+    *("column.exclude.list", "unavailable.value.placeholder", "heartbeat.interval.ms", "provide.transaction.metadata"),
+    *LOSSY_KEYS,
 }
 
 # The differences that only the destination has.
@@ -27,6 +40,14 @@ LISTED = [
         debezium="6",
         highwater="8",
         reason="Debezium skips a truncate. The destination writes a tombstone for each key.",
+    ),
+    Listed(
+        case="marked_deletes",
+        topic="*",
+        path="headers.__debezium.context.*",
+        debezium="*",
+        highwater="<absent>",
+        reason="The format row is not Debezium's, and has none of its context headers.",
     ),
 ]
 
@@ -56,7 +77,15 @@ class KafkaDestination(Highwater):
             "kafka.key.schemas.enable": has_schemas,
             "kafka.value.schemas.enable": has_schemas,
         }
-        sink |= {SINK_KEYS.get(key, key): config[key] for key in config if key in SINK_KEYS or key.endswith(".mode")}
+        for key, value in config.items():
+            if key in SINK_KEYS or key in SHARED_KEYS or key.endswith(".mode"):
+                sink[SINK_KEYS.get(key, key)] = value
+        if config.get("key.converter", "").endswith("StringConverter"):
+            sink["kafka.key.format"] = "string"
+        if "transforms.unwrap.type" in config:
+            sink["kafka.format"] = "row"
+        if LOSSY_KEYS & sink.keys():
+            sink["kafka.topic.config.cleanup.policy"] = "delete"
         self.api.rest("PUT", f"/connectors/{name}/config", sink)
 
     def delete(self, name: str) -> None:

@@ -1,6 +1,8 @@
 //! Debezium compatibility that all database sources share: configuration keys, signals, heartbeats,
 //! transaction metadata and notifications.
 
+#[doc(hidden)]
+pub mod destination;
 pub mod driver;
 pub mod keys;
 mod overrides;
@@ -172,7 +174,11 @@ impl Options {
 }
 
 /// Returns the heartbeat topic and interval, or `None` if heartbeats are disabled.
-fn heartbeat_setting(
+///
+/// # Errors
+/// If the topic's name is invalid.
+#[doc(hidden)]
+pub fn heartbeat_setting(
     config: &Config,
     prefix: &str,
 ) -> Result<Option<(Arc<str>, Duration)>, Problem> {

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use highwater_data::{Schema, SchemaAndValue, Struct, Type, Value};
+use serde::{Deserialize, Serialize};
 
 fn common_schema<const N: usize>(noun: &str, fields: [(&str, Schema); N]) -> Schema {
     versioned(&format!("io.debezium.connector.common.{noun}"), fields)
@@ -78,8 +79,8 @@ pub fn heartbeat(server: &str, now_us: i64) -> [SchemaAndValue; 2] {
 }
 
 /// Counts a transaction's change events, and builds its `BEGIN` and `END` records for Debezium's
-/// transaction metadata topic.
-#[derive(Clone, Debug, Default)]
+/// transaction metadata topic. Its JSON is a stored format of the Kafka destination.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Transaction {
     /// The transaction id, as it is written in the `BEGIN` and `END` records.
     pub id: String,

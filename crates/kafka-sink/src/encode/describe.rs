@@ -13,11 +13,14 @@ use highwater_connector::{Column, Dialect, TableDescription, name_parts};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::added_field::{DELETED_FIELD, SharedKey, with_deleted_field};
 use super::layout::TopicLayout;
 use super::message_key::RecordKey;
 use super::source_block::SQL_SERVER;
 use crate::error::{Result, unusable_topic};
-use crate::settings::KafkaSinkSettings;
+use crate::settings::debezium::chosen_key;
+use crate::settings::route::{origin_of, target_of};
+use crate::settings::{KafkaSinkSettings, PartFormat};
 use crate::state::{TopicColumn, TopicContent, TopicState};
 use crate::value_text::ValueEncoding;
 
@@ -39,7 +42,8 @@ impl LayoutContext<'_> {
 
         let renamed = self.settings.selection.copy_name(&description.table);
         let name = renamed.as_ref().unwrap_or(&description.table);
-        let topic = self.settings.template.topic(self.trail, name)?;
+        let topic = self.settings.topic_of(self.trail, name)?;
+        let target = target_of(&topic);
 
         let is_binlog = matches!(self.format.connector, "mysql" | "mariadb");
         let mut parts = name_parts(name);
@@ -52,6 +56,7 @@ impl LayoutContext<'_> {
         };
 
         let (typed, key) = DescribedTypes::schemas(&description);
+        let key = self.chosen_key(&description).unwrap_or(key);
         // Only PostgreSQL describes the columns that it leaves out. Other sources' updates can lack any value.
         let types = DescribedTypes::of(&description);
         let mut omittable = Vec::new();
@@ -97,7 +102,7 @@ impl LayoutContext<'_> {
         // Debezium's adjustment keeps a digit after a dot, which Avro rejects.
         let needs_avro_name = self.settings.is_avro()
             && self.format.modes.is_none_or(|it| it.schema_names == NameMode::Avro);
-        let schema_name = if needs_avro_name { avro_namespace(&topic) } else { topic.clone() };
+        let schema_name = if needs_avro_name { avro_namespace(target) } else { target.to_owned() };
         let schema =
             TableSchema::new(names, schema_name.into(), description.version, columns, record_key);
         let schema = if is_binlog { schema.of_binlog() } else { schema };
@@ -106,7 +111,10 @@ impl LayoutContext<'_> {
         }
 
         Ok(TopicLayout {
-            topic: topic.into(),
+            topic: topic.as_str().into(),
+            target: target.into(),
+            shared_key: self.shared_key(&schema, &topic),
+            marked: self.marked_schema(&description, &schema)?,
             content: self.content(&description, &schema),
             names: description.columns.iter().map(|it| it.name.clone()).collect(),
             relaxed: schema.relaxed(),
@@ -120,6 +128,37 @@ impl LayoutContext<'_> {
             schema,
             is_binlog,
         })
+    }
+
+    /// Returns the key that `message.key.columns` chooses. It names the source's columns.
+    fn chosen_key(&self, description: &TableDescription) -> Option<Vec<usize>> {
+        let rules = &self.settings.records.key_columns;
+        if !rules.has_keys() {
+            return None;
+        }
+        let table = &description.table;
+        let names: Vec<_> =
+            description.columns.iter().map(|it| self.source_name(table, &it.name)).collect();
+        chosen_key(rules, table, &names)
+    }
+
+    fn shared_key(&self, schema: &TableSchema, topic: &str) -> Option<SharedKey> {
+        SharedKey::new(schema, self.settings.table_field.as_deref()?, origin_of(topic)?)
+    }
+
+    fn marked_schema(
+        &self,
+        description: &TableDescription,
+        schema: &TableSchema,
+    ) -> Result<Option<TableSchema>> {
+        if !self.settings.records.marks_deletes {
+            return Ok(None);
+        }
+        if schema.columns().iter().any(|it| it.name == DELETED_FIELD) {
+            let what = format!("table {} already has a column {DELETED_FIELD}", description.table);
+            return Err(unusable_topic(what, "rename or exclude it in this destination"));
+        }
+        Ok(Some(with_deleted_field(schema)))
     }
 
     /// Returns true if a topic already has this revision of a table, and requires the column.
@@ -176,7 +215,7 @@ impl LayoutContext<'_> {
         });
 
         let mut key_schema = Vec::new();
-        if self.settings.is_avro() || modes.is_some_and(|it| it.key_schema) {
+        if self.settings.key_format == PartFormat::Avro || modes.is_some_and(|it| it.key_schema) {
             for (at, column) in schema.key_columns() {
                 let (type_name, ..) = split_type(&description.columns[at].source_type);
                 key_schema.extend([type_name, column.default.clone().unwrap_or_default()]);
@@ -190,7 +229,7 @@ impl LayoutContext<'_> {
             is_dropped: description.identity.is_dropped,
             is_envelope: modes.is_some(),
             is_simple: self.settings.is_simple,
-            is_avro: self.settings.is_avro(),
+            is_avro: self.settings.value_format == PartFormat::Avro,
             has_value_schema: modes.is_some_and(|it| it.value_schema),
             columns: columns.collect(),
             key: schema.key_columns().map(|(at, _)| description.columns[at].name.clone()).collect(),

@@ -81,7 +81,7 @@ impl TopicEncoder {
 
     /// Adds the operation to the events of the format `row`, whose values do not show it.
     pub(super) fn state_operation(&self, records: &mut [OutgoingRecord], letter: &'static str) {
-        if self.settings.is_events && self.format.modes.is_none() {
+        if self.settings.is_log() && self.format.modes.is_none() {
             for record in records {
                 record
                     .headers
@@ -109,7 +109,7 @@ impl TopicEncoder {
         let mut envelope = Struct::clone(envelope);
         envelope.put("op", Value::text(UPDATE))?;
         let update = Value::Struct(envelope.into());
-        avro.from_connect(&layout.topic, deleted.schema.as_ref(), &update).await
+        avro.from_connect(&layout.target, deleted.schema.as_ref(), &update).await
     }
 }
 

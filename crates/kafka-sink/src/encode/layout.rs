@@ -5,31 +5,46 @@ use std::sync::Arc;
 
 use highwater_cdc::Cell;
 use highwater_cdc::apply::{self, Images, Members, join_keys, key_text, reached_keys, runs_action};
+use highwater_cdc::debezium::destination::DEFAULT_PLACEHOLDER;
+use highwater_cdc::debezium::side::Transaction;
 use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
 use highwater_cdc::encode::Format;
 use highwater_cdc::rules::events::SimpleTable;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, TableSchema};
 use highwater_connector::text::row_data;
-use highwater_connector::{CascadeColumn, TableDescription};
+use highwater_connector::{CascadeColumn, Hw, TableDescription};
 use serde_json::value::RawValue;
 
+use super::added_field::SharedKey;
 use super::message_key::RecordKey;
 use crate::state::TopicContent;
 use crate::value_text::trim_fraction;
 
-pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
-
 pub(super) type TrailRow<'a> = Vec<apply::Cell<Cow<'a, str>>>;
+
+/// The `transaction` block of a change's first event.
+pub(super) struct TransactionBlock {
+    pub(super) id: String,
+    pub(super) total_order: u64,
+    pub(super) table_order: u64,
+}
 
 /// The rows of one change, with a cell for each column.
 pub(crate) struct ChangedRows<'a> {
     pub(super) before: Option<TrailRow<'a>>,
     pub(super) after: Option<TrailRow<'a>>,
-    pub(super) is_key_changed: bool,
+    pub(crate) is_key_changed: bool,
+    pub(super) block: Option<TransactionBlock>,
     is_partial: bool,
 }
 
 impl ChangedRows<'_> {
+    /// Adds the change's `events` to the counts of its transaction, and notes their place.
+    pub(crate) fn join_transaction(&mut self, counts: &mut Transaction, table: &str, events: u64) {
+        let (total_order, table_order) = counts.add(table, events);
+        self.block = Some(TransactionBlock { id: counts.id.clone(), total_order, table_order });
+    }
+
     /// Returns true if the new row lacks a value.
     pub(crate) const fn is_partial(&self) -> bool {
         self.is_partial
@@ -44,7 +59,10 @@ impl ChangedRows<'_> {
 }
 
 pub(crate) struct TopicLayout {
+    /// The key of the table's state: its topic, as `TOPIC/ORIGIN` if that is shared.
     pub(crate) topic: Arc<str>,
+    /// The topic's name in the cluster.
+    pub(crate) target: Arc<str>,
     pub(crate) content: TopicContent,
     pub(super) description: TableDescription,
     pub(super) names: Vec<String>,
@@ -61,16 +79,29 @@ pub(crate) struct TopicLayout {
     /// `None` in other formats than `simple`.
     pub(super) simple: Option<SimpleTable>,
     pub(super) record_key: RecordKey,
+    pub(super) shared_key: Option<SharedKey>,
+    /// The schema of plain rows that state whether they are deleted.
+    pub(super) marked: Option<TableSchema>,
 }
 
 impl TopicLayout {
+    /// Returns the id of a change's transaction, as the source would write it on per-table topics.
+    pub(crate) fn transaction_id(&self, hw: &Hw) -> String {
+        let Some(xid) = &hw.xid else { return hw.position.clone() };
+        // PostgreSQL reuses its ids, so the commit's LSN follows. A position is the LSN's hexadecimal halves.
+        match u64::from_str_radix(&hw.position.replace('/', ""), 16) {
+            Ok(lsn) if self.format.connector == "postgresql" => format!("{xid}:{lsn}"),
+            _ => xid.clone(),
+        }
+    }
+
     /// Reads the rows of an event, or returns the reason why they are invalid.
     pub(crate) fn rows<'a>(&self, event: &ChangeEvent<'a>) -> Result<ChangedRows<'a>, String> {
         let mut before = old_image(event).map(|image| self.row(image)).transpose()?;
         let mut after = event.envelope.after.map(|image| self.row(image)).transpose()?;
         if !event.states.is_empty() {
             let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
-            images.remove_placeholders(&self.names, &event.states, PLACEHOLDER);
+            images.remove_placeholders(&self.names, &event.states, DEFAULT_PLACEHOLDER);
         }
 
         let is_key_changed = match (&mut before, &mut after) {
@@ -83,7 +114,7 @@ impl TopicLayout {
 
         let mut cells = after.iter().flatten().enumerate();
         let is_partial = cells.any(|(at, cell)| cell.is_missing() && !self.omittable.contains(&at));
-        Ok(ChangedRows { before, after, is_key_changed, is_partial })
+        Ok(ChangedRows { before, after, is_key_changed, block: None, is_partial })
     }
 
     fn row<'a>(&self, image: &'a RawValue) -> Result<TrailRow<'a>, String> {

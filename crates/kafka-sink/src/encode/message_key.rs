@@ -107,7 +107,7 @@ impl TopicEncoder {
         }
 
         let cells = layout.cells(row, |_| Cell::Absent);
-        let key = self.key_in(schema, &layout.topic, &cells).await?;
+        let key = self.key_in(schema, &layout.target, &cells).await?;
         key.ok_or_else(|| {
             DataError::unfit("its message_key has a value that the format cannot express")
         })

@@ -3,12 +3,15 @@
 //! `describe` builds a table's `layout`, which reads the trail's rows. `source_block` reads the rest
 //! of the envelope. The encoders of `highwater_cdc` then write the keys and values. `events` encodes
 //! what only `mode: events` has. `simple` writes the format of that name,
-//! and `message_key` replaces the keys.
+//! and `message_key` replaces the keys. `added_field` extends keys and rows, and `side` encodes heartbeats and
+//! transaction records.
 
+mod added_field;
 mod describe;
 mod events;
 mod layout;
 mod message_key;
+mod side;
 mod simple;
 mod source_block;
 
@@ -29,20 +32,23 @@ use highwater_connector::{
 use highwater_data::{Converter, DataError, JsonConverter, JsonOptions, Role};
 use highwater_kafka::OutgoingRecord;
 
+use self::added_field::with_text;
 use self::describe::LayoutContext;
-use self::layout::PLACEHOLDER;
 pub(crate) use self::layout::{ChangedRows, TopicLayout};
+pub(crate) use self::side::SideEncoder;
 use self::source_block::{DEBEZIUM_SOURCES, SQL_SERVER, TrailSource};
 use crate::author::{SINK_HEADER, signature};
 use crate::error::{CODES, Result, invalid_setting};
-use crate::settings::KafkaSinkSettings;
 use crate::settings::keys::FORMAT;
+use crate::settings::{KafkaSinkSettings, PartFormat};
 use crate::state::TopicState;
 
 /// The header with a record's id. A redelivered record has the same id.
 pub(crate) const ID_HEADER: &str = "hw.id";
 
 pub(crate) const NEEDS_ROW_FORMAT: &str = "must be simple or row, because the format debezium needs a PostgreSQL, MySQL, MariaDB or SQL Server source";
+
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 type RowChange<'a> = Change<'a, &'a [Cell<'a>], &'a TrailSource<'a>>;
 type EncodeResult<T> = Result<T, DataError>;
@@ -61,7 +67,20 @@ pub(crate) fn plain_json() -> Result<JsonConverter> {
     JsonConverter::new(options).map_err(|error| CODES.interrupted(error.to_string()))
 }
 
-fn avro_converter(settings: &KafkaSinkSettings, role: Role) -> Result<Option<Converter>> {
+fn plain_converter(
+    class: &str,
+    options: &BTreeMap<String, String>,
+    role: Role,
+) -> Result<Converter> {
+    let converter = Converter::new(class, options, role).ok();
+    converter.ok_or_else(|| CODES.interrupted(format!("the converter {class} is not available")))
+}
+
+/// Returns the converter of keys or values, or `None` for JSON.
+fn converter_of(settings: &KafkaSinkSettings, role: Role) -> Result<Option<Converter>> {
+    if role == Role::Key && settings.key_format == PartFormat::Text {
+        return plain_converter(STRING_CONVERTER, &BTreeMap::new(), role).map(Some);
+    }
     let avro = settings.avro(role).map_err(invalid_setting)?;
     Ok(avro.map(Box::new).map(Converter::Avro))
 }
@@ -72,10 +91,10 @@ pub(crate) struct TopicEncoder {
     json: JsonEncoder,
     values: ValuesEncoder,
     plain_json: JsonConverter,
-    avro_keys: Option<Converter>,
+    key_converter: Option<Converter>,
     avro_values: Option<Converter>,
     /// The headers that every record has.
-    headers: Vec<(Cow<'static, str>, Bytes)>,
+    pub(crate) headers: Vec<(Cow<'static, str>, Bytes)>,
 }
 
 impl TopicEncoder {
@@ -98,8 +117,8 @@ impl TopicEncoder {
             json: JsonEncoder::new(format.clone()),
             values: ValuesEncoder::new(format.clone()),
             plain_json: plain_json()?,
-            avro_keys: avro_converter(settings, Role::Key)?,
-            avro_values: avro_converter(settings, Role::Value)?,
+            key_converter: converter_of(settings, Role::Key)?,
+            avro_values: converter_of(settings, Role::Value)?,
             headers: headers.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
             format,
         })
@@ -107,7 +126,7 @@ impl TopicEncoder {
 
     /// Returns true if `error` is the registry's verdict on one schema, and not on the login or the URL.
     pub(crate) fn is_refused_schema(&self, error: &DataError) -> bool {
-        let mut converters = self.avro_keys.iter().chain(&self.avro_values);
+        let mut converters = self.key_converter.iter().chain(&self.avro_values);
         matches!(error, DataError::RegistryRefused(_))
             && !converters.any(Converter::has_misconfigured_registry)
     }
@@ -169,7 +188,7 @@ impl TopicEncoder {
             (Operation::Truncate, ..) => Op::Truncate,
             _ => return Err(DataError::unfit("it has no row")),
         };
-        let change = Change {
+        let mut change = Change {
             op,
             table: layout.schema_for(rows),
             row_id: None,
@@ -177,12 +196,22 @@ impl TopicEncoder {
             source: &source,
             now_us: now_us(),
         };
+        if let Some(block) = &rows.block {
+            change.origin.block = Some((block.id.as_str(), block.total_order));
+            change.origin.table_order = Some(block.table_order);
+        }
 
         let mut records = Vec::with_capacity(1);
         if let Op::Update { before: Some(old), after: new, key_changed: true } = op {
             let halves =
                 [(Op::Delete(old), NEW_KEY_HEADER, new), (Op::Create(new), OLD_KEY_HEADER, old)];
             for (op, header, other) in halves {
+                let is_delete = matches!(op, Op::Delete(_));
+                let operation = if is_delete { Operation::Delete } else { Operation::Insert };
+                if self.settings.records.skips(operation) {
+                    continue;
+                }
+
                 let other_key = self.key_header(layout, other)?;
                 let first = records.len();
                 self.append(layout, &Change { op, ..change }, &mut records).await?;
@@ -190,8 +219,12 @@ impl TopicEncoder {
                     record.headers.insert(0, (header.into(), other_key.clone()));
                 }
                 self.state_operation(&mut records[first..], events::letter_of(&op));
+
+                // Each half counts as one event of its transaction.
+                change.origin.block = change.origin.block.map(|(id, order)| (id, order + 1));
+                change.origin.table_order = change.origin.table_order.map(|order| order + 1);
             }
-        } else if self.settings.is_events {
+        } else if self.settings.is_log() {
             self.append_event(layout, &change, record, &mut records).await?;
         } else {
             self.append(layout, &change, &mut records).await?;
@@ -221,7 +254,9 @@ impl TopicEncoder {
             }
             _ => None,
         };
-        let has_tombstone = key.is_some() && matches!(change.op, Op::Delete(_));
+        let has_tombstone = key.is_some()
+            && matches!(change.op, Op::Delete(_))
+            && self.settings.records.has_tombstones;
 
         let mut states = ColumnStates::default();
         let value = match change.op {
@@ -229,6 +264,9 @@ impl TopicEncoder {
             Op::Create(row) | Op::Read(row) => self.row(layout, change, row, &mut states).await?,
             Op::Update { after, .. } if key.is_some() => {
                 self.row(layout, change, after, &mut states).await?
+            }
+            Op::Delete(old) if layout.marked.is_some() => {
+                self.row(layout, change, old, &mut states).await?
             }
             _ if has_tombstone => None,
             _ => {
@@ -259,11 +297,14 @@ impl TopicEncoder {
     ) -> OutgoingRecord {
         let mut headers = Vec::with_capacity(self.headers.len() + 1);
         headers.extend_from_slice(&self.headers);
-        OutgoingRecord { topic: Arc::clone(&layout.topic), partition: None, key, value, headers }
+        OutgoingRecord { topic: Arc::clone(&layout.target), partition: None, key, value, headers }
     }
 
     async fn key(&mut self, layout: &TopicLayout, row: &[Cell<'_>]) -> EncodeResult<Option<Bytes>> {
-        self.key_in(&layout.schema, &layout.topic, row).await
+        let Some(shared) = &layout.shared_key else {
+            return self.key_in(&layout.schema, &layout.target, row).await;
+        };
+        self.key_in(&shared.schema, &layout.target, &with_text(row, &shared.origin)).await
     }
 
     async fn key_in(
@@ -272,13 +313,13 @@ impl TopicEncoder {
         topic: &Arc<str>,
         row: &[Cell<'_>],
     ) -> EncodeResult<Option<Bytes>> {
-        let Some(Converter::Avro(avro)) = &self.avro_keys else {
+        let Some(converter) = &self.key_converter else {
             return self.json.key(schema, row, None).map_err(unfit);
         };
         let Some(key) = self.values.key(schema, row, None).map_err(unfit)? else {
             return Ok(None);
         };
-        avro.from_connect(topic, key.schema.as_ref(), &key.value).await
+        converter.write(topic, key.schema.as_ref(), &key.value).await
     }
 
     /// Returns a key as JSON without its schema, as Kafka Connect's header converter writes it.
@@ -304,7 +345,7 @@ impl TopicEncoder {
         let SchemaAndValue { schema, value } = self.values.value(change, states).map_err(unfit)?;
         match &self.avro_values {
             Some(Converter::Avro(avro)) => {
-                avro.from_connect(&layout.topic, schema.as_ref(), &value).await
+                avro.from_connect(&layout.target, schema.as_ref(), &value).await
             }
             _ => self.plain_json.from_connect(schema.as_ref(), &value),
         }
@@ -319,20 +360,31 @@ impl TopicEncoder {
     ) -> EncodeResult<Option<Bytes>> {
         const BEFORE_ROW: &str = r#"{"before":null,"after":"#;
 
+        let marked_row;
+        let (table, row) = match &layout.marked {
+            Some(marked) => {
+                let is_deleted = matches!(change.op, Op::Delete(_));
+                marked_row = with_text(row, if is_deleted { "true" } else { "false" });
+                (marked, marked_row.as_slice())
+            }
+            None => (change.table, row),
+        };
+
         let op = Op::Read(row);
         let Some(Converter::Avro(avro)) = &self.avro_values else {
             let omitted =
                 row.iter().zip(&layout.names).filter(|(cell, _)| **cell == Cell::Unchanged);
             states.unchanged.extend(omitted.map(|(_, name)| name.clone()));
-            let images = self.json.rows(change.table, &op).map_err(unfit)?;
+            let images = self.json.rows(table, &op).map_err(unfit)?;
             return Ok(Some(images.slice(BEFORE_ROW.len()..images.len() - 1)));
         };
 
-        let envelope = self.values.value(&Change { op, ..*change }, states).map_err(unfit)?;
+        let envelope =
+            self.values.value(&Change { op, table, ..*change }, states).map_err(unfit)?;
         if let Value::Struct(envelope) = &envelope.value
             && let Some(after @ Value::Struct(fields)) = envelope.get("after")
         {
-            return avro.from_connect(&layout.topic, Some(fields.schema()), after).await;
+            return avro.from_connect(&layout.target, Some(fields.schema()), after).await;
         }
         Err(DataError::unfit("it has no row"))
     }
@@ -368,6 +420,6 @@ fn format_of(settings: &KafkaSinkSettings, record: &LogRecord) -> Result<Format>
         modes.time = TimeMode::AdaptiveMicros;
     }
 
-    let placeholder = Some(PLACEHOLDER.to_owned());
+    let placeholder = Some(settings.records.placeholder.clone());
     Ok(Format { connector, server, source_fields, placeholder, modes: Some(modes) })
 }

@@ -50,6 +50,9 @@ impl TopicEncoder {
 
         let mut records = Vec::with_capacity(1);
         for (part, (operation, row)) in (0..).zip(parts(event.operation, rows, is_events)) {
+            if self.settings.records.skips(operation) {
+                continue;
+            }
             let key = match row {
                 Some(row) => self.key(layout, &layout.cells(row, |_| Cell::Absent)).await?,
                 None => None,
@@ -67,7 +70,8 @@ impl TopicEncoder {
             outgoing.headers.push((ID_HEADER.into(), id.into()));
             records.push(outgoing);
 
-            if operation == Operation::Delete && key.is_some() && !is_events {
+            let has_tombstones = !is_events && self.settings.records.has_tombstones;
+            if operation == Operation::Delete && key.is_some() && has_tombstones {
                 records.push(self.record(layout, key, None));
             }
         }

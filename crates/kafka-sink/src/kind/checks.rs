@@ -9,8 +9,9 @@ use highwater_kafka::NewTopic;
 use crate::cluster::{
     MAX_MESSAGE_BYTES, RemoteTopic, TargetCluster, compaction_warning, max_record_bytes,
 };
-use crate::error::{Result, cluster_error, unusable_topic};
+use crate::error::{Result, cluster_error, invalid_setting, unusable_topic};
 use crate::settings::keys::{ADOPTED_TOPICS, TOPIC_CONFIG_PREFIX};
+use crate::settings::route::target_of;
 use crate::settings::template::{RENAME_TABLE, collision_key};
 use crate::settings::{CLEANUP_POLICY, KafkaSinkSettings};
 use crate::state::{SinkState, StateOwner};
@@ -63,12 +64,14 @@ impl<'a> ClusterCheck<'a> {
             TargetCluster::open_writer(self.settings, &state_topic.name).await?;
         }
 
+        self.check_side_topics(&topics).await?;
+
         let mut limits = Vec::new();
         for (table, name) in tables.iter().zip(&topics) {
             limits.push((self.check_topic(table, name, &state).await?, name));
         }
         if let Some((limit, topic)) = limits.into_iter().min() {
-            self.report_limit(limit, topic);
+            self.report_limit(limit, target_of(topic));
         }
 
         for unused in unused_topics(&self.settings.adopted_topics, &topics) {
@@ -83,7 +86,7 @@ impl<'a> ClusterCheck<'a> {
             HashMap::from([(collision_key(state_topic), "the state topic".to_owned())]);
         let mut names = Vec::new();
         for table in tables {
-            let name = self.settings.template.topic(self.trail, &table.target_name)?;
+            let name = self.settings.topic_of(self.trail, &table.target_name)?;
             let own = format!("topic {name} of table {}", table.name);
             if let Some(other) = owners.insert(collision_key(&name), own.clone()) {
                 return Err(unusable_topic(format!("{own} collides with {other}"), RENAME_TABLE));
@@ -91,6 +94,22 @@ impl<'a> ClusterCheck<'a> {
             names.push(name);
         }
         Ok(names)
+    }
+
+    /// Checks the heartbeat and transaction topics, which must differ from the `topics` of the tables.
+    async fn check_side_topics(&self, topics: &[String]) -> Result<()> {
+        let side_topics = self.settings.side_topics(self.trail).map_err(invalid_setting)?;
+        for name in side_topics.names() {
+            if topics.iter().any(|it| collision_key(target_of(it)) == collision_key(name)) {
+                let what = format!("topic {name} collides with the topic of a table");
+                return Err(unusable_topic(what, "set topic.transaction or topic.heartbeat.name"));
+            }
+            let wanted = self.settings.table_topic(name, false);
+            if self.existing_topic(&wanted).await?.is_none() {
+                self.validate_creation(&wanted).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn check_brokers(&self) -> Result<()> {
@@ -132,8 +151,9 @@ impl<'a> ClusterCheck<'a> {
         name: &str,
         state: &SinkState,
     ) -> Result<usize> {
-        let wanted = self.settings.table_topic(name, table.has_key);
         let is_known = state.topics.contains_key(name);
+        let name = target_of(name);
+        let wanted = self.settings.table_topic(name, table.has_key);
         if !is_known && !table.has_key && self.settings.modes.is_none() && !self.settings.is_simple
         {
             self.operator.warn(&safe(format!(
@@ -147,6 +167,9 @@ impl<'a> ClusterCheck<'a> {
             Some(topic) => topic.is_compacted,
             None => wanted.configs.get(CLEANUP_POLICY).is_some_and(|it| it.contains("compact")),
         };
+        if is_compacted {
+            self.settings.admit_compaction(name)?;
+        }
         if self.settings.is_events && is_compacted {
             self.operator.warn(&compaction_warning(name));
         }
@@ -162,7 +185,7 @@ impl<'a> ClusterCheck<'a> {
         {
             self.operator.warn(&safe(error.what));
         }
-        if table.has_key && !self.settings.is_events && !self.cluster.is_empty(&topic).await? {
+        if table.has_key && !self.settings.is_log() && !self.cluster.is_empty(&topic).await? {
             self.operator.warn(&match self.settings.adopted_topics.iter().any(|it| it == name) {
                 true => format!(
                     "topic {name} is adopted: each key that its table lacks gets a tombstone, unless \

@@ -5,6 +5,7 @@
 //! `verifier` compares the tables with the topics that `replay` reads.
 
 mod checks;
+mod key_columns;
 mod registry;
 mod replay;
 mod target;
@@ -13,7 +14,7 @@ mod whole_rows;
 
 use std::sync::{Arc, OnceLock};
 
-use highwater_connector::{ConnectorError, SinkConnector};
+use highwater_connector::{Config, ConnectorError, SinkConnector};
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::host::Host;
 use highwater_control::kind::{
@@ -31,7 +32,10 @@ use self::verifier::TopicVerifier;
 use crate::connector::{CLASS, KafkaSinkConnector};
 use crate::settings::KafkaSinkSettings;
 use crate::settings::access::{Caller, URL_START, parse_brokers};
-use crate::settings::keys::{DEFAULT_TOPICS, FORMAT, MODE, SERVERS, TOPICS, definition};
+use crate::settings::keys::{
+    DEFAULT_TOPICS, FORMAT, MODE, ROUTE_REGEX, ROUTE_REPLACEMENT, SERVERS, TOPICS, definition,
+};
+use crate::settings::route::{TopicRoute, target_of};
 use crate::settings::template::TopicTemplate;
 
 type CommandResult<T> = Result<T, CommandError>;
@@ -123,7 +127,16 @@ impl TargetKind for KafkaKind {
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, topic: &str) -> Option<String> {
         let template = naming.shown.get(TOPICS).map_or(DEFAULT_TOPICS, String::as_str);
-        TopicTemplate::parse(template).ok()?.topic(topic, table).ok()
+        let name = TopicTemplate::parse(template).ok()?.topic(topic, table).ok()?;
+
+        let config = Config::default()
+            .with(ROUTE_REGEX, setting(naming.shown, ROUTE_REGEX))
+            .with(ROUTE_REPLACEMENT, setting(naming.shown, ROUTE_REPLACEMENT));
+        let name = match TopicRoute::read(&config).ok()? {
+            Some(route) => route.apply(name).ok()?,
+            None => name,
+        };
+        Some(target_of(&name).to_owned())
     }
 }
 

@@ -1,6 +1,9 @@
 //! The steps of a plan, or of `highwater replicate`, for one cluster.
 
 use async_trait::async_trait;
+use highwater_cdc::debezium::destination::{
+    KEY_FORMAT, Translation, VALUE_FORMAT, ignored_settings,
+};
 use highwater_cdc::rules::events::{MESSAGE_KEY, SIMPLE, outbox};
 use highwater_cdc::rules::shape;
 use highwater_connector::patterns;
@@ -22,13 +25,14 @@ use serde_json::{Map, Value};
 use super::checks::{ClusterCheck, PlannedTable};
 use super::verifier::TopicVerifier;
 use super::whole_rows::Omissions;
-use super::{CommandResult, command_error, read_settings, registry, settings_of};
+use super::{CommandResult, command_error, key_columns, read_settings, registry, settings_of};
 use crate::connector::CLASS;
 use crate::encode::NEEDS_ROW_FORMAT;
 use crate::settings::access::{Caller, URL_START, parse_brokers};
 use crate::settings::keys::{
-    CLIENT_KEYS, FORMAT, KEY_SCHEMAS, MODE, PARTITIONS, PASSWORD, REGISTRY_LOGIN, REGISTRY_URL,
-    REPLICATION, SERVERS, TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
+    CLIENT_KEYS, FORMAT, KEY_COLUMNS, KEY_SCHEMAS, MODE, PARTITIONS, PASSWORD, REGISTRY_LOGIN,
+    REGISTRY_URL, REPLICATION, ROUTE_KEY_FIELD, ROUTE_REGEX, ROUTE_REPLACEMENT, SERVERS,
+    TOPIC_CONFIG_PREFIX, TOPICS, VALUE_SCHEMAS, definition,
 };
 
 pub(super) struct KafkaTarget {
@@ -127,6 +131,13 @@ impl Target for KafkaTarget {
             })?;
         }
 
+        // The worker reports the converters when it validates the sink.
+        let mut own = settings_of(&sink);
+        own.retain(|key, _| !key.contains(".converter"));
+        for warning in ignored_settings(&settings_of(&draft.source_config), &own) {
+            api.operator().warn(&warning);
+        }
+
         let mut source = draft.select_tables(api).await?;
         let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? else {
             return Ok(());
@@ -142,6 +153,13 @@ impl Target for KafkaTarget {
                 api.operator().note(&note);
             }
         }
+
+        key_columns::check(
+            sink[KEY_COLUMNS].as_str().unwrap_or_default(),
+            source.as_mut(),
+            &received,
+        )
+        .await?;
 
         let narrowing = draft.narrowing(api).await?;
         let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
@@ -208,11 +226,27 @@ fn check_changes(changes: &SettingChanges<'_>) -> CommandResult<()> {
     const MIXED: &str = "its topics would have records in two forms";
 
     changes.refuse_other_start()?;
+    let after = settings_of(changes.after);
+    let translated = Translation::of(&Settings::new(), &after).settings;
+    let has_converter =
+        translated.contains_key(KEY_FORMAT) || translated.contains_key(VALUE_FORMAT);
     for key in changes.keys() {
+        // The plan asks for consent when a converter takes effect.
+        if translated.get(key).is_some_and(|value| after.get(key) == Some(value))
+            || has_converter && matches!(key, KEY_FORMAT | VALUE_FORMAT)
+        {
+            continue;
+        }
+
         match key {
-            TOPICS => changes.refuse(key, "its topics would no longer be updated")?,
+            TOPICS | ROUTE_REGEX | ROUTE_REPLACEMENT => {
+                changes.refuse(key, "its topics would no longer be updated")?
+            }
             MODE => changes.refuse(key, "its topics would mix events with a copy's rows")?,
             FORMAT
+            | KEY_FORMAT
+            | VALUE_FORMAT
+            | ROUTE_KEY_FIELD
             | KEY_SCHEMAS
             | VALUE_SCHEMAS
             | "field.name.adjustment.mode"
@@ -220,8 +254,8 @@ fn check_changes(changes: &SettingChanges<'_>) -> CommandResult<()> {
             REGISTRY_URL if changes.of(key).is_some_and(|urls| urls.contains(&"")) => {
                 changes.refuse_partial(key, MIXED)?
             }
-            MESSAGE_KEY => changes.operator.warn(
-                "events under the new message_key can overtake earlier ones that consumers have not read",
+            MESSAGE_KEY | KEY_COLUMNS => changes.operator.warn(
+                "events under the new keys can overtake earlier ones that consumers have not read",
             ),
             EXCLUDED_COLUMNS | shape::SETTING => changes.operator.warn(
                 "earlier records keep their values until compaction or retention removes them",

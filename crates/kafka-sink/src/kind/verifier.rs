@@ -24,6 +24,7 @@ use crate::cluster::{RemoteTopic, TargetCluster};
 use crate::error::Result;
 use crate::settings::KafkaSinkSettings;
 use crate::settings::access::Caller;
+use crate::settings::route::target_of;
 use crate::state::{SinkState, StateOwner, TopicContent};
 use crate::value_text::ValueEncoding;
 
@@ -123,7 +124,7 @@ impl ComparedTopics {
         let owner = StateOwner::of(&settings).await?;
         let state = SinkState::read(&cluster, &state_topic, &owner).await?;
         for (name, stored) in state.catch_up(&cluster, &state_topic, &owner).await?.topics {
-            if let Some(remote) = cluster.describe(&name).await? {
+            if let Some(remote) = cluster.describe(target_of(&name)).await? {
                 let content = stored.content;
                 let findings = ReplayFindings::default();
                 topics.insert(content.table.clone(), ComparedTopic { remote, content, findings });

@@ -1,5 +1,8 @@
 //! The sink's configuration keys.
 
+use highwater_cdc::debezium::destination::{
+    DEFAULT_PLACEHOLDER, HEARTBEAT_INTERVAL, KEY_FORMAT, PLACEHOLDER, TOMBSTONES, VALUE_FORMAT,
+};
 use highwater_cdc::rules::events::{MESSAGE_KEY_KEYS, SIMPLE, WHEN_KEYS, outbox};
 use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
@@ -28,6 +31,14 @@ pub(crate) const REGISTRY_REGISTERS: &str = "kafka.schema.registry.auto.register
 pub(crate) const PASSWORD: &str = "kafka.sasl.password";
 pub(crate) const TOKEN_URL: &str = "kafka.sasl.oauthbearer.token.endpoint.url";
 pub(crate) const AWS_TOKEN_FILE: &str = "kafka.sasl.aws.token.file";
+pub(crate) const SKIPPED: &str = "skipped.operations";
+pub(crate) const KEY_COLUMNS: &str = "message.key.columns";
+pub(crate) const DELETE_HANDLING: &str = "delete.tombstone.handling.mode";
+pub(crate) const TRANSACTION_METADATA: &str = "provide.transaction.metadata";
+pub(crate) const TRANSACTION_TOPIC: &str = "topic.transaction";
+pub(crate) const ROUTE_REGEX: &str = "kafka.route.regex";
+pub(crate) const ROUTE_REPLACEMENT: &str = "kafka.route.replacement";
+pub(crate) const ROUTE_KEY_FIELD: &str = "kafka.route.key.field";
 
 pub(crate) const DEFAULT_TOPICS: &str = "{trail}.{schema}.{table}";
 const NAME_MODES: &[&str] = &["none", "avro", "avro_unicode"];
@@ -44,7 +55,8 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     /// The target cluster's brokers, as HOST:PORT. worker.allowed_urls must list them, and every broker
     /// that the cluster announces.
     SERVERS: List, None, High;
-    /// The name of each table's topic. It must contain {table}, and can contain {schema} and {trail}.
+    /// The name of each table's topic. It can contain {table}, {schema} and {trail}. Without {table},
+    /// tables share a topic.
     TOPICS: String, Some(DEFAULT_TOPICS), High;
     /// Whether the topics are a copy of the tables, or get only the changes that the application made.
     MODE: Choice(&["copy", "events"]), Some("copy"), High;
@@ -71,7 +83,7 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     /// and to delete for events, and is always delete for a table without a key.
     "kafka.topic.config.<name>": String, None, Medium;
     /// The URL of a Confluent-compatible schema registry, under worker.allowed_urls. With it, keys and
-    /// values are Avro instead of JSON.
+    /// values are Avro by default.
     REGISTRY_URL: String, Some(""), Medium;
     /// The registry's login, as USER:PASSWORD.
     REGISTRY_LOGIN: Password, Some(""), Low;
@@ -81,12 +93,51 @@ const DELIVERY_KEYS: &[ConfigKey] = &keys! {
     REGISTRY_REGISTERS: Boolean, Some("true"), Low;
 };
 
+/// The keys that stand for Debezium's converters, transforms and settings in any format.
+const RECORD_KEYS: &[ConfigKey] = &keys! {
+    /// The encoding of keys. Empty: avro with a registry, and otherwise json. string is the text of
+    /// Kafka Connect's string converter.
+    KEY_FORMAT: Choice(&["", "json", "avro", "string"]), Some(""), Medium;
+    /// The encoding of values. Empty: avro with a registry, and otherwise json.
+    VALUE_FORMAT: Choice(&["", "json", "avro"]), Some(""), Medium;
+    /// Whether a tombstone follows each delete. A compacted copy needs them.
+    TOMBSTONES: Boolean, Some("true"), Medium;
+    /// The records of a delete in the format row. rewrite sends the old row, and gives every row the field
+    /// __deleted. A compacted copy needs a mode with tombstones.
+    DELETE_HANDLING: Choice(&["tombstone", "rewrite", "rewrite-with-tombstone", "drop"]), Some("tombstone"), Low;
+    /// The operations that are left out: c, u, d and t, or none. Not for a compacted copy.
+    SKIPPED: List, Some("none"), Low;
+    /// Record keys other than the primary key, as schema.table:column,column;... with regular
+    /// expressions. The source must log these columns for deletes. Not for a compacted copy.
+    KEY_COLUMNS: String, Some(""), Low;
+    /// A regular expression for the whole names of the topics that are routed. Not for a compacted copy.
+    ROUTE_REGEX: String, Some(""), Low;
+    /// The topic that gets the routed tables. $1 is the expression's first group.
+    ROUTE_REPLACEMENT: String, Some(""), Low;
+    /// The field that names the table in the keys of a shared topic. Empty: none.
+    ROUTE_KEY_FIELD: String, Some("__dbz__physicalTableIdentifier"), Low;
+    /// The time between two heartbeat records, in milliseconds; at least 100 ms are used. 0: none.
+    HEARTBEAT_INTERVAL: Int { min: 0, max: 2_147_483_647 }, Some("0"), Low;
+    /// The heartbeat topic is this name, a dot and the start of kafka.topics.
+    "heartbeat.topics.prefix": String, Some("__debezium-heartbeat"), Low;
+    /// Newer name of heartbeat.topics.prefix, which it overrides.
+    "topic.heartbeat.prefix": String, Some(""), Low;
+    /// The whole name of the heartbeat topic, which overrides the prefix.
+    "topic.heartbeat.name": String, Some(""), Low;
+};
+
 /// The keys that apply only to Debezium's format.
 pub(crate) const DEBEZIUM_KEYS: &[ConfigKey] = &keys! {
     /// Whether JSON keys include their schema, as with Kafka Connect's key.converter.schemas.enable.
     KEY_SCHEMAS: Boolean, Some("false"), Medium;
     /// Whether JSON values include their schema, as with Kafka Connect's value.converter.schemas.enable.
     VALUE_SCHEMAS: Boolean, Some("false"), Medium;
+    /// The text that stands for an unchanged value which the source has omitted.
+    PLACEHOLDER: String, Some(DEFAULT_PLACEHOLDER), Low;
+    /// Whether changes have a transaction block, and BEGIN and END records are written.
+    TRANSACTION_METADATA: Boolean, Some("false"), Low;
+    /// The topic of those records is the start of kafka.topics, followed by this name.
+    TRANSACTION_TOPIC: String, Some("transaction"), Low;
     /// The representation of decimals, as in Debezium.
     "decimal.handling.mode": Choice(&["precise", "string", "double"]), Some("precise"), Medium;
     /// The representation of dates and times, as in Debezium.
@@ -162,6 +213,7 @@ pub fn definition() -> ConfigDef {
     ConfigDef::new(
         [
             DELIVERY_KEYS,
+            RECORD_KEYS,
             DEBEZIUM_KEYS,
             CLIENT_KEYS,
             selection::KEYS,

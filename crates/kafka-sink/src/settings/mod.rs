@@ -1,13 +1,17 @@
 //! The sink's configuration: `keys` defines it, `template` names the topics, and `access` applies
-//! the server's allow-lists.
+//! the server's allow-lists. `debezium` and `route` read the settings that Debezium has too.
 
 pub(crate) mod access;
+pub(crate) mod debezium;
 pub(crate) mod keys;
+pub(crate) mod route;
 pub(crate) mod template;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_cdc::debezium::destination::{KEY_FORMAT, VALUE_FORMAT};
+use highwater_cdc::decode::Operation;
 use highwater_cdc::encode::{JSON_CONVERTER, NameMode, ValueModes};
 use highwater_cdc::rules::events::outbox::Outbox;
 use highwater_cdc::rules::events::{BEGIN, MESSAGE_KEY, MessageKeys, SIMPLE, WHEN, When};
@@ -17,11 +21,13 @@ use highwater_destination::selection::Selection;
 use highwater_kafka::{Bootstrap, Compression, NewTopic, TOPIC_NAME_RULE, is_topic_name};
 
 use self::access::{Caller, read_bootstrap, read_registry};
+use self::debezium::{RecordOptions, SideTopicNames};
 use self::keys::{
     ADOPTED_TOPICS, COMPRESSION, DEBEZIUM_KEYS, DELIVERY, FORMAT, KEY_SCHEMAS, MODE, PARTITIONS,
-    REGISTRY_URL, REPLICATION, STATE_TOPIC, TOPIC_CONFIG_PREFIX, TOPICS, TRANSACTION_TIMEOUT,
-    VALUE_SCHEMAS,
+    REGISTRY_URL, REPLICATION, ROUTE_KEY_FIELD, ROUTE_REGEX, STATE_TOPIC, TOPIC_CONFIG_PREFIX,
+    TOPICS, TRANSACTION_TIMEOUT, VALUE_SCHEMAS,
 };
+use self::route::TopicRoute;
 use self::template::TopicTemplate;
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -31,6 +37,15 @@ const STATE_SEGMENT_BYTES: usize = 50 << 20;
 
 const PROBE_OPTIONS: [(&str, &str); 3] =
     [("max.retries", "1"), ("http.connect.timeout.ms", "10000"), ("http.read.timeout.ms", "10000")];
+
+/// The encoding of keys or of values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PartFormat {
+    Json,
+    Avro,
+    /// The text of Kafka Connect's string converter.
+    Text,
+}
 
 pub(crate) struct KafkaSinkSettings {
     pub(crate) connector: String,
@@ -51,6 +66,14 @@ pub(crate) struct KafkaSinkSettings {
     pub(crate) transaction_timeout: Option<Duration>,
     pub(crate) compression: Compression,
     pub(crate) adopted_topics: Vec<String>,
+    pub(crate) records: RecordOptions,
+    /// The field that names the table in the keys of a shared topic.
+    pub(crate) table_field: Option<String>,
+    pub(crate) key_format: PartFormat,
+    pub(crate) value_format: PartFormat,
+    route: Option<TopicRoute>,
+    /// The source of the settings that depend on the trail's name.
+    config: Config,
     registry: Option<BTreeMap<String, String>>,
     state_topic: Option<String>,
     new_topic: NewTopic,
@@ -85,23 +108,113 @@ impl KafkaSinkSettings {
                 _ => Compression::None,
             },
             adopted_topics: config.list(ADOPTED_TOPICS).into_iter().map(str::to_owned).collect(),
+            records: RecordOptions::read(config)?,
+            table_field: config.given(ROUTE_KEY_FIELD).map(str::to_owned),
+            key_format: read_format(config, KEY_FORMAT)?,
+            value_format: read_format(config, VALUE_FORMAT)?,
+            route: TopicRoute::read(config)?,
+            config: config.clone(),
             registry: read_registry(config, &caller)?,
             state_topic: config.given(STATE_TOPIC).map(str::to_owned),
             new_topic: read_new_topic(config)?,
             caller,
         };
-        settings.avro(Role::Key)?;
+        settings.check()?;
         Ok(settings)
     }
 
+    /// Rejects the settings that are valid alone, but not together.
+    fn check(&self) -> Result<(), Problem> {
+        let converters = [self.avro(Role::Key)?, self.avro(Role::Value)?];
+        if self.is_avro() && converters.iter().all(Option::is_none) {
+            let message = format!("has no effect unless {KEY_FORMAT} or {VALUE_FORMAT} is avro");
+            return Err(Problem::new(REGISTRY_URL, message));
+        }
+        self.side_topics("trail")?;
+        if self.template.is_shared() && self.route.is_some() {
+            return Err(Problem::new(ROUTE_REGEX, format!("needs {{table}} in {TOPICS}")));
+        }
+
+        let Some(key) = self.lossy_setting() else { return Ok(()) };
+        if !self.adopted_topics.is_empty() {
+            let message = format!("has no effect with {key}, because no keys are removed");
+            return Err(Problem::new(ADOPTED_TOPICS, message));
+        }
+        if !self.is_events && self.new_topic.configs[CLEANUP_POLICY].contains("compact") {
+            let subject = if key == TOPICS { "without {table} " } else { "" };
+            let message = format!(
+                "{subject}needs mode: events or {TOPIC_CONFIG_PREFIX}{CLEANUP_POLICY}=delete, because \
+                 a compacted copy would lose rows or keep deleted ones"
+            );
+            return Err(Problem::new(key, message));
+        }
+        Ok(())
+    }
+
+    /// Returns the first setting with which a topic, replayed by key, differs from its table.
+    pub(crate) fn lossy_setting(&self) -> Option<&'static str> {
+        let others = [
+            (MESSAGE_KEY, !self.message_keys.is_empty()),
+            (TOPICS, self.template.is_shared()),
+            (ROUTE_REGEX, self.route.is_some()),
+        ];
+        self.records.lossy_setting.or_else(|| others.into_iter().find(|it| it.1).map(|it| it.0))
+    }
+
+    /// Returns true if the topics are a log of changes, from which the sink removes no vanished keys.
+    pub(crate) fn is_log(&self) -> bool {
+        self.is_events || self.lossy_setting().is_some()
+    }
+
+    /// Fails if compaction in the existing `topic` would make a copy differ from its table.
+    pub(crate) fn admit_compaction(&self, topic: &str) -> crate::error::Result<()> {
+        match self.lossy_setting() {
+            Some(key) if !self.is_events => Err(crate::error::unusable_topic(
+                format!(
+                    "topic {topic} is compacted, so with {key} it would lose rows or keep deleted ones"
+                ),
+                &format!("set the topic's {CLEANUP_POLICY} to delete, or remove {key}"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the number of events of a change after `skipped.operations`. A key change is a delete and
+    /// a create, except in simple events.
+    pub(crate) fn event_count(&self, operation: Operation, is_key_changed: bool) -> u64 {
+        let keeps_updates = self.is_simple && self.is_events;
+        if is_key_changed && !keeps_updates {
+            return u64::from(!self.records.skips(Operation::Delete))
+                + u64::from(!self.records.skips(Operation::Insert));
+        }
+        u64::from(!self.records.skips(operation))
+    }
+
+    /// Returns the topic of a table, as `TOPIC/ORIGIN` if it is shared.
+    pub(crate) fn topic_of(&self, trail: &str, table: &str) -> crate::error::Result<String> {
+        let topic = self.template.topic(trail, table)?;
+        match &self.route {
+            Some(route) => route.apply(topic),
+            None => Ok(topic),
+        }
+    }
+
+    pub(crate) fn side_topics(&self, trail: &str) -> Result<SideTopicNames, Problem> {
+        SideTopicNames::read(&self.config, &self.template.server_name(trail))
+    }
+
+    /// Returns true if the keys or the values are Avro.
     pub(crate) const fn is_avro(&self) -> bool {
         self.registry.is_some()
     }
 
-    /// Returns the converter of keys or values, or `None` for JSON.
+    /// Returns the converter of keys or values, or `None` unless they are Avro.
     pub(crate) fn avro(&self, role: Role) -> Result<Option<AvroConverter>, Problem> {
-        let Some(options) = &self.registry else { return Ok(None) };
-        new_converter(options, role).map(Some)
+        let format = if role == Role::Key { self.key_format } else { self.value_format };
+        match (&self.registry, format) {
+            (Some(options), PartFormat::Avro) => new_converter(options, role).map(Some),
+            _ => Ok(None),
+        }
     }
 
     /// Returns a converter that does not keep a plan waiting, or `None` without a registry.
@@ -173,8 +286,8 @@ fn read_message_keys(config: &Config) -> Result<MessageKeys, Problem> {
         return Ok(keys);
     }
 
-    let why = if !is_events(config) {
-        "needs mode: events, because compaction and tombstones in a copy need one key for each row"
+    let why = if config.given(keys::KEY_COLUMNS).is_some() {
+        "cannot be combined with message.key.columns"
     } else if config.text(FORMAT) == "row" {
         "needs the format simple or debezium, because in the format row only the key names a deleted row"
     } else {
@@ -200,6 +313,15 @@ fn read_new_topic(config: &Config) -> Result<NewTopic, Problem> {
     })
 }
 
+fn read_format(config: &Config, key: &str) -> Result<PartFormat, Problem> {
+    match (config.text(key), config.given(REGISTRY_URL)) {
+        ("avro", None) => Err(Problem::new(key, format!("needs {REGISTRY_URL}"))),
+        ("avro" | "", Some(_)) => Ok(PartFormat::Avro),
+        ("string", _) => Ok(PartFormat::Text),
+        _ => Ok(PartFormat::Json),
+    }
+}
+
 fn read_modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
     if config.text(FORMAT) == SIMPLE && config.given(REGISTRY_URL).is_some() {
         return Err(Problem::new(
@@ -223,10 +345,12 @@ fn read_modes(config: &Config) -> Result<Option<ValueModes>, Problem> {
     modes.key_schema = config.flag(KEY_SCHEMAS);
     modes.value_schema = config.flag(VALUE_SCHEMAS);
 
-    if config.given(REGISTRY_URL).is_some() {
-        if let Some(key) = [KEY_SCHEMAS, VALUE_SCHEMAS].iter().find(|key| config.flag(key)) {
-            return Err(Problem::new(key, format!("applies only to JSON, without {REGISTRY_URL}")));
+    for (key, format) in [(KEY_SCHEMAS, KEY_FORMAT), (VALUE_SCHEMAS, VALUE_FORMAT)] {
+        if config.flag(key) && read_format(config, format)? != PartFormat::Json {
+            return Err(Problem::new(key, format!("applies only to JSON; set {format}=json")));
         }
+    }
+    if config.given(REGISTRY_URL).is_some() {
         for names in [&mut modes.schema_names, &mut modes.field_names] {
             if *names == NameMode::None {
                 *names = NameMode::Avro;

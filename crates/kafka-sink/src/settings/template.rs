@@ -5,6 +5,7 @@ use highwater_connector::{Problem, name_parts};
 use highwater_kafka::is_topic_name;
 
 use super::keys::TOPICS;
+use super::route::SEPARATOR;
 use crate::error::{Result, unusable_topic};
 
 const TRAIL: &str = "{trail}";
@@ -21,18 +22,23 @@ impl TopicTemplate {
     pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
         let example =
             [TRAIL, SCHEMA, TABLE].iter().fold(text.to_owned(), |all, it| all.replace(it, "x"));
-        if !text.contains(TABLE) || !is_topic_name(&example) {
+        if !is_topic_name(&example) {
             let message = format!(
-                "must contain {TABLE}, and otherwise only {SCHEMA}, {TRAIL}, letters, digits, dots, \
-                 underscores and hyphens"
+                "must contain only {TABLE}, {SCHEMA}, {TRAIL}, letters, digits, dots, underscores and \
+                 hyphens"
             );
             return Err(Problem::new(TOPICS, message));
         }
         Ok(Self(text.to_owned()))
     }
 
-    /// Returns the topic of a table with this qualified name. Invalid characters are replaced as in
-    /// Debezium.
+    /// Returns true if several tables get the same topic.
+    pub(crate) fn is_shared(&self) -> bool {
+        !self.0.contains(TABLE)
+    }
+
+    /// Returns the topic of a table with this qualified name, as `TOPIC/ORIGIN` if it is shared. Invalid
+    /// characters are replaced as in Debezium.
     pub(crate) fn topic(&self, trail: &str, table: &str) -> Result<String> {
         let mut parts = name_parts(table);
         let name = parts.pop().unwrap_or_default();
@@ -41,12 +47,21 @@ impl TopicTemplate {
         let wanted = self.0.replace(TRAIL, trail).replace(SCHEMA, &schema).replace(TABLE, &name);
 
         let valid = TopicRegistry::new(TopicRule::Debezium, Vec::new()).claim(table, &wanted);
-        valid.map(|it| it.to_string()).map_err(|it| unusable_topic(it.to_string(), RENAME_TABLE))
+        let valid = valid.map_err(|it| unusable_topic(it.to_string(), RENAME_TABLE))?;
+        if self.is_shared() {
+            return Ok(format!("{valid}{SEPARATOR}{}.{schema}.{name}", self.server_name(trail)));
+        }
+        Ok(valid.to_string())
     }
 
     /// Returns the text with which all topics begin.
     pub(crate) fn prefix(&self, trail: &str) -> String {
-        self.0.replace(TRAIL, trail).split('{').next().unwrap_or_default().to_owned()
+        let text = self.0.replace(TRAIL, trail);
+        match (text.split_once('{'), text.rsplit_once('.')) {
+            (Some((start, _)), _) => start.to_owned(),
+            (None, Some((start, _))) => format!("{start}."),
+            (None, None) => format!("{text}."),
+        }
     }
 
     /// Returns the envelope's `source.name`, which is `topic.prefix` in Debezium.
@@ -82,8 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn a_template_needs_the_table_and_known_placeholders() {
-        for text in ["", "shop", "{tabel}", "{db}.{table}", "${table}", "a b.{table}"] {
+    fn a_template_needs_known_placeholders() {
+        for text in ["", "{tabel}", "{db}.{table}", "${table}", "a b.{table}"] {
             assert!(TopicTemplate::parse(text).is_err(), "{text}");
         }
     }

@@ -147,6 +147,9 @@ impl Publisher {
         };
 
         let Some(error) = error else { return Ok(false) };
+        if !self.side.allows_stops() {
+            return Err(error);
+        }
         self.hold(record, event.hw.clone(), layout, error);
         Ok(true)
     }
@@ -158,7 +161,7 @@ impl Publisher {
         error: ConnectorError,
     ) -> Result<()> {
         let may_hold = self.events.is_some() || rebuilds_of(&self.reporter).pipeline().is_some();
-        if !may_hold || error.kind != ErrorKind::Data {
+        if !may_hold || !self.side.allows_stops() || error.kind != ErrorKind::Data {
             return Err(error);
         }
 
@@ -191,13 +194,13 @@ impl Publisher {
             return Ok(false);
         }
 
-        let Some(remote) = self.topics.cluster.describe(&layout.topic).await? else {
+        let Some(remote) = self.topics.cluster.describe(&layout.target).await? else {
             return Ok(true);
         };
         let Some(event) = decode_again(record, hw) else { return Ok(false) };
         let is_encoded = match TableEvent::of(&event) {
             TableEvent::Row => true,
-            TableEvent::Truncate => self.events.is_some() || layout.content.key.is_empty(),
+            TableEvent::Truncate => self.topics.settings.is_log() || layout.content.key.is_empty(),
             _ => false,
         };
         if !is_encoded {

@@ -62,7 +62,9 @@ impl Publisher {
         match kind {
             TableEvent::SnapshotBegin => self.begin_snapshot(&topic, round).await,
             TableEvent::SnapshotEnd => self.end_snapshot(&topic, record, round).await,
-            TableEvent::Truncate if has_key => self.truncate(&topic, round).await,
+            TableEvent::Truncate if has_key && !self.topics.settings.is_log() => {
+                self.truncate(&topic, round).await
+            }
             TableEvent::Truncate => self.send_change(record, event, &layout).await,
             // The topic may have been created just now.
             TableEvent::Gap(gap) => {
@@ -81,6 +83,9 @@ impl Publisher {
         scope: SweepScope,
         round: &mut Round,
     ) -> Result<Option<TopicSweep>> {
+        if self.topics.settings.is_log() {
+            return Ok(None);
+        }
         let stored = self.topics.states().get(&topic.remote.name);
         let Some(owned_until) = stored.and_then(|state| state.owned_until.clone()) else {
             return Ok(None);
@@ -102,7 +107,7 @@ impl Publisher {
 
     async fn begin_snapshot(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
         let sweep = self.prepare_sweep(topic, SweepScope::Truncate, round).await?;
-        self.topics.edit(&topic.remote.name, |state| {
+        self.topics.edit(&topic.layout.topic, |state| {
             state.apply(CopyEvent::SnapshotBegan);
             if sweep.is_none() && topic.remote.is_compacted {
                 state.apply(CopyEvent::Damaged(Defect::NotAdopted));
@@ -118,7 +123,7 @@ impl Publisher {
         mark: &LogRecord,
         round: &mut Round,
     ) -> Result<()> {
-        let name = &topic.remote.name;
+        let name = &*topic.layout.topic;
         let reading = self.topics.states().get(name).filter(|state| state.copy.is_reading());
         let Some(TopicState { snapshot_from, copy, .. }) = reading.cloned() else { return Ok(()) };
         self.upkeep.rereads.note_read(&topic.layout.content.table);

@@ -4,7 +4,8 @@
 //! keeps the state of each topic. `marks` handles the records without a row, for which `sweep` finds
 //! vanished keys. `stops` leaves out a table with a rejected row. `upkeep` repairs replaced and stopped
 //! topics, and `status` reports the defects. `holds` lets a table wait at its own position, and `events`
-//! replaces `marks` in `mode: events`. `outbox` publishes an outbox's payloads.
+//! replaces `marks` in `mode: events`. `outbox` publishes an outbox's payloads, and `side_topics` heartbeats
+//! and transaction records.
 
 mod events;
 mod holds;
@@ -12,6 +13,7 @@ mod marks;
 mod message_keys;
 mod outbox;
 mod publisher;
+mod side_topics;
 mod status;
 mod stops;
 mod sweep;
@@ -32,7 +34,8 @@ use highwater_table_sink::internal::{CopyEvent, Defect};
 
 use self::events::EventState;
 use self::holds::TableHolds;
-use self::publisher::Publisher;
+use self::publisher::{Publisher, ResumedState};
+use self::side_topics::SideTopics;
 use self::topics::TopicSet;
 use self::transaction::TargetTransaction;
 use crate::cluster::{RemoteTopic, TargetCluster};
@@ -117,6 +120,7 @@ impl KafkaStore {
             notes.missed.note_move("the destination's offset was moved or reset");
         }
 
+        notes.transaction = None;
         let applied = state.applied().moved_to(offset);
         let mut topics = TopicSet::new(&self.settings, cluster, state.topics);
         topics.note(None, &CopyEvent::PositionChanged);
@@ -175,8 +179,10 @@ impl Store for KafkaStore {
         let holds = TableHolds::new(notes.tables);
         let events =
             self.settings.is_events.then(|| EventState::new(notes.missed, state.first_rows));
+        let side = SideTopics::new(&self.settings, &trail.topic, notes.transaction)?;
+        let resumed = ResumedState { holds, events, side };
         let publisher =
-            Publisher::new(context, reporter, trail.clone(), topics, transaction, holds, events);
+            Publisher::new(context, reporter, trail.clone(), topics, transaction, resumed);
         let mut claim = Claim::new(publisher, [(trail.clone(), applied)].into());
         claim.omissions = state.omissions.into_values().collect();
         claim.copies = copies;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::apply::Descriptions;
@@ -23,6 +24,7 @@ use super::events::EventState;
 use super::holds::TableHolds;
 use super::message_keys::KeyFinder;
 use super::outbox::{OutboxCache, OutboxOutcome};
+use super::side_topics::SideTopics;
 use super::stops::{EncodeFailure, TableStop};
 use super::topics::{OpenTopic, TopicSet};
 use super::transaction::TargetTransaction;
@@ -40,6 +42,13 @@ const HEADER_OVERHEAD: usize = 5;
 
 const SKIP_REMEDY: &str = "exclude the table, or set errors.tolerance=all to skip the record";
 
+/// The parts of a publisher that continue from the checkpoint's notes.
+pub(super) struct ResumedState {
+    pub(super) holds: TableHolds,
+    pub(super) events: Option<EventState>,
+    pub(super) side: SideTopics,
+}
+
 pub(crate) struct Publisher {
     pub(super) context: Arc<dyn SinkContext>,
     pub(super) reporter: Reporter,
@@ -55,11 +64,12 @@ pub(crate) struct Publisher {
     /// `None` for a copy.
     pub(super) events: Option<EventState>,
     pub(super) outbox: OutboxCache,
+    pub(super) side: SideTopics,
     pub(super) swept_rows: u64,
     pub(super) rows: u64,
     /// The error of the last record that `prepare` has taken.
     rejection: Option<ConnectorError>,
-    encoder: Option<TopicEncoder>,
+    pub(super) encoder: Option<TopicEncoder>,
     /// The generation to which the cached versions belong.
     generation: Option<Generation>,
     descriptions: Descriptions,
@@ -128,8 +138,7 @@ impl Publisher {
         trail: TopicPartition,
         topics: TopicSet,
         transaction: TargetTransaction,
-        holds: TableHolds,
-        events: Option<EventState>,
+        ResumedState { holds, events, side }: ResumedState,
     ) -> Self {
         Self {
             context: Arc::clone(context),
@@ -143,6 +152,7 @@ impl Publisher {
             holds,
             events,
             outbox: OutboxCache::default(),
+            side,
             swept_rows: 0,
             rows: 0,
             rejection: None,
@@ -258,7 +268,7 @@ impl Publisher {
             topic.remote.admit_keyless(table)?;
         }
 
-        let rows = layout
+        let mut rows = layout
             .rows(event)
             .map_err(|reason| unreadable(record, &format!("in {table}, {reason}")))?;
         // The source has run these actions even if the record turns out to be bad.
@@ -269,9 +279,11 @@ impl Publisher {
                 self.note_loss(record, Some(child), Defect::UnloggedCascade);
             }
         }
-        if is_cascade_only(record) || self.leaves_out(record, event, layout) {
+        let events = self.topics.settings.event_count(event.operation, rows.is_key_changed);
+        if events == 0 || is_cascade_only(record) || self.leaves_out(record, event, layout) {
             return Ok(());
         }
+        let counts = self.side.count(event, layout, &mut rows, events);
 
         let limit = topic.remote.max_record_bytes;
         let encoded = self.encode(record, event, layout, &rows, limit).await;
@@ -282,9 +294,12 @@ impl Publisher {
             }
         };
 
+        if let Some(counts) = counts {
+            Box::pin(self.continue_transaction(counts)).await?;
+        }
         for mut record in records {
-            if self.events.is_some()
-                && matches!(event.operation, Operation::Truncate | Operation::Gap)
+            if matches!(event.operation, Operation::Truncate | Operation::Gap)
+                && self.topics.settings.is_log()
             {
                 // Each partition's consumer must know which of its records precede a truncate or a gap.
                 for partition in 1..topic.remote.partitions {
@@ -330,7 +345,7 @@ impl Publisher {
             let subject = layout.subject(rows);
             let what = format!(
                 "{subject} needs {size} bytes, but topic {} accepts only {limit}",
-                layout.topic
+                layout.target
             );
             let remedy =
                 format!("raise the topic's {MAX_MESSAGE_BYTES}, or exclude the large column");
@@ -391,6 +406,9 @@ impl Publisher {
                 }
             }
 
+            if entry.is_boundary && self.side.open.is_some() {
+                Box::pin(self.end_transaction()).await?;
+            }
             if self.transaction.must_split() || entry.is_boundary && self.transaction.is_slow() {
                 return Ok(at + 1);
             }
@@ -448,7 +466,11 @@ impl Destination for Publisher {
 
         let applied = round.checkpoints().get(&self.trail).cloned().unwrap_or_default();
         let (applied, tables) = self.holds.checkpoint(applied);
-        let mut notes = CheckpointNotes { tables, ..CheckpointNotes::default() };
+        let mut notes = CheckpointNotes {
+            tables,
+            transaction: self.side.open.clone(),
+            ..CheckpointNotes::default()
+        };
         if let Some(events) = &mut self.events {
             state.extend(events.take_changes(topic));
             notes.missed = events.stored_missed();
@@ -464,7 +486,14 @@ impl Destination for Publisher {
         Ok(())
     }
 
+    fn check_interval(&self) -> Option<Duration> {
+        self.side.heartbeat_interval()
+    }
+
     async fn check(&mut self, round: &mut Round, _traffic: Traffic) -> Result<()> {
+        if !round.is_open() && self.side.heartbeat_interval().is_some() {
+            Box::pin(self.send_heartbeat(round)).await?;
+        }
         if !round.is_open() && self.upkeep.is_due() {
             self.find_replaced_topics().await?;
             Box::pin(self.probe_stops()).await?;

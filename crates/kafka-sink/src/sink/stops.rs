@@ -79,6 +79,7 @@ impl Publisher {
         let state = self.topics.states().get(&topic.remote.name);
         // A rebuild applies new masks and filters, and would count as finished without its rows.
         self.events.is_none()
+            && self.side.allows_stops()
             && topic.remote.keeps_only_latest()
             && state.is_some_and(TopicState::can_stop_alone)
             && rebuilds.pipeline().is_some()
@@ -117,6 +118,11 @@ impl Publisher {
             EncodeFailure::Schema(error) if can_catch_up => {
                 let remedy = "change the subject's compatibility level, or the table";
                 (format!("{}; {remedy}", error.what), error)
+            }
+            EncodeFailure::Schema(error) | EncodeFailure::Other(error)
+                if !self.side.allows_stops() =>
+            {
+                return Err(error);
             }
             // A retry would repeat the records that were sent, so only then does an outage hold the table.
             EncodeFailure::Other(error) if !self.transaction.has_sent() => return Err(error),

@@ -114,9 +114,9 @@ impl TopicSet {
 
     /// Returns the error with which the cluster would refuse the topic of a table.
     pub(super) async fn refusal(&self, layout: &TopicLayout) -> Result<Option<ConnectorError>> {
-        let topic = self.settings.table_topic(&layout.topic, !layout.content.key.is_empty());
+        let topic = self.settings.table_topic(&layout.target, !layout.content.key.is_empty());
         // A copy reads a topic that is new to it, to learn whether it is empty.
-        let is_read = !self.settings.is_events && !self.states.contains_key(&topic.name);
+        let is_read = !self.settings.is_log() && !self.states.contains_key(&topic.name);
         let rights = if is_read { TopicRights::ReadAndWrite } else { TopicRights::Write };
         self.cluster.refusal(&topic, rights).await
     }
@@ -130,8 +130,11 @@ impl TopicSet {
         let name = &*layout.topic;
         let content = &layout.content;
         self.reject_collision(layout, state_topic)?;
-        let remote =
-            self.cluster.ensure(&self.settings.table_topic(name, !content.key.is_empty())).await?;
+        let wanted = self.settings.table_topic(&layout.target, !content.key.is_empty());
+        let remote = self.cluster.ensure(&wanted).await?;
+        if remote.is_compacted {
+            self.settings.admit_compaction(&remote.name)?;
+        }
 
         let mut state = match self.states.get(name).filter(|it| it.topic_id == remote.id) {
             Some(stored) => stored.clone(),
@@ -148,7 +151,7 @@ impl TopicSet {
         state.has_stale_adoption &= is_listed;
         let is_adopted = is_listed && !state.has_stale_adoption;
         if state.owned_until.is_none()
-            && !self.settings.is_events
+            && !self.settings.is_log()
             && (is_adopted || is_new && self.cluster.is_empty(&remote).await?)
         {
             let extents = self.cluster.extents(&remote).await?;
@@ -199,7 +202,9 @@ impl TopicSet {
 
         let rival = match other {
             Some((name, state)) => format!("topic {name} of table {}", state.content.table),
-            None if collision_key(state_topic) == key => "the state topic".to_owned(),
+            None if collision_key(state_topic) == collision_key(&layout.target) => {
+                "the state topic".to_owned()
+            }
             None => return Ok(()),
         };
         let what = format!("topic {topic} of table {} collides with {rival}", content.table);

@@ -1,6 +1,6 @@
 //! Detects topics that were deleted or replaced, and requests snapshots of their tables.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use highwater_destination::Round;
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::publisher::Publisher;
 use crate::error::{CODES, Result, cluster_error};
+use crate::settings::route::target_of;
 use crate::state::TopicState;
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -39,7 +40,8 @@ impl Publisher {
     pub(super) async fn find_replaced_topics(&mut self) -> Result<()> {
         let state_topic = &self.transaction.state_topic;
         let names = self.topics.states().keys().chain(self.outbox.topics.keys());
-        let names = Vec::from_iter(names.chain([&state_topic.name]).map(String::as_str));
+        let names = names.chain([&state_topic.name]).map(String::as_str).map(target_of);
+        let names = Vec::from_iter(names.collect::<BTreeSet<_>>());
         let listed =
             self.topics.cluster.admin.describe_topics(&names).await.map_err(cluster_error)?;
         let present: HashMap<_, _> = listed.into_iter().map(|it| (it.name.clone(), it)).collect();
@@ -54,7 +56,7 @@ impl Publisher {
                 .interrupted(format!("topic {} was deleted, or is no longer visible", lost.name)));
         }
         self.topics.open.retain(|name, open| {
-            present.get(&**name).is_some_and(|it| it.partitions == open.remote.partitions)
+            present.get(target_of(name)).is_some_and(|it| it.partitions == open.remote.partitions)
         });
 
         self.outbox.topics.retain(|name, remote| {
@@ -66,7 +68,7 @@ impl Publisher {
         let needs_read = |name: &str, state: &TopicState| match state.copy.lasting_defect() {
             Some(Defect::Replaced) => false,
             Some(Defect::NotAdopted) if is_listed(name) && !state.has_stale_adoption => true,
-            _ => !exists(name, &state.topic_id),
+            _ => !exists(target_of(name), &state.topic_id),
         };
         self.topics
             .edit_where(needs_read, |state| state.apply(CopyEvent::Damaged(Defect::Replaced)));

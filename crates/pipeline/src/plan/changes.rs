@@ -17,6 +17,7 @@ use highwater_control::text::shell_word;
 use highwater_verify::Listed;
 use serde_json::{Map, Value, json};
 
+use super::debezium::{self, KAFKA_SCHEME};
 use super::defaults::{OMIT, UNCHANGED_VALUES, for_whole_rows, needs_of, webhook_begin};
 use super::events;
 use super::fixed_settings::{RENAME_PIPELINE, RENAME_TARGET, moved_source, moved_target};
@@ -330,6 +331,10 @@ impl<'a> StoredComparison<'a, '_> {
             self.merged(part, stored)?
         };
         keep_reviewed(&mut change);
+        if *kind == Kind::Copy && wanted.url.starts_with(KAFKA_SCHEME) && trail.is_some() {
+            debezium::check_source(self.wanted.spec, &self.wanted.source, &changes.source)?;
+            debezium::complete(self.wanted.spec, part, &changes.source, &mut change)?;
+        }
 
         let mut result = DestinationChange {
             wanted,

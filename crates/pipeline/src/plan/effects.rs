@@ -213,6 +213,7 @@ impl Effects {
             let shaping = ShapeDifference::of(change).steps(&wanted.part.name, &wanted.spec.key);
             planner.effects.steps.extend(shaping);
             planner.effects.steps.extend(events::steps(destination));
+            planner.effects.steps.extend(super::debezium::consent_step(destination));
         }
         planner.effects.steps.extend(changes.removed.iter().map(|member| removal(member)));
         Ok(planner.effects)

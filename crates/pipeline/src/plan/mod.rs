@@ -11,6 +11,7 @@
 //! | `effects` | what a change reads, reveals and stops |
 //! | `shape` | the same for `where`, `columns`, `mask` and `rename`, and what they would break |
 //! | `events` | the settings of a webhook of events, and the consent to change its events |
+//! | `debezium` | the equivalents of Debezium's settings in a Kafka destination |
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
 //! | `unmet_needs` | what an operator must change in the source, so that it logs the rows that destinations need |
 //! | `options`, `overwrite` | which choices apply to a copy |
@@ -23,6 +24,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod cutover;
+mod debezium;
 pub(crate) mod defaults;
 pub(crate) mod described;
 pub(crate) mod direct;

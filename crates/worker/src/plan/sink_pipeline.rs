@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::debezium::destination::{VALUE_FORMAT, ignored_settings};
 use highwater_cdc::rules::events::BEGIN;
+use highwater_cdc::source::internal::warning_code::NEEDS_REVIEW;
 use highwater_connector::{
-    Begin, Config, Finding, Problem, SinkConnector, TopicPartition, WorkerOptions,
+    Begin, Config, Finding, Problem, Severity, SinkConnector, TopicPartition, WorkerOptions,
 };
 use highwater_kafka::{Admin, KafkaError, Subscription};
 
@@ -83,7 +85,33 @@ impl SinkPipeline {
 
     /// Returns the sink's own warnings about its settings.
     pub(crate) fn warnings(&self) -> Vec<Finding> {
-        self.connector.warnings(&self.config)
+        self.warnings_beside(&Properties::new())
+    }
+
+    /// Returns true if the sink has its own settings instead of converters, and instead of its source's.
+    pub(crate) fn encodes_records(&self) -> bool {
+        self.connector.config().keys().iter().any(|key| key.name == VALUE_FORMAT)
+    }
+
+    /// Returns the warnings of a sink whose source has the settings `source`.
+    pub(crate) fn warnings_beside(&self, source: &Properties) -> Vec<Finding> {
+        let mut findings = self.connector.warnings(&self.config);
+        if !self.encodes_records() {
+            return findings;
+        }
+
+        let ignored = ignored_settings(source, &self.given);
+        if !ignored.is_empty() {
+            findings.push(Finding::new(
+                Severity::Warning,
+                NEEDS_REVIEW,
+                ignored.join("; "),
+                "consumers get other records than these settings say",
+                "remove the settings; or prepare the consumers, and then apply the pipeline's file or set \
+                 the equivalents",
+            ));
+        }
+        findings
     }
 
     /// Returns the existing partitions of the topics that the sink reads.

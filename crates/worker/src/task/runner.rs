@@ -28,7 +28,7 @@ use super::source::startup;
 use crate::config::Delivery;
 use crate::distributed::Work;
 use crate::plan::{SourcePipeline, TaskPlan};
-use crate::plugins::isolated;
+use crate::plugins::{Properties, isolated};
 use crate::status::{Restarts, State, Status};
 use crate::storage::log_error;
 use crate::telemetry::{TaskMetrics, counters};
@@ -495,14 +495,25 @@ async fn resolve_and_run(
     skips.during(running).await.map_err(|error| redactor.error(error))
 }
 
+/// Returns the settings of a sink's source, if the sink may have to report some of them as ignored.
+fn settings_of_source(plan: &TaskPlan, shared: &Shared) -> Option<Properties> {
+    let TaskPlan::Sink(sink) = plan else { return None };
+    if !sink.encodes_records() {
+        return None;
+    }
+    let herder = shared.baselines.get()?.upgrade()?;
+    herder.source_settings(sink.given.get("topics")?.trim())
+}
+
 async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {
     let Shared { cluster, offsets, active_topics, .. } = shared.as_ref();
     let Signals { opened, stopped, is_paused, shown } = signals;
+    let source_settings = settings_of_source(&plan, &shared).unwrap_or_default();
     shown.0.send_modify(|status| {
         status.transforms = plan.transforms();
         if let TaskPlan::Sink(sink) = &plan {
             status.setting_warnings = sink
-                .warnings()
+                .warnings_beside(&source_settings)
                 .iter()
                 .map(|it| CodedWarning::of_finding(it, it.what.clone()))
                 .collect();

@@ -61,6 +61,9 @@ pub(crate) trait SourceRequests {
     /// Returns the name of the source whose trail is `topic`.
     fn trail_owner(&self, topic: &str) -> Option<String>;
 
+    /// Returns the stored settings of the source that writes `topic`.
+    fn source_settings(&self, topic: &str) -> Option<BTreeMap<String, String>>;
+
     async fn source_reads(&self, topic: &str) -> Result<Option<SourceReads>, ConnectorError>;
 
     async fn request_reads(

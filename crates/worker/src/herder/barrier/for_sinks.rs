@@ -138,6 +138,10 @@ impl SourceRequests for Herder {
         self.signal(&report.source, read_signal(ReadReason::Change, sink, table)).await
     }
 
+    fn source_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
+        self.source_writing(topic).map(|source| source.given.clone())
+    }
+
     fn trail_owner(&self, topic: &str) -> Option<String> {
         let name = self.source_writing(topic)?.name.clone();
         let plan = self.plan(&name).ok()?;

@@ -1,0 +1,260 @@
+//! Translates Debezium's settings into those of a Kafka destination. No I/O.
+//!
+//! A destination encodes its own records, so it reads neither Kafka Connect's converters nor its source's
+//! settings. The plan stores the equivalents, and so a stored destination changes only with a plan.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::Problem;
+
+type Settings = BTreeMap<String, String>;
+
+/// The destination's setting for the encoding of keys.
+pub const KEY_FORMAT: &str = "kafka.key.format";
+/// The destination's setting for the encoding of values.
+pub const VALUE_FORMAT: &str = "kafka.value.format";
+/// The setting that decides whether a tombstone follows a delete.
+pub const TOMBSTONES: &str = "tombstones.on.delete";
+/// The setting that has the text of an omitted value.
+pub const PLACEHOLDER: &str = "unavailable.value.placeholder";
+/// The default of [`PLACEHOLDER`].
+pub const DEFAULT_PLACEHOLDER: &str = "__debezium_unavailable_value";
+/// The setting that has the time between two heartbeats.
+pub const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
+
+const REGISTRY_URL: &str = "kafka.schema.registry.url";
+const REGISTERS: &str = "kafka.schema.registry.auto.register";
+const JSON: &str = "json";
+const AVRO: &str = "avro";
+
+/// The source's settings that its destinations inherit, with their defaults.
+const INHERITED: [(&str, &str); 6] = [
+    (TOMBSTONES, "true"),
+    (PLACEHOLDER, DEFAULT_PLACEHOLDER),
+    (HEARTBEAT_INTERVAL, "0"),
+    ("heartbeat.topics.prefix", "__debezium-heartbeat"),
+    ("topic.heartbeat.prefix", ""),
+    ("topic.heartbeat.name", ""),
+];
+
+/// The options of the Avro converter, with the destination's settings for them.
+const AVRO_OPTIONS: [(&str, &str); 3] = [
+    ("schema.registry.url", REGISTRY_URL),
+    ("auto.register.schemas", REGISTERS),
+    ("basic.auth.user.info", "kafka.schema.registry.user.info"),
+];
+
+fn text<'a>(settings: &'a Settings, key: &str) -> &'a str {
+    settings.get(key).map_or("", |value| value.trim())
+}
+
+/// Returns the value that a destination uses for `key`.
+fn effective<'a>(sink: &'a Settings, key: &str) -> &'a str {
+    match (text(sink, key), key) {
+        ("", KEY_FORMAT | VALUE_FORMAT) if text(sink, REGISTRY_URL).is_empty() => JSON,
+        ("", KEY_FORMAT | VALUE_FORMAT) => AVRO,
+        ("", REGISTERS) => "true",
+        ("", _) if key.ends_with(".schemas.enable") => "false",
+        ("", _) => INHERITED.iter().find(|it| it.0 == key).map_or("", |it| it.1),
+        (value, _) => value,
+    }
+}
+
+/// The meaning of Debezium's settings for one destination.
+#[derive(Default)]
+pub struct Translation {
+    /// The destination's equivalent settings.
+    pub settings: Settings,
+    /// The converters and options that have no equivalent.
+    pub problems: Vec<Problem>,
+}
+
+impl Translation {
+    /// Translates the destination's converters, and the settings that it inherits from `source`.
+    pub fn of(source: &Settings, sink: &Settings) -> Self {
+        let mut translation = Self::default();
+        translation.add_converter(sink, "key");
+        translation.add_converter(sink, "value");
+        if !text(sink, "header.converter").is_empty() {
+            let message = "has no effect, because the destination's headers are always text";
+            translation.problems.push(Problem::new("header.converter", message));
+        }
+
+        // Without a format, a registry would turn the other half of each record into Avro too.
+        if translation.settings.contains_key(REGISTRY_URL) && text(sink, REGISTRY_URL).is_empty() {
+            for key in [KEY_FORMAT, VALUE_FORMAT] {
+                translation.settings.entry(key.to_owned()).or_insert_with(|| JSON.to_owned());
+            }
+        }
+
+        if matches!(&*text(sink, "kafka.format").to_ascii_lowercase(), "" | "debezium") {
+            for (key, default) in INHERITED {
+                let value = text(source, key);
+                if !value.is_empty() && value != default {
+                    translation.settings.insert(key.to_owned(), value.to_owned());
+                }
+            }
+        }
+        translation
+    }
+
+    /// Returns the equivalents that `sink` does not obey. Its own value overrides its source's.
+    pub fn missing_in(&self, sink: &Settings) -> Settings {
+        let adds_registry =
+            self.settings.contains_key(REGISTRY_URL) && text(sink, REGISTRY_URL).is_empty();
+
+        let mut missing = self.settings.clone();
+        missing.retain(|key, value| {
+            let is_set = !text(sink, key).is_empty();
+            if is_set && is_inherited(key) {
+                return false;
+            }
+            let changes_default =
+                adds_registry && !is_set && matches!(key.as_str(), KEY_FORMAT | VALUE_FORMAT);
+            changes_default || !effective(sink, key).eq_ignore_ascii_case(value)
+        });
+        missing
+    }
+
+    fn add_converter(&mut self, sink: &Settings, role: &str) {
+        let key = format!("{role}.converter");
+        let format_key = format!("kafka.{role}.format");
+        let format = match text(sink, &key).trim_end_matches("Converter") {
+            "" => return,
+            "org.apache.kafka.connect.json.Json" | "Json" => JSON,
+            "io.confluent.connect.avro.Avro" | "Avro" => AVRO,
+            "org.apache.kafka.connect.storage.String" | "String" if role == "key" => "string",
+            _ => {
+                let message = format!(
+                    "has no equivalent in a Kafka destination, where {format_key} is json or avro"
+                );
+                self.problems.push(Problem::new(&key, message));
+                return;
+            }
+        };
+
+        self.settings.insert(format_key, format.to_owned());
+        let prefix = format!("{key}.");
+        if format == JSON {
+            let has_schemas =
+                !text(sink, &format!("{prefix}schemas.enable")).eq_ignore_ascii_case("false");
+            self.settings.insert(format!("kafka.{role}.schemas.enable"), has_schemas.to_string());
+        }
+
+        for (name, value) in sink {
+            if let Some(option) = name.strip_prefix(&prefix) {
+                self.add_option(name, option, value.trim(), format);
+            }
+        }
+    }
+
+    fn add_option(&mut self, name: &str, option: &str, value: &str, format: &str) {
+        let message = match AVRO_OPTIONS.iter().find(|it| it.0 == option) {
+            Some((_, key)) if format == AVRO => {
+                let own =
+                    self.settings.entry((*key).to_owned()).or_insert_with(|| value.to_owned());
+                if own.as_str() == value {
+                    return;
+                }
+                format!("differs from the key converter's, but a destination has only one {key}")
+            }
+            // The worker reports an option that the converter itself ignores.
+            Some(_) => return,
+            None if is_always_met(option, value) => return,
+            None => "has no equivalent in a Kafka destination".to_owned(),
+        };
+        self.problems.push(Problem::new(name, message));
+    }
+}
+
+/// Returns a warning for each of Debezium's settings that the sink does not obey. It quotes no converter's
+/// option, because that can be a secret.
+pub fn ignored_settings(source: &Settings, sink: &Settings) -> Vec<String> {
+    let translation = Translation::of(source, sink);
+    let problems = translation.problems.iter();
+    let mut warnings: Vec<_> = problems.map(|it| format!("{} {}", it.key, it.message)).collect();
+
+    let mut equivalents = Vec::new();
+    for (key, value) in translation.missing_in(sink) {
+        if is_inherited(&key) {
+            warnings.push(format!(
+                "the source's {key} has no effect on this destination; set it there, or apply \
+                 the pipeline's file"
+            ));
+        } else if key.starts_with("kafka.schema.registry.") {
+            equivalents.push(key);
+        } else {
+            equivalents.push(format!("{key}={value}"));
+        }
+    }
+
+    if !equivalents.is_empty() {
+        warnings.push(format!(
+            "key.converter and value.converter have no effect without their equivalents: {}",
+            equivalents.join(", ")
+        ));
+    }
+    warnings
+}
+
+/// Returns true if a destination gets `key` from its source, unless it has its own value.
+fn is_inherited(key: &str) -> bool {
+    INHERITED.iter().any(|it| it.0 == key)
+}
+
+/// Returns true if a converter's option needs no setting in the destination.
+fn is_always_met(option: &str, value: &str) -> bool {
+    matches!(
+        (option, &*value.to_ascii_lowercase()),
+        ("schemas.enable" | "schemas.cache.size", _)
+            | ("basic.auth.credentials.source", "user_info")
+            | ("replace.null.with.default", "false")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const AVRO_VALUES: [(&str, &str); 2] = [
+        ("value.converter", "io.confluent.connect.avro.AvroConverter"),
+        ("value.converter.schema.registry.url", "http://registry"),
+    ];
+
+    fn settings(pairs: &[(&str, &str)]) -> Settings {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    fn missing(source: &Settings, sink: &Settings) -> Settings {
+        Translation::of(source, sink).missing_in(sink)
+    }
+
+    #[test]
+    fn avro_values_leave_the_keys_in_json() {
+        let mut sink = settings(&AVRO_VALUES);
+        let added = missing(&Settings::new(), &sink);
+        let expected =
+            [(KEY_FORMAT, JSON), (VALUE_FORMAT, AVRO), (REGISTRY_URL, "http://registry")];
+        assert_eq!(added, settings(&expected));
+
+        sink.extend(added);
+        assert!(missing(&Settings::new(), &sink).is_empty());
+    }
+
+    #[test]
+    fn a_destination_overrides_its_source() {
+        let source = settings(&[(TOMBSTONES, "false")]);
+        assert_eq!(missing(&source, &Settings::new()), source);
+        assert!(missing(&source, &settings(&[(TOMBSTONES, "true")])).is_empty());
+    }
+
+    #[test]
+    fn whatever_has_no_equivalent_is_named() {
+        let option = "value.converter.use.latest.version";
+        let sink =
+            settings(&[AVRO_VALUES[0], (option, "true"), ("key.converter", "ByteArrayConverter")]);
+        let problems = Translation::of(&Settings::new(), &sink).problems;
+        let keys: Vec<_> = problems.iter().map(|it| it.key.as_str()).collect();
+        assert_eq!(keys, ["key.converter", option]);
+    }
+}

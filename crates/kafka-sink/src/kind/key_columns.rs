@@ -1,0 +1,74 @@
+//! Checks `message.key.columns` against the source's tables.
+
+use highwater_cdc::columns::ColumnRules;
+use highwater_connector::{Config, qualified_name};
+use highwater_control::kind::internal::ReceivedTables;
+use highwater_control::kind::rejected;
+use highwater_verify::{Database, Engine};
+
+use super::CommandResult;
+use crate::settings::debezium::{chosen_key, pattern_names};
+use crate::settings::keys::KEY_COLUMNS;
+
+/// The tables of which PostgreSQL logs only the key of a deleted row.
+const WITHOUT_OLD_ROWS: &str = "
+    SELECT nspname::text, relname::text, format('%I.%I', nspname, relname)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' AND relreplident <> 'f'";
+
+/// Fails if the setting names a column that the sink does not get, or one that a delete would lack.
+pub(super) async fn check(
+    setting: &str,
+    source: Option<&mut Database>,
+    received: &ReceivedTables,
+) -> CommandResult<()> {
+    // The sink's own validation reports an invalid setting.
+    let rules =
+        ColumnRules::read(&Config::default().with(KEY_COLUMNS, setting)).unwrap_or_default();
+    if !rules.has_keys() {
+        return Ok(());
+    }
+
+    let mut all_columns = Vec::new();
+    let mut needing_old_rows = Vec::new();
+    for (name, table) in &received.tables {
+        let columns: Vec<_> = table.columns.iter().map(|it| it.name.clone()).collect();
+        for prefix in pattern_names(name) {
+            all_columns.extend(columns.iter().map(|column| format!("{prefix}.{column}")));
+        }
+        let key = chosen_key(&rules, name, &columns).unwrap_or_default();
+        if key.iter().any(|at| !table.columns[*at].is_key) {
+            needing_old_rows.push(name);
+        }
+    }
+
+    if let Some(pattern) = rules.unmatched_keys(&all_columns).first() {
+        return Err(rejected(
+            &format!(
+                "{KEY_COLUMNS} has the pattern {pattern}, which matches no column that the destination gets"
+            ),
+            format!("correct {KEY_COLUMNS}, as in public.orders:customer_id"),
+        ));
+    }
+
+    let Some(source) = source.filter(|it| it.engine == Engine::Postgres) else { return Ok(()) };
+    let mut statements = Vec::new();
+    let mut tables = Vec::new();
+    let rows = source.rows(WITHOUT_OLD_ROWS).await?;
+    for [schema, table, quoted] in rows.into_iter().flat_map(<[String; 3]>::try_from) {
+        let name = qualified_name(&schema, &table);
+        if needing_old_rows.contains(&&name) {
+            statements.push(format!("ALTER TABLE {quoted} REPLICA IDENTITY FULL"));
+            tables.push(name);
+        }
+    }
+    if statements.is_empty() {
+        return Ok(());
+    }
+
+    let mut error = rejected(
+        &format!("{KEY_COLUMNS} names columns that the source does not log for a delete"),
+        format!("run in the source database: {}", statements.join("; ")),
+    );
+    error.details.tables_without_old_rows.extend(tables);
+    Err(error)
+}

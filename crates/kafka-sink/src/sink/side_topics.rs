@@ -1,0 +1,139 @@
+//! Writes Debezium's heartbeat and transaction topics.
+//!
+//! Their records commit with the changes. A transaction's counts are those of the events that this sink
+//! has sent, so a consumer that waits for them is not misled by a filter.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::debezium::side::{self, Transaction};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::task::now_us;
+use highwater_connector::SchemaAndValue;
+use highwater_destination::Round;
+use highwater_kafka::{OutgoingRecord, partition_of};
+use tokio::time::Instant;
+
+use super::publisher::Publisher;
+use crate::encode::{ChangedRows, SideEncoder, TopicLayout};
+use crate::error::{Result, invalid_setting};
+use crate::settings::KafkaSinkSettings;
+use crate::settings::debezium::SideTopicNames;
+
+pub(super) struct SideTopics {
+    names: SideTopicNames,
+    encoder: SideEncoder,
+    /// The number of partitions of each topic that this task has written.
+    partitions: HashMap<String, i32>,
+    next_heartbeat: Instant,
+    /// The source transaction that has a `BEGIN` record, and no `END` yet.
+    pub(super) open: Option<Transaction>,
+}
+
+impl SideTopics {
+    pub(super) fn new(
+        settings: &KafkaSinkSettings,
+        trail: &str,
+        open: Option<Transaction>,
+    ) -> Result<Self> {
+        Ok(Self {
+            names: settings.side_topics(trail).map_err(invalid_setting)?,
+            encoder: SideEncoder::new(settings)?,
+            partitions: HashMap::new(),
+            next_heartbeat: Instant::now(),
+            open,
+        })
+    }
+
+    /// Returns false if a table must not stop alone, because `END` would claim that a transaction is
+    /// complete without that table's changes.
+    pub(super) const fn allows_stops(&self) -> bool {
+        self.names.transaction.is_none()
+    }
+
+    pub(super) fn heartbeat_interval(&self) -> Option<Duration> {
+        self.names.heartbeat.as_ref().map(|(_, interval)| *interval)
+    }
+
+    /// Gives the `events` of `rows` their place in their transaction. Returns the counts that apply once they are sent, or
+    /// `None` if they belong to no transaction.
+    pub(super) fn count(
+        &self,
+        event: &ChangeEvent<'_>,
+        layout: &TopicLayout,
+        rows: &mut ChangedRows<'_>,
+        events: u64,
+    ) -> Option<Transaction> {
+        let is_change = matches!(
+            event.operation,
+            Operation::Insert | Operation::Update | Operation::Delete | Operation::Truncate
+        );
+        if self.names.transaction.is_none() || event.hw.lane.is_none() || !is_change {
+            return None;
+        }
+
+        let id = layout.transaction_id(&event.hw);
+        let mut counts = match &self.open {
+            Some(open) if open.id == id => open.clone(),
+            _ => Transaction::new(id, event.commit_time_us().unwrap_or_default()),
+        };
+        rows.join_transaction(&mut counts, &layout.content.table, events);
+        Some(counts)
+    }
+}
+
+impl Publisher {
+    /// Continues with the result of [`SideTopics::count`], and writes `BEGIN` for a new transaction.
+    pub(super) async fn continue_transaction(&mut self, counts: Transaction) -> Result<()> {
+        if self.side.open.as_ref().is_none_or(|open| open.id != counts.id) {
+            self.end_transaction().await?;
+            if let Some(topic) = self.side.names.transaction.clone() {
+                self.stage_side_record(&topic, counts.begin()).await?;
+            }
+        }
+        self.side.open = Some(counts);
+        Ok(())
+    }
+
+    pub(super) async fn end_transaction(&mut self) -> Result<()> {
+        let end = self.side.open.take().and_then(|open| open.end());
+        match self.side.names.transaction.clone().zip(end) {
+            Some((topic, record)) => self.stage_side_record(&topic, record).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes and commits a heartbeat if one is due. Call it only between source transactions.
+    pub(super) async fn send_heartbeat(&mut self, round: &mut Round) -> Result<()> {
+        let Some((topic, interval)) = self.side.names.heartbeat.clone() else { return Ok(()) };
+        if Instant::now() < self.side.next_heartbeat {
+            return Ok(());
+        }
+
+        self.side.next_heartbeat = Instant::now() + interval;
+        let server = self.topics.settings.template.server_name(&self.trail.topic);
+        self.stage_side_record(&topic, side::heartbeat(&server, now_us())).await?;
+        self.transaction.send_staged().await?;
+        round.commit(self).await
+    }
+
+    async fn stage_side_record(&mut self, topic: &str, record: [SchemaAndValue; 2]) -> Result<()> {
+        if !self.side.partitions.contains_key(topic) {
+            let wanted = self.topics.settings.table_topic(topic, false);
+            let remote = self.topics.cluster.ensure(&wanted).await?;
+            self.side.partitions.insert(topic.to_owned(), remote.partitions);
+        }
+        let partitions = self.side.partitions[topic];
+
+        let [key, value] = self.side.encoder.encode(topic, &record).await?;
+        let outgoing = OutgoingRecord {
+            topic: Arc::from(topic),
+            partition: Some(key.as_ref().map_or(0, |key| partition_of(key, partitions))),
+            key,
+            value,
+            headers: self.encoder.as_ref().map(|it| it.headers.clone()).unwrap_or_default(),
+        };
+        self.transaction.stage(outgoing).await
+    }
+}

@@ -1,0 +1,155 @@
+//! Gives a Kafka destination the equivalents of its converters and of its source's Debezium settings, and
+//! asks before its records change. No I/O.
+
+use highwater_api::lifecycle::{Effect, PlanStep};
+use highwater_cdc::debezium::destination::{
+    HEARTBEAT_INTERVAL, KEY_FORMAT, PLACEHOLDER, TOMBSTONES, Translation, VALUE_FORMAT,
+};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Settings, setting};
+
+use super::changes::{Change, DestinationChange};
+use super::effects::step;
+use super::wanted::WantedPart;
+use crate::file::PipelineSpec;
+
+/// The scheme of a Kafka destination's URL.
+pub(super) const KAFKA_SCHEME: &str = "kafka:";
+
+/// The settings that a source with a trail rejects and a destination has, each with its harmless values.
+const DESTINATION_ONLY: [(&str, &[&str]); 3] = [
+    (TOMBSTONES, &["", "false"]),
+    ("message.key.columns", &[""]),
+    ("provide.transaction.metadata", &["", "false"]),
+];
+
+/// The settings that change what a destination's consumers get.
+const RECORD_KEYS: [&str; 10] = [
+    KEY_FORMAT,
+    VALUE_FORMAT,
+    "kafka.key.schemas.enable",
+    "kafka.value.schemas.enable",
+    TOMBSTONES,
+    PLACEHOLDER,
+    HEARTBEAT_INTERVAL,
+    "skipped.operations",
+    "message.key.columns",
+    "delete.tombstone.handling.mode",
+];
+
+/// Returns true if a change sets `key` to a value that it did not have.
+fn is_new(change: &Change, key: &str) -> bool {
+    change.before.as_ref().is_none_or(|before| before.get(key) != change.after.get(key))
+}
+
+/// Rejects a setting of the source that works only in a destination.
+pub(super) fn check_source(
+    spec: &PipelineSpec,
+    part: &WantedPart,
+    source: &Change,
+) -> Result<(), CommandError> {
+    for (key, harmless) in DESTINATION_ONLY {
+        let value = setting(&source.after, key).trim().to_ascii_lowercase();
+        if !harmless.contains(&value.as_str()) && is_new(source, key) {
+            return Err(spec.mistake(
+                part.lines.get(key).copied().unwrap_or(part.line),
+                format!("{key} does not apply to a source that writes a trail"),
+                "move it to the settings of the Kafka destination",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Completes the settings of a new or stored destination. Fails for a new setting without an equivalent.
+pub(super) fn complete(
+    spec: &PipelineSpec,
+    part: &WantedPart,
+    source: &Change,
+    change: &mut Change,
+) -> Result<(), CommandError> {
+    let problems = Translation::of(&source.after, &change.after).problems;
+    if let Some(problem) = problems.iter().find(|it| is_new(change, &it.key)) {
+        return Err(spec.mistake(
+            part.lines.get(&problem.key).copied().unwrap_or(part.line),
+            format!("{} {}", problem.key, problem.message),
+            "remove it",
+        ));
+    }
+
+    // Only somebody who applies a file can consent to a setting that was ignored so far.
+    let can_ask = !spec.is_edit && !spec.is_unattended;
+    translate(source, &part.keys, can_ask, change);
+    Ok(())
+}
+
+/// Replaces the earlier equivalents with the present ones. The `written` settings stay.
+fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Change) {
+    let Change { before, after } = change;
+    let mut ignored = Settings::new();
+    if let Some((source_before, before)) = source.before.as_ref().zip(before.as_ref()) {
+        let earlier = Translation::of(source_before, before);
+        let present = Translation::of(&source.after, after);
+        after.retain(|key, value| {
+            let was_translated = earlier.settings.get(key) == Some(&*value);
+            let is_still_wanted = present.settings.get(key) == Some(&*value);
+            written.contains_key(key) || !was_translated || is_still_wanted
+        });
+        ignored = earlier.missing_in(before);
+    }
+
+    for (key, value) in Translation::of(&source.after, after).missing_in(after) {
+        if can_ask || ignored.get(&key) != Some(&value) {
+            after.entry(key).or_insert(value);
+        }
+    }
+}
+
+/// Returns the step that changes the records of a stored destination, and so needs consent.
+pub(super) fn consent_step(
+    DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+) -> Option<PlanStep> {
+    let mut keys = change.keys();
+    keys.retain(|key| RECORD_KEYS.contains(&key.as_str()));
+    if keys.is_empty() || !wanted.url.starts_with(KAFKA_SCHEME) {
+        return None;
+    }
+
+    let mut values = Vec::new();
+    for key in &keys {
+        values.push(match change.after.get(key) {
+            Some(value) => format!("{key}={value}"),
+            None => format!("the default of {key}"),
+        });
+    }
+    let sentence = format!(
+        "Stop sending {} its records in their present form. Its consumers must be ready for {}.",
+        wanted.spec.key,
+        values.join(", ")
+    );
+    Some(step(Effect::Stop, &wanted.part.name, keys, sentence))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(source: [&Settings; 2], stored: &Settings, can_ask: bool) -> Settings {
+        let source = Change { before: Some(source[0].clone()), after: source[1].clone() };
+        let mut change = Change { before: Some(stored.clone()), after: stored.clone() };
+        translate(&source, &Settings::new(), can_ask, &mut change);
+        change.after
+    }
+
+    #[test]
+    fn an_ignored_setting_waits_for_consent_and_a_removed_one_ends() {
+        let plain = Settings::new();
+        let without = Settings::from([(TOMBSTONES.to_owned(), "false".to_owned())]);
+
+        assert_eq!(translated([&without, &without], &plain, false), plain);
+        assert_eq!(translated([&without, &without], &plain, true), without);
+        assert_eq!(translated([&without, &without], &without, true), without);
+        assert_eq!(translated([&plain, &without], &plain, false), without);
+        assert_eq!(translated([&without, &plain], &without, false), plain);
+    }
+}

@@ -1,0 +1,174 @@
+"""Debezium's settings in a Kafka destination, as the page of Kafka destinations advises them."""
+
+# suite: full
+
+import json
+
+from testing.e2e.kafka_sink.bus import BusTest, read_topic
+from testing.peers.debezium.jdbc.jdbc_worker import start_registry
+from testing.support.waiting import wait_until
+
+NOT_COMPACTED = {"kafka.topic.config.cleanup.policy": "delete", "kafka.topic.partitions": 1}
+NO_TOMBSTONES = {"tombstones.on.delete": "false"}
+WHOLE_ROWS = "ALTER TABLE orders REPLICA IDENTITY FULL"
+LONG_TEXT = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 500) n)"
+
+
+def values(records):
+    return [json.loads(record["payload"] or "null") for record in records]
+
+
+def operations(records):
+    """Returns a letter for each record, and `-` for a tombstone."""
+    return "".join(value["op"] if value else "-" for value in values(records))
+
+
+class DebeziumSettings(BusTest):
+    def gets(self, topic, count):
+        """Returns a topic's records once it has at least `count`."""
+
+        def read():
+            records = read_topic(self.broker, topic)
+            return records if len(records) >= count else None
+
+        return wait_until(f"{topic} has {count} records", read, 60, 0.2, self.status)
+
+    def test_a_compacted_copy_rejects_what_would_lose_rows(self):
+        self.start_bus()
+        self.sql(WHOLE_ROWS)
+        for settings in (
+            NO_TOMBSTONES,
+            {"skipped.operations": "u"},
+            {"message.key.columns": "public.orders:note"},
+            {"kafka.route.regex": "bus.*", "kafka.route.replacement": "bus.all"},
+        ):
+            refusal = self.deliver(settings, code=3)
+            self.assertIn(next(iter(settings)), refusal)
+            self.assertIn("cleanup.policy=delete", refusal)
+
+        self.assertIn("no equivalent", self.deliver({"value.converter": "ByteArrayConverter"}, code=3))
+        self.write({"bus": self.destination()}, settings={"message.key.columns": "public.orders:note"})
+        self.assertIn("move it to the settings of the Kafka destination", self.apply(code=3))
+        self.assertEqual(self.traces(), [])
+
+    def test_tombstones_skipped_operations_and_key_columns(self):
+        self.start_bus()
+        settings = NOT_COMPACTED | NO_TOMBSTONES | {"skipped.operations": "u"}
+        typo = settings | {"message.key.columns": "public.orders:notes"}
+        self.assertIn("matches no column", self.deliver(typo, code=3))
+        settings["message.key.columns"] = "public.orders:note"
+        self.assertIn("REPLICA IDENTITY FULL", self.deliver(settings, code=3))
+
+        self.sql(WHOLE_ROWS)
+        self.deliver(settings)
+        self.gets("bus.orders", 1)
+        self.sql("UPDATE orders SET id = 2; UPDATE orders SET note = 'new'; DELETE FROM orders; TRUNCATE orders")
+
+        records = self.gets("bus.orders", 5)
+        self.assertEqual(operations(records), "rdcdt")
+        self.assertEqual([it["key"] for it in records], [*['{"note":"old order"}'] * 2, *['{"note":"new"}'] * 2, None])
+        self.export_has_empty_plan()
+
+    def test_converters_choose_the_formats_of_keys_and_values(self):
+        registry = start_registry()
+        self.addCleanup(registry.stop)
+        self.start_bus(registry.url)
+        avro_values = {
+            "value.converter": "io.confluent.connect.avro.AvroConverter",
+            "value.converter.schema.registry.url": registry.url,
+        }
+        others = {
+            "key.converter": "org.apache.kafka.connect.storage.StringConverter",
+            "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+        }
+        destinations = {"bus": self.destination(avro_values), "text": self.destination(others, topics="text.{table}")}
+        self.write(destinations, tables=["orders"])
+        self.apply()
+
+        [avro] = self.gets("bus.orders", 1)
+        self.assertEqual((avro["key"], avro["payload"][0]), ('{"id":1}', "\0"))
+        [text] = self.gets("text.orders", 1)
+        self.assertEqual((text["key"], list(json.loads(text["payload"]))), ("Struct{id=1}", ["schema", "payload"]))
+        self.assertNotIn("no effect", self.status())
+        self.verify()
+        self.export_has_empty_plan()
+
+    def test_an_ignored_setting_of_the_source_waits_for_consent(self):
+        self.start_bus()
+        self.write({"bus": self.destination(NOT_COMPACTED)}, settings=NO_TOMBSTONES)
+        self.apply()
+        self.gets("bus.orders", 1)
+
+        # Release 0.5.0 did not pass the setting on.
+        self.highwater("connector", "patch", "shop-bus", "--unset", "tombstones.on.delete")
+        self.reports("tombstones.on.delete has no effect")
+        self.sql("DELETE FROM orders")
+        self.assertEqual(operations(self.gets("bus.orders", 3)), "rd-")
+
+        self.assertIn("tombstones.on.delete=false", self.apply(code=3))
+        self.apply("--yes")
+        wait_until("the warning ends", lambda: "no effect" not in self.status())
+        self.sql("INSERT INTO orders VALUES (2, 'a'); DELETE FROM orders; INSERT INTO orders VALUES (3, 'b')")
+        self.assertEqual(operations(self.gets("bus.orders", 6)), "rd-cdc")
+
+    def test_a_plain_row_marks_its_delete(self):
+        self.start_bus()
+        self.sql(WHOLE_ROWS)
+        keys = {"format": "row", "tables": ["orders"]}
+        self.assertIn("handling.mode=rewrite", self.deliver(NOT_COMPACTED | NO_TOMBSTONES, code=3, **keys))
+        self.deliver(NOT_COMPACTED | {"delete.tombstone.handling.mode": "rewrite"}, **keys)
+        self.gets("bus.orders", 1)
+
+        self.sql("DELETE FROM orders; INSERT INTO orders VALUES (2, 'new')")
+        rows = [tuple(row.values()) for row in values(self.gets("bus.orders", 3))]
+        self.assertEqual(rows, [(1, "old order", "false"), (1, "old order", "true"), (2, "new", "false")])
+
+    def test_tables_with_equal_ids_share_a_topic(self):
+        self.start_bus()
+        route = {"kafka.route.regex": r"(.*)\.(orders|salaries)", "kafka.route.replacement": "$1.money"}
+        destinations = {
+            "bus": self.destination(NOT_COMPACTED | route),
+            "one": self.destination(NOT_COMPACTED, topics="one.all"),
+        }
+        self.write(destinations)
+        self.apply()
+        self.gets("bus.customers", 1)
+        self.assertEqual(len({record["key"] for record in self.gets("one.all", 3)}), 3)
+
+        keys = [json.loads(record["key"]) for record in self.gets("bus.money", 2)]
+        self.assertEqual({key["__dbz__physicalTableIdentifier"] for key in keys}, {"bus.orders", "bus.salaries"})
+
+        # Neither a restart nor another table's truncate touches a table's records.
+        self.restart()
+        self.sql("TRUNCATE orders; DELETE FROM salaries")
+        self.assertEqual(operations(self.gets("bus.money", 5)), "rrtd-")
+
+    def test_heartbeats_transactions_and_the_placeholder(self):
+        self.start_bus()
+        self.sql(f"UPDATE customers SET name = {LONG_TEXT}")
+        settings = NOT_COMPACTED | {
+            "heartbeat.interval.ms": 200,
+            "provide.transaction.metadata": True,
+            "unavailable.value.placeholder": "unchanged",
+        }
+        self.deliver(settings, exclude_tables=["salaries"])
+        self.assertEqual(self.gets("__debezium-heartbeat.bus", 2)[0]["key"], '{"serverName":"bus"}')
+
+        self.sql("BEGIN; UPDATE customers SET card = 'new'; UPDATE orders SET id = 2; DELETE FROM salaries; COMMIT")
+        begin, end = values(self.gets("bus.transaction", 2))
+        self.assertEqual((begin["status"], end["status"], end["id"]), ("BEGIN", "END", begin["id"]))
+        counts = {table["data_collection"]: table["event_count"] for table in end["data_collections"]}
+        self.assertEqual((end["event_count"], counts), (3, {"public.customers": 1, "public.orders": 2}))
+
+        created = values(self.gets("bus.orders", 4))[-1]
+        self.assertEqual(created["transaction"], {"id": begin["id"], "total_order": 3, "data_collection_order": 2})
+        self.assertEqual(values(self.gets("bus.customers", 2))[-1]["after"]["name"], "unchanged")
+
+    def test_the_advice_for_names_and_for_a_lagging_consumer(self):
+        self.start_bus()
+        self.sql('CREATE TABLE sizes (id int PRIMARY KEY, "größe" int); INSERT INTO sizes VALUES (1, 2)')
+        settings = {"field.name.adjustment.mode": "avro_unicode", "kafka.topic.config.min.compaction.lag.ms": 60_000}
+        self.deliver(settings, tables=["sizes"])
+
+        self.assertEqual(values(self.gets("bus.sizes", 1))[0]["after"], {"id": 1, "gr_u00f6_u00dfe": 2})
+        self.assertIn("60000", self.bus.run("highwater topic show bus.sizes").stdout)
