@@ -80,6 +80,13 @@ impl EventState {
         self.warn(CodedWarning::new(MISSED_CHANGES, [subject], text));
     }
 
+    /// Warns that a message for the outbox is no event. `reason` continues a sentence about it.
+    pub(super) fn note_left_out(&mut self, record: &LogRecord, reason: &str) {
+        let subject = format!("outbox@{}-{}", record.timestamp, record.offset);
+        let text = format!("a record of the outbox was left out, because it {reason}");
+        self.warn(CodedWarning::new(MISSED_CHANGES, [subject], text));
+    }
+
     /// Warns if a first snapshot has taken the place of changes.
     fn note_merged(&mut self, record: &LogRecord, table: Option<&str>) {
         if record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {

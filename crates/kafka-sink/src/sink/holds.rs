@@ -16,11 +16,16 @@ use highwater_destination::internal::rebuilds_of;
 use highwater_table_sink::internal::{TableEvent, decode_entry};
 
 use super::TrailItem;
+use super::outbox::OutboxRole;
 use super::publisher::Publisher;
 use super::stops::decode_again;
 use crate::encode::TopicLayout;
 use crate::error::{CODES, Result};
 use crate::positions::TablePositions;
+
+/// The name under which the outbox waits. Its partitions, former names and topics share one position,
+/// which keeps each aggregate in order.
+const OUTBOX: &str = "outbox";
 
 /// The first undelivered record of a table, and its error.
 #[derive(Clone)]
@@ -28,9 +33,15 @@ struct TableHold {
     error: ConnectorError,
     record: LogRecord,
     hw: Hw,
-    layout: Arc<TopicLayout>,
+    /// `None` for the outbox, whose events name their topics.
+    layout: Option<Arc<TopicLayout>>,
     /// Whether the record only waits for another table of its topic, such as its former name.
     is_queued: bool,
+}
+
+/// Names a held table in a message.
+fn subject(table: &str) -> String {
+    if table == OUTBOX { "the outbox".to_owned() } else { format!("table {table}") }
 }
 
 /// The tables that this task holds, and the positions of those that earlier tasks held.
@@ -55,7 +66,7 @@ impl TableHolds {
     }
 
     fn of_topic(&self, topic: &str) -> Option<&TableHold> {
-        self.held.values().find(|hold| *hold.layout.topic == *topic)
+        self.held.values().find(|hold| hold.layout.as_ref().is_some_and(|it| *it.topic == *topic))
     }
 
     pub(super) fn has_topic(&self, topic: &str) -> bool {
@@ -66,6 +77,11 @@ impl TableHolds {
     pub(super) fn is_due(&self, event: &ChangeEvent<'_>, offset: i64) -> bool {
         let table = event.qualified_table();
         self.positions.is_due(table, offset) && !table.is_some_and(|table| self.contains(table))
+    }
+
+    /// Returns false for an event of the outbox that was delivered, or that must wait.
+    pub(super) fn is_outbox_due(&self, offset: i64) -> bool {
+        self.positions.is_due(Some(OUTBOX), offset) && !self.contains(OUTBOX)
     }
 
     /// Notes the checkpoint before a batch, whose first record has `offset`.
@@ -89,9 +105,12 @@ impl TableHolds {
     pub(super) fn warnings(&self) -> impl Iterator<Item = (&str, String)> {
         self.held.iter().map(|(table, TableHold { error, .. })| {
             let text = format!(
-                "table {table} is stopped by {} while the others continue, and its changes wait in the \
+                "{} is stopped by {} while the others continue, and its changes wait in the \
                  trail: {}; {}",
-                error.code, error.what, error.remedy
+                subject(table),
+                error.code,
+                error.what,
+                error.remedy
             );
             (table.as_str(), text)
         })
@@ -102,15 +121,12 @@ impl TableHolds {
         let Some((table, TableHold { error, .. })) = self.held.first_key_value() else {
             return Vec::new();
         };
-        let what = format!("table {table} is stopped by {}: {}", error.code, error.what);
+        let what = format!("{} is stopped by {}: {}", subject(table), error.code, error.what);
         vec![("table_failure", hide_row_data(&what)), ("table_remedy", error.remedy.clone())]
     }
 
-    fn insert(&mut self, hold: TableHold) {
-        let event = decode_again(&hold.record, &hold.hw);
-        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
-        let table = table.unwrap_or(&hold.layout.content.table).to_owned();
-
+    fn insert(&mut self, table: String, mut hold: TableHold, connector: &str) {
+        hold.error.remedy = hold.error.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
         self.positions.hold(&table, hold.record.offset);
         self.held.insert(table, hold);
     }
@@ -123,14 +139,31 @@ impl Publisher {
         record: &LogRecord,
         hw: Hw,
         layout: &Arc<TopicLayout>,
-        mut error: ConnectorError,
+        error: ConnectorError,
     ) {
-        let connector = shell_word(&self.topics.settings.connector);
-        error.remedy = error.remedy.replace(CONNECTOR_NAME, &connector);
+        let event = decode_again(record, &hw);
+        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        let table = table.unwrap_or(&layout.content.table).to_owned();
 
         let is_queued = self.holds.has_topic(&layout.topic);
-        let layout = Arc::clone(layout);
-        self.holds.insert(TableHold { error, record: record.clone(), hw, layout, is_queued });
+        let layout = Some(Arc::clone(layout));
+        let hold = TableHold { error, record: record.clone(), hw, layout, is_queued };
+        self.holds.insert(table, hold, &self.topics.settings.connector);
+    }
+
+    /// Holds all events of the outbox from `record` on. Returns the error if nothing may stop alone.
+    pub(super) fn hold_outbox(
+        &mut self,
+        record: &LogRecord,
+        hw: Hw,
+        error: ConnectorError,
+    ) -> Result<()> {
+        if !self.side.allows_stops() {
+            return Err(error);
+        }
+        let hold = TableHold { error, record: record.clone(), hw, layout: None, is_queued: false };
+        self.holds.insert(OUTBOX.to_owned(), hold, &self.topics.settings.connector);
+        Ok(())
     }
 
     /// Holds a table whose topic cannot be written now. Returns true if it did.
@@ -166,9 +199,8 @@ impl Publisher {
         }
 
         let Ok(event) = decode_entry(entry) else { return Err(error) };
-        // An outbox's table has no topic of its own, by which the end of a hold could be found.
-        if self.is_outbox_change(&event).await? {
-            return Err(error);
+        if self.outbox_role(&entry.record, &event).await? == OutboxRole::Event {
+            return self.hold_outbox(&entry.record, event.hw.clone(), error);
         }
         let Ok(Some(layout)) = self.layout(&entry.record, &event).await else { return Err(error) };
         self.hold(&entry.record, event.hw.clone(), &layout, error);
@@ -179,8 +211,10 @@ impl Publisher {
     pub(super) async fn probe_holds(&mut self) -> Result<()> {
         for (table, hold) in self.holds.held.clone() {
             if !hold.is_queued && self.would_accept(&hold).await? {
-                let what =
-                    format!("table {table} can continue, so the task restarts at its position");
+                let what = format!(
+                    "{} can continue, so the task restarts at its position",
+                    subject(&table)
+                );
                 return Err(CODES.interrupted(what));
             }
         }
@@ -190,6 +224,10 @@ impl Publisher {
     /// Returns true if the held record could be delivered now. Sends nothing.
     async fn would_accept(&mut self, hold: &TableHold) -> Result<bool> {
         let TableHold { record, hw, layout, .. } = hold;
+        let Some(layout) = layout else {
+            let Some(event) = decode_again(record, hw) else { return Ok(false) };
+            return self.would_publish(record, &event).await;
+        };
         if self.topics.refusal(layout).await?.is_some() {
             return Ok(false);
         }

@@ -10,12 +10,14 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::events::outbox::{Outbox, OutboxEvent};
 use highwater_cdc::rules::{Aliases, Lineage};
-use highwater_connector::{ConnectorError, Generation, LogRecord, TableKey, schema_topic};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Generation, LogRecord, TableKey, schema_topic,
+};
 use highwater_kafka::{ErrorCode, OutgoingRecord, partition_of};
 
 use super::publisher::{Publisher, wire_size};
 use crate::author::{SINK_HEADER, signature};
-use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic};
+use crate::cluster::{MAX_MESSAGE_BYTES, RemoteTopic, TopicRights};
 use crate::encode::ID_HEADER;
 use crate::error::{Result, bad_record};
 use crate::settings::template::collision_key;
@@ -41,6 +43,26 @@ pub(super) enum OutboxOutcome {
     OtherTable,
 }
 
+/// The part that a record has in the outbox.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OutboxRole {
+    /// A message, or a new row of the outbox's table.
+    Event,
+    Ignored,
+    OtherTable,
+}
+
+/// The result of encoding an event, unless the event itself is invalid.
+enum EncodedEvent {
+    Record(OutgoingRecord),
+    /// The cluster refuses the event's topic.
+    Refused(ConnectorError),
+    /// The message is no event, for this reason.
+    LeftOut(String),
+    /// The message has another prefix.
+    Foreign,
+}
+
 fn rejected(record: &LogRecord, reason: &str) -> ConnectorError {
     bad_record(format!("the outbox event at offset {} {reason}", record.offset), SKIP_REMEDY)
 }
@@ -63,6 +85,27 @@ fn record_of(event: OutboxEvent, topic: &RemoteTopic) -> OutgoingRecord {
     }
 }
 
+/// Fails if `topic` would reject the record of an event.
+fn check_fit(record: &LogRecord, outgoing: &OutgoingRecord, topic: &RemoteTopic) -> Result<()> {
+    let RemoteTopic { name, max_record_bytes, .. } = topic;
+    let offset = record.offset;
+    if topic.is_compacted && outgoing.key.is_none() {
+        let what = format!(
+            "the outbox event at offset {offset} has no aggregate_id, but topic {name} is compacted"
+        );
+        return Err(bad_record(what, "set the topic's cleanup.policy to delete"));
+    }
+
+    let size = wire_size(outgoing);
+    if size > *max_record_bytes {
+        let what = format!(
+            "the outbox event at offset {offset} needs {size} bytes, but topic {name} accepts only {max_record_bytes}"
+        );
+        return Err(bad_record(what, &format!("raise the topic's {MAX_MESSAGE_BYTES}")));
+    }
+    Ok(())
+}
+
 impl Publisher {
     /// Publishes a record if it is an event of the outbox.
     pub(super) async fn apply_outbox(
@@ -70,46 +113,93 @@ impl Publisher {
         record: &LogRecord,
         change: &ChangeEvent<'_>,
     ) -> Result<OutboxOutcome> {
-        let settings = Arc::clone(&self.topics.settings);
-        let Some(outbox) = &settings.outbox else { return Ok(OutboxOutcome::OtherTable) };
+        match self.outbox_role(record, change).await? {
+            OutboxRole::Event if self.holds.is_outbox_due(record.offset) => {}
+            OutboxRole::Event | OutboxRole::Ignored => return Ok(OutboxOutcome::Handled),
+            OutboxRole::OtherTable => return Ok(OutboxOutcome::OtherTable),
+        }
 
-        if let Some(message) = TrailMessage::of(&record.headers) {
-            let event = outbox.event_of_message(&message).map_err(|why| rejected(record, &why))?;
-            if let Some(event) = event {
-                // A change of the same transaction can have the same index and part.
-                self.publish(outbox, record, format!("message:{}", change.id), event).await?;
+        match self.encode_event(record, change).await? {
+            EncodedEvent::Record(outgoing) => {
+                self.transaction.stage(outgoing).await?;
+                self.rows += 1;
             }
-            return Ok(OutboxOutcome::Handled);
-        }
-
-        let Some(table) = change.qualified_table() else { return Ok(OutboxOutcome::OtherTable) };
-        let aliases = self.aliases(table, change).await?;
-        let aliases = aliases.as_deref();
-        if outbox.ignores(change, aliases, settings.selection.lists_tables()) {
-            return Ok(OutboxOutcome::Handled);
-        }
-        if !outbox.has_table(table, aliases) {
-            return Ok(OutboxOutcome::OtherTable);
-        }
-
-        if matches!(change.operation, Operation::Insert | Operation::SnapshotRow) {
-            let description = aliases.and_then(|aliases| aliases.description.as_deref());
-            let description =
-                description.ok_or_else(|| rejected(record, "has no table description"))?;
-            let event = outbox.event_of_row(change, Some(description));
-            let event = event.map_err(|why| rejected(record, &why))?;
-            self.publish(outbox, record, change.id.clone(), event).await?;
+            EncodedEvent::Refused(error) => self.hold_outbox(record, change.hw.clone(), error)?,
+            // Nobody can correct a message, so a hold would only delay the events after it.
+            EncodedEvent::LeftOut(why) => {
+                if let Some(events) = &mut self.events {
+                    events.note_left_out(record, &why);
+                }
+            }
+            EncodedEvent::Foreign => {}
         }
         Ok(OutboxOutcome::Handled)
     }
 
-    /// Returns true if a change is of the outbox's table.
-    pub(super) async fn is_outbox_change(&mut self, change: &ChangeEvent<'_>) -> Result<bool> {
+    pub(super) async fn outbox_role(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<OutboxRole> {
         let settings = Arc::clone(&self.topics.settings);
-        let Some((outbox, table)) = settings.outbox.as_ref().zip(change.qualified_table()) else {
-            return Ok(false);
-        };
-        Ok(outbox.has_table(table, self.aliases(table, change).await?.as_deref()))
+        let Some(outbox) = &settings.outbox else { return Ok(OutboxRole::OtherTable) };
+        if TrailMessage::of(&record.headers).is_some() {
+            return Ok(OutboxRole::Event);
+        }
+
+        let Some(table) = change.qualified_table() else { return Ok(OutboxRole::OtherTable) };
+        let aliases = self.aliases(table, change).await?;
+        let aliases = aliases.as_deref();
+        Ok(if outbox.ignores(change, aliases, settings.selection.lists_tables()) {
+            OutboxRole::Ignored
+        } else if !outbox.has_table(table, aliases) {
+            OutboxRole::OtherTable
+        } else if matches!(change.operation, Operation::Insert | Operation::SnapshotRow) {
+            OutboxRole::Event
+        } else {
+            OutboxRole::Ignored
+        })
+    }
+
+    /// Returns true if an event that was held could be published now. Sends nothing.
+    pub(super) async fn would_publish(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<bool> {
+        match self.encode_event(record, change).await {
+            Ok(encoded) => Ok(!matches!(encoded, EncodedEvent::Refused(_))),
+            Err(error) if error.kind == ErrorKind::Data => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Encodes a record whose role is [`OutboxRole::Event`].
+    async fn encode_event(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+    ) -> Result<EncodedEvent> {
+        let settings = Arc::clone(&self.topics.settings);
+        let Some(outbox) = &settings.outbox else { return Ok(EncodedEvent::Foreign) };
+
+        if let Some(message) = TrailMessage::of(&record.headers) {
+            // A change of the same transaction can have the same index and part.
+            let record_id = format!("message:{}", change.id);
+            return match outbox.event_of_message(&message) {
+                Ok(Some(event)) => self.address(outbox, record, record_id, event).await,
+                Ok(None) => Ok(EncodedEvent::Foreign),
+                Err(why) => Ok(EncodedEvent::LeftOut(why)),
+            };
+        }
+
+        let aliases = self.aliases(change.qualified_table().unwrap_or_default(), change).await?;
+        let description = aliases.as_deref().and_then(|aliases| aliases.description.as_deref());
+        let description =
+            description.ok_or_else(|| rejected(record, "has no table description"))?;
+        let event = outbox.event_of_row(change, Some(description));
+        let event = event.map_err(|why| rejected(record, &why))?;
+        self.address(outbox, record, change.id.clone(), event).await
     }
 
     /// Returns the names by which the outbox is recognized after a rename, and in its partitions.
@@ -148,47 +238,43 @@ impl Publisher {
         Ok(aliases)
     }
 
-    async fn publish(
+    /// Returns the record of an event for the topic that it names.
+    async fn address(
         &mut self,
         outbox: &Outbox,
         record: &LogRecord,
         record_id: String,
         event: OutboxEvent,
-    ) -> Result<()> {
+    ) -> Result<EncodedEvent> {
         let name = outbox.topic(&event, &self.trail.topic).map_err(|why| rejected(record, &why))?;
         let topic = match self.outbox.topics.get(&name) {
             Some(known) => Arc::clone(known),
-            None => Box::pin(self.open_outbox_topic(record, name)).await?,
+            None => match Box::pin(self.open_outbox_topic(record, name)).await? {
+                Ok(opened) => opened,
+                Err(refusal) => return Ok(EncodedEvent::Refused(refusal)),
+            },
         };
-        if topic.is_compacted && event.aggregate_id.is_none() {
-            return Err(rejected(record, "has no aggregate_id, which its compacted topic needs"));
-        }
 
         let mut outgoing = record_of(event, &topic);
         let author = signature(&self.topics.settings, &self.trail.topic);
         outgoing.headers.push((SINK_HEADER.into(), author.into()));
         outgoing.headers.push((ID_HEADER.into(), record_id.into()));
 
-        let size = wire_size(&outgoing);
-        if size > topic.max_record_bytes {
-            let what = format!(
-                "the outbox event at offset {} needs {size} bytes, but topic {} accepts only {}",
-                record.offset, topic.name, topic.max_record_bytes
-            );
-            return Err(bad_record(what, &format!("raise the topic's {MAX_MESSAGE_BYTES}")));
+        if let Err(error) = check_fit(record, &outgoing, &topic) {
+            // The remedy changes the topic, so the next attempt must read its settings again.
+            self.outbox.topics.remove(&topic.name);
+            return Err(error);
         }
-
-        self.transaction.stage(outgoing).await?;
-        self.rows += 1;
-        Ok(())
+        Ok(EncodedEvent::Record(outgoing))
     }
 
-    /// Creates an event's topic if necessary, unless the sink uses that name for something else.
+    /// Creates an event's topic if necessary, unless the sink uses that name for something else. The
+    /// inner error is the cluster's refusal of this topic.
     async fn open_outbox_topic(
         &mut self,
         record: &LogRecord,
         name: String,
-    ) -> Result<Arc<RemoteTopic>> {
+    ) -> Result<Result<Arc<RemoteTopic>>> {
         let key = collision_key(&name);
         let mut own = self.topics.states().keys().chain([&self.transaction.state_topic.name]);
         if own.any(|topic| collision_key(topic) == key) {
@@ -207,8 +293,12 @@ impl Publisher {
             return Err(rejected(record, reason));
         }
 
+        if let Some(refusal) = cluster.refusal(&wanted, TopicRights::Write).await? {
+            return Ok(Err(refusal));
+        }
+
         let topic = Arc::new(cluster.ensure(&wanted).await?);
         self.outbox.topics.insert(name, Arc::clone(&topic));
-        Ok(topic)
+        Ok(Ok(topic))
     }
 }

@@ -167,13 +167,17 @@ impl Publisher {
     async fn apply(&mut self, entry: &Entry<TrailItem>, round: &mut Round) -> Result<()> {
         let record = &entry.record;
         let event = decode_entry(entry).map_err(|reason| unreadable(record, &reason))?;
-        if !self.admits_event(record, &event) || !self.holds.is_due(&event, record.offset) {
+        if !self.admits_event(record, &event) {
             return Ok(());
         }
 
+        // The outbox has its own position, so it precedes the test of the table's.
         if self.topics.settings.outbox.is_some()
             && Box::pin(self.apply_outbox(record, &event)).await? == OutboxOutcome::Handled
         {
+            return Ok(());
+        }
+        if !self.holds.is_due(&event, record.offset) {
             return Ok(());
         }
 
