@@ -22,6 +22,8 @@ pub mod warning_code {
     pub const NOT_ENCRYPTED: &str = "NOT_ENCRYPTED";
     /// The warning has no code of its own.
     pub const OTHER: &str = "CONNECTOR_WARNING";
+    /// Consumers may have received values that a rule hides.
+    pub const POSSIBLE_LEAK: &str = "POSSIBLE_LEAK";
     /// Consumers have rows that are known to be wrong, and that only a person can repair.
     pub const ROWS_DIFFER: &str = "ROWS_DIFFER";
     /// The guard on removals has kept rows that may exist only in the copy.

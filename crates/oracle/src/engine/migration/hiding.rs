@@ -3,6 +3,8 @@
 //!
 //! A *sighting* is a stored table version that no row uses. It only records the hidden columns.
 
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
+
 use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, RecordPosition, Stopped};
 use crate::schema::ddl_words::{Word, words};
@@ -179,10 +181,12 @@ impl<O: RecordOutput> Engine<O> {
             names.filter(|name| !known.contains(name) && !layouts.is_excluded(table, name));
         let unseen = unseen.map(String::as_str).collect::<Vec<_>>().join(", ");
         if is_missed && !unseen.is_empty() {
-            self.warnings.ask_for_review("unseen columns", table, format!(
+            let text = format!(
                 "{table} has new column names ({unseen}), and redo was skipped; if one of these \
                  columns was created under an excluded or masked name, add its present name to that rule"
-            ));
+            );
+            let warning = CodedWarning::occurrence(warning_code::POSSIBLE_LEAK, table, text);
+            self.warnings.put("unseen columns", table, [warning]);
         }
     }
 

@@ -94,7 +94,7 @@ impl Starts {
                  values that its source hides today"
             );
             let subject = format!("history@{}", self.hidden_start_ms);
-            CodedWarning::new(warning_code::NEEDS_REVIEW, [subject], warning).report(facts);
+            CodedWarning::new(warning_code::POSSIBLE_LEAK, [subject], warning).report(facts);
         }
 
         if let Some(topics) = self.topics(|start| start.is_incomplete)
