@@ -144,7 +144,7 @@ impl Store for KafkaStore {
     }
 
     fn selection(&self) -> Selection {
-        self.settings.selection.clone()
+        self.settings.selection.clone().showing_deleted_keys()
     }
 
     async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<TrailClassifier> {
