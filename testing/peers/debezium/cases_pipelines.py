@@ -187,7 +187,7 @@ SIDE_CHANNELS = [
         ],
         {"heartbeat.interval.ms": "500", "heartbeat.action.query": BEAT},
     ),
-    Case("plain_heartbeats", SHARDS, [Await("__debezium-heartbeat.plain_heartbeats")], {"heartbeat.interval.ms": "500"}),
+    Case("pulse", SHARDS, [Await("__debezium-heartbeat.pulse")], {"heartbeat.interval.ms": "500"}),
     shop("transactions", {"provide.transaction.metadata": "true"}, short=True),
     Case("messages", SHOP, [MESSAGES]),
     Case("messages_included", SHOP, [MESSAGES], SCHEMALESS | {"message.prefix.include.list": "aud.*"}),

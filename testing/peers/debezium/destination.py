@@ -10,7 +10,7 @@ CASE_NAMES = {
     *("defaults", "schemaless", "partitions", "exclude", "names_none", "names_avro", "names_unicode", "avro"),
     *("types", "arrays", "modes_double", "infinite", "not_a_number", "avro_types"),
     *("truncate", "skipped_deletes", "key_columns", "placeholder", "string_keys", "marked_deletes"),
-    *("plain_heartbeats", "transactions", "logical_table", "shared_topic"),
+    *("pulse", "transactions", "logical_table", "shared_topic"),
 }
 SINK_KEYS = {
     "key.converter.schemas.enable": "kafka.key.schemas.enable",
