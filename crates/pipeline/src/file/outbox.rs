@@ -1,14 +1,16 @@
 //! Reads a destination's key `outbox`.
 
 use highwater_cdc::rules::events::outbox::{
-    MEMBERS, Outbox, OutboxMembers, SETTING, TABLE, members_of,
+    MEMBERS, Outbox, OutboxMembers, SETTING, TABLE, members_of, prefix_of,
 };
+use highwater_cdc::rules::events::{MessageKeys, WHEN, When, is_name_of};
 use serde_json::json;
 
 use super::fields::UnreadMembers;
 use super::shape::literal;
 use super::tree::{YamlContent, YamlNode};
-use super::{DestinationSpec, Mistake, Text};
+use super::{DestinationSpec, Mistake, Text, message_key};
+use crate::listing::listed;
 
 type Result<T> = std::result::Result<T, Mistake>;
 
@@ -49,6 +51,48 @@ impl DestinationSpec {
         Some(Text { value: members_of(value)?.remove(TABLE)?, line: *line })
     }
 
+    /// Names all that a destination with an outbox gets, for a sentence of the plan.
+    pub(crate) fn describe_outbox(&self) -> Option<String> {
+        let table = self.outbox_table().map(|table| table.value);
+        let events = if let Some(table) = &table {
+            format!("the events in the table {table}")
+        } else {
+            format!("the messages with the prefix {}", prefix_of(&self.events.get(SETTING)?.value)?)
+        };
+
+        let names = self.part.selection.tables.iter().map(|it| &it.value);
+        let others = Vec::from_iter(names.filter(|name| Some(*name) != table.as_ref()));
+        if others.is_empty() {
+            return Some(events);
+        }
+        Some(format!("{events} and the changes of {}", listed(&others)))
+    }
+
+    /// Rejects a `when` or `message_key` for the outbox's table. The first could drop all its events,
+    /// and the second would be ignored.
+    fn check_outbox_keys(&self, table: &str) -> Result<()> {
+        let is_outbox = |name: &str| is_name_of(name, table) || is_name_of(table, name);
+
+        if let Some(Text { value, line }) = self.events.get(WHEN)
+            && When::parse(value).is_ok_and(|when| when.tables().any(|(name, _)| is_outbox(name)))
+        {
+            let cause = "when does not apply to the outbox, whose events are its inserts";
+            return Err(Mistake::new(
+                *line,
+                cause,
+                "remove its entry, or select events with where",
+            ));
+        }
+
+        if let Some(Text { value, line }) = self.events.get(message_key::KEY)
+            && MessageKeys::parse(value).is_ok_and(|keys| keys.0.keys().any(|name| is_outbox(name)))
+        {
+            let cause = "message_key does not apply to the outbox, whose key is its aggregate";
+            return Err(Mistake::new(*line, cause, "write aggregate_id: COLUMN in outbox"));
+        }
+        Ok(())
+    }
+
     /// Makes the outbox's table the last entry of `tables`, so that the destination gets no table
     /// that the file does not name.
     pub(super) fn select_outbox_table(&mut self) -> Result<()> {
@@ -60,6 +104,7 @@ impl DestinationSpec {
         }
 
         if let Some(table) = self.outbox_table() {
+            self.check_outbox_keys(&table.value)?;
             let tables = &mut self.part.selection.tables;
             tables.retain(|other| other.value != table.value);
             tables.push(table);
@@ -89,12 +134,23 @@ mod tests {
     }
 
     #[test]
+    fn the_plan_names_only_what_is_sent() {
+        let spec = read("outbox: {messages: shop}\n    tables: [orders]").unwrap();
+        assert_eq!(
+            spec.destinations[0].describe_outbox().unwrap(),
+            "the messages with the prefix shop and the changes of orders"
+        );
+    }
+
+    #[test]
     fn a_mistake_has_its_line_and_cause() {
         for (members, expected) in [
             ("outbox: outbox", "line 7: outbox must have keys"),
             ("outbox: {tabel: outbox}", "line 7: outbox has no key tabel"),
             ("outbox:\n      table: a\n      topic: '{type}'", "line 9: the outbox's topic needs"),
             ("outbox: {table: a}\n    exclude_tables: [b]", "line 8: exclude_tables does not"),
+            ("outbox: {table: a}\n    when: {public.a: delete}", "line 8: when does not apply"),
+            ("outbox: {table: s.a}\n    message_key: {a: b}", "line 8: message_key does not"),
         ] {
             let error = read(members).err().unwrap();
             assert!(error.starts_with(expected), "{error}");

@@ -1,25 +1,34 @@
 //! Checks the columns of a new or changed outbox against the source's catalog.
 
+use highwater_cdc::rules::events::is_name_of;
 use highwater_cdc::rules::events::outbox::{Outbox, SETTING, members_of};
 use highwater_control::error::CommandError;
 use highwater_control::kind::setting;
 
 use super::checks::Checks;
+use crate::file::DestinationSpec;
 use crate::model::pipeline::Kind;
 use crate::plan::changes::{Changes, DestinationChange};
+use crate::source::spelling::split_column;
 
-/// Returns a destination's outbox table if the file changes it. With `rename`, the catalog does not
+/// Returns the outbox table of a destination that the file changes. With `rename`, the catalog does not
 /// have the names that count, so only the sink can check them.
 fn changed_outbox(
     DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
 ) -> Option<Outbox> {
-    let text = setting(&change.after, SETTING);
-    let is_stored = change.before.as_ref().is_some_and(|before| setting(before, SETTING) == text);
     let renames = wanted.spec.part.shape.members().any(|(key, _)| key == "rename");
-    if is_stored || renames || wanted.spec.outbox_table().is_none() {
+    if change.is_empty() || renames || wanted.spec.outbox_table().is_none() {
         return None;
     }
-    Outbox::new(&members_of(text)?).ok()
+    Outbox::new(&members_of(setting(&change.after, SETTING))?).ok()
+}
+
+/// Returns true if a destination's `exclude_columns` names this column.
+fn is_excluded(spec: &DestinationSpec, table: &str, column: &str) -> bool {
+    spec.part.selection.exclude_columns.iter().any(|entry| {
+        let (owner, name) = split_column(&entry.value);
+        name == column && owner.is_none_or(|owner| owner == "*" || is_name_of(owner, table))
+    })
 }
 
 impl Checks<'_> {
@@ -35,11 +44,13 @@ impl Checks<'_> {
         let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
         for (wanted, outbox) in changed {
             let line = wanted.spec.events.get(SETTING).map_or(wanted.part.line, |text| text.line);
-            for (_, columns) in
+            for (table, columns) in
                 catalog.tables.iter().filter(|(name, _)| outbox.has_table(name, None))
             {
                 let captured = columns.iter().filter(|column| !column.is_excluded);
-                let names = Vec::from_iter(captured.map(|column| column.described.name.as_str()));
+                let mut names =
+                    Vec::from_iter(captured.map(|column| column.described.name.as_str()));
+                names.retain(|name| !is_excluded(wanted.spec, table, name));
                 outbox
                     .check_columns(&names, wanted.kind == Kind::Copy)
                     .map_err(|it| self.wanted.spec.mistake(line, it.cause, it.suggestion))?;

@@ -662,12 +662,13 @@ impl EffectPlanner<'_> {
             content += &format!(" without {}", listed(&names_of(&lists.columns)));
         }
 
+        let events =
+            wanted.spec.describe_outbox().unwrap_or_else(|| format!("the changes of {content}"));
         let receiver = origin(&wanted.url).unwrap_or_default();
         let sentence = match wanted.kind {
-            Kind::Copy if !keeps_rows(destination) => format!(
-                "Add destination {key}, which sends the changes of {content} to {}.",
-                wanted.url
-            ),
+            Kind::Copy if !keeps_rows(destination) => {
+                format!("Add destination {key}, which sends {events} to {}.", wanted.url)
+            }
             Kind::Copy => {
                 format!("Add destination {key}, which copies {content} to {}.", wanted.url)
             }
@@ -676,9 +677,7 @@ impl EffectPlanner<'_> {
                     "Add destination {key}, which sends the rows and changes of {content} to {receiver}."
                 )
             }
-            Kind::Webhook => format!(
-                "Add destination {key}, which sends the changes of {content} to {receiver}."
-            ),
+            Kind::Webhook => format!("Add destination {key}, which sends {events} to {receiver}."),
             Kind::Stream => format!("Add destination {key}, the stream {part} of {content}."),
             Kind::Sink => format!("Add destination {key}, the connector {part}."),
         };

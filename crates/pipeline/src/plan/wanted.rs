@@ -482,7 +482,9 @@ impl<'a> SettingsDeriver<'a, '_> {
             inapplicable.extend(events.map(|(key, text)| (key, text.map(|text| text.line))));
         }
 
-        self.forbid(&format!("a {}", kind.name()), &inapplicable)?;
+        let is_events = spec.mode.as_ref().is_some_and(|mode| mode.value == "events");
+        let name = if kind == Kind::Copy && is_events { "Kafka destination" } else { kind.name() };
+        self.forbid(&format!("a {name}"), &inapplicable)?;
         let Some(spelling) = &self.spelling else {
             let url = ("url", line(&part.url).filter(|_| kind == Kind::Copy));
             return self
