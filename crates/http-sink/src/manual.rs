@@ -117,10 +117,12 @@ pub(crate) async fn send_sample(
     settings.shape = DestinationShape::default();
     settings.when = When::default();
     settings.typed_values = false;
+    // The encoder needs a description for a simple event, so `encode_sample` writes that itself.
+    let is_simple = std::mem::take(&mut settings.is_simple);
     let ManualSender { client, mut encoder } = ManualSender::new(settings)?;
 
     let record = SinkRecord::raw(sample_record(sample, Timestamp::now()));
-    let message = encode_sample(&mut encoder, &client.settings, &record).await?;
+    let message = encode_sample(&mut encoder, &record, is_simple).await?;
 
     let mut request = Request::new(&[Arc::new(message)], client.settings.is_batched());
     request.route.headers.push(("highwater-sample", "true".to_owned()));
@@ -130,8 +132,8 @@ pub(crate) async fn send_sample(
 
 async fn encode_sample(
     encoder: &mut Encoder,
-    settings: &Settings,
     record: &SinkRecord,
+    is_simple: bool,
 ) -> Result<Message, ConnectorError> {
     let original = &record.original;
     // This call tells the encoder that no transform has run.
@@ -148,10 +150,7 @@ async fn encode_sample(
         return Err(error::bad_record(original, "is not one that this webhook sends"));
     };
 
-    // Without a description, the encoder leaves all columns out of a simple event.
-    if settings.is_simple
-        && let Some(change) = decode(original)
-    {
+    if is_simple && let Some(change) = decode(original) {
         let json = SimpleTable::of_sample(&change).write(&SimpleEvent::new(&message.id, &change));
         message.json = json.map_err(|why| error::bad_record(original, &why.to_string()))?.into();
     }
@@ -241,6 +240,9 @@ mod tests {
             let change = decode(&record).unwrap();
             assert_eq!(change.operation, Operation::Insert);
             assert_eq!(change.qualified_table(), Some(table));
+
+            let simple = SimpleTable::of_sample(&change).write(&SimpleEvent::new("a", &change));
+            assert!(simple.unwrap().contains(r#""key":{"id":7},"row":{"id":7}"#));
         }
     }
 }

@@ -22,6 +22,10 @@ class EventEdits(ShopTest):
             self.assertRegex(refusal, r"line \d+")
             self.assertIn(cause, refusal)
 
+        members = {"mode": "events", "tables": ["customers"], "when": {"orders": "insert"}}
+        self.write({"hook": {"url": self.receiver.origin} | members})
+        self.assertIn("no effect on orders", self.highwater("pipeline", "plan", self.file))
+
     def test_a_stored_webhook_keeps_its_deletes_until_consent(self) -> None:
         self.serve()
         self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")

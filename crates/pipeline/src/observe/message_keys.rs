@@ -38,6 +38,19 @@ fn parents_of<'c>(catalog: &'c SourceCatalog, table: &str) -> &'c [String] {
     catalog.parents.get(table).map(Vec::as_slice).unwrap_or_default()
 }
 
+/// Returns those of the catalog's `tables` that the destination with `config` receives.
+pub(super) fn selected_by(
+    config: &Settings,
+    catalog: &SourceCatalog,
+    mut tables: Vec<DescribedTable>,
+) -> Vec<DescribedTable> {
+    let lists = Narrowing::new(&Lists::of(config, None).table_settings(), &[]).unwrap_or_default();
+    tables.retain(|DescribedTable { description, .. }| {
+        lists.selects_partition(&description.table, parents_of(catalog, &description.table))
+    });
+    tables
+}
+
 impl Checks<'_> {
     /// Fails at a key that cannot be built. Adds the old values that a Kafka key needs to `unmet`.
     pub(super) async fn check_message_keys(
@@ -75,12 +88,7 @@ impl Checks<'_> {
         let keys = stored_keys(config);
         let earlier = destination.change.before.as_ref().map(stored_keys).unwrap_or_default();
 
-        let lists =
-            Narrowing::new(&Lists::of(config, None).table_settings(), &[]).unwrap_or_default();
-        let mut received = catalog.described();
-        received.retain(|DescribedTable { description, .. }| {
-            lists.selects_partition(&description.table, parents_of(catalog, &description.table))
-        });
+        let received = selected_by(config, catalog, catalog.described());
 
         for (written, columns) in &keys.0 {
             let is_known = received.iter().any(|DescribedTable { description, .. }| {

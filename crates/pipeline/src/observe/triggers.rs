@@ -5,8 +5,10 @@ use highwater_cdc::rules::events::{WHEN, When, WhenFinding, WhenProblem};
 use highwater_cdc::rules::{DescribedTable, SourceCatalog};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Settings, setting};
+use highwater_control::text::safe;
 
 use super::checks::Checks;
+use super::message_keys::selected_by;
 use crate::plan::changes::{Changes, DestinationChange};
 use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
 
@@ -75,8 +77,9 @@ impl Checks<'_> {
         let line = spec.events.get(WHEN).map_or(spec.part.line, |text| text.line);
         let new = new_entries(destination);
         let lacks_old_rows = |table: &str| catalog.old_values.iter().any(|it| it.table == table);
-        let mut findings =
-            stored_when(&destination.change.after).findings(&described(catalog), &lacks_old_rows);
+        let when = stored_when(&destination.change.after);
+        let captured = described(catalog);
+        let mut findings = when.findings(&captured, &lacks_old_rows);
         findings.retain(|finding| new.contains(&finding.table));
 
         let mut tables = Vec::new();
@@ -87,6 +90,16 @@ impl Checks<'_> {
                 return Err(self.wanted.spec.mistake(line, cause, suggestion));
             };
             tables.extend(catalog.old_values.iter().find(|it| it.table == table));
+        }
+
+        let received = selected_by(&destination.change.after, catalog, captured);
+        for WhenFinding { table, problem, .. } in when.findings(&received, &lacks_old_rows) {
+            if problem == WhenProblem::UnknownTable && new.contains(&table) {
+                let key = &spec.key;
+                let warning =
+                    format!("`when` of {key} has no effect on {table}, which {key} does not get");
+                self.context.api.operator().warn(&safe(warning));
+            }
         }
         Ok(UnmetNeed { destination: &spec.key, line, need: RowNeed::ChangedColumns, tables })
     }

@@ -108,7 +108,11 @@ impl SimpleTable {
             kind: SimpleType::Number,
             mask: None,
         });
-        Self { columns: columns.collect(), ..Self::undescribed(change.qualified_table()) }
+        Self {
+            columns: columns.collect(),
+            is_described: true,
+            ..Self::undescribed(change.qualified_table())
+        }
     }
 
     /// Applies a webhook's `http.masks`. `aliases` must describe the same version.
