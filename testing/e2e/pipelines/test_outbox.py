@@ -66,7 +66,7 @@ class Outbox(BusTest):
     def test_the_recipe_delivers_only_payloads_in_order(self) -> None:
         text = self.recipe()
         self.file.write_text(text.replace("{table: outbox}", "{table: outbox, payload: body}"))
-        self.assertIn("line 9: the outbox has no column body", self.apply(code=2))
+        self.assertIn("line 9: the outbox has no column body", self.apply(code=3))
         self.file.write_text(text)
         self.apply()
         self.assertNotIn(" tables:", self.export_has_empty_plan())
