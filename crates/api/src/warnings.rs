@@ -25,7 +25,7 @@ pub const ACCEPTABLE_CODES: &[&str] = &[
 /// The codes for wrong rows in a destination that Highwater cannot read. They cannot be accepted. Each
 /// occurrence ends when an administrator states that the destination was repaired.
 const REPAIRABLE_CODES: &[&str] =
-    &["ROWS_DIFFER", "SINK_MOVED", "SNOW_VALUES_IGNORED", "WEBHOOK_COPY_DIFFERS"];
+    &["POSSIBLE_LEAK", "ROWS_DIFFER", "SINK_MOVED", "SNOW_VALUES_IGNORED", "WEBHOOK_COPY_DIFFERS"];
 
 /// The code for changes that a webhook for events will never get. Its subject is `NAME@OCCURRENCE`,
 /// so an acknowledgement does not cover a later gap.
