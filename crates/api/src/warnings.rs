@@ -27,9 +27,9 @@ pub const ACCEPTABLE_CODES: &[&str] = &[
 const REPAIRABLE_CODES: &[&str] =
     &["POSSIBLE_LEAK", "ROWS_DIFFER", "SINK_MOVED", "SNOW_VALUES_IGNORED", "WEBHOOK_COPY_DIFFERS"];
 
-/// The code for changes that a webhook for events will never get. Its subject is `NAME@OCCURRENCE`,
+/// The code for changes that a destination of events will never get. Its subject is `NAME@OCCURRENCE`,
 /// so an acknowledgement does not cover a later gap.
-pub const MISSED_CHANGES: &str = "WEBHOOK_MISSED_CHANGES";
+pub const MISSED_CHANGES: &str = "EVENTS_MISSED";
 
 /// Returns true if a warning with this code can be acknowledged.
 pub fn is_acceptable(code: &str) -> bool {

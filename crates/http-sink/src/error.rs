@@ -18,7 +18,7 @@ const KEPT: &str = "all records; the offsets do not advance past one that was no
 pub(crate) const RECEIVER_DIFFERS: &str = "WEBHOOK_COPY_DIFFERS";
 
 /// The code of the warnings about changes that a receiver of events will never get.
-pub(crate) const MISSED_CHANGES: &str = "WEBHOOK_MISSED_CHANGES";
+pub(crate) const MISSED_CHANGES: &str = "EVENTS_MISSED";
 
 /// The code of the warning that a foreign key action has changed rows without a record.
 pub(crate) const UNLOGGED_CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";

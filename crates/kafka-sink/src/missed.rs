@@ -7,7 +7,7 @@ use highwater_connector::Fact;
 use serde::{Deserialize, Serialize};
 
 /// The code that all destinations of events share. An acknowledgement covers one occurrence.
-pub(crate) const MISSED_CHANGES: &str = "WEBHOOK_MISSED_CHANGES";
+pub(crate) const MISSED_CHANGES: &str = "EVENTS_MISSED";
 
 const MAX_WARNINGS: usize = 20;
 const MORE_WARNINGS: &str = "consumers have missed more changes than these warnings name";

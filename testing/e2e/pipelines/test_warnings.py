@@ -185,7 +185,7 @@ class Acknowledgements(WarningsTest):
             self.highwater("offsets", "set", "shop", f"lsn={lsn}", "--allow-skip", "--reason", "test")
             self.highwater("connector", "resume", "shop")
             self.sql(f"INSERT INTO orders VALUES (-{number}, 'sent')")
-            self.wait_for("degraded", "--code WEBHOOK_MISSED_CHANGES")
+            self.wait_for("degraded", "--code EVENTS_MISSED")
             self.run_printed_commands()
             self.wait_for("running", "may have missed changes")
 

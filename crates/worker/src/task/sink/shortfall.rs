@@ -109,7 +109,7 @@ mod tests {
         kept.complete(&mut facts);
         let expected = [
             fact("warnings", "new\nold"),
-            fact(CodedWarning::FACT, "WEBHOOK_MISSED_CHANGES\tall@earlier\told"),
+            fact(CodedWarning::FACT, "EVENTS_MISSED\tall@earlier\told"),
             fact("missed_changes", "old; new"),
         ];
         assert_eq!(facts, expected);
