@@ -45,8 +45,9 @@ class Outbox(BusTest):
         return text.replace("https://billing.example.com", self.receiver.origin)
 
     def payloads(self) -> list[Any]:
-        """Returns the webhook's bodies, without duplicates."""
-        return list({it.headers["webhook-id"]: json.loads(it.body) for it in list(self.receiver.requests)}.values())
+        """Returns the webhook's bodies, without duplicates and without the notices at other paths."""
+        requests = [it for it in list(self.receiver.requests) if it.path == "/hook"]
+        return list({it.headers["webhook-id"]: json.loads(it.body) for it in requests}.values())
 
     def published(self, topic: str = TOPIC) -> list[Any]:
         return [json.loads(record["payload"]) for record in read_topic(self.broker, topic)]
@@ -151,6 +152,7 @@ class Outbox(BusTest):
         self.both_warn("missed changes")
         self.sql(emit(3))
         self.both_get([{"n": 1}, {"n": 3}])
+        self.assertIn('"op":"gap"', self.sent())
 
     def test_mariadb_has_an_outbox_table(self) -> None:
         database = Database()
