@@ -80,6 +80,10 @@ class Import(BusTest):
         self.assertIn("kafka.topic.partitions", refused.stderr)
         self.assertNotIn("status", connect.answers, "a mistake has stopped Debezium")
 
+        # With an unused slot, only the missing offset is an obstacle, as on MySQL.
+        self.file.write_text(text.replace("slot.name: debezium", "slot.name: unused"))
+        self.assertIn("does not have Debezium's offset", self.apply(code=3))
+
         self.file.write_text(text)
         self.highwater(*command, "--pipeline", self.file)
         self.assertIn("status", connect.answers)

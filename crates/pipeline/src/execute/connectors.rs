@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use highwater_cdc::filter::NameFilter;
+use highwater_control::connector::is_set;
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
     Client, ConnectorState, SnapshotCause, request_automatic_snapshots,
@@ -16,8 +17,10 @@ use http::Method;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use crate::import::TAKEOVER;
 use crate::model::intent::{PartDifference, PartIntent, PipelineIntent};
-use crate::model::pipeline::Kind;
+use crate::model::pipeline::{KAFKA_MODE, Kind};
+use crate::model::refused;
 use crate::source::plan::note_retention;
 use crate::source::sharing::selects;
 
@@ -35,12 +38,40 @@ pub(super) async fn create(
     part: &PartIntent,
 ) -> Result<()> {
     Client::new(api).create_stopped(&part.name, &part.config).await?;
+    if needs_debezium_offset(intent, part) {
+        require_debezium_offset(api, &part.name).await?;
+    }
 
     // A stream keeps the trail anyway.
     if !intent.destinations.iter().any(|it| it.kind == Kind::Stream && it.part.is_new()) {
         note_retention(api.operator(), &part.config);
     }
     Ok(())
+}
+
+/// Returns true for the source of an imported file. Without Debezium's offset, it would write Debezium's
+/// topics beside Debezium, or after a gap. A recovery reports its own gap.
+fn needs_debezium_offset(intent: &PipelineIntent, part: &PartIntent) -> bool {
+    is_set(&part.config, TAKEOVER, "true")
+        && !is_set(&part.config, "recovery.gap.enabled", "true")
+        && intent.destinations.iter().any(|it| is_set(&it.part.config, KAFKA_MODE, "events"))
+}
+
+/// Deletes a new source unless it has an offset. The server shows offsets only for an existing connector.
+async fn require_debezium_offset(api: &dyn Server, source: &str) -> Result<()> {
+    let client = Client::new(api);
+    if client.has_offset(source).await? {
+        return Ok(());
+    }
+
+    client.delete(source).await?;
+    Err(refused(
+        format!("source {source} has {TAKEOVER}, but the server does not have Debezium's offset"),
+        format!(
+            "take over with highwater connector import --pipeline; or, to start without the offset, \
+             remove {TAKEOVER}"
+        ),
+    ))
 }
 
 /// Replaces a configuration, and waits until no task runs with the old one. Returns the connector's

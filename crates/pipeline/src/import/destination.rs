@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::debezium::destination::{HEARTBEAT_INTERVAL, Translation};
+use highwater_cdc::encode::JSON_CONVERTER;
 use highwater_cdc::rules::events::BEGIN;
 use highwater_control::connector::has_snapshot_rows;
 use highwater_control::error::CommandError;
@@ -15,7 +17,6 @@ use crate::file::{DestinationSpec, PartSpec, Text};
 const REGISTRY_URL: &str = "kafka.schema.registry.url";
 const REGISTRY_LOGIN: &str = "kafka.schema.registry.user.info";
 const NEW_TOPICS: &str = "topic.creation.default.";
-const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
 const SKIPPED_OPERATIONS: &str = "skipped.operations";
 
 /// The keys that a Kafka destination has under the same name.
@@ -45,21 +46,17 @@ const RENAMED_KEYS: [(&str, &str); 3] = [
     ("topic.creation.default.replication.factor", "kafka.topic.replication.factor"),
 ];
 
-/// The options of Confluent's Avro converter, each with the destination's key.
-const REGISTRY_OPTIONS: [(&str, &str); 3] = [
-    ("schema.registry.url", REGISTRY_URL),
-    ("basic.auth.user.info", REGISTRY_LOGIN),
-    ("auto.register.schemas", "kafka.schema.registry.auto.register"),
-];
-
 fn transform_advice(class: &str) -> &'static str {
     match class.rsplit('.').next() {
         Some("ExtractNewRecordState") => {
             "format: row sends plain rows, but with the source's text for decimals and times"
         }
         Some("EventRouter") => "use the destination's outbox",
-        Some("RegexRouter" | "ByLogicalTableRouter") => {
-            "change the destination's topics, or set kafka.route.regex and kafka.route.replacement"
+        Some("RegexRouter") => {
+            "set kafka.route.regex and kafka.route.replacement, and keep the keys with kafka.route.key.field: ''"
+        }
+        Some("ByLogicalTableRouter") => {
+            "set kafka.route.regex and kafka.route.replacement; kafka.route.key.field is key.field.name"
         }
         _ => "a pipeline runs no transforms; use when, where, mask, rename or exclude_columns",
     }
@@ -133,59 +130,33 @@ impl Translator<'_> {
     }
 
     fn converters(&mut self, values: &mut Settings) {
-        let key_format = self.converter("key", values);
-        let value_format = self.converter("value", values);
-        // Equal formats follow from the registry's URL, or from its absence.
-        if key_format != value_format {
-            values.insert("kafka.key.format".to_owned(), key_format.to_owned());
-            values.insert("kafka.value.format".to_owned(), value_format.to_owned());
-        }
-    }
-
-    /// Translates the converter of keys or of values, and returns its format.
-    fn converter(&mut self, role: &str, values: &mut Settings) -> &'static str {
-        let key = format!("{role}.converter");
-        let format = match self.take(&key).as_deref() {
-            Some("org.apache.kafka.connect.json.JsonConverter") => "json",
-            Some("io.confluent.connect.avro.AvroConverter") => "avro",
-            Some("org.apache.kafka.connect.storage.StringConverter") if role == "key" => "string",
-            Some(_) => {
-                self.list_untranslated(&key, "a destination writes JSON or Confluent's Avro");
-                "json"
-            }
-            None => {
+        let mut converters = Settings::new();
+        for role in ["key", "value"] {
+            let key = format!("{role}.converter");
+            if !self.rest.contains_key(&key) {
                 let advice = format!(
                     "Kafka Connect does not reveal its worker's converter; check that it is JSON, \
                      and kafka.{role}.schemas.enable"
                 );
                 self.list_untranslated(&key, &advice);
-                "json"
+                converters.insert(key.clone(), JSON_CONVERTER.to_owned());
             }
-        };
-
-        let schemas = self.take(&format!("{key}.schemas.enable"));
-        if format == "json" && schemas.is_none_or(|it| !it.eq_ignore_ascii_case("false")) {
-            values.insert(format!("kafka.{role}.schemas.enable"), "true".to_owned());
+            // A login in the registry's URL becomes the destination's setting too.
+            self.rest.remove(&format!("{key}.basic.auth.credentials.source"));
+            converters.extend(self.take_all(&key));
         }
 
-        self.rest.remove(&format!("{key}.basic.auth.credentials.source"));
-        for (option, setting) in REGISTRY_OPTIONS {
-            let option = format!("{key}.{option}");
-            if let Some(value) = self.take(&option)
-                && format == "avro"
-                && values.insert(setting.to_owned(), value.clone()).is_some_and(|it| it != value)
-            {
-                self.list_untranslated(&option, "keys and values share this setting");
-            }
-        }
-        if format == "avro" && !values.contains_key(REGISTRY_URL) {
-            self.list_untranslated(&key, &format!("give the destination {REGISTRY_URL}"));
+        let translation = Translation::of(&Settings::new(), &converters);
+        for problem in &translation.problems {
+            self.list_untranslated(&problem.key, &problem.message);
         }
 
-        for option in self.take_all(&key).into_keys() {
-            self.list_untranslated(&option, "a Kafka destination has no such option");
+        let equivalents = translation.missing_in(&Settings::new());
+        if equivalents.values().any(|it| it == "avro") && !equivalents.contains_key(REGISTRY_URL) {
+            let advice = format!("give the destination {REGISTRY_URL}");
+            self.list_untranslated("schema.registry.url", &advice);
         }
-        format
+        values.extend(equivalents);
     }
 
     fn list_transforms(&mut self) {

@@ -22,7 +22,7 @@ use crate::source::plan::name_for;
 const UNTRANSLATED: &str = "# NOT TRANSLATED";
 
 /// The source's setting that lets a trail resume from Debezium's offset.
-const TAKEOVER: &str = "debezium.takeover";
+pub(crate) const TAKEOVER: &str = "debezium.takeover";
 const SLOT: &str = "slot.name";
 const DEFAULT_SLOT: &str = "debezium";
 

@@ -37,6 +37,9 @@ pub fn offset_holder(
     }
     if takes_offset {
         require_same_position(spec, config, product)?;
+    } else if let Some(given) = spec.source.settings.get(TAKEOVER) {
+        let what = format!("{TAKEOVER} does not apply with --no-offset");
+        return Err(spec.mistake(given.line, what, "remove it"));
     }
 
     let mut holder = config.clone();
