@@ -386,6 +386,13 @@ pub trait SinkContext: Send + Sync {
         Ok(())
     }
 
+    /// Returns false if the worker has a source that writes `topic`, and that source is not running.
+    /// It does not contact the source's database.
+    #[doc(hidden)]
+    fn is_source_running(&self, _topic: &str) -> bool {
+        true
+    }
+
     /// Returns the timestamp of the partition's first record whose timestamp is `from` or later.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use highwater_cdc::apply::Applied;
 use highwater_cdc::debezium::side::Transaction;
+use highwater_cdc::internal::ReadReason;
 use highwater_destination::StoredCheckpoint;
 use highwater_kafka::{OutgoingRecord, ReadRecord};
 use highwater_table_sink::internal::{CopyEvent, CopyState, Defect};
@@ -146,6 +147,18 @@ pub(crate) struct TopicState {
     /// Whether a stop of the table has left out changes since its last whole read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) needs_catch_up: bool,
+    /// Present in a copy whose settings keep the sink from removing the keys of vanished rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) log: Option<LogHistory>,
+}
+
+/// The past of a topic that has got records, and that cannot express a vanished row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LogHistory {
+    pub(crate) was_read: bool,
+    /// The start of the latest read that may lack rows which consumers have, in milliseconds since the
+    /// Unix epoch.
+    pub(crate) read_again_at: Option<i64>,
 }
 
 impl TopicState {
@@ -165,6 +178,17 @@ impl TopicState {
         self.owned_until.is_some()
             && !self.content.key.is_empty()
             && (self.needs_catch_up || !self.copy.is_reading())
+    }
+
+    /// Notes the start of a read that will send nothing for a vanished row.
+    pub(crate) fn begin_read_of_log(&mut self, reason: ReadReason, at_ms: i64) {
+        // Changes can precede a table's first read, but then none of them is lost.
+        let is_first = matches!(reason, ReadReason::First | ReadReason::Baseline)
+            && self.copy.defect().is_none();
+        // Only a copy that had no such setting owns its topic.
+        let was_plain_copy = self.owned_until.is_some();
+        let is_repeated = was_plain_copy || self.log.is_some_and(|log| log.was_read || !is_first);
+        self.log = Some(LogHistory { was_read: true, read_again_at: is_repeated.then_some(at_ms) });
     }
 
     /// Notes that the table's changes are left out from now on.
@@ -438,6 +462,21 @@ mod tests {
             after(|it| it.is_envelope = false),
         ] {
             assert_eq!(replaced.copy.defect(), Some(Defect::Replaced));
+        }
+    }
+
+    #[test]
+    fn only_a_read_that_may_lack_delivered_rows_is_noted_in_a_log() {
+        let was_read = LogHistory { was_read: true, read_again_at: None };
+        for (log, reason, expected) in [
+            (None, ReadReason::Change, None),
+            (Some(LogHistory::default()), ReadReason::Baseline, None),
+            (Some(LogHistory::default()), ReadReason::Requested, Some(7)),
+            (Some(was_read), ReadReason::First, Some(7)),
+        ] {
+            let mut state = TopicState { log, ..TopicState::default() };
+            state.begin_read_of_log(reason, 7);
+            assert_eq!(state.log.unwrap().read_again_at, expected, "{log:?} {reason:?}");
         }
     }
 }

@@ -3,6 +3,7 @@
 # suite: full
 
 import json
+import time
 
 from testing.e2e.kafka_sink.bus import BusTest, read_topic
 from testing.peers.debezium.jdbc.jdbc_worker import start_registry
@@ -110,6 +111,47 @@ class DebeziumSettings(BusTest):
         wait_until("the warning ends", lambda: "no effect" not in self.status())
         self.sql("INSERT INTO orders VALUES (2, 'a'); DELETE FROM orders; INSERT INTO orders VALUES (3, 'b')")
         self.assertEqual(operations(self.gets("bus.orders", 6)), "rd-cdc")
+
+    def test_the_warning_follows_an_edit_of_the_source(self):
+        self.start_bus()
+        self.deliver(NOT_COMPACTED)
+        self.highwater("connector", "patch", "shop", "tombstones.on.delete=false")
+        self.reports("tombstones.on.delete has no effect")
+        self.highwater("connector", "patch", "shop", "--unset", "tombstones.on.delete")
+        wait_until("the warning ends", lambda: "no effect" not in self.status())
+
+    def test_a_second_read_warns_that_vanished_rows_get_no_record(self):
+        self.start_bus()
+        self.deliver(NOT_COMPACTED | NO_TOMBSTONES, tables=["orders"])
+        self.sql("INSERT INTO orders VALUES (2, 'new')")
+        self.gets("bus.orders", 2)
+        self.assertNotIn("vanished", self.status())
+
+        self.highwater("snapshot", "shop", "public.orders")
+        self.reports("gets no record for a row that has vanished")
+        self.restart()
+        self.reports("gets no record for a row that has vanished")
+
+    def test_heartbeats_end_while_the_source_is_down(self):
+        self.start_bus()
+        self.deliver(NOT_COMPACTED | {"heartbeat.interval.ms": 100})
+        topic = "__debezium-heartbeat.bus"
+        self.gets(topic, 1)
+
+        def is_silent():
+            count = len(read_topic(self.broker, topic))
+            time.sleep(2)
+            return len(read_topic(self.broker, topic)) == count
+
+        self.sql("ALTER ROLE app NOLOGIN")
+        self.addCleanup(self.sql, "ALTER ROLE app LOGIN")
+        self.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'")
+        wait_until("the heartbeats end", is_silent, 60)
+
+        count = len(read_topic(self.broker, topic))
+        self.sql("ALTER ROLE app LOGIN")
+        self.highwater("connector", "restart", "shop")
+        self.gets(topic, count + 1)
 
     def test_a_plain_row_marks_its_delete(self):
         self.start_bus()

@@ -22,6 +22,7 @@ pub const DEFAULT_PLACEHOLDER: &str = "__debezium_unavailable_value";
 /// The setting that has the time between two heartbeats.
 pub const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
 
+const DELETE_HANDLING: &str = "delete.tombstone.handling.mode";
 const REGISTRY_URL: &str = "kafka.schema.registry.url";
 const REGISTERS: &str = "kafka.schema.registry.auto.register";
 const JSON: &str = "json";
@@ -94,6 +95,14 @@ impl Translation {
                     translation.settings.insert(key.to_owned(), value.to_owned());
                 }
             }
+        } else if text(source, TOMBSTONES).eq_ignore_ascii_case("false")
+            && [TOMBSTONES, DELETE_HANDLING].iter().all(|key| text(sink, key).is_empty())
+        {
+            let message = format!(
+                "of the source applies only to the format debezium; this destination needs its own \
+                 {TOMBSTONES}, or {DELETE_HANDLING}=rewrite in the format row"
+            );
+            translation.problems.push(Problem::new(TOMBSTONES, message));
         }
         translation
     }
@@ -246,6 +255,16 @@ mod tests {
         let source = settings(&[(TOMBSTONES, "false")]);
         assert_eq!(missing(&source, &Settings::new()), source);
         assert!(missing(&source, &settings(&[(TOMBSTONES, "true")])).is_empty());
+    }
+
+    #[test]
+    fn another_format_names_the_setting_that_it_does_not_inherit() {
+        let source = settings(&[(TOMBSTONES, "false")]);
+        let row = ("kafka.format", "row");
+        assert_eq!(ignored_settings(&source, &settings(&[row])).len(), 1);
+        assert!(
+            ignored_settings(&source, &settings(&[row, (DELETE_HANDLING, "rewrite")])).is_empty()
+        );
     }
 
     #[test]

@@ -29,6 +29,10 @@ impl SinkContext for NarrowedContext {
         Ok(all.iter().filter_map(|table| selector.narrowed(&table.key())).collect())
     }
 
+    fn is_source_running(&self, topic: &str) -> bool {
+        self.inner.is_source_running(topic)
+    }
+
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>> {
         self.inner.source_barrier(topic).await
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::internal::ReadReason;
 use highwater_connector::LogRecord;
 use highwater_destination::Round;
 use highwater_destination::internal::{Removal, ReplacingRead, review};
@@ -60,7 +61,7 @@ impl Publisher {
 
         let topic = self.open(&layout).await?;
         match kind {
-            TableEvent::SnapshotBegin => self.begin_snapshot(&topic, round).await,
+            TableEvent::SnapshotBegin => self.begin_snapshot(&topic, record, round).await,
             TableEvent::SnapshotEnd => self.end_snapshot(&topic, record, round).await,
             TableEvent::Truncate if has_key && !self.topics.settings.is_log() => {
                 self.truncate(&topic, round).await
@@ -105,9 +106,20 @@ impl Publisher {
         }))
     }
 
-    async fn begin_snapshot(&mut self, topic: &OpenTopic, round: &mut Round) -> Result<()> {
+    async fn begin_snapshot(
+        &mut self,
+        topic: &OpenTopic,
+        mark: &LogRecord,
+        round: &mut Round,
+    ) -> Result<()> {
         let sweep = self.prepare_sweep(topic, SweepScope::Truncate, round).await?;
+        let is_log = self.topics.settings.is_log();
         self.topics.edit(&topic.layout.topic, |state| {
+            if is_log {
+                state.begin_read_of_log(ReadReason::of_mark(&mark.headers), mark.timestamp);
+            } else {
+                state.log = None;
+            }
             state.apply(CopyEvent::SnapshotBegan);
             if sweep.is_none() && topic.remote.is_compacted {
                 state.apply(CopyEvent::Damaged(Defect::NotAdopted));

@@ -33,7 +33,7 @@ use super::{TrailItem, status};
 use crate::cluster::MAX_MESSAGE_BYTES;
 use crate::encode::{ChangedRows, TopicEncoder, TopicLayout};
 use crate::error::{CODES, Result, bad_record, for_task};
-use crate::state::{CheckpointNotes, StateKey};
+use crate::state::{CheckpointNotes, LogHistory, StateKey};
 
 /// The maximum size of a single-record batch, excluding the record's key, value and headers.
 const BATCH_OVERHEAD: usize = 61 + 26;
@@ -319,6 +319,13 @@ impl Publisher {
         }
         self.uncommitted.insert(Arc::clone(&layout.topic));
         self.rows += 1;
+
+        if self.events.is_none()
+            && self.topics.settings.is_log()
+            && self.topics.states().get(&*layout.topic).is_some_and(|state| state.log.is_none())
+        {
+            self.topics.edit(&layout.topic, |state| state.log = Some(LogHistory::default()));
+        }
 
         // These formats name an omitted value, but compaction then removes the real one.
         let names_omissions = layout.content.is_envelope || layout.content.is_simple;

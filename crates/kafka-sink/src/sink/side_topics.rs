@@ -112,6 +112,11 @@ impl Publisher {
         }
 
         self.side.next_heartbeat = Instant::now() + interval;
+        // Consumers alert on missing heartbeats, which end with Debezium's connection to the database.
+        if !self.context.is_source_running(&self.trail.topic) {
+            return Ok(());
+        }
+
         let server = self.topics.settings.template.server_name(&self.trail.topic);
         self.stage_side_record(&topic, side::heartbeat(&server, now_us())).await?;
         self.transaction.send_staged().await?;

@@ -15,6 +15,7 @@ use super::stops::TableStop;
 use super::topics::TopicSet;
 use crate::cluster::compaction_warning;
 use crate::settings::keys::ADOPTED_TOPICS;
+use crate::settings::route::target_of;
 use crate::state::TopicState;
 
 const RECREATE: &str = "delete the topic, which the sink then creates and fills again";
@@ -36,6 +37,7 @@ pub(super) fn facts(
 
     for (topic, state) in topics.states() {
         let table = state.content.table.as_str();
+        let target = target_of(topic);
         if state.content.is_dropped || departed.contains(table) {
             if state.needs_catch_up {
                 status.warn(NEEDS_REVIEW, &format!("{topic}:stopped"), format!(
@@ -49,9 +51,22 @@ pub(super) fn facts(
         // Events are not a copy, so they have no defects.
         if topics.settings.is_events {
             if topics.open.get(topic.as_str()).is_some_and(|it| it.remote.is_compacted) {
-                status.warn(NEEDS_REVIEW, &format!("{topic}:compacted"), compaction_warning(topic));
+                status.warn(
+                    NEEDS_REVIEW,
+                    &format!("{target}:compacted"),
+                    compaction_warning(target),
+                );
             }
             continue;
+        }
+
+        if let Some(at) = state.log.and_then(|log| log.read_again_at)
+            && let Some(key) = topics.settings.lossy_setting()
+        {
+            status.warn(NEEDS_REVIEW, &format!("{table}@{at}"), format!(
+                "table {table} was read again, but with {key}, topic {target} gets no record for a row \
+                 that has vanished; its consumers may keep such rows"
+            ));
         }
 
         if state.needs_catch_up {
@@ -61,7 +76,7 @@ pub(super) fn facts(
             stopped.push(table);
             status.warn(TABLE_STOPPED, table, text);
         } else {
-            add_defect(&mut status, topic, state);
+            add_defect(&mut status, target, state);
         }
         status.add_kept_rows(table, &state.copy);
         if let Some(other) = &state.other_state_topic {
@@ -72,7 +87,7 @@ pub(super) fn facts(
         }
         if state.has_old_keys {
             status.warn(COPY_INCOMPLETE, table, format!(
-                "the key schema of topic {topic} has changed, so new records do not replace older ones; {RECREATE}"
+                "the key schema of topic {target} has changed, so new records do not replace older ones; {RECREATE}"
             ));
         }
         if topics.open.get(topic.as_str()).is_some_and(|it| it.partitions < it.remote.partitions) {

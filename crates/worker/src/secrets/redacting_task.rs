@@ -237,6 +237,10 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
         self.inner.topic_id(topic).await
     }
 
+    fn is_source_running(&self, topic: &str) -> bool {
+        self.inner.is_source_running(topic)
+    }
+
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
         self.inner.source_barrier(topic).await
     }

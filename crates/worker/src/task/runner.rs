@@ -1,5 +1,6 @@
 //! Runs one task in its desired state: restarts it with backoff, drains it, and reports its status.
 
+mod setting_warnings;
 mod skip_count;
 
 use std::sync::Arc;
@@ -7,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_cdc::internal::HandledEvent;
-use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{ConnectorError, ErrorKind, Fact, Retry, SourceOffset};
 use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
@@ -28,7 +28,7 @@ use super::source::startup;
 use crate::config::Delivery;
 use crate::distributed::Work;
 use crate::plan::{SourcePipeline, TaskPlan};
-use crate::plugins::{Properties, isolated};
+use crate::plugins::isolated;
 use crate::status::{Restarts, State, Status};
 use crate::storage::log_error;
 use crate::telemetry::{TaskMetrics, counters};
@@ -495,30 +495,10 @@ async fn resolve_and_run(
     skips.during(running).await.map_err(|error| redactor.error(error))
 }
 
-/// Returns the settings of a sink's source, if the sink may have to report some of them as ignored.
-fn settings_of_source(plan: &TaskPlan, shared: &Shared) -> Option<Properties> {
-    let TaskPlan::Sink(sink) = plan else { return None };
-    if !sink.encodes_records() {
-        return None;
-    }
-    let herder = shared.baselines.get()?.upgrade()?;
-    herder.source_settings(sink.given.get("topics")?.trim())
-}
-
 async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {
     let Shared { cluster, offsets, active_topics, .. } = shared.as_ref();
     let Signals { opened, stopped, is_paused, shown } = signals;
-    let source_settings = settings_of_source(&plan, &shared).unwrap_or_default();
-    shown.0.send_modify(|status| {
-        status.transforms = plan.transforms();
-        if let TaskPlan::Sink(sink) = &plan {
-            status.setting_warnings = sink
-                .warnings_beside(&source_settings)
-                .iter()
-                .map(|it| CodedWarning::of_finding(it, it.what.clone()))
-                .collect();
-        }
-    });
+    shown.0.send_modify(|status| status.transforms = plan.transforms());
     // Sending on `opened` fails if the task is already being stopped, which is harmless.
     match plan {
         TaskPlan::Source(pipeline) => {
@@ -539,6 +519,9 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             task.run().await
         }
         TaskPlan::Sink(pipeline) => {
+            let status = shown.0.clone();
+            setting_warnings::publish(&pipeline, &shared, &status);
+
             let used = active_topics.of_task(&pipeline.name, pipeline.task);
             shared.remove_dead_members(&pipeline.sink.consumer.group).await;
             let restored = Box::pin(group_expiry::restore(&shared, &pipeline)).await;
@@ -556,7 +539,11 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             task.context.planned.get_or_init(|| (Arc::clone(&pipeline), shared.worker.clone()));
             Box::pin(task.context.recall_dead_letters(offsets)).await?;
             let _ = opened.send((task.activity(), Vec::new()));
-            task.with_used_topics(used).with_shared(Arc::clone(&shared)).run().await
+            let task = task.with_used_topics(used).with_shared(Arc::clone(&shared));
+            tokio::select! {
+                ended = task.run() => ended,
+                never = setting_warnings::follow(&pipeline, &shared, &status) => match never {},
+            }
         }
     }
 }

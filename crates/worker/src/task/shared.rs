@@ -64,6 +64,9 @@ pub(crate) trait SourceRequests {
     /// Returns the stored settings of the source that writes `topic`.
     fn source_settings(&self, topic: &str) -> Option<BTreeMap<String, String>>;
 
+    /// Returns false if a source writes `topic`, and is not known to run on any server.
+    fn is_source_running(&self, topic: &str) -> bool;
+
     async fn source_reads(&self, topic: &str) -> Result<Option<SourceReads>, ConnectorError>;
 
     async fn request_reads(

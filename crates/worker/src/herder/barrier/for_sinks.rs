@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use super::{BarrierState, NOT_RUNNING, UNSUPPORTED};
 use crate::herder::{Herder, Refusal, ResourceKind};
+use crate::status::State;
 use crate::storage::log_error;
 use crate::task::SourceRequests;
 
@@ -140,6 +141,12 @@ impl SourceRequests for Herder {
 
     fn source_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
         self.source_writing(topic).map(|source| source.given.clone())
+    }
+
+    fn is_source_running(&self, topic: &str) -> bool {
+        let Some(source) = self.source_writing(topic) else { return true };
+        let status = self.status(&source.name);
+        status.is_ok_and(|status| status.is_known() && status.state() == State::Running)
     }
 
     fn trail_owner(&self, topic: &str) -> Option<String> {

@@ -231,6 +231,11 @@ impl SinkContext for WorkerSinkContext {
         Ok(described.map_err(|error| log_error(&error))?.map(|topic| topic.id.to_string()))
     }
 
+    fn is_source_running(&self, topic: &str) -> bool {
+        let herder = self.herder.get().and_then(Weak::upgrade);
+        herder.is_some_and(|herder| herder.is_source_running(topic))
+    }
+
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
         self.running_herder().await.source_barrier(&self.connector, topic).await
     }

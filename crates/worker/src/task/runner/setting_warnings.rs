@@ -1,0 +1,50 @@
+//! Keeps the warnings about a sink's settings in its task's status.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use highwater_cdc::source::internal::CodedWarning;
+use tokio::sync::watch;
+
+use crate::plan::SinkPipeline;
+use crate::plugins::Properties;
+use crate::status::Status;
+use crate::task::shared::Shared;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns the settings of a sink's source, if the sink may have to report some of them as ignored.
+fn settings_of_source(sink: &SinkPipeline, shared: &Shared) -> Option<Properties> {
+    if !sink.encodes_records() {
+        return None;
+    }
+    let herder = shared.baselines.get()?.upgrade()?;
+    herder.source_settings(sink.given.get("topics")?.trim())
+}
+
+pub(super) fn publish(sink: &SinkPipeline, shared: &Shared, status: &watch::Sender<Status>) {
+    let findings = sink.warnings_beside(&settings_of_source(sink, shared).unwrap_or_default());
+    let warnings = findings.iter().map(|it| CodedWarning::of_finding(it, it.what.clone()));
+    status.send_modify(|status| status.setting_warnings = warnings.collect());
+}
+
+/// Publishes the warnings again after each edit of the source, which does not restart the sink.
+pub(super) async fn follow(
+    sink: &SinkPipeline,
+    shared: &Shared,
+    status: &watch::Sender<Status>,
+) -> Infallible {
+    if !sink.encodes_records() {
+        return std::future::pending().await;
+    }
+
+    let mut known = None;
+    loop {
+        let present = settings_of_source(sink, shared);
+        if present != known {
+            publish(sink, shared, status);
+            known = present;
+        }
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+    }
+}
