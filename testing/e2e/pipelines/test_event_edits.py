@@ -71,3 +71,24 @@ class EventEdits(ShopTest):
         wait_until("the last delete arrives", lambda: [it.method for it in self.receiver.requests].count("DELETE") == 2)
         marks = [(it.path, it.headers.get("highwater-key-change")) for it in self.receiver.requests[-3:]]
         self.assertEqual(marks, [("/1", "true"), ("/2", "true"), ("/2", None)])
+
+    def test_a_later_webhook_begins_with_the_current_rows_and_no_past_event(self) -> None:
+        self.serve()
+        first = {"first": {"url": f"{self.receiver.origin}/first", "mode": "events"}}
+        self.write(first)
+        self.apply()
+        self.sql("INSERT INTO orders VALUES (2, 'new'); UPDATE orders SET note = 'paid'")
+        self.sql("DELETE FROM orders WHERE id = 1")
+        wait_until("the delete arrives", lambda: '"op":"d"' in self.sent())
+
+        def received() -> list[tuple[str, object]]:
+            events = [it.records[0] for it in list(self.receiver.requests) if it.path == "/later"]
+            return [(it["operation"], it["row"]) for it in events if it["operation"] != "test"]
+
+        later = {"url": f"{self.receiver.origin}/later", "mode": "events", "format": "simple", "tables": ["orders"]}
+        self.write(first | {"later": later | {"settings": {"begin": "snapshot"}}})
+        self.apply()
+        wait_until("a row arrives", received, 90)
+        self.sql("DELETE FROM orders")
+        wait_until("the next change arrives", lambda: ("delete", None) in received())
+        self.assertEqual(received(), [("read", {"id": 2, "note": "paid"}), ("delete", None)])

@@ -8,14 +8,16 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::filter::NameFilter;
+use highwater_cdc::rules::events::BEGIN;
 use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_cdc::rules::shape::{DestinationShape, TableShape, TrailShaper};
 use highwater_cdc::rules::{Aliases, Lineage, Rules};
 use highwater_connector::{
-    ConnectorError, LogRecord, TableDescription, TableKey, TopicPartition, name_parts, patterns,
-    schema_topic,
+    Config, ConnectorError, LogRecord, TableDescription, TableKey, TopicPartition, name_parts,
+    patterns, schema_topic,
 };
 use highwater_kafka::ReadRecord;
+use jiff::Timestamp;
 
 use super::schema_topic::table_descriptions;
 use crate::plan::SinkPipeline;
@@ -38,6 +40,9 @@ pub(crate) struct RowNeeds {
     whole_rows: bool,
     /// The sink's lists of tables.
     tables: NameFilter,
+    /// For a sink of events that begins with the current rows, the time of its start in milliseconds. An
+    /// earlier change is no event for it, and has outdated the snapshots before that change.
+    events_from: Option<i64>,
 }
 
 impl RowNeeds {
@@ -49,6 +54,8 @@ impl RowNeeds {
             tables: NameFilter::new(&include, &exclude, false).unwrap_or_default(),
             shape: DestinationShape::read(config).unwrap_or_default(),
             rules: Rules::default(),
+            events_from: begins_with_current_rows(config)
+                .then(|| Timestamp::now().as_millisecond()),
             whole_rows: ReplacingWebhook::of(|key| config.text(key)).is_some()
                 || config.text("kafka.format") == "row"
                 || config.text("kafka.mode") == "copy",
@@ -59,8 +66,10 @@ impl RowNeeds {
             needs.rules = Rules::from_json(&given.rules).unwrap_or_default();
         }
 
-        let has_any =
-            needs.whole_rows || needs.shape.spec().has_filters() || needs.rules.filters_values();
+        let has_any = needs.whole_rows
+            || needs.events_from.is_some()
+            || needs.shape.spec().has_filters()
+            || needs.rules.filters_values();
         has_any.then_some(needs)
     }
 
@@ -131,10 +140,12 @@ impl<'a> RecordSearch<'a> {
         let key = TableKey { table: table.to_owned(), version };
         let Some(description) = self.lineage.description(&key) else { return };
         let needs = self.needs;
-        let is_unsuitable = self.fails_filter(record, &event, &description)
-            || needs.whole_rows && lacks_new_values(&event, &description)
-            || needs.rules.filters_values()
-                && needs.rules.undecided(&event, self.aliases_of(&key)).is_some();
+        let is_unsuitable =
+            needs.events_from.is_some_and(|start| is_change_before(start, record, &event))
+                || self.fails_filter(record, &event, &description)
+                || needs.whole_rows && lacks_new_values(&event, &description)
+                || needs.rules.filters_values()
+                    && needs.rules.undecided(&event, self.aliases_of(&key)).is_some();
         // The source must not read a table again for a sink that ignores it.
         if is_unsuitable && needs.may_receive(table, self.aliases_of(&key)) {
             self.found.insert(key.table, *offset);
@@ -162,6 +173,24 @@ impl<'a> RecordSearch<'a> {
         let lineage = &self.lineage;
         self.aliases.entry(key.clone()).or_insert_with(|| lineage.aliases(key).unwrap_or_default())
     }
+}
+
+fn begins_with_current_rows(config: &Config) -> bool {
+    config.text("http.mode") == "events" && config.flag("http.events.snapshot")
+        || config.text("kafka.mode") == "events" && config.text(BEGIN) == "snapshot"
+}
+
+/// Returns true for a change of rows that was committed before `time`, in milliseconds.
+fn is_change_before(time: i64, record: &LogRecord, event: &ChangeEvent<'_>) -> bool {
+    let is_change = matches!(
+        event.operation,
+        Operation::Insert | Operation::Update | Operation::Delete | Operation::Truncate
+    );
+
+    // The record's own time covers a database whose clock is ahead.
+    is_change
+        && (record.timestamp < time
+            || event.commit_time_us().is_some_and(|micros| micros / 1000 < time))
 }
 
 fn lacks_new_values(event: &ChangeEvent<'_>, description: &TableDescription) -> bool {
