@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::hidden::HiddenColumn;
-use super::literals::{is_one_of, matches_with, quoted_values};
+use super::literals::{self, is_one_of, matches_with, quoted_values};
 use super::{comments, token_length};
 use crate::schema::text::mentions;
 use crate::types::Engine;
@@ -31,12 +31,22 @@ pub(super) fn shows_value(engine: Engine, sql: &str, table: &str, column: &Hidde
 }
 
 /// Splits SQL into tokens. A comment's apostrophe would open a text, so line comments are skipped.
+/// Each block comment follows the code as a statement of its own, because it can hold disabled code.
+/// MySQL runs the text of `/*! ... */`, so that stays in place.
 fn code_tokens(engine: Engine, sql: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
+    let mut commented = Vec::new();
     let mut rest = sql.trim_start();
     while !rest.is_empty() {
         if rest.starts_with("--") || engine == Engine::MySql && rest.starts_with('#') {
             rest = rest.split_once('\n').map_or("", |(_, next)| next);
+        } else if let Some(opened) = rest.strip_prefix("/*")
+            && !opened.starts_with('!')
+        {
+            let (comment, after) = opened.split_once("*/").unwrap_or((opened, ""));
+            commented.push(";");
+            commented.extend(literals::tokens(engine, comment));
+            rest = after;
         } else {
             let (token, after) = rest.split_at(token_length(engine, rest));
             tokens.push(token);
@@ -44,6 +54,8 @@ fn code_tokens(engine: Engine, sql: &str) -> Vec<&str> {
         }
         rest = rest.trim_start();
     }
+
+    tokens.extend(commented);
     tokens
 }
 
@@ -99,6 +111,11 @@ fn last_names<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
     names
 }
 
+/// Returns true if the values of a row follow `tokens`, which begin at an `INSERT`'s `VALUES` or `SELECT`.
+fn precedes_row(tokens: &[&str]) -> bool {
+    matches!(tokens, ["select" | "values", "("] | ["select"] | [.., ")", ",", "("])
+}
+
 /// One definition, which is searched for the values of one column.
 struct Routine<'a> {
     engine: Engine,
@@ -109,6 +126,7 @@ struct Routine<'a> {
 }
 
 impl<'a> Routine<'a> {
+    /// Returns true if a hidden constant, or a variable with one, is matched with the column or inserted.
     fn has_static_value(&self) -> bool {
         let variables = self.hiding_variables();
         let is_hidden =
@@ -117,6 +135,7 @@ impl<'a> Routine<'a> {
             || (0..self.tokens.len()).any(|at| self.inserts_value(at, &variables))
     }
 
+    /// Returns true if an expression has a hidden constant, or one of the `variables` that hold one.
     fn is_hiding(&self, expression: &[&str], variables: &BTreeSet<&str>) -> bool {
         expression.iter().any(|token| variables.contains(token))
             || quoted_values(expression).iter().any(|token| self.column.hides(self.engine, token))
@@ -142,10 +161,13 @@ impl<'a> Routine<'a> {
     /// Returns the variables and the expression of the assignment whose operator is at `at`, if any.
     fn assignment_at(&self, at: usize) -> (Vec<&'a str>, &[&'a str]) {
         match self.tokens.split_at(at) {
+            // The `=` of `<=` or `>=` assigns nothing.
             ([.., "<" | ">"], _) => (Vec::new(), &[]),
+            // `name := value`, `name type DEFAULT value` or `FOR name IN SELECT value`.
             (before, ["=" | "default", after @ ..] | ["in", "select" | "array", after @ ..]) => {
                 (last_names(before), first_expression(after))
             }
+            // `SELECT values INTO names`.
             (before, ["into", after @ ..]) => {
                 let start = before.iter().rposition(|it| is_boundary(it)).map_or(0, |it| it + 1);
                 let names = after.iter().copied().take_while(|it| !is_boundary(it));
@@ -181,7 +203,7 @@ impl<'a> Routine<'a> {
 
         position.is_some_and(|position| {
             (1..=rows.len()).any(|row| {
-                matches!(rows[..row], ["select" | "values", "("] | ["select"] | [.., ")", ",", "("])
+                precedes_row(&rows[..row])
                     && self.is_hiding(list_item(&rows[row..], position), variables)
             })
         })
@@ -201,9 +223,11 @@ impl<'a> Routine<'a> {
             && quoted_values(&self.tokens).into_iter().any(|token| self.is_dynamic_value(token))
     }
 
+    /// Returns true if a constant is a hidden value, or is SQL that has one.
     fn is_dynamic_value(&self, constant: &str) -> bool {
         let text = constant.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
         let text = text.unwrap_or(constant).replace("''", "'").replace("\\'", "'");
+        // A piece of a concatenated statement usually begins or ends with a space.
         let is_sql = mentions(&text, self.table)
             || mentions(&text, &self.column.name)
             || text.trim() != text;
@@ -239,6 +263,11 @@ mod tests {
             ("select 1 from notes where tenant = coalesce(p, 'acme')", true),
             ("insert into public.notes (id, tenant) values (1, 'own'), (2, 'acme')", true),
             ("insert into notes select 1, 'acme'", true),
+            ("/* it's */ insert into notes values (1, 'acme')", true),
+            ("/* it's */ declare t text := 'acme'; delete from notes where tenant = t", true),
+            ("insert into notes values (1 /* id, first */, 'acme')", true),
+            ("/* insert into notes values (1, 'acme') */ select 1", true),
+            ("/* it's */ insert into notes values (1, 'own')", false),
             ("execute 'select 1 from notes where tenant = ''acme'''", true),
             ("execute format('select 1 from %i where tenant = %l', name, 'acme')", true),
             ("declare t text := 'own'; begin delete from notes where tenant = t; end", false),
