@@ -141,7 +141,8 @@ mod tests {
         status.warn_about_defect("topic a", "s.a", &state);
         status.add_defect("topic b", "s.b", &state);
 
-        let (named, general) = (&status.warnings[0].text, &status.warnings[1].text);
+        let named = &status.warnings[0].text;
+        let general = &status.warnings[1].text;
         assert!(named.contains("ALTER a, then request a snapshot"), "{named}");
         assert!(named.ends_with("highwater snapshot shop s.a"), "{named}");
         assert!(general.contains(LOG_WHOLE_ROWS), "{general}");

@@ -56,7 +56,7 @@ fn effective<'a>(sink: &'a Settings, key: &str) -> &'a str {
         ("", KEY_FORMAT | VALUE_FORMAT) => AVRO,
         ("", REGISTERS) => "true",
         ("", _) if key.ends_with(".schemas.enable") => "false",
-        ("", _) => INHERITED.iter().find(|it| it.0 == key).map_or("", |it| it.1),
+        ("", _) => inherited_default(key).unwrap_or_default(),
         (value, _) => value,
     }
 }
@@ -82,7 +82,7 @@ impl Translation {
         }
 
         // Without a format, a registry would turn the other half of each record into Avro too.
-        if translation.settings.contains_key(REGISTRY_URL) && text(sink, REGISTRY_URL).is_empty() {
+        if translation.adds_registry(sink) {
             for key in [KEY_FORMAT, VALUE_FORMAT] {
                 translation.settings.entry(key.to_owned()).or_insert_with(|| JSON.to_owned());
             }
@@ -109,8 +109,7 @@ impl Translation {
 
     /// Returns the equivalents that `sink` does not obey. Its own value overrides its source's.
     pub fn missing_in(&self, sink: &Settings) -> Settings {
-        let adds_registry =
-            self.settings.contains_key(REGISTRY_URL) && text(sink, REGISTRY_URL).is_empty();
+        let adds_registry = self.adds_registry(sink);
 
         let mut missing = self.settings.clone();
         missing.retain(|key, value| {
@@ -118,6 +117,7 @@ impl Translation {
             if is_set && is_inherited(key) {
                 return false;
             }
+            // The added registry makes Avro the default, so each format must then be stated.
             let changes_default =
                 adds_registry && !is_set && matches!(key.as_str(), KEY_FORMAT | VALUE_FORMAT);
             changes_default || !effective(sink, key).eq_ignore_ascii_case(value)
@@ -125,6 +125,12 @@ impl Translation {
         missing
     }
 
+    /// Returns true if a converter names a registry, and the destination has none yet.
+    fn adds_registry(&self, sink: &Settings) -> bool {
+        self.settings.contains_key(REGISTRY_URL) && text(sink, REGISTRY_URL).is_empty()
+    }
+
+    /// Translates the converter of a `role`, which is `key` or `value`, with its options.
     fn add_converter(&mut self, sink: &Settings, role: &str) {
         let key = format!("{role}.converter");
         let format_key = format!("kafka.{role}.format");
@@ -157,6 +163,7 @@ impl Translation {
         }
     }
 
+    /// Translates the setting `name`, whose part after the converter's prefix is `option`.
     fn add_option(&mut self, name: &str, option: &str, value: &str, format: &str) {
         let message = match AVRO_OPTIONS.iter().find(|it| it.0 == option) {
             Some((_, key)) if format == AVRO => {
@@ -208,7 +215,11 @@ pub fn ignored_settings(source: &Settings, sink: &Settings) -> Vec<String> {
 
 /// Returns true if a destination gets `key` from its source, unless it has its own value.
 fn is_inherited(key: &str) -> bool {
-    INHERITED.iter().any(|it| it.0 == key)
+    inherited_default(key).is_some()
+}
+
+fn inherited_default(key: &str) -> Option<&'static str> {
+    INHERITED.into_iter().find(|(name, _)| *name == key).map(|(_, default)| default)
 }
 
 /// Returns true if a converter's option needs no setting in the destination.

@@ -97,8 +97,9 @@ impl Encoder {
             message.json = json.into();
         }
 
-        // A copy must also keep the order of two rows that have one primary key in turn. The first of them
-        // ends with a delete or a key change, and a key change has no order key.
+        // In a copy, a row can take the primary key of an earlier row with another message key. The delete or
+        // key change that frees the primary key therefore gets no order key, and so stays in order with
+        // all messages. A key change arrives here without one.
         let may_free_key = change.operation == Operation::Delete || message.order_key.is_none();
         message.order_key = match &table.order {
             // A tombstone has no row, so it cannot follow its delete under a message key.
@@ -164,6 +165,7 @@ impl EventTable {
         let shape = schemas.shape_of(record, change)?;
         let renamed = shape.as_ref().and_then(|shape| shape.qualified_target_name());
         let name = renamed.as_deref().or(change.qualified_table());
+        // A record without a description keeps these values. It can only be an event without rows.
         let mut table = Self {
             aliases: aliases.cloned(),
             shape: shape.clone(),

@@ -31,6 +31,7 @@ fn as_update(envelope: &[u8], transition: Option<FilterTransition>) -> Option<By
 
     // The rows may have such a member too, but only times follow the envelope's own.
     let letter = memchr::memmem::rfind(envelope, MEMBER)? + MEMBER.len();
+    // The field closes the letter's string, and reuses its closing quote: `"op":"u","filter":"left"`.
     let field = transition.map(|it| format!(r#"","{}":"{}"#, FilterTransition::FIELD, it.name()));
     let field = field.unwrap_or_default();
     let parts =
@@ -48,6 +49,7 @@ impl TopicEncoder {
         records: &mut Vec<OutgoingRecord>,
     ) -> EncodeResult<()> {
         let transition = FilterTransition::of(&record.headers);
+        // Only Debezium's envelope has modes. The other format here is `row`.
         let is_envelope = self.format.modes.is_some();
         match change.op {
             Op::Truncate if !is_envelope => records.push(self.record(layout, None, None)),
@@ -65,6 +67,7 @@ impl TopicEncoder {
             return Ok(());
         };
 
+        // The records were encoded as an insert or a delete, so they now become the update that they are.
         // A record with a schema must have no other fields than Debezium's.
         let field = (!layout.content.has_value_schema).then_some(transition);
         for record in &mut *records {

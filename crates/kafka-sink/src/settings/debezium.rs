@@ -34,6 +34,7 @@ impl RecordOptions {
         check_format(config, marks_deletes)?;
 
         let mut skipped = read_skipped(config)?;
+        // This precedes `drop`, so that `lossy_setting` names the setting that the user wrote.
         let is_skipping = skipped != Skipped::default();
         skipped.delete |= handling == "drop";
         let key_columns =

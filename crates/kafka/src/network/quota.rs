@@ -40,6 +40,7 @@ impl Quota {
     /// Returns the age at which an operation has now passed its [`Self::deadline`].
     pub(crate) fn extend(&self, limit: Duration) -> Duration {
         let until = *self.0.lock();
+        // Until `limit` has passed since the throttling, only the longest extension can have expired.
         if until.is_some_and(|until| until.elapsed() < limit) {
             limit + MAX_EXTENSION
         } else {

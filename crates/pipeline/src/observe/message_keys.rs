@@ -38,6 +38,12 @@ fn parents_of<'c>(catalog: &'c SourceCatalog, table: &str) -> &'c [String] {
     catalog.parents.get(table).map(Vec::as_slice).unwrap_or_default()
 }
 
+/// Returns true if `written` names `table` or one of its partitioned parents.
+fn names_table(written: &str, catalog: &SourceCatalog, table: &str) -> bool {
+    is_name_of(written, table)
+        || parents_of(catalog, table).iter().any(|parent| is_name_of(written, parent))
+}
+
 /// Returns those of the catalog's `tables` that the destination with `config` receives.
 pub(super) fn selected_by(
     config: &Settings,
@@ -76,6 +82,7 @@ impl Checks<'_> {
         Ok(())
     }
 
+    /// Checks one destination's keys, and returns the tables whose old rows a new key needs but lacks.
     fn message_key_need<'c>(
         &self,
         source: &Settings,
@@ -91,11 +98,8 @@ impl Checks<'_> {
         let received = selected_by(config, catalog, catalog.described());
 
         for (written, columns) in &keys.0 {
-            let is_known = received.iter().any(|DescribedTable { description, .. }| {
-                let mut names =
-                    parents_of(catalog, &description.table).iter().chain([&description.table]);
-                names.any(|name| is_name_of(written, name))
-            });
+            let is_known =
+                received.iter().any(|it| names_table(written, catalog, &it.description.table));
             if !is_known && earlier.0.get(written) != Some(columns) {
                 let cause = format!("{KEY} names {written}, but {} gets no such table", spec.key);
                 return Err(self.wanted.spec.mistake(
@@ -115,6 +119,7 @@ impl Checks<'_> {
 
             let is_new = earlier.0.get(written) != Some(columns);
             match key_columns(columns, description, catalog, config) {
+                // A delete always has its primary key, but other columns only in a whole old row.
                 Ok(found) if is_new && found.iter().any(|column| !column.key) => {
                     if is_polled(source) {
                         self.report_polled(destination, line, name)?;
@@ -178,10 +183,12 @@ fn key_columns<'t>(
     for column in &columns {
         let mut of_source = catalog.tables.get(&table.table).into_iter().flatten();
         let mut of_shape = shape.iter().flat_map(|shape| shape.columns());
-        if of_source.any(|it| it.described.name == column.name && it.is_excluded)
-            || of_shape.any(|it| it.source == column.name && it.target.is_none())
-            || !column.key && lists.selection().excludes_column(&table_names, &column.name)
-        {
+        let is_hidden_by_source =
+            of_source.any(|it| it.described.name == column.name && it.is_excluded);
+        let is_hidden_by_shape = of_shape.any(|it| it.source == column.name && it.target.is_none());
+        let is_hidden_by_list =
+            !column.key && lists.selection().excludes_column(&table_names, &column.name);
+        if is_hidden_by_source || is_hidden_by_shape || is_hidden_by_list {
             return Err(MessageKeyError::excluded(table, column));
         }
     }

@@ -86,10 +86,12 @@ pub(super) fn complete(
 /// Replaces the earlier equivalents with the present ones. The `written` settings stay.
 fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Change) {
     let Change { before, after } = change;
+    // The equivalents that the stored destination lacks. Adding one changes its records, which needs consent.
     let mut ignored = Settings::new();
     if let Some((source_before, before)) = source.before.as_ref().zip(before.as_ref()) {
         let earlier = Translation::of(source_before, before);
         let present = Translation::of(&source.after, after);
+        // Remove an equivalent whose original has changed or is gone.
         after.retain(|key, value| {
             let was_translated = earlier.settings.get(key) == Some(&*value);
             let is_still_wanted = present.settings.get(key) == Some(&*value);

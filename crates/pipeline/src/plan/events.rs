@@ -63,12 +63,14 @@ pub(crate) fn complete(spec: &PipelineSpec, Change { before, after }: &mut Chang
 
     // Only somebody who applies a file can consent to another form of the receiver's events.
     let can_ask = !spec.is_edit && !spec.is_unattended && !spec.keeps_event_forms;
+    // A webhook that has not rewritten any update so far loses nothing, and needs no consent.
+    let may_switch = can_ask || !rewrites_updates(before);
     if after.contains_key(VERSION) {
         // An export spells out the default, which must not restart the webhook.
         if rewrites_updates(before) && rewrites_updates(after) && !before.contains_key(VERSION) {
             after.retain(|key, value| key != VERSION || value != REWRITES_UPDATES);
         }
-    } else if rewrites_updates(after) && (can_ask || !rewrites_updates(before)) {
+    } else if rewrites_updates(after) && may_switch {
         after.insert(VERSION.to_owned(), KEEPS_UPDATES.to_owned());
     }
 }
@@ -115,6 +117,7 @@ pub(crate) fn sole_form_changes(plan: &PipelinePlan) -> Option<Vec<String>> {
     }
 
     let held = plan.steps.iter().filter(|step| step.effect.needs_consent());
+    // A single step about anything else makes the result `None`.
     held.map(|step| (step.names == [VERSION]).then(|| step.part.clone())).collect()
 }
 

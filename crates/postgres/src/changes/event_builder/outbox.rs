@@ -53,12 +53,10 @@ impl EventBuilder {
             // From this position the server does not send the message again.
             self.reached(lsn)?;
             let at = self.delivery.at;
+            let (_, unfinished_transaction) = at;
+            let boundary = unfinished_transaction.is_none();
             let position = self.delivery.tracker.position(at);
-            out.push(SourceItem::Record(SourceRecord {
-                position,
-                boundary: at.1.is_none(),
-                ..record
-            }));
+            out.push(SourceItem::Record(SourceRecord { position, boundary, ..record }));
             self.yielded = Some(at);
         } else if let Some(open) = &mut self.open {
             open.has_records = true;
@@ -67,7 +65,7 @@ impl EventBuilder {
         Ok(())
     }
 
-    /// Returns the record of a message in the open transaction, unless an earlier run delivered it.
+    /// Returns the record of a message in the open transaction, unless it was delivered before a restart.
     ///
     /// The record precedes the change that is held back, because only the transaction's last record may
     /// move the position past the commit. A restart can therefore repeat it, with the same identity.
@@ -76,10 +74,12 @@ impl EventBuilder {
         message: &TrailMessage<'_>,
         lsn: Lsn,
     ) -> Result<Option<SourceRecord>, ConnectorError> {
+        // A resumed transaction skips the changes that were delivered, and the messages among them.
         let Some(open) = self.open.as_ref().filter(|open| open.index >= open.skip) else {
             return Ok(None);
         };
 
+        // The position covers the changes before the one that is held back, which is not in the trail yet.
         let (floor, stored) = self.delivery.at;
         let held = self.pending.as_ref().and_then(|last| last.hw.as_ref());
         let before_held = held.map_or(stored, |hw| partial(open.commit_lsn, hw.index));
@@ -99,8 +99,8 @@ impl EventBuilder {
         self.delivery.output.outbox_message(message, origin, open.messages, source, &position)
     }
 
-    /// Returns the record of a message outside a transaction, unless an earlier run delivered it. It is
-    /// no event, but its destination must be able to report it.
+    /// Returns the record of a message outside a transaction, unless it was delivered before a restart.
+    /// It is no event, but its destination must be able to report it.
     fn immediate_record(
         &mut self,
         message: &TrailMessage<'_>,

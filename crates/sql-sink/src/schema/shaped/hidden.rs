@@ -60,6 +60,7 @@ impl HiddenColumn {
     fn allows(&self, condition: &RowCondition, value: &str, wanted: bool) -> bool {
         match condition {
             RowCondition::And(terms) | RowCondition::Or(terms) => {
+                // Every term must comply for a true AND or a false OR. Otherwise one is enough.
                 let needs_all = matches!(condition, RowCondition::And(_)) == wanted;
                 // A term about another column says nothing about this value.
                 let mut own = terms.iter().filter(|term| self.is_read_by(term));
@@ -71,6 +72,7 @@ impl HiddenColumn {
             }
             RowCondition::Not(term) => self.allows(term, value, !wanted),
             RowCondition::Is(term, Some(result)) => self.allows(term, value, *result == wanted),
+            // `IS UNKNOWN` holds only for NULL, which no constant is.
             RowCondition::Is(_, None) => !wanted,
             RowCondition::Test(RowValue::Column(_), check) => has_result(check, value, wanted),
             RowCondition::Test(..) | RowCondition::Constant(_) => false,

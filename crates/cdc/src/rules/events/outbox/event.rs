@@ -118,10 +118,8 @@ impl Outbox {
         let row = change.envelope.after.and_then(Image::parse).ok_or("has no row")?;
         let columns = names(&row);
 
-        // Such a column holds a placeholder, which the receiver would take for the value.
-        let fields =
-            [&self.payload, &self.aggregate_id, &self.aggregate_type, &self.event_type, &self.id];
-        let mut found = fields.into_iter().filter_map(|field| field.find(&columns));
+        // A column that the source could not read has a placeholder, which the receiver would take for a value.
+        let mut found = self.fields().into_iter().filter_map(|field| field.find(&columns));
         if let Some(column) = found.find(|column| change.lacks(column)) {
             return Err(format!("lacks the value of {column}, which the source could not read"));
         }

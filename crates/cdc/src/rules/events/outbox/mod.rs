@@ -191,9 +191,7 @@ impl Outbox {
     /// # Errors
     /// The first column that it lacks.
     pub fn check_columns(&self, columns: &[&str], needs_topic: bool) -> Result<(), OutboxMistake> {
-        let fields =
-            [&self.payload, &self.aggregate_id, &self.aggregate_type, &self.event_type, &self.id];
-        let missing = fields.into_iter().find(|field| {
+        let missing = self.fields().into_iter().find(|field| {
             let is_needed = field.is_required || needs_topic && self.topic.uses(field.member);
             is_needed && field.find(columns).is_none()
         });
@@ -204,6 +202,10 @@ impl Outbox {
             format!("the outbox has no column {name}"),
             format!("name the column with {member}: COLUMN in outbox, and do not exclude it"),
         ))
+    }
+
+    const fn fields(&self) -> [&EventField; 5] {
+        [&self.payload, &self.aggregate_id, &self.aggregate_type, &self.event_type, &self.id]
     }
 
     /// Returns an event's topic. The error continues a sentence about the event, and quotes no value.

@@ -204,18 +204,23 @@ impl SimpleTable {
                     *old = old.filter(|json| *json != "null" && !is_placeholder(json));
                     *new = None;
                 }
+                // One row lacks the value. That is the old one only if the new one has a real value.
                 (1, Some(old), Some(new)) => {
-                    let is_of_old_row =
-                        old.is_some() && new.is_some_and(|json| !is_placeholder(json));
-                    let lacking = if is_of_old_row { old } else { new };
-                    *lacking = None;
+                    let has_new_value = new.is_some_and(|json| !is_placeholder(json));
+                    if old.is_some() && has_new_value {
+                        *old = None;
+                    } else {
+                        *new = None;
+                    }
                 }
+                // Both rows lack the value, or the change has only one row.
                 (_, old, new) => old.into_iter().chain(new).for_each(|cell| *cell = None),
             }
         }
     }
 }
 
+/// Returns true for a default placeholder: as text, or as the Base64 or hexadecimal form of a binary value.
 fn is_placeholder(json: &str) -> bool {
     let text = json.trim_matches('"');
     PLACEHOLDERS.into_iter().any(|placeholder| {
