@@ -62,7 +62,7 @@ class Outbox(BusTest):
         def statuses() -> list[str]:
             return [str(self.server.rest("GET", f"/connectors/shop-{name}/status")) for name in ("billing", "bus")]
 
-        wait_until(f"both report {text}", lambda: all(text in it for it in statuses()), 60, 0.2, lambda: str(statuses()))
+        wait_until(f"both have {text}", lambda: all(text in it for it in statuses()), 60, 0.2, lambda: str(statuses()))
 
     def test_the_recipe_delivers_only_payloads_in_order(self) -> None:
         text = self.recipe()
