@@ -108,5 +108,5 @@ class SimpleFormat(ShopTest):
             ({"message_key": {"lines": ["order_id"]}, "exclude_columns": ["lines.order_id"]}, "which is excluded"),
         ]:
             with self.subTest(cause):
-                self.assertRegex(self.deliver(code=2, **keys), rf"(?s)line \d+: .*{cause}")
+                self.assertRegex(self.deliver(code=3, **keys), rf"(?s)line \d+: .*{cause}")
         self.assertIn("REPLICA IDENTITY FULL", self.deliver(message_key={"articles": ["title"]}))
