@@ -78,6 +78,35 @@ pub(super) fn tokens(engine: Engine, mut sql: &str) -> impl Iterator<Item = &str
     })
 }
 
+/// Splits SQL into tokens. A comment's apostrophe would open a text, so line comments are skipped.
+/// Each block comment follows the code as a statement of its own, because it can hold disabled code.
+/// MySQL runs the text of `/*! ... */`, so that stays in place.
+pub(super) fn code_tokens(engine: Engine, sql: &str) -> Vec<&str> {
+    let mut code = Vec::new();
+    let mut commented = Vec::new();
+    let mut rest = sql.trim_start();
+    while !rest.is_empty() {
+        if rest.starts_with("--") || engine == Engine::MySql && rest.starts_with('#') {
+            rest = rest.split_once('\n').map_or("", |(_, next)| next);
+        } else if let Some(opened) = rest.strip_prefix("/*")
+            && !opened.starts_with('!')
+        {
+            let (comment, after) = opened.split_once("*/").unwrap_or((opened, ""));
+            commented.push(";");
+            commented.extend(tokens(engine, comment));
+            rest = after;
+        } else {
+            let (token, after) = rest.split_at(token_length(engine, rest));
+            code.push(token);
+            rest = after;
+        }
+        rest = rest.trim_start();
+    }
+
+    code.extend(commented);
+    code
+}
+
 fn is_constant(token: &str) -> bool {
     token.starts_with(|first: char| first == '\'' || first.is_ascii_digit())
 }
@@ -181,12 +210,13 @@ fn is_followed_by(engine: Engine, sql: &str, is_hidden: &dyn Fn(&str) -> bool) -
     let mut is_matched = false;
     let mut is_in_list = false;
     let mut previous = ["", ""];
-    for token in tokens(engine, sql) {
+    let code = code_tokens(engine, sql);
+    for &token in &code {
         if is_matched && previous[1] != ":" && is_hidden(token) {
             return true;
         }
         if !is_matched && token.eq_ignore_ascii_case("when") {
-            let branches: Vec<_> = tokens(engine, sql).take_while(|it| *it != "end").collect();
+            let branches: Vec<_> = code.iter().copied().take_while(|it| *it != "end").collect();
             return branches.windows(2).any(|it| is_one_of(&["when"], it[0]) && is_hidden(it[1]));
         }
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use super::comments;
 use super::hidden::HiddenColumn;
-use super::literals::{self, is_one_of, matches_with, quoted_values};
-use super::{comments, token_length};
+use super::literals::{code_tokens, is_one_of, matches_with, quoted_values};
 use crate::schema::text::mentions;
 use crate::types::Engine;
 
@@ -28,35 +28,6 @@ pub(super) fn shows_value(engine: Engine, sql: &str, table: &str, column: &Hidde
 
     let routine = Routine { engine, sql, tokens: code_tokens(engine, sql), table, column };
     mentions(sql, table) && routine.has_static_value() || routine.has_dynamic_value()
-}
-
-/// Splits SQL into tokens. A comment's apostrophe would open a text, so line comments are skipped.
-/// Each block comment follows the code as a statement of its own, because it can hold disabled code.
-/// MySQL runs the text of `/*! ... */`, so that stays in place.
-fn code_tokens(engine: Engine, sql: &str) -> Vec<&str> {
-    let mut tokens = Vec::new();
-    let mut commented = Vec::new();
-    let mut rest = sql.trim_start();
-    while !rest.is_empty() {
-        if rest.starts_with("--") || engine == Engine::MySql && rest.starts_with('#') {
-            rest = rest.split_once('\n').map_or("", |(_, next)| next);
-        } else if let Some(opened) = rest.strip_prefix("/*")
-            && !opened.starts_with('!')
-        {
-            let (comment, after) = opened.split_once("*/").unwrap_or((opened, ""));
-            commented.push(";");
-            commented.extend(literals::tokens(engine, comment));
-            rest = after;
-        } else {
-            let (token, after) = rest.split_at(token_length(engine, rest));
-            tokens.push(token);
-            rest = after;
-        }
-        rest = rest.trim_start();
-    }
-
-    tokens.extend(commented);
-    tokens
 }
 
 fn unquoted(token: &str) -> &str {
@@ -268,6 +239,8 @@ mod tests {
             ("insert into notes values (1 /* id, first */, 'acme')", true),
             ("/* insert into notes values (1, 'acme') */ select 1", true),
             ("/* it's */ insert into notes values (1, 'own')", false),
+            ("delete from notes where tenant = /* theirs */ 'acme'", true),
+            ("delete from notes where tenant -- theirs\n = 'acme'", true),
             ("execute 'select 1 from notes where tenant = ''acme'''", true),
             ("execute format('select 1 from %i where tenant = %l', name, 'acme')", true),
             ("declare t text := 'own'; begin delete from notes where tenant = t; end", false),
