@@ -163,6 +163,16 @@ class Promotion(BankTest):
         self.promote_tenant("mysql")
         self.assertNotIn("PRIVATE", self.new.run("SHOW CREATE TABLE notes"))
 
+    def test_a_filtered_mysql_copy_gets_no_comments(self) -> None:
+        notes = """CREATE TABLE notes (id int PRIMARY KEY, tenant int DEFAULT 7 COMMENT 'PRIVATE''s is 9',
+            KEY by_tenant (tenant) COMMENT 'for PRIVATE') COMMENT 'also of PRIVATE'; INSERT INTO notes VALUES (1, 7)"""
+        self.start("mysql", notes, where={"notes": "tenant = 7"})
+        self.shell(f"{PROMOTE} --yes")
+
+        definition = self.new.run("SHOW CREATE TABLE notes")
+        self.assertIn("by_tenant", definition)
+        self.assertNotIn("PRIVATE", definition)
+
     def test_a_stored_copy_gains_partitions_and_the_checks_of_masked_columns(self) -> None:
         visits = """CREATE TABLE visits (id serial PRIMARY KEY, email text CONSTRAINT mail CHECK (email LIKE '%@%'))
                 PARTITION BY RANGE (id);
