@@ -1,8 +1,9 @@
 """Compares the error codes in the code with the pages in docs/reference/errors, both ways.
 
 A code is found where it is written: SCREAMING_CASE texts in any crate, the codes of commands (also of
-one word), the numbered ones of the Oracle source, and the lower-case codes of data streams. What looks like a code and is none stands in
-NOT_CODES. The pages must be up to date with errors.toml (error_pages.py).
+one word), the numbered ones of the Oracle source, and the lower-case codes of data streams.
+NOT_CODES lists the texts that only look like codes.
+The pages must be up to date with errors.toml (error_pages.py).
 """
 
 # suite: part=docs
