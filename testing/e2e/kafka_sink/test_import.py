@@ -63,6 +63,7 @@ class Import(BusTest):
     def test_the_topics_continue_without_a_gap_or_a_snapshot(self):
         self.start_bus()
         connect = self.start_connect()
+        self.bus.run("highwater topic create bus.public.orders")
         self.produce("public.orders", 2, "delivered")
         self.sql("INSERT INTO orders VALUES (3, 'waiting')")
         command = ["connector", "import", "--from", f"http://127.0.0.1:{connect.server_port}", "shop"]
