@@ -171,11 +171,13 @@ class DebeziumSettings(BusTest):
         destinations = {
             "bus": self.destination(NOT_COMPACTED | route),
             "one": self.destination(NOT_COMPACTED, topics="one.all"),
+            "plain": self.destination(NOT_COMPACTED | {"kafka.route.key.field": ""}, topics="plain.all"),
         }
         self.write(destinations)
         self.apply()
         self.gets("bus.customers", 1)
         self.assertEqual(len({record["key"] for record in self.gets("one.all", 3)}), 3)
+        self.assertEqual({record["key"] for record in self.gets("plain.all", 3)}, {'{"id":1}'})
 
         keys = [json.loads(record["key"]) for record in self.gets("bus.money", 2)]
         self.assertEqual({key["__dbz__physicalTableIdentifier"] for key in keys}, {"bus.orders", "bus.salaries"})
@@ -195,6 +197,9 @@ class DebeziumSettings(BusTest):
         }
         self.deliver(settings, exclude_tables=["salaries"])
         self.assertEqual(self.gets("__debezium-heartbeat.bus", 2)[0]["key"], '{"serverName":"bus"}')
+        # A table's first rows would contain the earlier changes.
+        self.gets("bus.customers", 1)
+        self.gets("bus.orders", 1)
 
         self.sql("BEGIN; UPDATE customers SET card = 'new'; UPDATE orders SET id = 2; DELETE FROM salaries; COMMIT")
         begin, end = values(self.gets("bus.transaction", 2))
@@ -205,6 +210,12 @@ class DebeziumSettings(BusTest):
         created = values(self.gets("bus.orders", 4))[-1]
         self.assertEqual(created["transaction"], {"id": begin["id"], "total_order": 3, "data_collection_order": 2})
         self.assertEqual(values(self.gets("bus.customers", 2))[-1]["after"]["name"], "unchanged")
+
+    def test_an_interval_can_be_a_string(self):
+        self.start_bus()
+        self.sql("CREATE TABLE waits (id int PRIMARY KEY, wait interval); INSERT INTO waits VALUES (1, '2 days')")
+        self.deliver({"interval.handling.mode": "string"}, tables=["waits"])
+        self.assertEqual(values(self.gets("bus.waits", 1))[0]["after"]["wait"], "P0Y0M2DT0H0M0S")
 
     def test_the_advice_for_names_and_for_a_lagging_consumer(self):
         self.start_bus()

@@ -7,17 +7,12 @@ use highwater_control::kind::{Settings, setting};
 use super::source::Product;
 use super::{DEFAULT_SLOT, SLOT, TAKEOVER, UNTRANSLATED};
 use crate::file::PipelineSpec;
+use crate::plan::wanted::CLASS;
 use crate::source::plan::TRAIL;
 
 /// The keys of a connector for which a file has the source's URL.
-const URL_KEYS: [&str; 6] = [
-    "connector.class",
-    "database.hostname",
-    "database.port",
-    "database.user",
-    "database.dbname",
-    "database.names",
-];
+const URL_KEYS: [&str; 5] =
+    ["database.hostname", "database.port", "database.user", "database.dbname", "database.names"];
 
 /// Returns the configuration of a connector that stores the offset under the pipeline's name, and
 /// never runs. `spec` was read from `text`, and `config` is Debezium's.
@@ -30,7 +25,7 @@ pub fn offset_holder(
     config: &Settings,
     takes_offset: bool,
 ) -> Result<Settings, CommandError> {
-    let product = Product::of_class(setting(config, "connector.class"))?;
+    let product = Product::of_class(setting(config, CLASS))?;
     if let Some(at) = text.lines().position(|line| line.trim_start().starts_with(UNTRANSLATED)) {
         let suggestion = "follow the comment or accept the difference, then delete the comment";
         return Err(spec.mistake(at + 1, "a setting of Debezium is not translated", suggestion));
@@ -44,6 +39,11 @@ pub fn offset_holder(
 
     let mut holder = config.clone();
     holder.retain(|key, _| URL_KEYS.contains(&key.as_str()));
+    holder.insert("name".to_owned(), spec.name().to_owned());
+    // Debezium's full name would cause a warning that the connector lacks Debezium's formats.
+    let class = setting(config, CLASS).trim();
+    holder.insert(CLASS.to_owned(), class.rsplit('.').next().unwrap_or(class).to_owned());
+
     let settings = spec.source.settings.iter();
     holder.extend(settings.map(|(key, text)| (key.clone(), text.value.clone())));
     if let Some(password) = &spec.source.password {

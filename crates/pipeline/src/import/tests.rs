@@ -52,6 +52,7 @@ fn each_setting_goes_to_the_part_that_obeys_it() {
 
     let holder = holder(&imported.text, &config).unwrap();
     assert_eq!(holder["database.password"], "${env:DATABASE_PASSWORD}");
+    assert_eq!([&holder["name"], &holder["connector.class"]], ["shop", "PostgresConnector"]);
 }
 
 #[test]

@@ -136,7 +136,10 @@ async fn import(
 
     check_new(api, name).await?;
     check_resumable(&settings, offset, arguments.no_offset)?;
-    check_config(api, name, &config, arguments.no_offset).await?;
+    // A file's plan has the same checks, and names the line of each mistake.
+    if file.is_none() {
+        check_config(api, name, &config, arguments.no_offset).await?;
+    }
     notes.extend(offset_notes(&settings, offset, arguments.no_offset));
     notes.extend(match file {
         Some(file) => file.plan(api).await?,
