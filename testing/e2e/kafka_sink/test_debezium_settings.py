@@ -52,6 +52,18 @@ class DebeziumSettings(BusTest):
         self.assertIn("move it to the settings of the Kafka destination", self.apply(code=3))
         self.assertEqual(self.traces(), [])
 
+    def test_the_plan_names_the_equivalent_of_a_misplaced_setting(self):
+        self.start_bus()
+        unwrap = {"transforms": "u", "transforms.u.type": "io.debezium.transforms.ExtractNewRecordState"}
+        for in_source, in_destination, equivalent in (
+            (unwrap, {}, "format: row"),
+            ({}, unwrap, "format: row"),
+            ({"value.converter": "JsonConverter"}, {}, "move it to the settings of the Kafka destination"),
+            ({}, {"topic.creation.default.partitions": 3}, "kafka.topic.partitions"),
+        ):
+            self.write({"bus": self.destination(in_destination)}, settings=in_source)
+            self.assertIn(equivalent, self.apply(code=3))
+
     def test_tombstones_skipped_operations_and_key_columns(self):
         self.start_bus()
         settings = NOT_COMPACTED | NO_TOMBSTONES | {"skipped.operations": "u"}
@@ -211,11 +223,16 @@ class DebeziumSettings(BusTest):
         self.assertEqual(created["transaction"], {"id": begin["id"], "total_order": 3, "data_collection_order": 2})
         self.assertEqual(values(self.gets("bus.customers", 2))[-1]["after"]["name"], "unchanged")
 
-    def test_an_interval_can_be_a_string(self):
+    def test_the_modes_of_values_are_the_destinations_or_its_sources(self):
         self.start_bus()
-        self.sql("CREATE TABLE waits (id int PRIMARY KEY, wait interval); INSERT INTO waits VALUES (1, '2 days')")
-        self.deliver({"interval.handling.mode": "string"}, tables=["waits"])
-        self.assertEqual(values(self.gets("bus.waits", 1))[0]["after"]["wait"], "P0Y0M2DT0H0M0S")
+        self.sql("CREATE TABLE waits (id int PRIMARY KEY, wait interval, fee numeric(4, 2))")
+        self.sql("INSERT INTO waits VALUES (1, '2 days', 9.9)")
+        destination = self.destination({"interval.handling.mode": "string"}, tables=["waits"])
+        self.write({"bus": destination}, settings={"decimal.handling.mode": "string"})
+        self.apply()
+
+        row = values(self.gets("bus.waits", 1))[0]["after"]
+        self.assertEqual(row, {"id": 1, "wait": "P0Y0M2DT0H0M0S", "fee": "9.90"})
 
     def test_the_advice_for_names_and_for_a_lagging_consumer(self):
         self.start_bus()

@@ -23,13 +23,18 @@ pub const DEFAULT_PLACEHOLDER: &str = "__debezium_unavailable_value";
 pub const HEARTBEAT_INTERVAL: &str = "heartbeat.interval.ms";
 
 const DELETE_HANDLING: &str = "delete.tombstone.handling.mode";
+const NEW_PARTITIONS: &str = "topic.creation.default.partitions";
+const PARTITIONS: &str = "kafka.topic.partitions";
 const REGISTRY_URL: &str = "kafka.schema.registry.url";
 const REGISTERS: &str = "kafka.schema.registry.auto.register";
 const JSON: &str = "json";
 const AVRO: &str = "avro";
 
 /// The source's settings that its destinations inherit, with their defaults.
-const INHERITED: [(&str, &str); 6] = [
+const INHERITED: [(&str, &str); 9] = [
+    ("decimal.handling.mode", "precise"),
+    ("time.precision.mode", "adaptive"),
+    ("binary.handling.mode", "bytes"),
     (TOMBSTONES, "true"),
     (PLACEHOLDER, DEFAULT_PLACEHOLDER),
     (HEARTBEAT_INTERVAL, "0"),
@@ -81,6 +86,8 @@ impl Translation {
             translation.problems.push(Problem::new("header.converter", message));
         }
 
+        translation.add_worker_keys(source, sink);
+
         // Without a format, a registry would turn the other half of each record into Avro too.
         if translation.adds_registry(sink) {
             for key in [KEY_FORMAT, VALUE_FORMAT] {
@@ -131,6 +138,29 @@ impl Translation {
     }
 
     /// Translates the converter of a `role`, which is `key` or `value`, with its options.
+    /// Names the keys of Kafka Connect that the worker accepts, but applies only to its own log.
+    fn add_worker_keys(&mut self, source: &Settings, sink: &Settings) {
+        let has_dead_letters = !text(sink, "errors.deadletterqueue.topic.name").is_empty();
+        for key in sink.keys() {
+            let equivalent = if key.starts_with("topic.creation.") {
+                "kafka.topic.partitions, kafka.topic.replication.factor or kafka.topic.config.NAME"
+            } else if key.starts_with("producer.override.") && !has_dead_letters {
+                "kafka.compression.type, or the login's settings with the prefix kafka."
+            } else {
+                continue;
+            };
+            let message = format!("has no effect on the destination's topics; use {equivalent}");
+            self.problems.push(Problem::new(key, message));
+        }
+
+        if !matches!(text(source, NEW_PARTITIONS), "" | "1") && text(sink, PARTITIONS).is_empty() {
+            let message = format!(
+                "of the source has no effect on the destination's topics; give it {PARTITIONS}"
+            );
+            self.problems.push(Problem::new(NEW_PARTITIONS, message));
+        }
+    }
+
     fn add_converter(&mut self, sink: &Settings, role: &str) {
         let key = format!("{role}.converter");
         let format_key = format!("kafka.{role}.format");
@@ -276,6 +306,16 @@ mod tests {
         assert!(
             ignored_settings(&source, &settings(&[row, (DELETE_HANDLING, "rewrite")])).is_empty()
         );
+    }
+
+    #[test]
+    fn keys_of_the_workers_own_log_name_their_equivalents() {
+        let keys = settings(&[(NEW_PARTITIONS, "3")]);
+        for (source, sink) in [(&keys, &Settings::new()), (&Settings::new(), &keys)] {
+            let warnings = ignored_settings(source, sink);
+            assert!(warnings.len() == 1 && warnings[0].contains(PARTITIONS), "{warnings:?}");
+        }
+        assert!(ignored_settings(&keys, &settings(&[(PARTITIONS, "3")])).is_empty());
     }
 
     #[test]

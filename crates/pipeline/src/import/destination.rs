@@ -13,6 +13,7 @@ use serde_json::json;
 use super::Translator;
 use super::source::{Product, SourceAddress};
 use crate::file::{DestinationSpec, PartSpec, Text};
+use crate::plan::debezium::equivalent_of_transform;
 
 const REGISTRY_URL: &str = "kafka.schema.registry.url";
 const REGISTRY_LOGIN: &str = "kafka.schema.registry.user.info";
@@ -46,21 +47,8 @@ const RENAMED_KEYS: [(&str, &str); 3] = [
     ("topic.creation.default.replication.factor", "kafka.topic.replication.factor"),
 ];
 
-fn transform_advice(class: &str) -> &'static str {
-    match class.rsplit('.').next() {
-        Some("ExtractNewRecordState") => {
-            "format: row sends plain rows, but with the source's text for decimals and times"
-        }
-        Some("EventRouter") => "use the destination's outbox",
-        Some("RegexRouter") => {
-            "set kafka.route.regex and kafka.route.replacement, and keep the keys with kafka.route.key.field: ''"
-        }
-        Some("ByLogicalTableRouter") => {
-            "set kafka.route.regex and kafka.route.replacement; kafka.route.key.field is key.field.name"
-        }
-        _ => "a pipeline runs no transforms; use when, where, mask, rename or exclude_columns",
-    }
-}
+const NO_TRANSFORMS: &str =
+    "a pipeline runs no transforms; use when, where, mask, rename or exclude_columns";
 
 impl Translator<'_> {
     pub(super) fn destination(
@@ -166,7 +154,8 @@ impl Translator<'_> {
         let names = options.get("transforms").map_or("", String::as_str);
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let class = options.get(&format!("transforms.{name}.type")).map_or("", String::as_str);
-            self.list_untranslated(&format!("transforms.{name}"), transform_advice(class.trim()));
+            let advice = equivalent_of_transform(class.trim()).unwrap_or(NO_TRANSFORMS);
+            self.list_untranslated(&format!("transforms.{name}"), advice);
         }
     }
 }

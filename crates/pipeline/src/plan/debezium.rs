@@ -16,15 +16,28 @@ use crate::file::PipelineSpec;
 /// The scheme of a Kafka destination's URL.
 pub(super) const KAFKA_SCHEME: &str = "kafka:";
 
+const TRANSFORMS: &str = "transforms";
+
 /// The settings that a source with a trail rejects and a destination has, each with its harmless values.
-const DESTINATION_ONLY: [(&str, &[&str]); 3] = [
+const DESTINATION_ONLY: [(&str, &[&str]); 11] = [
+    ("key.converter", &[""]),
+    ("value.converter", &[""]),
+    ("decimal.handling.mode", &["", "string"]),
+    ("time.precision.mode", &["", "isostring"]),
+    ("binary.handling.mode", &["", "hex"]),
+    ("interval.handling.mode", &[""]),
+    ("schema.name.adjustment.mode", &["", "none"]),
+    ("field.name.adjustment.mode", &["", "none"]),
     (TOMBSTONES, &["", "false"]),
     ("message.key.columns", &[""]),
     ("provide.transaction.metadata", &["", "false"]),
 ];
 
 /// The settings that change what a destination's consumers get.
-const RECORD_KEYS: [&str; 10] = [
+const RECORD_KEYS: [&str; 13] = [
+    "decimal.handling.mode",
+    "time.precision.mode",
+    "binary.handling.mode",
     KEY_FORMAT,
     VALUE_FORMAT,
     "kafka.key.schemas.enable",
@@ -40,6 +53,49 @@ const RECORD_KEYS: [&str; 10] = [
 /// Returns true if a change sets `key` to a value that it did not have.
 fn is_new(change: &Change, key: &str) -> bool {
     change.before.as_ref().is_none_or(|before| before.get(key) != change.after.get(key))
+}
+
+/// Returns the advice for a transform whose effect a Kafka destination has.
+pub(crate) fn equivalent_of_transform(class: &str) -> Option<&'static str> {
+    Some(match class.rsplit('.').next()? {
+        "ExtractNewRecordState" => {
+            "give the destination format: row and delete.tombstone.handling.mode; its decimals and times \
+             are the source's text"
+        }
+        "EventRouter" => "use the destination's outbox",
+        "RegexRouter" => {
+            "give the destination kafka.route.regex and kafka.route.replacement, and keep the keys with \
+             kafka.route.key.field: ''"
+        }
+        "ByLogicalTableRouter" => {
+            "give the destination kafka.route.regex and kafka.route.replacement; key.field.name is \
+             kafka.route.key.field"
+        }
+        _ => return None,
+    })
+}
+
+/// Rejects a new transform that has an equivalent, which the server's own rejection would not name.
+fn check_transforms(
+    spec: &PipelineSpec,
+    part: &WantedPart,
+    change: &Change,
+) -> Result<(), CommandError> {
+    if !is_new(change, TRANSFORMS) {
+        return Ok(());
+    }
+
+    for name in setting(&change.after, TRANSFORMS).split(',').map(str::trim) {
+        let class = setting(&change.after, &format!("{TRANSFORMS}.{name}.type"));
+        if let Some(advice) = equivalent_of_transform(class) {
+            return Err(spec.mistake(
+                part.lines.get(TRANSFORMS).copied().unwrap_or(part.line),
+                format!("transform {name} cannot run in a pipeline with a Kafka destination"),
+                format!("remove it, and {advice}"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a setting of the source that works only in a destination.
@@ -58,7 +114,7 @@ pub(super) fn check_source(
             ));
         }
     }
-    Ok(())
+    check_transforms(spec, part, source)
 }
 
 /// Completes the settings of a new or stored destination. Fails for a new setting without an equivalent.
@@ -68,6 +124,7 @@ pub(super) fn complete(
     source: &Change,
     change: &mut Change,
 ) -> Result<(), CommandError> {
+    check_transforms(spec, part, change)?;
     let problems = Translation::of(&source.after, &change.after).problems;
     if let Some(problem) = problems.iter().find(|it| is_new(change, &it.key)) {
         return Err(spec.mistake(

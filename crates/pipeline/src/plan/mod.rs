@@ -24,7 +24,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod cutover;
-mod debezium;
+pub(crate) mod debezium;
 pub(crate) mod defaults;
 pub(crate) mod described;
 pub(crate) mod direct;
