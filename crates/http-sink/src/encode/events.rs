@@ -28,10 +28,16 @@ impl Encoder {
         let settings = &*self.settings;
         let is_first_row =
             settings.events.sends_first_rows && self.stops.first_rows.admits(record, change);
-        let is_selected =
-            settings.rules.show(change, aliases) && settings.when.show(change, aliases);
+        let is_of_outbox =
+            settings.outbox.as_ref().is_some_and(|it| it.has_change(change, aliases));
+        let is_selected = settings.rules.show(change, aliases)
+            && (is_of_outbox || settings.when.show(change, aliases));
         if is_selected {
-            self.missed.note(record, change);
+            let name = match &settings.outbox {
+                Some(outbox) => outbox.gap_name(change, !settings.rules.is_empty()),
+                None => change.qualified_table(),
+            };
+            self.missed.note(record, change, name);
         }
 
         self.missed.note_merged((record, change), |gap| settings.rules.show(gap, aliases));
@@ -50,10 +56,15 @@ pub(crate) struct MissedChanges {
 
 impl MissedChanges {
     /// Warns if a selected record is a gap. A move of the source's offset is reported by the worker instead.
-    pub(super) fn note(&mut self, record: &LogRecord, change: &ChangeEvent<'_>) {
+    pub(super) fn note(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        table: Option<&str>,
+    ) {
         if change.operation == Operation::Gap && is_event(record, change) {
             let code = change.envelope.code.as_deref().unwrap_or("a gap");
-            self.note_gap(record, change.qualified_table().unwrap_or("a table"), code);
+            self.note_gap(record, table.unwrap_or("a table"), code);
         }
     }
 
@@ -125,7 +136,8 @@ mod tests {
         for (operation, count) in [("ddl", 0), ("snapshot_begin", 0), ("r", 0), ("gap", 1)] {
             let mut missed = MissedChanges::default();
             let record = change_record(json!({"op": operation}));
-            missed.note(&record, &decode(&record).unwrap());
+            let change = decode(&record).unwrap();
+            missed.note(&record, &change, change.qualified_table());
             assert_eq!(missed.warnings.len(), count, "{operation}");
         }
     }
@@ -135,7 +147,8 @@ mod tests {
         let mut missed = MissedChanges::default();
         for (offset, subject) in [(19, "s.t@0-19"), (19, "s.t@0-19"), (25, "s.t@0-25")] {
             let record = LogRecord { offset, ..change_record(json!({"op": "gap"})) };
-            missed.note(&record, &decode(&record).unwrap());
+            let change = decode(&record).unwrap();
+            missed.note(&record, &change, change.qualified_table());
 
             let subjects: Vec<_> = missed.warnings.values().flat_map(|it| &it.subjects).collect();
             assert_eq!(subjects, [subject]);

@@ -111,9 +111,14 @@ impl Publisher {
             // The rows that have got a default were not changed by the application.
             TableEvent::Gap(Gap::MissingDefault) => false,
             TableEvent::Gap(_) => {
-                if is_wanted {
+                let settings = &self.topics.settings;
+                let name = match &settings.outbox {
+                    Some(outbox) => outbox.gap_name(event, settings.selection.lists_tables()),
+                    None => Some(event.qualified_table().unwrap_or("a table")),
+                };
+                if is_wanted && name.is_some() {
                     let cause = event.envelope.code.as_deref().unwrap_or("a gap");
-                    events.note_gap(record, event.qualified_table(), cause);
+                    events.note_gap(record, name, cause);
                 }
                 // Only this format can tell the topic's consumers too.
                 is_wanted && self.topics.settings.is_simple

@@ -180,6 +180,21 @@ impl Outbox {
         }
     }
 
+    /// Returns true if a change belongs to the outbox's table, to which `when` does not apply.
+    pub fn has_change(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
+        change.qualified_table().is_some_and(|table| self.has_table(table, aliases))
+    }
+
+    /// Returns the name under which a gap is reported, or `None` if the destination has missed nothing.
+    /// A destination that gets only messages has one name for the gaps of all tables, and so warns once.
+    pub fn gap_name<'c>(&self, gap: &'c ChangeEvent<'_>, lists_tables: bool) -> Option<&'c str> {
+        let Some(table) = gap.qualified_table() else { return Some(SETTING) };
+        if lists_tables || matches!(self.source, EventSource::Table(_)) {
+            return Some(table);
+        }
+        self.may_have_lost_messages(gap).then_some(SETTING)
+    }
+
     /// Returns true for a gap that can stem from a lost replication slot, whose messages have no gap of their own.
     fn may_have_lost_messages(&self, change: &ChangeEvent<'_>) -> bool {
         matches!(self.source, EventSource::Messages(_))

@@ -144,3 +144,29 @@ fn a_message_is_read_like_a_row_or_is_its_own_payload() {
     assert_eq!(outbox.event_of_message(&TrailMessage { prefix: b"other", ..message }), Ok(None));
     assert!(outbox.event_of_message(&TrailMessage { is_transactional: false, ..message }).is_err());
 }
+
+#[test]
+fn only_the_changes_of_its_table_belong_to_an_outbox() {
+    let headers = headers();
+    for (table, is_own) in [("outbox", true), ("orders", false)] {
+        let value = envelope(table, "c", &Value::Null);
+        let change = ChangeEvent::decode(0, None, Some(value.as_bytes()), &headers).unwrap();
+        assert_eq!(table_outbox().has_change(&change, None), is_own, "{table}");
+    }
+}
+
+#[test]
+fn an_outbox_of_messages_names_no_table_that_it_does_not_get() {
+    let outbox = parse(&json!({"messages": "billing"})).unwrap();
+    let headers = headers();
+    for (code, lists_tables, name) in [
+        (CHANGES_REPLACED, false, Some("outbox")),
+        ("SKIPPED", false, None),
+        ("SKIPPED", true, Some("s.orders")),
+    ] {
+        let source = json!({"schema": "s", "table": "orders"});
+        let value = json!({"op": "gap", "code": code, "source": source}).to_string();
+        let gap = ChangeEvent::decode(0, None, Some(value.as_bytes()), &headers).unwrap();
+        assert_eq!(outbox.gap_name(&gap, lists_tables), name, "{code}");
+    }
+}
