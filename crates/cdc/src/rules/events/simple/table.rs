@@ -199,6 +199,10 @@ impl SimpleTable {
 
             match (entries, old, new) {
                 (0, ..) => {}
+                (1, Some(old), Some(new)) if may_hide_placeholder(*old, *new) => {
+                    *old = None;
+                    *new = None;
+                }
                 (1, Some(old), Some(new)) if states.unchanged.contains(&column.name) => {
                     // An old row that has only its key can have NULL in place of a large value.
                     *old = old.filter(|json| *json != "null" && !is_placeholder(json));
@@ -220,6 +224,15 @@ impl SimpleTable {
     }
 }
 
+/// Returns true if either of two values can be the source's own `unavailable.value.placeholder`, which
+/// the trail does not record. Both are then omitted.
+fn may_hide_placeholder(old: Option<&str>, new: Option<&str>) -> bool {
+    let (Some(old), Some(new)) = (old, new) else { return false };
+    // A schema fills a required column that the old row lacks with an empty text.
+    let is_old_filler = old == r#""""# || is_placeholder(old);
+    new.starts_with(['"', '[']) && !is_placeholder(new) && !is_old_filler
+}
+
 /// Returns true for a default placeholder: as text, or as the Base64 or hexadecimal form of a binary value.
 fn is_placeholder(json: &str) -> bool {
     let text = json.trim_matches('"');
@@ -229,4 +242,33 @@ fn is_placeholder(json: &str) -> bool {
             || text == STANDARD.encode(placeholder)
             || text.strip_prefix(r"\\x") == Some(hex.as_str())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::description;
+    use super::*;
+
+    #[test]
+    fn a_custom_placeholder_is_no_value() {
+        let table = SimpleTable::new("s.t", &description(&[("body", "text")]));
+        let states = ColumnStates { unavailable: vec!["body".to_owned()], ..Default::default() };
+        let real = r#""long""#;
+        let custom = r#""n/a""#;
+        let default = r#""__cdc_unavailable_value""#;
+
+        for (old, new, kept_old, kept_new) in [
+            (real, custom, None, None),
+            ("null", custom, None, None),
+            (custom, real, None, None),
+            (real, default, Some(real), None),
+            (default, real, None, Some(real)),
+            ("0", "7", None, Some("7")),
+        ] {
+            let mut rows = ChangeRows { old: Some(vec![Some(old)]), new: Some(vec![Some(new)]) };
+            table.remove_placeholders(&states, &mut rows);
+            assert_eq!(rows.old, Some(vec![kept_old]), "{old} {new}");
+            assert_eq!(rows.new, Some(vec![kept_new]), "{old} {new}");
+        }
+    }
 }
