@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_api::warnings::Acknowledgement;
+use highwater_api::warnings::{Acknowledgement, MISSED_CHANGES};
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::remedy::internal::DISCARDS;
@@ -39,7 +39,10 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let loss = loss.filter(|_| !is_loss_repaired(&all, name, &shortfall));
     let findings =
         pending.map(of_dead_letters).into_iter().chain(of_receiver(&all, name, &shortfall));
-    let findings = findings.chain(of_missed_changes(&all, name, &shortfall)).chain(loss);
+    // A webhook keeps the code that it has in earlier releases.
+    let is_kafka = plan.sink().is_some_and(|sink| sink.config.text("kafka.mode") == "events");
+    let code = if is_kafka { MISSED_CHANGES } else { Shortfall::RECEIVER_DIFFERS };
+    let findings = findings.chain(of_missed_changes(&all, name, code, &shortfall)).chain(loss);
     let findings = findings.chain(plan.sink().into_iter().flat_map(|sink| sink.warnings()));
     findings.chain(partial.ok().flatten()).chain(warnings.into_iter().map(of_rule)).collect()
 }
@@ -91,11 +94,12 @@ fn is_loss_repaired(all: &[Acknowledgement], name: &str, shortfall: &Shortfall) 
 fn of_missed_changes(
     all: &[Acknowledgement],
     name: &str,
+    code: &'static str,
     shortfall: &Shortfall,
 ) -> Option<Finding> {
     let finding = Finding::new(
         Severity::Warning,
-        "WEBHOOK_COPY_DIFFERS",
+        code,
         shortfall.facts.get("missed_changes")?.clone(),
         "a destination of events gets no snapshot in place of missed changes",
         ending_advice("compare the receiver with the source"),
