@@ -14,7 +14,6 @@ use highwater_control::text::safe;
 use serde_json::json;
 
 use super::checks::Checks;
-use super::triggers::is_polled;
 use crate::file::message_key::KEY;
 use crate::listing::listed;
 use crate::model::pipeline::Kind;
@@ -71,7 +70,7 @@ impl Checks<'_> {
         let source = &changes.source.after;
         let Some(catalog) = self.rule_catalog(source).await? else { return Ok(()) };
         for destination in changes.destinations.iter().filter(|it| has_keys_to_check(it)) {
-            let need = self.message_key_need(source, destination, &catalog)?;
+            let need = self.message_key_need(changes, destination, &catalog)?;
             if destination.wanted.kind != Kind::Webhook {
                 unmet.add(source, need);
             } else if !need.tables.is_empty() {
@@ -85,7 +84,7 @@ impl Checks<'_> {
     /// Checks one destination's keys, and returns the tables whose old rows a new key needs but lacks.
     fn message_key_need<'c>(
         &self,
-        source: &Settings,
+        changes: &Changes<'_>,
         destination: &'c DestinationChange<'_>,
         catalog: &'c SourceCatalog,
     ) -> Result<UnmetNeed<'c>> {
@@ -121,7 +120,7 @@ impl Checks<'_> {
             match key_columns(columns, description, catalog, config) {
                 // A delete always has its primary key, but other columns only in a whole old row.
                 Ok(found) if is_new && found.iter().any(|column| !column.key) => {
-                    if is_polled(source) {
+                    if changes.is_polled() {
                         self.report_polled(destination, line, name)?;
                     }
                     tables.extend(catalog.old_values.iter().find(|it| it.table == *name));

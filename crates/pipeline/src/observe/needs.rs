@@ -22,6 +22,7 @@ use crate::model::selection::Lists;
 use crate::model::selection::WEBHOOK_KEYS;
 use crate::model::settings_of;
 use crate::plan::changes::{Change, Changes, DestinationChange};
+use crate::plan::events::polled_filter_warning;
 use crate::plan::shape::settings::stored_shape;
 use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
 use crate::plan::wanted::WEBHOOK_MODE;
@@ -59,6 +60,8 @@ fn has_any_name(names: &BTreeSet<String>, table: &str, parents: &[String]) -> bo
 impl Checks<'_> {
     /// Returns the unmet needs of all destinations, for all tables.
     pub(super) async fn unmet_needs(&self, changes: &Changes<'_>) -> Result<UnmetNeeds> {
+        self.warn_of_polled_filters(changes);
+
         let mut unmet = UnmetNeeds::default();
         Box::pin(self.check_old_rows(changes, &mut unmet)).await?;
         Box::pin(self.check_whole_rows(changes, &mut unmet)).await?;
@@ -66,6 +69,20 @@ impl Checks<'_> {
         Box::pin(self.check_message_keys(changes, &mut unmet)).await?;
         Box::pin(self.check_outboxes(changes)).await?;
         Ok(unmet)
+    }
+
+    /// Warns of each new or changed destination whose `where` needs old values that no setting can provide.
+    fn warn_of_polled_filters(&self, changes: &Changes<'_>) {
+        if !changes.is_polled() {
+            return;
+        }
+
+        for destination in changes.destinations.iter().filter(|it| !it.is_empty()) {
+            let key = &destination.wanted.spec.key;
+            if let Some(warning) = polled_filter_warning(key, &destination.change.after) {
+                self.context.api.operator().warn(&warning);
+            }
+        }
     }
 
     async fn check_old_rows(&self, changes: &Changes<'_>, unmet: &mut UnmetNeeds) -> Result<()> {

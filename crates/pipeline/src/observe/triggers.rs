@@ -27,11 +27,6 @@ fn new_entries(DestinationChange { change, .. }: &DestinationChange<'_>) -> Vec<
     new.map(|(table, _)| table.to_owned()).collect()
 }
 
-/// Returns true for a source that sees only the present version of each row.
-pub(super) fn is_polled(source: &Settings) -> bool {
-    source.keys().any(|key| key.starts_with("snow."))
-}
-
 impl Checks<'_> {
     /// Fails at a name that the source lacks. Adds the old values that `update of` needs to `unmet`.
     pub(super) async fn check_triggers(
@@ -58,7 +53,7 @@ impl Checks<'_> {
         changes: &Changes<'_>,
         DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
     ) -> Result<()> {
-        if !is_polled(&changes.source.after) || !stored_when(&change.after).needs_every_write() {
+        if !changes.is_polled() || !stored_when(&change.after).needs_every_write() {
             return Ok(());
         }
 

@@ -85,6 +85,11 @@ pub(crate) struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
+    /// Returns true if the source sees only the present version of each row.
+    pub(crate) fn is_polled(&self) -> bool {
+        self.form.is_some_and(|form| form.schemes().contains(&"servicenow"))
+    }
+
     /// Reads a part's lists with the tables' present names, so that updating a name changes nothing.
     pub(crate) fn present_lists(&self, config: &Settings, form: Option<&dyn UrlForm>) -> Lists {
         let mut lists = Lists::of(config, form);

@@ -35,6 +35,24 @@ fn rewrites_updates(config: &Settings) -> bool {
         && !has_value(config, VERSION, KEEPS_UPDATES)
 }
 
+/// Describes what a `where` sends for a failing row, if the source has no old values.
+pub(crate) fn polled_filter_warning(key: &str, config: &Settings) -> Option<String> {
+    if !stored_shape(config).has_filters() {
+        return None;
+    }
+
+    let keeps_updates = has_value(config, "kafka.mode", "events")
+        || (is_events(config) && !rewrites_updates(config));
+    let effect = if keeps_updates {
+        "each update or delete of a row that fails its where, with only the row's key"
+    } else {
+        "a delete of the row's key for each update or delete of a row that fails its where"
+    };
+    Some(format!(
+        "the source has no old values, so {key} gets {effect}, even if it never got that row"
+    ))
+}
+
 /// Returns the settings that a new webhook with this configuration needs besides.
 pub(crate) fn of_new_webhook(config: &Settings) -> Settings {
     let mut added = Settings::new();
@@ -177,6 +195,18 @@ mod tests {
         let mut exported = released.clone();
         export(&released, &mut exported);
         assert_eq!(completed(&applied, Some(&released), &exported), released);
+    }
+
+    #[test]
+    fn a_filter_without_old_values_gives_events_no_invented_delete() {
+        let released = polled_filter_warning("hook", &webhook(&[FILTER])).unwrap();
+        assert!(released.contains("gets a delete"), "{released}");
+
+        let current = webhook(&[FILTER, (VERSION, KEEPS_UPDATES)]);
+        let current = polled_filter_warning("hook", &current).unwrap();
+        assert!(current.contains("gets each update or delete"), "{current}");
+
+        assert_eq!(polled_filter_warning("hook", &webhook(&[])), None);
     }
 
     #[test]
