@@ -6,7 +6,7 @@ use crate::file::PipelineSpec;
 use crate::model::Context;
 use crate::model::record::Record;
 use crate::plan::changes::{Changes, DestinationChange};
-use crate::plan::overwrite::is_from_file;
+use crate::plan::copies::overwrite::is_from_file;
 
 /// Makes each target remember that the file's `overwrite: true` is used. The sinks must exist.
 pub(crate) async fn remember(

@@ -19,7 +19,8 @@ use super::checks::{Checks, with_login_remedy};
 use crate::audit::scope;
 use crate::model::{listed, refused, settings_of};
 use crate::plan::changes::{Changes, DestinationChange};
-use crate::plan::{defaults, options, overwrite, table_changes};
+use crate::plan::copies::{options, overwrite};
+use crate::plan::{defaults, table_changes};
 use crate::source::plan::{TABLES, TRAIL};
 
 type Result<T> = std::result::Result<T, CommandError>;

@@ -7,14 +7,13 @@
 //! | `changes` | their difference from the stored settings |
 //! | `names`, `described` | whether the file's tables and columns exist |
 //! | `fixed_settings` | whether an existing part would ignore a changed setting |
-//! | `overlap` | whether two copies would write one table |
 //! | `effects` | what a change reads, reveals and stops |
 //! | `shape` | the same for `where`, `columns`, `mask` and `rename`, and what they would break |
 //! | `events` | the settings of a webhook of events, and the consent to change its events |
 //! | `debezium` | the equivalents of Debezium's settings in a Kafka destination |
 //! | `defaults`, `direct`, `table_changes` | the settings that a source gets for its destinations |
 //! | `unmet_needs` | what an operator must change in the source, so that it logs the rows that destinations need |
-//! | `options`, `overwrite` | which choices apply to a copy |
+//! | `copies` | which choices apply to a copy, and whether two copies would write one table |
 //! | `intent`, `steps` | the steps of a change, and their order |
 //! | `cutover` | the remaining steps of a cut-over |
 //! | `exclusions` | which hidden columns are stored before any check |
@@ -23,6 +22,7 @@
 //! | `picker` | how a ticked or unticked name changes a file's lists |
 
 pub(crate) mod changes;
+pub(crate) mod copies;
 pub(crate) mod cutover;
 pub(crate) mod debezium;
 pub(crate) mod defaults;
@@ -38,9 +38,6 @@ pub(crate) mod identity;
 pub(crate) mod intent;
 pub(crate) mod moved_source;
 pub(crate) mod names;
-pub(crate) mod options;
-pub(crate) mod overlap;
-pub(crate) mod overwrite;
 pub(crate) mod picker;
 pub(crate) mod removal;
 pub(crate) mod shape;

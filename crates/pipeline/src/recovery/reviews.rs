@@ -9,7 +9,7 @@ use super::rules::Rules;
 use crate::model::{Context, listed};
 use crate::observe::checks::CheckResults;
 use crate::plan::changes::{Changes, DestinationChange};
-use crate::plan::overwrite::is_takeover;
+use crate::plan::copies::overwrite::is_takeover;
 use crate::plan::shape::settings::{set_reviewed, stored_shape};
 
 /// The names of one destination.

@@ -16,7 +16,7 @@ use crate::model::pipeline::Kind;
 use crate::model::selection::Lists;
 use crate::observe::checks::Checks;
 use crate::plan::changes::{Change, Changes, DestinationChange};
-use crate::plan::overwrite::{is_part_of_takeover, is_takeover};
+use crate::plan::copies::overwrite::{is_part_of_takeover, is_takeover};
 use crate::plan::shape::settings::{set_reviewed, stored_shape};
 
 type Result<T> = std::result::Result<T, CommandError>;

@@ -2,9 +2,9 @@
 
 use highwater_control::kind::setting;
 
-use super::changes::Changes;
 use crate::file::PipelineSpec;
 use crate::model::pipeline::Pipeline;
+use crate::plan::changes::Changes;
 
 /// The source's setting while `--recover` sets a pipeline up again.
 const RECOVERY_GAP: &str = "recovery.gap.enabled";

@@ -8,14 +8,14 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::{Kinds, Naming, setting};
 use serde_json::json;
 
-use super::changes::Changes;
-use super::names::Catalog;
-use super::shape::settings::{renamed_table, stored_shape};
-use super::wanted::CLASS;
 use crate::file::PipelineSpec;
 use crate::file::shape::may_be_same_table;
 use crate::model::pipeline::Kind;
 use crate::model::selection::{Lists, names_of};
+use crate::plan::changes::Changes;
+use crate::plan::names::Catalog;
+use crate::plan::shape::settings::{renamed_table, stored_shape};
+use crate::plan::wanted::CLASS;
 
 /// Stands for the tables that no list names, where the catalog is unknown.
 const ANY_TABLE: &str = "schema.table";
