@@ -47,8 +47,10 @@ struct Trigger {
     /// The table and its operations, as they were written.
     table: String,
     text: String,
-    /// The patterns for the name alone, and as the end of a longer one.
-    patterns: [String; 2],
+    /// The table's name, quoted as in records.
+    name: String,
+    /// The pattern for longer names that end with `name`, such as `*.orders`.
+    qualified: String,
     operations: Vec<Operation>,
     /// The columns of `update of`. Without any, every update is selected.
     columns: Vec<String>,
@@ -110,10 +112,7 @@ impl When {
     /// If the name or the text is invalid, or the table already has a trigger.
     pub fn add(&mut self, table: &str, text: &str) -> Result<(), String> {
         let trigger = Trigger::parse(table, text)?;
-        let [name, _] = &trigger.patterns;
-        let is_same =
-            |other: &&Trigger| other.has_name(name) || trigger.has_name(&other.patterns[0]);
-        if let Some(other) = self.0.iter().find(is_same) {
+        if let Some(other) = self.0.iter().find(|other| other.overlaps(&trigger)) {
             return Err(format!("{} can be the same table", other.table));
         }
 
@@ -248,7 +247,8 @@ impl Trigger {
         let mut trigger = Self {
             table: table.to_owned(),
             text: text.trim().to_owned(),
-            patterns: [name.clone(), format!("*.{name}")],
+            qualified: format!("*.{name}"),
+            name,
             operations: Vec::new(),
             columns: Vec::new(),
         };
@@ -283,7 +283,12 @@ impl Trigger {
     }
 
     fn has_name(&self, table: &str) -> bool {
-        self.patterns.iter().any(|pattern| fits(pattern, table))
+        fits(&self.name, table) || fits(&self.qualified, table)
+    }
+
+    /// Returns true if both triggers can name one table, as `orders` and `public.orders` do.
+    fn overlaps(&self, other: &Self) -> bool {
+        self.has_name(&other.name) || other.has_name(&self.name)
     }
 
     fn applies_to(&self, table: &str, aliases: Option<&Aliases>) -> bool {
