@@ -106,6 +106,23 @@ class Events(BusTest):
         self.gets("salaries", "rccc")
         wait_until("the stop has ended", lambda: "tables_stopped" not in self.status(), 120, 0.2, self.status)
 
+    def test_the_changes_of_a_waiting_table_are_reported_as_missed(self):
+        self.start_bus()
+        self.deliver({"begin": "snapshot"}, mode="events", new="hold")
+        self.gets("orders", "r")
+
+        self.sql("CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (1)")
+        self.reports("table public.notes waits for a review")
+        self.sql("INSERT INTO notes VALUES (2); INSERT INTO orders VALUES (2, 'new')")
+        self.reports("consumers have missed changes of public.notes")
+        self.gets("orders", "rc")
+        self.assertNotIn("bus.notes", self.bus.run("highwater topic list").stdout)
+
+        self.apply("--yes")
+        self.sql("INSERT INTO notes VALUES (3)")
+        self.gets("notes", "c")
+        self.reports("consumers have missed changes of public.notes")
+
     def test_a_compacted_topic_is_reported(self):
         self.start_bus()
         self.bus.run("highwater topic create bus.orders cleanup.policy=compact").check_returncode()

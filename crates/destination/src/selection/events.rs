@@ -1,24 +1,29 @@
 //! The parts of a selection that only a destination of events has. No I/O.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::rules::events::When;
-use highwater_cdc::rules::shape::{ShapeError, TrailShaper};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::events::{When, is_event};
+use highwater_cdc::rules::shape::{ShapeError, TrailShaper, without_statements};
 use highwater_cdc::rules::{Aliases, Warning};
+use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{LogRecord, TableKey};
 
 use super::selector::TableDecision;
 use super::{Selection, Selector};
 
-/// Applies `when`, and replaces the changes that the rules fail for with gap records.
+/// Applies `when`, and reports the changes that the rules fail for, or that wait for a review, as gaps.
 pub(super) struct EventSelection {
     when: When,
     shaper: TrailShaper,
     aliases: HashMap<TableKey, Option<Aliases>>,
     /// For each table whose latest update `when` could not decide, the warning.
     undecided: BTreeMap<String, String>,
+    /// The ids of the waiting tables that have had a gap for their changes in this run.
+    withheld_changes: BTreeSet<String>,
+    /// The same for the rows of a snapshot, whose gap counts only with `begin: snapshot`.
+    withheld_snapshots: BTreeSet<String>,
 }
 
 impl EventSelection {
@@ -29,6 +34,8 @@ impl EventSelection {
             shaper: TrailShaper::new(selection.shape.clone()),
             aliases: HashMap::new(),
             undecided: BTreeMap::new(),
+            withheld_changes: BTreeSet::new(),
+            withheld_snapshots: BTreeSet::new(),
         })
     }
 
@@ -64,6 +71,30 @@ impl EventSelection {
         self.when.show(event, aliases)
     }
 
+    /// Returns the reason if the record's table waits for a review, and the sink must learn of the loss.
+    ///
+    /// A gap for every row would slow the other tables down, so each table gets only one.
+    pub(super) fn unreported_wait(
+        &mut self,
+        selector: &Selector,
+        decision: &TableDecision,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Option<ShapeError> {
+        let reason = selector.waiting(decision)?;
+        let is_unreported = match event.operation {
+            Operation::SnapshotBegin | Operation::SnapshotEnd | Operation::Gap => true,
+            Operation::Ddl => false,
+            Operation::SnapshotRow => self.withheld_snapshots.insert(decision.id().to_owned()),
+            _ => {
+                is_event(record, event)
+                    && self.shows(selector, decision, event)
+                    && self.withheld_changes.insert(decision.id().to_owned())
+            }
+        };
+        is_unreported.then(|| reason.clone())
+    }
+
     /// Returns the gap record that reports the loss of `record`.
     pub(super) fn gap(
         &self,
@@ -72,6 +103,10 @@ impl EventSelection {
         event: &ChangeEvent<'_>,
         error: &ShapeError,
     ) -> Option<LogRecord> {
+        // This gap has no values, and only its own code shows that it stands for changes.
+        if event.key.is_none() && event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
+            return Some(without_statements(record).unwrap_or_else(|| record.clone()));
+        }
         self.shaper.gap(selector.lineage(), record, event, error)
     }
 

@@ -42,7 +42,7 @@ enum Admission {
     Filtered,
     /// The rules do not suit the table's definition, or an earlier record has failed.
     Stopped,
-    /// The record lacks a value that the rules need.
+    /// The record lacks a value that the rules need, or is an event of a table that waits for a review.
     Failed(Box<ShapeError>),
 }
 
@@ -372,6 +372,10 @@ impl Narrower {
 
         self.refresh_from_selector();
         let mut narrowed = Narrowed::whole(self.selector.lock().admits(&decision));
+        if let Some(reason) = self.unreported_wait(&decision, original, &event) {
+            narrowed.admission = Admission::Failed(Box::new(reason));
+        }
+
         if narrowed.is_written()
             && let Some(field) = JournalField::of(&event)
             && !self.selector.lock().selects_field(&field)
@@ -435,6 +439,16 @@ impl Narrower {
         let operation = if is_direct { Operation::SnapshotRow } else { event.operation };
         narrowed.subject = Some((decision, operation));
         Ok(narrowed)
+    }
+
+    /// No snapshot can give a destination of events the changes of a table that was released later.
+    fn unreported_wait(
+        &mut self,
+        decision: &TableDecision,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Option<ShapeError> {
+        self.events.as_mut()?.unreported_wait(&self.selector.lock(), decision, record, event)
     }
 
     fn note_undecided(&mut self, table: &str, shape: &shape::TableShape, event: &ChangeEvent<'_>) {

@@ -26,6 +26,8 @@ pub(super) struct TableDecision {
     /// The source's description.
     pub(super) table: Arc<TableDescription>,
     pub(super) is_selected: bool,
+    /// The reason why a listed table is not selected until somebody has reviewed it.
+    waiting: Option<ShapeError>,
     /// The columns that this destination must not receive.
     pub(super) hidden: Vec<HiddenColumn>,
     /// `None` if no shaping rule applies to the table.
@@ -220,7 +222,7 @@ impl Selector {
         }
 
         if !is_selected {
-            warnings = Vec::from_iter(waiting.map(|error| error.to_string()));
+            warnings = Vec::from_iter(waiting.as_ref().map(ToString::to_string));
             let is_excluded = |name: &&String| self.selection.tables.exclude.matches(name);
             if self.selection.selects(&own)
                 && let Some(former) = spellings(&names).iter().find(is_excluded)
@@ -236,6 +238,7 @@ impl Selector {
         let decision = Arc::new(TableDecision {
             table,
             is_selected,
+            waiting,
             hidden,
             shape,
             unlisted,
@@ -398,6 +401,15 @@ impl Selector {
     pub(super) fn admits(&self, decision: &TableDecision) -> bool {
         decision.is_selected
             && self.by_id.get(decision.id()).is_none_or(|newest| newest.is_selected)
+    }
+
+    /// Returns the reason if only a pending review keeps the records of a version from the sink.
+    pub(super) fn waiting<'a>(&'a self, decision: &'a TableDecision) -> Option<&'a ShapeError> {
+        if decision.is_selected {
+            self.by_id.get(decision.id())?.waiting.as_ref()
+        } else {
+            decision.waiting.as_ref()
+        }
     }
 
     /// Returns true for the newest version of both its id and its name, unless the table is dropped.
