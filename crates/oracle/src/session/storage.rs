@@ -25,6 +25,8 @@ pub struct ColumnDefaults {
     pub columns: Vec<String>,
     /// The columns that have a default. Oracle cannot remove a default, only replace it by NULL.
     pub defaulted: BTreeSet<String>,
+    /// The columns with a default that are stored after a guard column.
+    pub guarded: BTreeSet<String>,
     /// Whether the table has a guard column. Oracle adds that hidden column with the first nullable
     /// column that it adds with a default.
     pub has_guard: bool,
@@ -37,6 +39,8 @@ impl ColumnDefaults {
     /// `SEGMENT_COLUMN_ID`.
     pub fn set_guards(&mut self, guards: &[String], positions: &BTreeMap<u32, String>) {
         let mut later = positions.values().skip_while(|name| !guards.contains(name)).skip(1);
+        self.guarded =
+            later.clone().filter(|name| self.defaulted.contains(*name)).cloned().collect();
         // The column after a guard was added with a default, unless that column has been dropped.
         self.defaulted.extend(later.next().filter(|name| self.columns.contains(name)).cloned());
 
@@ -45,5 +49,23 @@ impl ColumnDefaults {
             [only] => Some(only.clone()),
             _ => None,
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_column_with_a_default_after_the_guard_is_guarded() {
+        let stored = ["EARLY", "GUARD", "LATE", "PLAIN"].map(str::to_owned);
+        let positions: BTreeMap<u32, String> = (1..).zip(stored).collect();
+        let defaulted = BTreeSet::from(["EARLY", "LATE"].map(str::to_owned));
+
+        let mut defaults = ColumnDefaults { defaulted, ..ColumnDefaults::default() };
+        defaults.set_guards(&["GUARD".to_owned()], &positions);
+
+        assert!(defaults.has_guard);
+        assert_eq!(defaults.guarded, BTreeSet::from(["LATE".to_owned()]));
     }
 }

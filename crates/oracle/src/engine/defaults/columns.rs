@@ -213,6 +213,7 @@ mod tests {
             defaulted: names(defaulted),
             has_guard,
             guard: has_guard.then(|| GUARD.to_owned()),
+            ..ColumnDefaults::default()
         };
         DoubtfulColumns::new(&columns, &defaults, |_| false)
     }

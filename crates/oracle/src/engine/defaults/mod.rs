@@ -149,7 +149,7 @@ impl<O: RecordOutput> Engine<O> {
             ));
             let columns = Vec::from_iter(version.columns.iter().map(|it| it.name.clone()));
             let defaulted = BTreeSet::from_iter(columns.iter().cloned());
-            ColumnDefaults { columns, defaulted, has_guard: true, guard: None }
+            ColumnDefaults { columns, defaulted, has_guard: true, ..ColumnDefaults::default() }
         });
 
         Ok(DoubtfulColumns::new(&version.columns, &defaults, |column| {
