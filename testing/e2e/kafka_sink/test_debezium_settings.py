@@ -115,10 +115,10 @@ class DebeziumSettings(BusTest):
         # Release 0.5.0 did not pass the setting on.
         self.highwater("connector", "patch", "shop-bus", "--unset", "tombstones.on.delete")
         self.reports("tombstones.on.delete has no effect")
+        self.assertIn("A change of tombstones.on.delete needs consent", self.apply())
         self.sql("DELETE FROM orders")
         self.assertEqual(operations(self.gets("bus.orders", 3)), "rd-")
 
-        self.assertIn("tombstones.on.delete=false", self.apply(code=3))
         self.apply("--yes")
         wait_until("the warning ends", lambda: "no effect" not in self.status())
         self.sql("INSERT INTO orders VALUES (2, 'a'); DELETE FROM orders; INSERT INTO orders VALUES (3, 'b')")

@@ -129,7 +129,7 @@ pub struct PipelineSpec {
     pub(crate) is_edit: bool,
     /// Whether a server applies it by itself, as after a restart.
     pub(crate) is_unattended: bool,
-    /// Whether stored webhooks keep the form of their events, because nobody has consented to another.
+    /// Whether stored destinations keep the form of their records, because nobody has consented to another.
     pub(crate) keeps_event_forms: bool,
 }
 

@@ -17,7 +17,7 @@ use crate::execute::reservation::{reserve, reserve_within};
 use crate::file::PipelineSpec;
 use crate::model::pipeline::ObservedPipelines;
 use crate::model::record::{Record, UnappliedFile, pipelines_of_file};
-use crate::model::{Context, UNCONFIRMED, listed};
+use crate::model::{Context, UNCONFIRMED};
 use crate::plan::events::sole_form_changes;
 use crate::plan::exclusions::dropped::DroppedNames;
 use crate::plan::identity::FileIdentity;
@@ -93,24 +93,27 @@ pub async fn apply(context: Context<'_>, request: &FileRequest) -> Result<Pipeli
     }
 }
 
-/// Applies a file. If only the new form of a stored webhook's events lacks consent, the webhook keeps its
-/// form and the rest is applied, because the same command needed no consent in release 0.5.0 (rule U8).
+/// Applies a file. If only the new form of a stored destination's records lacks consent, the destination keeps
+/// its form and the rest is applied, because the same command needed no consent in release 0.5.0 (rule U8).
 async fn apply_or_keep_event_forms(
     context: Context<'_>,
     request: &FileRequest,
     spec: &PipelineSpec,
 ) -> Result<PipelinePlan> {
-    let plan = Box::pin(in_place::apply(context, request, spec)).await?;
-    let Some(webhooks) = sole_form_changes(&plan) else { return Ok(plan) };
+    let whole = Box::pin(in_place::apply(context, request, spec)).await?;
+    let Some(warnings) = sole_form_changes(&whole) else { return Ok(whole) };
 
     let spec = PipelineSpec { keeps_event_forms: true, ..spec.clone() };
     let plan = Box::pin(in_place::apply(context, request, &spec)).await?;
-    if plan.state != PlanState::Planned {
-        let path = if request.path.is_empty() { "FILE" } else { request.path.as_str() };
+    // The file itself changes a form. Consent would run the whole plan, so that one is shown.
+    if plan.state == PlanState::Planned {
+        return Ok(whole);
+    }
+
+    let path = if request.path.is_empty() { "FILE" } else { request.path.as_str() };
+    for warning in warnings {
         context.api.operator().warn(&safe(format!(
-            "an update that enters or leaves a where still reaches {} as an insert or a delete. \
-             Sending it as an update needs consent: highwater pipeline apply {} --yes{}",
-            listed(&webhooks),
+            "{warning}: highwater pipeline apply {} --yes{}",
             shell_word(path),
             url_flag(context.api)
         )));

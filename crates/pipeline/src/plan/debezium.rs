@@ -17,6 +17,7 @@ use crate::file::PipelineSpec;
 pub(super) const KAFKA_SCHEME: &str = "kafka:";
 
 const TRANSFORMS: &str = "transforms";
+const CLEANUP_POLICY: &str = "kafka.topic.config.cleanup.policy";
 
 /// The settings that a source with a trail rejects and a destination has, each with its harmless values.
 const DESTINATION_ONLY: [(&str, &[&str]); 11] = [
@@ -135,7 +136,7 @@ pub(super) fn complete(
     }
 
     // Only somebody who applies a file can consent to a setting that was ignored so far.
-    let can_ask = !spec.is_edit && !spec.is_unattended;
+    let can_ask = !spec.is_edit && !spec.is_unattended && !spec.keeps_event_forms;
     translate(source, &part.keys, can_ask, change);
     Ok(())
 }
@@ -158,10 +159,24 @@ fn translate(source: &Change, written: &Settings, can_ask: bool, change: &mut Ch
     }
 
     for (key, value) in Translation::of(&source.after, after).missing_in(after) {
-        if can_ask || ignored.get(&key) != Some(&value) {
+        let was_ignored = ignored.get(&key) == Some(&value);
+        // A compacted copy would reject this setting, and with it an unchanged file.
+        let is_rejected = key == TOMBSTONES && is_compacted_copy(after);
+        if !was_ignored || (can_ask && !is_rejected) {
             after.entry(key).or_insert(value);
         }
     }
+}
+
+fn is_compacted_copy(config: &Settings) -> bool {
+    let policy = setting(config, CLEANUP_POLICY);
+    !setting(config, "kafka.mode").eq_ignore_ascii_case("events")
+        && (policy.is_empty() || policy.contains("compact"))
+}
+
+/// Returns true for a step of [`consent_step`].
+pub(super) fn changes_records(step: &PlanStep) -> bool {
+    !step.names.is_empty() && step.names.iter().all(|name| RECORD_KEYS.contains(&name.as_str()))
 }
 
 /// Returns the step that changes the records of a stored destination, and so needs consent.
@@ -205,10 +220,18 @@ mod tests {
         let plain = Settings::new();
         let without = Settings::from([(TOMBSTONES.to_owned(), "false".to_owned())]);
 
-        assert_eq!(translated([&without, &without], &plain, false), plain);
-        assert_eq!(translated([&without, &without], &plain, true), without);
+        let log = Settings::from([(CLEANUP_POLICY.to_owned(), "delete".to_owned())]);
+        assert_eq!(translated([&without, &without], &log, false), log);
+        assert!(translated([&without, &without], &log, true).contains_key(TOMBSTONES));
         assert_eq!(translated([&without, &without], &without, true), without);
         assert_eq!(translated([&plain, &without], &plain, false), without);
         assert_eq!(translated([&without, &plain], &without, false), plain);
+    }
+
+    #[test]
+    fn a_stored_compacted_copy_keeps_its_tombstones() {
+        let plain = Settings::new();
+        let without = Settings::from([(TOMBSTONES.to_owned(), "false".to_owned())]);
+        assert_eq!(translated([&without, &without], &plain, true), plain);
     }
 }

@@ -6,6 +6,7 @@ use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
 use highwater_control::kind::{Settings, setting};
 
 use super::changes::{Change, DestinationChange};
+use super::debezium::changes_records;
 use super::effects::step;
 use super::shape::settings::stored_shape;
 use crate::file::PipelineSpec;
@@ -128,15 +129,32 @@ pub(crate) fn steps(
     steps
 }
 
-/// Returns the webhooks whose events a plan changes, if nothing else in it waits for consent.
+/// Returns a warning for each destination whose records a plan changes, for the case that they keep their
+/// form. Returns `None` if anything else in the plan waits for consent.
 pub(crate) fn sole_form_changes(plan: &PipelinePlan) -> Option<Vec<String>> {
     if plan.state != PlanState::Planned {
         return None;
     }
 
-    let held = plan.steps.iter().filter(|step| step.effect.needs_consent());
     // A single step about anything else makes the result `None`.
-    held.map(|step| (step.names == [VERSION]).then(|| step.part.clone())).collect()
+    plan.steps.iter().filter(|step| step.effect.needs_consent()).map(kept_form_warning).collect()
+}
+
+fn kept_form_warning(step: &PlanStep) -> Option<String> {
+    let part = &step.part;
+    if step.names == [VERSION] {
+        return Some(format!(
+            "an update that enters or leaves a where still reaches {part} as an insert or a delete. \
+             Sending it as an update needs consent"
+        ));
+    }
+
+    changes_records(step).then(|| {
+        format!(
+            "{part} keeps the present form of its records. A change of {} needs consent",
+            step.names.join(", ")
+        )
+    })
 }
 
 /// Changes the `rest` of an exported webhook's settings, so that its file implies the `stored` ones.
@@ -195,6 +213,14 @@ mod tests {
         let mut exported = released.clone();
         export(&released, &mut exported);
         assert_eq!(completed(&applied, Some(&released), &exported), released);
+    }
+
+    #[test]
+    fn only_a_change_of_form_can_be_left_out() {
+        for (name, can_wait) in [(VERSION, true), ("tombstones.on.delete", true), (WHEN, false)] {
+            let held = step(Effect::Stop, "bus", vec![name.to_owned()], String::new());
+            assert_eq!(kept_form_warning(&held).is_some(), can_wait, "{name}");
+        }
     }
 
     #[test]
