@@ -181,6 +181,7 @@ class Webhooks(ShopTest):
         self.sql("INSERT INTO orders VALUES (2, 'deployed')")
         wait_until("the row is delivered", lambda: "deployed" in str(self.receiver.accepted()), 30)
         self.assertRegex(self.highwater("webhook", "attempts", "shop-hook"), r"404 +\d+ +public.orders +id=2")
+        self.assertRegex(self.highwater("webhook", "attempts", "shop-hook"), r"TABLE +KEY +RESPONSE\n")
 
         # Release 0.4.0 stored no such setting.
         self.highwater("connector", "patch", "shop-hook", "--unset", "http.retry.not.found.ms")

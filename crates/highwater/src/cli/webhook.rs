@@ -94,24 +94,12 @@ fn table(attempts: &[Attempt]) -> String {
             attempt.duration_ms.to_string(),
             safe(attempt.rows.first().map_or("-", |row| &row.table)),
             first_key(attempt),
-            safe(attempt.rows.first().and_then(|row| row.operation.as_deref()).unwrap_or("-")),
             attempt
                 .status
                 .map_or_else(|| safe(or_dash(&attempt.error)), |_| safe(&attempt.response)),
         ]
     };
-    let headings = [
-        "TIME",
-        "ID",
-        "METHOD",
-        "RECORDS",
-        "STATUS",
-        "MS",
-        "TABLE",
-        "KEY",
-        "OPERATION",
-        "RESPONSE",
-    ];
+    let headings = ["TIME", "ID", "METHOD", "RECORDS", "STATUS", "MS", "TABLE", "KEY", "RESPONSE"];
     output::table(
         &headings,
         &attempts.iter().map(row).collect::<Vec<_>>(),
