@@ -117,6 +117,28 @@ class Outbox(BusTest):
         self.both_get([{"order": 1}, *({"n": number} for number in range(1, 52))])
         self.both_warn("not transactional")
 
+    def test_a_later_destination_gets_no_past_message(self) -> None:
+        text = self.recipe().replace("outbox: {table: outbox}\n", MESSAGES)
+        self.file.write_text(text)
+        self.apply()
+        self.sql(emit(1))
+        self.both_get([{"n": 1}])
+
+        late = {"url": f"{self.receiver.origin}/late", "mode": "events", "settings": {"begin": "snapshot"}}
+        self.file.write_text(f"{text}  late: {json.dumps(late | {'outbox': {'messages': 'shop-events'}})}\n")
+        self.apply("--yes")
+
+        def arrived() -> list[Any]:
+            return [json.loads(it.body) for it in list(self.receiver.requests) if it.path == "/late"]
+
+        # The webhook may start after the command has returned, so messages follow until one arrives.
+        def gets_a_new_message() -> bool:
+            self.sql(emit(2))
+            return {"n": 2} in arrived()
+
+        wait_until("a new message arrives", gets_a_new_message, 60, 0.5)
+        self.assertNotIn({"n": 1}, arrived())
+
     def test_a_rejected_event_holds_only_the_outbox(self) -> None:
         self.start_bus()
         self.sql(CREATE_TABLE)

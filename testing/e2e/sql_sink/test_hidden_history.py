@@ -59,6 +59,10 @@ class HiddenHistory(HiddenHistoryTest):
         self.hook("history", begin="earliest")
         status = f"/connectors/{self.name}-history/status"
         self.wait("the sink warns", lambda: "hides today" in str(self.server.rest("GET", status)))
+        self.wait("the sink is no longer new", lambda: self.committed("-history"))
+        self.server.kill()
+        self.server.start()
+        self.wait("the sink still warns", lambda: "hides today" in str(self.server.rest("GET", status)))
 
 
 class Slow(HiddenHistoryTest):

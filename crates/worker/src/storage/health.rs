@@ -20,6 +20,7 @@ const TASK: &str = "task";
 const TRAIL: &str = "trail";
 const SKIPPED_BY: &str = "skipped_by";
 const LOST: &str = "lost.";
+const HIDDEN: &str = "hidden.";
 
 /// The facts with which a webhook reports that its receiver lacks changes.
 const DIFFERENCES: [&str; 2] = ["receiver_differs", "missed_changes"];
@@ -45,6 +46,9 @@ pub(crate) struct Shortfall {
     pub(crate) lost: BTreeMap<String, i64>,
     /// Whether the sink already had `begin=earliest`. Setting it later accepts the shortfall.
     pub(crate) was_earliest: bool,
+    /// The time in milliseconds at which the sink began to read values that may be hidden, by topic.
+    /// The target lacks nothing because of that, so [`Self::is_empty`] ignores it.
+    pub(crate) hidden_starts: BTreeMap<String, i64>,
 }
 
 impl Shortfall {
@@ -126,12 +130,20 @@ impl Shortfall {
                 self.add_lost(topic, count);
             }
         }
+        for (key, time) in &stored.0 {
+            if let Some((topic, time)) = key.strip_prefix(HIDDEN).zip(time.as_i64()) {
+                self.hidden_starts.insert(topic.to_owned(), time);
+            }
+        }
     }
 
     fn write(&self) -> SourceOffset {
         let mut stored = SourceOffset::default();
         self.facts.iter().for_each(|(name, text)| stored.set(name, text.as_str()));
         self.lost.iter().for_each(|(topic, count)| stored.set(&format!("{LOST}{topic}"), *count));
+        for (topic, time) in &self.hidden_starts {
+            stored.set(&format!("{HIDDEN}{topic}"), *time);
+        }
         if !self.coded.is_empty() {
             let lines: Vec<_> = self.coded.values().flat_map(CodedWarning::to_lines).collect();
             stored.set(CodedWarning::FACT, lines.join("\n").as_str());
@@ -201,7 +213,8 @@ impl OffsetTopics {
         task: u32,
     ) -> Result<Shortfall, KafkaError> {
         // An open transaction can hide the clearing. Wait for it only if there is a shortfall.
-        if self.shortfall(connector, Some(task)).await?.is_empty() {
+        let stored = self.shortfall(connector, Some(task)).await?;
+        if stored.is_empty() && stored.hidden_starts.is_empty() {
             return Ok(Shortfall::default());
         }
         Ok(total_shortfall(&self.all(None, &owner(connector)).await?, Some(task)))
@@ -338,6 +351,16 @@ mod tests {
         assert!(shortfall.add_facts(&facts("missed_changes", "b; c")));
         shortfall.add_lost("shop", 2);
         assert_eq!((&*shortfall.facts["missed_changes"], shortfall.lost["shop"]), ("a; b; c", 9));
+    }
+
+    #[test]
+    fn a_start_on_hidden_values_is_stored_but_is_no_loss() {
+        let stored = serde_json::from_str(r#"{"hidden.shop":7}"#).unwrap();
+        let mut shortfall = Shortfall::default();
+        shortfall.add_stored(&stored);
+        assert_eq!(shortfall.hidden_starts["shop"], 7);
+        assert_eq!(shortfall.write(), stored);
+        assert!(shortfall.is_empty());
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub(crate) struct SinkStart {
     pub(crate) is_incomplete: bool,
     /// Whether the sink has read its snapshots while the source wrote them.
     pub(crate) is_fill: bool,
+    /// The offset before which an outbox's messages are older than the sink.
+    pub(crate) messages_from: i64,
 }
 
 impl SinkStart {
@@ -31,6 +33,7 @@ impl SinkStart {
             until: stored.number("until")?,
             is_incomplete: stored.number("incomplete") == Some(1),
             is_fill: stored.number("fill") == Some(1),
+            messages_from: stored.number("messages_from").unwrap_or(0),
         })
     }
 
@@ -45,6 +48,9 @@ impl SinkStart {
         }
         if self.is_fill {
             stored.set("fill", 1);
+        }
+        if self.messages_from > 0 {
+            stored.set("messages_from", self.messages_from);
         }
         stored
     }
@@ -122,8 +128,12 @@ mod tests {
             until: 19,
             is_incomplete: false,
             is_fill: false,
+            messages_from: 0,
         };
         assert_eq!(start.write(), stored);
-        assert_eq!(SinkStart::read(&stored), Some(start));
+        assert_eq!(SinkStart::read(&stored), Some(start.clone()));
+
+        let of_outbox = SinkStart { messages_from: 30, ..start };
+        assert_eq!(SinkStart::read(&of_outbox.write()), Some(of_outbox));
     }
 }

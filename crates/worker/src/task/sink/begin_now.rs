@@ -22,7 +22,9 @@ impl RunningSink {
         let mut present = BTreeMap::new();
         for topic in topics {
             let sink_default = || self.task.begin(&TopicPartition::new(topic.as_str(), 0));
-            if self.starts.configured.unwrap_or_else(sink_default) == Begin::Now {
+            let begin = self.starts.configured.unwrap_or_else(sink_default);
+            // An outbox's messages have no snapshot, so they begin now in that case too.
+            if begin == Begin::Now || (begin == Begin::Snapshot && self.outbox_prefix.is_some()) {
                 present.insert(topic.clone(), TopicEnds::default());
             }
         }

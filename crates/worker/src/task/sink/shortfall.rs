@@ -1,7 +1,7 @@
 //! Stores the changes that a sink has moved past without delivering them, and reports them in each
-//! later run until an operator clears them.
+//! later run until an operator clears them. A start on hidden values is kept in the same way.
 
-use highwater_cdc::source::internal::CodedWarning;
+use highwater_cdc::source::internal::{CodedWarning, warning_code};
 use highwater_connector::{Begin, ConnectorError, Fact, TopicPartition};
 
 use super::poll_loop::RunningSink;
@@ -19,7 +19,11 @@ impl KeptShortfall {
         // Changing to `begin=earliest` accepts the shortfall so far, as the remedy of
         // SINK_HISTORY_INCOMPLETE advises. It does not cover later losses.
         let is_accepted = is_earliest && !stored.was_earliest && !stored.is_empty();
-        let kept = if is_accepted { Shortfall::default() } else { stored };
+        let kept = if is_accepted {
+            Shortfall { hidden_starts: stored.hidden_starts, ..Shortfall::default() }
+        } else {
+            stored
+        };
         let is_unstored = is_accepted || !kept.is_empty() && kept.was_earliest != is_earliest;
         Self { current: Shortfall { was_earliest: is_earliest, ..kept }, is_unstored }
     }
@@ -28,6 +32,24 @@ impl KeptShortfall {
         let mut facts = vec![(fact, warning.text.clone())];
         warning.add_to(&mut facts);
         self.is_unstored |= self.current.add_facts(&facts);
+    }
+
+    pub(super) fn note_hidden_start(&mut self, topic: &str, time_ms: i64) {
+        self.current.hidden_starts.insert(topic.to_owned(), time_ms);
+        self.is_unstored = true;
+    }
+
+    /// Returns the warning about a history with hidden values. Each start needs its own acknowledgement.
+    fn hidden_history(&self) -> Option<CodedWarning> {
+        let starts = &self.current.hidden_starts;
+        let subject = format!("history@{}", starts.values().max()?);
+        let topics: Vec<&str> = starts.keys().map(String::as_str).collect();
+        let text = format!(
+            "the sink delivers the history of {}, which may hold tables, columns or values that its \
+             source hides today",
+            topics.join(", ")
+        );
+        Some(CodedWarning::new(warning_code::POSSIBLE_LEAK, [subject], text))
     }
 
     /// Adds the differences of earlier runs to a task's facts and warnings.
@@ -42,6 +64,10 @@ impl KeptShortfall {
                 }
             }
             facts.push((name, text.clone()));
+        }
+
+        if let Some(warning) = self.hidden_history() {
+            warning.report(facts);
         }
     }
 }
@@ -98,6 +124,17 @@ mod tests {
             stored.add_lost("shop", 1);
             assert_eq!(KeptShortfall::new(stored, is_earliest).current.is_empty(), !is_kept);
         }
+    }
+
+    #[test]
+    fn a_later_run_warns_of_a_hidden_history() {
+        let mut first = KeptShortfall::default();
+        first.note_hidden_start("shop", 7);
+        first.current.add_lost("shop", 1);
+        assert!(first.is_unstored);
+
+        let warning = KeptShortfall::new(first.current, true).hidden_history().unwrap();
+        assert_eq!(warning.subjects, ["history@7"]);
     }
 
     #[test]

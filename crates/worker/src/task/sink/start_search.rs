@@ -46,7 +46,8 @@ pub(super) struct StartSearch {
     pub(super) needs_snapshots: bool,
     /// The sink's needs of each record, if they exceed what every source provides.
     pub(super) row_needs: Option<Arc<RowNeeds>>,
-    /// The ends that the topic had when the sink first started with `begin=now`.
+    /// The ends that the topic had when the sink first started with `begin=now`, or with `begin=snapshot`
+    /// and an outbox of messages.
     pub(super) first_ends: Option<TopicEnds>,
     /// The sentence for the task's status.
     pub(super) activity: watch::Sender<String>,
@@ -65,6 +66,8 @@ pub(super) struct PartitionStart {
     pub(super) is_incomplete: bool,
     /// Whether the sink starts at records that may hold values which their source hides today.
     pub(super) reads_hidden: bool,
+    /// The offset before which an outbox's messages are older than the sink.
+    pub(super) messages_from: i64,
     /// The sink's first copy, which replaces `filter`, if it reads snapshots as they are written.
     pub(super) fill: Option<RunningFill>,
 }
@@ -101,15 +104,19 @@ impl StartSearch {
         }
 
         let begin = self.begin.filter(|_| is_new || is_successor || self.is_rewound);
-        if let Some(SinkStart { topic_id, from, until, is_incomplete, is_fill }) = stored {
-            let is_current = begin.is_none() && Some(&topic_id) == trail_id.as_ref();
+        if let Some(start) = stored {
+            let SinkStart { from, until, is_incomplete, is_fill, messages_from, .. } = start;
+            let is_current = begin.is_none() && Some(&start.topic_id) == trail_id.as_ref();
             // A sink resumes at its last applied record, which can be that of a finished copy.
             if is_current && is_fill && self.position >= from && committed < Some(until) {
-                let start = SinkStart { topic_id, from, until, is_incomplete, is_fill };
                 return self.resume_fill(start).await;
             }
             if is_current && self.position >= from {
-                return Ok(PartitionStart { is_incomplete, ..self.resume(until).await? });
+                return Ok(PartitionStart {
+                    is_incomplete,
+                    messages_from,
+                    ..self.resume(until).await?
+                });
             }
             // An operator has reset the sink, or moved it to the history before its snapshots.
             self.store(None).await?;
@@ -170,24 +177,40 @@ impl StartSearch {
             self.trail_id().await.map_err(|error| log_error(&error))?.unwrap_or_default();
         // If the receiver is that of the deleted sink, it never gets the deletes in between.
         let is_incomplete = is_successor && !self.is_rewound && begin != Some(Begin::Complete);
-        let Some(Start { offset, filter }) = start else {
+        let Some(start) = start else {
             return self.begin_fill(topic_id, is_incomplete, origin).await;
         };
 
-        let until = filter.until();
+        self.begin_at(topic_id, is_incomplete, start).await
+    }
+
+    /// Starts from snapshots that the trail already holds.
+    async fn begin_at(
+        &self,
+        topic_id: String,
+        is_incomplete: bool,
+        Start { offset, filter }: Start,
+    ) -> Result<PartitionStart, ConnectorError> {
+        // No snapshot replaces a message, so the filter would admit those that follow an old snapshot.
+        let first_end = self.first_ends.as_ref().and_then(|ends| ends.of(&topic_id, 0));
+        let messages_from = first_end.unwrap_or(0);
         self.store(Some(&SinkStart {
             topic_id,
             from: offset,
-            until,
+            until: filter.until(),
             is_incomplete,
             is_fill: false,
+            messages_from,
         }))
         .await?;
+
+        let topic = &*self.partition.topic;
         tracing::info!(topic, offset, "the sink starts from the newest snapshot of each table");
         Ok(PartitionStart {
             offset: Some(offset),
             filter,
             is_incomplete,
+            messages_from,
             ..PartitionStart::default()
         })
     }
@@ -262,6 +285,7 @@ impl StartSearch {
             until: 0,
             is_incomplete: true,
             is_fill: false,
+            messages_from: 0,
         }))
         .await?;
         Ok(PartitionStart { offset, is_incomplete: true, ..PartitionStart::default() })
@@ -338,7 +362,14 @@ impl StartSearch {
             Some(origin) => origin.offset,
             None => self.offset(OffsetSpec::Latest).await?,
         };
-        let start = SinkStart { topic_id, from, until: UNFINISHED, is_incomplete, is_fill: true };
+        let start = SinkStart {
+            topic_id,
+            from,
+            until: UNFINISHED,
+            is_incomplete,
+            is_fill: true,
+            messages_from: 0,
+        };
         self.store(Some(&start)).await?;
         tracing::info!(
             topic = &*self.partition.topic,

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::ChangeEvent;
-use highwater_cdc::source::internal::{CodedWarning, warning_code};
+use highwater_cdc::rules::events::outbox::message::TrailMessage;
+use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{
     Begin, ConnectorError, ErrorKind, Fact, Hw, LogRecord, SinkContext as _, TopicPartition,
 };
@@ -46,8 +47,6 @@ pub(super) struct Starts {
     row_needs: Option<Arc<RowNeeds>>,
     pending: BTreeMap<TopicPartition, PendingSearch>,
     known: BTreeMap<TopicPartition, PartitionStart>,
-    /// The time of the latest start that may read hidden values. Each needs its own acknowledgement.
-    hidden_start_ms: i64,
     /// The newest hidden record of the current batch that ends a transaction.
     hidden_ends: BTreeMap<TopicPartition, Hw>,
 }
@@ -85,18 +84,8 @@ impl Starts {
         self.pending.values().next().map(|pending| pending.activity.borrow().clone())
     }
 
-    /// Adds a warning if the sink started on a history with hidden values, or on an incomplete one
-    /// that `begin` did not ask for.
+    /// Adds a warning if the sink started on an incomplete history that `begin` did not ask for.
     pub(super) fn add_facts(&self, facts: &mut Vec<Fact>) {
-        if let Some(topics) = self.topics(|start| start.reads_hidden) {
-            let warning = format!(
-                "the sink delivers the history of {topics}, which may hold tables, columns or \
-                 values that its source hides today"
-            );
-            let subject = format!("history@{}", self.hidden_start_ms);
-            CodedWarning::new(warning_code::POSSIBLE_LEAK, [subject], warning).report(facts);
-        }
-
         if let Some(topics) = self.topics(|start| start.is_incomplete)
             && self.configured != Some(Begin::Earliest)
         {
@@ -130,9 +119,14 @@ fn after_loss(stored: Option<SinkStart>, topic_id: String) -> Option<SinkStart> 
     match stored.filter(|start| start.topic_id == topic_id) {
         Some(start) if start.until == UNFINISHED => None,
         Some(start) => Some(SinkStart { is_incomplete: true, ..start }),
-        None => {
-            Some(SinkStart { topic_id, from: 0, until: 0, is_incomplete: true, is_fill: false })
-        }
+        None => Some(SinkStart {
+            topic_id,
+            from: 0,
+            until: 0,
+            is_incomplete: true,
+            is_fill: false,
+            messages_from: 0,
+        }),
     }
 }
 
@@ -218,7 +212,8 @@ impl RunningSink {
                 self.context.request_commit();
             }
             if start.reads_hidden {
-                self.starts.hidden_start_ms = jiff::Timestamp::now().as_millisecond();
+                let now_ms = jiff::Timestamp::now().as_millisecond();
+                self.shortfall.note_hidden_start(&partition.topic, now_ms);
             }
             self.starts.known.insert(partition, start);
         }
@@ -322,6 +317,10 @@ impl RunningSink {
         let LogRecord { from, offset, key, value, headers, .. } = record;
         let is_baseline = is_baseline(headers);
         let Some(start) = self.starts.known.get(from) else { return !is_baseline };
+        if *offset < start.messages_from && TrailMessage::of(headers).is_some() {
+            return false;
+        }
+
         let mut fill = start.fill.as_ref().map(|fill| fill.state.lock());
         if *offset >= fill.as_ref().map_or(start.filter.until(), |fill| fill.until()) {
             return !is_baseline;
@@ -359,7 +358,14 @@ mod tests {
     fn a_loss_marks_the_start_unless_the_first_copy_begins_again() {
         let start = |until, is_incomplete| {
             let topic_id = "a".to_owned();
-            Some(SinkStart { topic_id, from: 0, until, is_incomplete, is_fill: false })
+            Some(SinkStart {
+                topic_id,
+                from: 0,
+                until,
+                is_incomplete,
+                is_fill: false,
+                messages_from: 0,
+            })
         };
         assert_eq!(after_loss(None, "a".to_owned()), start(0, true));
         assert_eq!(after_loss(start(9, false), "a".to_owned()), start(9, true));
