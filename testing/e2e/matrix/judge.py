@@ -120,8 +120,9 @@ class Judge:
         pause, unchanged, was_well = FIRST_POLL, Stopwatch(), False
         while True:
             concerns = self.concerns()
-            if until_running and self._run_remedies(concerns, earlier):
-                self.pipeline.write_all_tables()
+            if self._run_remedies(concerns if until_running else self._caused_by_ddl(concerns), earlier):
+                if until_running:
+                    self.pipeline.write_all_tables()
                 differences = self._compare(self._await_each(tables), tables)
                 pause, unchanged = FIRST_POLL, Stopwatch()
 
@@ -198,6 +199,10 @@ class Judge:
 
     def is_real(self, concern: Concern) -> bool:
         return any(words in concern.text for words in self.causes)
+
+    def _caused_by_ddl(self, concerns: Sequence[Concern]) -> list[Concern]:
+        """Returns the concerns about rows that stay wrong until their remedy, also in the middle of an event."""
+        return [it for it in concerns if any(words in it.text for words in self.pipeline.source.causes_after_ddl)]
 
     def _run_remedies(self, concerns: Sequence[Concern], earlier: Sequence[Concern]) -> bool:
         """Runs the remedies of real concerns that have lasted, each once. Returns whether it ran any."""
