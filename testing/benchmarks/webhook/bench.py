@@ -52,7 +52,7 @@ class Bench:
     def run(self) -> int:
         """Runs everything, and returns the exit code."""
         self.start()
-        rounds = [self.round() for _ in range(1 + self.runs)][1:]
+        rounds = [self.run_round() for _ in range(1 + self.runs)][1:]
         figures = {name: statistics.median(it[name] for it in rounds) for name in rounds[0]}
         return int(report("webhook", figures, TARGETS))
 
@@ -88,7 +88,7 @@ class Bench:
     def await_events(self, count: int) -> None:
         wait_until(f"{count} events arrive", lambda: self.receiver.counts()["events"] >= count, TIMEOUT, every=0.2)
 
-    def round(self) -> dict[str, float]:
+    def run_round(self) -> dict[str, float]:
         self.highwater.rest("PUT", f"{SINK}/stop")
         wait_until("the webhook has stopped", lambda: not self.highwater.rest("GET", f"{SINK}/status")["tasks"])
         self.receiver.reset()

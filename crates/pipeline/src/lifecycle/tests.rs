@@ -506,8 +506,10 @@ fn a_source_reveals_a_dropped_table_unless_it_has_passed_the_drop() {
     let kinds = kinds();
     let file = "name: shop\nsource: {url: 'postgres://u@h/d', exclude_tables: [a]}";
     let (_, mut server) = Fake::default().plan(&kinds, file).unwrap();
-    let excluded = server.connectors[0].config.get_mut("table.exclude.list").unwrap();
-    excluded.push_str(r",public\.gone");
+    let source = &mut server.connectors[0];
+    for settings in [&mut source.config, &mut source.shown] {
+        settings.get_mut("table.exclude.list").unwrap().push_str(r",public\.gone");
+    }
 
     let (effects, _) = server.plan(&kinds, file).unwrap();
     let revealing = effects.steps.iter().find(|step| step.effect == Effect::Reveal).unwrap();

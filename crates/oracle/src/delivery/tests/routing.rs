@@ -243,7 +243,9 @@ fn only_a_version_that_no_earlier_release_described_is_marked_for_review() {
         let mut delivery = Delivery::new(trail(), &stored);
         let mut emission = delivery.begin(committed(history()), 1, positions());
         let mut out = Vec::new();
-        delivery.deliver(&mut emission, &layouts, NOW_MS, &mut out).unwrap();
+        while delivery.deliver(&mut emission, &layouts, NOW_MS, &mut out).unwrap()
+            == Delivered::Partly
+        {}
 
         let written: TableDescription = serde_json::from_value(value(&out[0])).unwrap();
         assert_eq!(written.columns.len(), 2);
