@@ -199,5 +199,6 @@ class Webhooks(ShopTest):
 
         self.sql("INSERT INTO cards VALUES (7, 'CARD-1'); UPDATE cards SET number = 'CARD-2'; DELETE FROM cards")
         wait_until("all are sent", lambda: len(self.attempts()) == 3, 30, 0.2, self.attempts)
-        for attempt in self.attempts():
-            self.assertEqual(attempt["rows"], [{"table": "public.cards", "key": 'shop=7, number="****"'}])
+        row = {"table": "public.cards", "key": 'shop=7, number="****"'}
+        expected = [[row | {"operation": operation}] for operation in ("insert", "update", "delete")]
+        self.assertCountEqual([attempt["rows"] for attempt in self.attempts()], expected)
