@@ -19,30 +19,10 @@ One test can run every source into every destination, with each [rule](../pipeli
 through the events below while rows are written. After each event, the destination must be right, and no hidden value
 may have arrived. An event that loses changes can need a person, and the test then runs the printed remedy.
 
-**Only [a part of the test](#results) has run.** In the other tables, *yes* means that the test has the case, not that
-the case has passed.
+CI runs a selection, which has each destination with each rule and each event. The other cases run in the full tests, which have not yet
+run in one piece on one build. In the tables, *yes* means that the test has the case.
 
 SQL Server, Oracle and ServiceNow are simulated. The columns are integers and text. See also the [limits](limits.md).
-
-## Results
-
-These parts have run with development builds of 0.6.0, each into every destination that the plan accepts. Other tests
-cover single combinations of the rest.
-
-| Source | Rules | Events |
-|---|---|---|
-| PostgreSQL | `new: hold` | all but the lost data folder and the cascade |
-| MariaDB | `where` | all |
-| MariaDB | `new: hold` | those up to the rebuilt table |
-| MySQL | none has run | |
-| SQL Server | `new: hold` | all but the lost data folder |
-| Oracle | `new: hold`; `columns` | all |
-| ServiceNow | `new: hold`; `exclude_columns` | all but the lost data folder |
-
-Not every failed case has run again since its cause was fixed. This fault remains:
-
-- If an Oracle table is filled and then takes another's name before its changes are mined, a webhook with `mode: events`
-  gets a gap, and then those rows as inserts under the new name.
 
 ## Sources and destinations
 

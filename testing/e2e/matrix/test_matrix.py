@@ -1,6 +1,6 @@
 """Runs the cells, and shows that a damaged destination fails its cell."""
 
-# suite: part=matrix/selection only=.Selection. full timeout=3600 packages=pymssql==2.4.8
+# suite: part=matrix/selection only=.Selection. system timeout=3600 packages=pymssql==2.4.8
 # suite: part=matrix/all skip=.Selection. full timeout=14400 packages=pymssql==2.4.8
 
 import unittest
