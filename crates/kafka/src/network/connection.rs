@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{self, sleep_until, timeout};
 
 use super::broker_filter::BrokerFilter;
 use super::counters::{self, OpenConnection};
@@ -324,7 +324,7 @@ impl Connection {
         let connection = Arc::clone(self);
         Ok(Some(async move {
             let time_limit = connection.request_timeout;
-            let start = Instant::now().into();
+            let start = time::Instant::now();
             let answer = connection.quota.within(start, time_limit, response).await;
             let answer = connection.response_or_error::<R>(answer.map(Result::ok), time_limit)?;
             connection.read::<R>(answer, version)
@@ -369,18 +369,18 @@ impl Connection {
         line: ConnectionUse,
     ) -> Result<Bytes, CallError> {
         let (outgoing, response) = self.encode_call(request, version);
-        let start = Instant::now();
+        let start = time::Instant::now();
         let exchange = async {
             let shared = match line {
                 ConnectionUse::Shared => Some(self.line.read().await),
                 ConnectionUse::Alone => None,
             };
-            self.liveness.response_due.lock().get_or_insert(start + time_limit);
+            self.liveness.response_due.lock().get_or_insert(Instant::now() + time_limit);
             self.outgoing.send(outgoing).await.ok()?;
             drop(shared);
             response.await.ok()
         };
-        let answer = self.quota.within(start.into(), time_limit, exchange).await;
+        let answer = self.quota.within(start, time_limit, exchange).await;
         self.response_or_error::<R>(answer, time_limit)
     }
 
