@@ -23,6 +23,7 @@ FROZEN = REPOSITORY / "testing/released/rust/frozen"
 
 SYSTEMS = {"oracle", "postgres", "mysql", "sqlserver", "servicenow"}
 # Arrows point down only: a crate may use those named here (ARCHITECTURE.md, "Crates").
+KEYED_STORES = {"meilisearch", "opensearch", "redis-sink"}
 MAY_USE = {
     "protocol": set(),
     "net": set(),
@@ -52,6 +53,8 @@ MAY_USE = {
     "http-sink": {"cdc", "connector", "data", "net"},
     "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "table-sink", "verify"},
     "kafka-sink": {"cdc", "connector", "control", "data", "destination", "kafka", "table-sink", "verify"},
+    "documents": {"cdc", "connector", "control", "destination", "table-sink", "verify"},
+    **{store: {"cdc", "connector", "control", "destination", "net", "table-sink"} for store in KEYED_STORES},
     "table-sink": {"cdc", "connector", "control", "destination", "verify"},
     "verify": {"cdc", "connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},

@@ -1,0 +1,1 @@
+//! Keeps a copy of tables in OpenSearch indexes.
