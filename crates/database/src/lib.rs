@@ -20,6 +20,7 @@ mod keeper;
 pub mod mysql;
 pub mod postgres;
 mod resolve;
+mod service;
 mod session;
 mod settings;
 mod text;
@@ -44,4 +45,5 @@ pub mod internal {
     };
     pub use crate::postgres::pooler::Pooler;
     pub use crate::postgres::shutdown::{is_shutting_down, watch_shutdown};
+    pub use crate::service::{Service, TakesEffect};
 }

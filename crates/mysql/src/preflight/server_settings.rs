@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use highwater_connector::remedy::{AS_ADMINISTRATOR, Action};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_database::Engine;
+use highwater_database::internal::{Service, TakesEffect};
 use highwater_database::mysql::{Connection, Flavor};
 
 use super::{Report, warning};
@@ -15,32 +17,23 @@ use crate::error::{Result, code};
 enum Hosting {
     /// A self-managed server.
     Own(Flavor),
-    Rds,
-    Aurora,
-    Azure,
-    CloudSql,
+    Managed(Service),
 }
 
 impl Hosting {
-    fn of(variables: &Variables, host: &str, flavor: Flavor) -> Self {
-        let version = variables.get("version");
-        if !variables.get("aurora_version").is_empty() {
-            Self::Aurora
-        } else if variables.get("basedir").starts_with("/rdsdbbin") {
-            Self::Rds
-        } else if version.contains("-azure")
-            || host.to_lowercase().contains(".mysql.database.azure.")
-        {
-            Self::Azure
-        } else if version.contains("-google") {
-            Self::CloudSql
-        } else {
-            Self::Own(flavor)
+    async fn read(session: &mut Connection, variables: &Variables, host: &str) -> Result<Self> {
+        let pairs = variables.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        if let Some(service) = Service::of_mysql(pairs, host) {
+            return Ok(Self::Managed(service));
         }
+
+        let rows = session.optional(Service::MYSQL_ACCOUNTS).await?.unwrap_or_default();
+        let users: Vec<_> = rows.iter().map(|row| row.text(0).to_owned()).collect();
+        Ok(Service::of_mysql_accounts(&users).map_or(Self::Own(session.flavor), Self::Managed))
     }
 
     const fn is_amazon(self) -> bool {
-        matches!(self, Self::Rds | Self::Aurora)
+        matches!(self, Self::Managed(service) if service.is_amazon())
     }
 }
 
@@ -61,7 +54,7 @@ impl HostingFacts {
         variables: &Variables,
         host: &str,
     ) -> Result<Self> {
-        let hosting = Hosting::of(variables, host, session.flavor);
+        let hosting = Hosting::read(session, variables, host).await?;
         let replication = match session.flavor {
             Flavor::MySql => "SHOW REPLICA STATUS",
             Flavor::MariaDb => "SHOW STATUS WHERE Variable_name = 'Slave_running' AND Value = 'ON'",
@@ -83,23 +76,12 @@ impl HostingFacts {
     /// with one.
     fn fix(&self, name: &str, value: &str, is_dynamic: bool) -> (String, Option<String>) {
         let (scope, option_file_step) = match self.hosting {
-            Hosting::Rds => {
-                return (format!("set {name} to {value} in the instance's parameter group"), None);
-            }
-            Hosting::Aurora => {
-                return (
-                    format!(
-                        "set {name} to {value} in the cluster's parameter group, and reboot the writer"
-                    ),
-                    None,
-                );
-            }
-            Hosting::Azure => {
-                let restart = if is_dynamic { "" } else { ", and restart the server" };
-                return (format!("set the server parameter {name} to {value}{restart}"), None);
-            }
-            Hosting::CloudSql => {
-                return (format!("set the instance's database flag {name} to {value}"), None);
+            Hosting::Managed(service) => {
+                // Aurora applies the settings of its binary log only at a reboot.
+                let is_immediate = is_dynamic && service != Service::Aurora;
+                let effect =
+                    if is_immediate { TakesEffect::AtOnce } else { TakesEffect::AtRestart };
+                return (service.set(Engine::MySql, name, value, effect), None);
             }
             Hosting::Own(_) if !is_dynamic => {
                 return (
@@ -138,15 +120,17 @@ pub(super) fn check(facts: &HostingFacts, server_id: Option<u32>, report: &mut R
 
     if variables.get("log_bin") != "ON" {
         let fix = match facts.hosting {
-            Hosting::Rds => ("turn on automated backups for the instance".to_owned(), None),
-            Hosting::Aurora => (
+            Hosting::Managed(Service::Rds) => {
+                ("turn on automated backups for the instance".to_owned(), None)
+            }
+            Hosting::Managed(Service::Aurora) => (
                 facts.fix("binlog_format", "ROW", false).0 + "; connect to the writer's endpoint",
                 None,
             ),
-            Hosting::CloudSql => {
+            Hosting::Managed(Service::CloudSql) => {
                 ("turn on point-in-time recovery, or binary logging on a replica".to_owned(), None)
             }
-            Hosting::Azure | Hosting::Own(_) => facts.fix("log_bin", "binlog", false),
+            Hosting::Managed(_) | Hosting::Own(_) => facts.fix("log_bin", "binlog", false),
         };
         error("the binary log is off (log_bin)".to_owned(), fix);
     }
@@ -250,7 +234,9 @@ fn advise(
     let purge_risk = "if the connector stops for longer than the server keeps its binary logs, it needs a new snapshot";
     if !facts.hosting.is_amazon() {
         // Elsewhere 0 means no limit. Azure then purges a file as soon as nobody reads it.
-        if retention.map_or(facts.hosting == Hosting::Azure, |seconds| seconds < 86_400.0) {
+        if retention
+            .map_or(facts.hosting == Hosting::Managed(Service::Azure), |seconds| seconds < 86_400.0)
+        {
             advice(warn, "binlog_expire_logs_seconds", "604800", purge_risk);
         }
     } else if facts.retention_hours.is_none_or(|hours| hours < 24) {
@@ -323,13 +309,20 @@ mod tests {
 
     #[test]
     fn amazons_servers_get_fixes_that_they_allow() {
-        assert_eq!(remedies(Hosting::Rds, Some(24), &[]), "");
-        assert!(remedies(Hosting::Rds, None, &[]).contains("rds_show_configuration"));
-        assert!(remedies(Hosting::Rds, Some(0), &[]).contains("rds_set_configuration"));
+        assert_eq!(remedies(Hosting::Managed(Service::Rds), Some(24), &[]), "");
         assert!(
-            remedies(Hosting::Rds, Some(24), &[("log_bin", "OFF")]).contains("automated backups")
+            remedies(Hosting::Managed(Service::Rds), None, &[]).contains("rds_show_configuration")
         );
-        let aurora = remedies(Hosting::Aurora, Some(24), &[("binlog_format", "MIXED")]);
+        assert!(
+            remedies(Hosting::Managed(Service::Rds), Some(0), &[])
+                .contains("rds_set_configuration")
+        );
+        assert!(
+            remedies(Hosting::Managed(Service::Rds), Some(24), &[("log_bin", "OFF")])
+                .contains("automated backups")
+        );
+        let aurora =
+            remedies(Hosting::Managed(Service::Aurora), Some(24), &[("binlog_format", "MIXED")]);
         assert!(
             aurora.contains("cluster's parameter group") && !aurora.contains("SET "),
             "{aurora}"
@@ -339,7 +332,7 @@ mod tests {
     #[test]
     fn a_minimal_row_image_has_no_subject_to_acknowledge() {
         let minimal = [("binlog_row_metadata", "MINIMAL"), ("binlog_row_image", "MINIMAL")];
-        let warnings = checked(Hosting::Rds, Some(24), &minimal).warnings();
+        let warnings = checked(Hosting::Managed(Service::Rds), Some(24), &minimal).warnings();
         let subjects: Vec<_> = warnings.iter().map(|it| it.subjects.join(",")).collect();
         assert_eq!(subjects, ["binlog_row_metadata", ""]);
     }
@@ -349,22 +342,18 @@ mod tests {
         let zero = [("binlog_expire_logs_seconds", "0")];
         assert_eq!(remedies(Hosting::Own(Flavor::MySql), None, &zero), "");
         let expected = "set the server parameter binlog_expire_logs_seconds to 604800";
-        assert_eq!(remedies(Hosting::Azure, None, &zero), expected);
-        assert_eq!(remedies(Hosting::Azure, None, &[("binlog_expire_logs_seconds", "86400")]), "");
-        let google = remedies(Hosting::CloudSql, None, &[("binlog_row_image", "MINIMAL")]);
+        assert_eq!(remedies(Hosting::Managed(Service::Azure), None, &zero), expected);
+        assert_eq!(
+            remedies(
+                Hosting::Managed(Service::Azure),
+                None,
+                &[("binlog_expire_logs_seconds", "86400")]
+            ),
+            ""
+        );
+        let google =
+            remedies(Hosting::Managed(Service::CloudSql), None, &[("binlog_row_image", "MINIMAL")]);
         assert_eq!(google, "set the instance's database flag binlog_row_image to FULL");
-    }
-
-    #[test]
-    fn a_service_is_recognized_by_its_version_or_host() {
-        let of = |version: &str, host| {
-            let variables = Variables([("version".to_owned(), version.to_owned())].into());
-            Hosting::of(&variables, host, Flavor::MySql)
-        };
-        assert_eq!(of("8.0.39-azure", "10.0.0.4"), Hosting::Azure);
-        assert_eq!(of("8.0.21", "shop.mysql.database.azure.com"), Hosting::Azure);
-        assert_eq!(of("8.0.31-google", "db"), Hosting::CloudSql);
-        assert_eq!(of("8.4.0", "db"), Hosting::Own(Flavor::MySql));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use highwater_connector::ConnectorError;
+use highwater_database::internal::Service;
 use tokio::time::Instant;
 
 use super::Catalog;
@@ -12,7 +13,6 @@ use crate::offset::lsn::Lsn;
 use crate::offset::xid::Visibility;
 use crate::preflight::retained_wal::WalRetention;
 use crate::preflight::role::Role;
-use crate::preflight::service::Service;
 use crate::preflight::start_decision::Slot;
 use crate::preflight::{Capacity, WalSenders};
 
@@ -97,7 +97,7 @@ impl Catalog {
             absent_standbys: row.get(7),
             is_replay_paused: row.get(8),
             lacks_primary: row.get(9),
-            service: Service::of(&row.get::<_, Vec<String>>(10)),
+            service: Service::of_postgres(&row.get::<_, Vec<String>>(10)),
             has_standby: row.get(11),
             copies_slots: row.get(12),
             slot_limit_mb: row.get(13),

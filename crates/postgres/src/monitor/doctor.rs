@@ -2,14 +2,14 @@
 
 use highwater_connector::remedy::RESUME;
 use highwater_connector::{ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset};
-use highwater_database::internal::tls_fallback_warning;
+use highwater_database::Engine;
+use highwater_database::internal::{Service, TakesEffect, tls_fallback_warning};
 
 use crate::catalog::Catalog;
 use crate::error::code;
 use crate::offset::{State, StoredOffset};
 use crate::preflight::plan::PublicationPlan;
 use crate::preflight::retained_wal::WalRetention;
-use crate::preflight::service::Service;
 use crate::preflight::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::preflight::{self, WalSenders, role};
 use crate::settings::{Adopt, Settings};
@@ -159,12 +159,17 @@ fn adapt_to_service(finding: &mut Finding, service: Service, usage: &WalSenders)
     const LIMIT: &str = "max_slot_wal_keep_size";
     finding.remedy = match &*finding.code {
         code::SLOT_AT_RISK => {
-            format!("check that the connector is running; and {}", service.set(LIMIT, "-1"))
+            let steps = service.set(Engine::Postgres, LIMIT, "-1", TakesEffect::AtOnce);
+            format!("check that the connector is running; and {steps}")
         }
         code::WAL_UNLIMITED => {
-            format!("decide which risk to accept; for a limit, {}", service.set(LIMIT, "51200"))
+            let steps = service.set(Engine::Postgres, LIMIT, "51200", TakesEffect::AtOnce);
+            format!("decide which risk to accept; for a limit, {steps}")
         }
-        code::SENDERS_FULL => service.set("max_wal_senders", &(usage.senders + 10).to_string()),
+        code::SENDERS_FULL => {
+            let more = (usage.senders + 10).to_string();
+            service.set(Engine::Postgres, "max_wal_senders", &more, TakesEffect::AtRestart)
+        }
         _ => return,
     };
     finding.sql = None;

@@ -15,7 +15,6 @@ pub(crate) mod plan;
 pub(crate) mod retained_wal;
 pub(crate) mod role;
 pub(crate) mod row_security;
-pub(crate) mod service;
 pub(crate) mod slot_risks;
 pub(crate) mod start_decision;
 pub(crate) mod timeline;
@@ -24,6 +23,8 @@ pub(crate) mod withdrawal;
 
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_database::Engine;
+use highwater_database::internal::{Service, TakesEffect};
 
 use crate::error::{begin_again, code};
 use crate::inventory::{Inventory, Publication, Table};
@@ -33,7 +34,6 @@ use crate::settings::filter::EXTENSION_TABLES;
 use crate::settings::{Settings, Skipped};
 pub(crate) use keys::hidden_keys;
 use plan::PublicationPlan;
-use service::Service;
 
 /// The server's settings and free slots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -117,7 +117,13 @@ pub(crate) fn server_problems(
         let unused = "drop unused slots (SELECT slot_name, active FROM pg_replication_slots)";
         problems.push(match capacity.service {
             Some(service) => {
-                let raise = service.set("max_replication_slots", &(slots + 10).to_string());
+                let more = (slots + 10).to_string();
+                let raise = service.set(
+                    Engine::Postgres,
+                    "max_replication_slots",
+                    &more,
+                    TakesEffect::AtRestart,
+                );
                 refusal(code::SLOTS_FULL, what, format!("{unused}; or {raise}"))
             }
             None => {
@@ -170,7 +176,9 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
 
     let feedback = (capacity.in_recovery && !capacity.has_standby_feedback).then(|| {
         let steps = match capacity.service {
-            Some(service) => service.set("hot_standby_feedback", "on"),
+            Some(service) => {
+                service.set(Engine::Postgres, "hot_standby_feedback", "on", TakesEffect::AtOnce)
+            }
             None => {
                 "ALTER SYSTEM SET hot_standby_feedback = on; SELECT pg_reload_conf()".to_owned()
             }

@@ -2,9 +2,10 @@
 
 use highwater_connector::remedy::Action;
 use highwater_connector::{Finding, Severity};
+use highwater_database::Engine;
+use highwater_database::internal::{Service, TakesEffect};
 
 use super::Capacity;
-use super::service::Service;
 use crate::error::code;
 use crate::settings::Settings;
 
@@ -52,7 +53,9 @@ fn failover(capacity: &Capacity) -> Option<Finding> {
 fn retention(capacity: &Capacity) -> Vec<Finding> {
     let warning = |name: &str, found: String, wanted: &str, in_base_units: &str| {
         let remedy = match capacity.service {
-            Some(service) => service.set(name, in_base_units),
+            Some(service) => {
+                service.set(Engine::Postgres, name, in_base_units, TakesEffect::AtOnce)
+            }
             None => format!("ALTER SYSTEM SET {name} = '{wanted}'; SELECT pg_reload_conf()"),
         };
         let reason = "a short outage of the connector invalidates the slot, and all tables must be copied again";
@@ -84,7 +87,7 @@ mod tests {
             Capacity::default(),
             Capacity { copies_slots: true, ..primary.clone() },
             Capacity { in_recovery: true, ..primary.clone() },
-            Capacity { service: Some(Service::Amazon), ..primary },
+            Capacity { service: Some(Service::Rds), ..primary },
         ] {
             assert!(failover(&safe).is_none(), "{safe:?}");
         }

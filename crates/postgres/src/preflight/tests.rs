@@ -192,7 +192,7 @@ fn unsuitable_server_settings_are_rejected() {
 
 #[test]
 fn a_managed_service_gets_its_own_remedy() {
-    let service = Service::of(&["admin".to_owned(), "rds_superuser".to_owned()]);
+    let service = Service::of_postgres(&["admin".to_owned(), "rds_superuser".to_owned()]);
     let capacity = Capacity { service, version: 150_000, ..Capacity::default() };
     let problems = server_problems(&settings(&[]), &capacity, 1);
     assert_eq!(problems.len(), 2);
