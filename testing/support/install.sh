@@ -62,6 +62,7 @@ fi
 if is_for test servers; then
     want openssl openssl
     PATH=$PATH:/usr/sbin want pgbouncer pgbouncer
+    want redis-server redis-server
     # A test of PostgreSQL's money type compiles a locale.
     [ -e /usr/share/i18n/locales/ja_JP ] || missing+=(locales)
 fi
@@ -138,10 +139,13 @@ install_packages() {
     local outcome=0
     quietly "${install[@]}" "$@" || outcome=$?
     [ ! -e "$hint" ] || as_root rm -f "$hint"
-    # The tests start their own PgBouncer, so the package's service is not needed.
-    if [[ " $* " == *" pgbouncer "* ]] && have systemctl; then
-        as_root systemctl disable --now pgbouncer >/dev/null 2>&1 || true
-    fi
+    # The tests start their own servers, so the packages' services are not needed.
+    local service
+    for service in pgbouncer redis-server; do
+        if [[ " $* " == *" $service "* ]] && have systemctl; then
+            as_root systemctl disable --now "$service" >/dev/null 2>&1 || true
+        fi
+    done
     return $outcome
 }
 

@@ -8,6 +8,7 @@ REPOSITORY = TESTING.parent
 
 POSTGRES_SCRIPT = str(TESTING / "support/servers/postgres.sh")
 MYSQL_SCRIPT = str(TESTING / "support/servers/mysql.sh")
+REDIS_SCRIPT = str(TESTING / "support/servers/redis.sh")
 TEMPLATE_SCRIPT = str(TESTING / "support/servers/template.sh")
 KAFKA_SCRIPT = str(TESTING / "support/servers/kafka/kafka.sh")
 KAFKA_LOGGING = str(TESTING / "support/servers/kafka/log4j2.properties")
