@@ -17,8 +17,8 @@ pub struct Feature {
     pub sinks: &'static [ClassNames],
     /// The schemes of its sources' URLs.
     pub source_schemes: &'static [&'static str],
-    /// The start of its destination's URLs, with the colon.
-    pub target_scheme: Option<&'static str>,
+    /// The starts of its destination's URLs, each with the colon.
+    pub target_schemes: &'static [&'static str],
 }
 
 /// A feature that the program was built without.

@@ -10,13 +10,15 @@ use reqwest::Url;
 /// The server setting that lists the URLs to which webhooks may send.
 pub const ALLOWED_URLS: &str = "worker.allowed_urls";
 
-const BROKER_SCHEME: &str = "kafka";
+/// The schemes of the servers that do not speak HTTP.
+const SERVER_SCHEMES: [&str; 5] = ["kafka", "redis", "rediss", "valkey", "valkeys"];
 
 /// The URL prefixes to which a webhook may post. A URL matches a prefix if the scheme, host,
 /// port and leading path segments are equal. The default list allows no URL.
 ///
 /// An entry `kafka://HOST:PORT` allows a broker. Its host can begin with `*.`, because managed
-/// clusters add brokers without notice.
+/// clusters add brokers without notice. Entries for Redis have the same form, and can end in the
+/// number of the only allowed database.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AllowedUrls(Vec<Url>);
 
@@ -28,9 +30,10 @@ impl AllowedUrls {
     pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, Problem> {
         let entry = |(number, text): (usize, &str)| {
             let problem = |why: &str| Problem::new(ALLOWED_URLS, format!("entry {number} {why}"));
-            if text.trim().split(':').next() == Some(BROKER_SCHEME) {
-                let why = "must be kafka://HOST:PORT or kafka://*.DOMAIN:PORT";
-                return broker_entry(text).ok_or_else(|| problem(why));
+            let scheme = text.trim().split(':').next().unwrap_or_default();
+            if SERVER_SCHEMES.contains(&scheme) {
+                let why = format!("must be {scheme}://HOST:PORT or {scheme}://*.DOMAIN:PORT");
+                return server_entry(text).ok_or_else(|| problem(&why));
             }
 
             let url = http_url(text).map_err(problem)?;
@@ -51,8 +54,8 @@ impl AllowedUrls {
         if self.0.iter().any(|prefix| covers(prefix, url)) {
             return Ok(());
         }
-        let origin = shell_word(&match broker_address(url) {
-            Some(address) => format!("{BROKER_SCHEME}://{address}"),
+        let origin = shell_word(&match server_address(url) {
+            Some(address) => format!("{}://{address}", url.scheme()),
             None => url.origin().ascii_serialization(),
         });
         Err(format!(
@@ -80,25 +83,31 @@ pub(crate) fn has_login(url: &Url) -> bool {
     !url.username().is_empty() || url.password().is_some()
 }
 
-/// Returns `HOST:PORT` of a broker's URL.
-fn broker_address(url: &Url) -> Option<String> {
-    if url.scheme() != BROKER_SCHEME {
+/// Returns `HOST:PORT` of a URL with one of the [`SERVER_SCHEMES`].
+fn server_address(url: &Url) -> Option<String> {
+    if !SERVER_SCHEMES.contains(&url.scheme()) {
         return None;
     }
     Some(format!("{}:{}", url.host_str()?.to_ascii_lowercase(), url.port()?))
 }
 
-/// Parses `kafka://HOST:PORT`. Returns `None` if anything else follows, or if a `*` is not the leading `*.`.
-fn broker_entry(text: &str) -> Option<Url> {
+/// Parses `SCHEME://HOST:PORT[/NUMBER]`. Returns `None` if anything else follows, or if a `*` is not
+/// the leading `*.`.
+fn server_entry(text: &str) -> Option<Url> {
     let url = Url::parse(text.trim().trim_end_matches('/')).ok()?;
-    let address = broker_address(&url)?;
-    let is_bare = url.as_str().eq_ignore_ascii_case(&format!("{BROKER_SCHEME}://{address}"));
+    let address = server_address(&url)?;
+    let has_database = url.scheme() != "kafka"
+        && url.path().strip_prefix('/').is_some_and(|number| number.parse::<u32>().is_ok());
+    let path = if has_database { url.path() } else { "" };
+    let is_bare = url.as_str().eq_ignore_ascii_case(&format!("{}://{address}{path}", url.scheme()));
     (is_bare && !address.strip_prefix("*.").unwrap_or(&address).contains('*')).then_some(url)
 }
 
 fn covers(prefix: &Url, url: &Url) -> bool {
-    if let Some((allowed, address)) = broker_address(prefix).zip(broker_address(url)) {
-        return allowed.strip_prefix('*').map_or(allowed == address, |end| address.ends_with(end));
+    if let Some((allowed, address)) = server_address(prefix).zip(server_address(url)) {
+        return prefix.scheme() == url.scheme()
+            && (prefix.path().is_empty() || prefix.path() == url.path())
+            && allowed.strip_prefix('*').map_or(allowed == address, |end| address.ends_with(end));
     }
 
     let folder = prefix.path().trim_end_matches('/');
@@ -165,6 +174,20 @@ mod tests {
         {
             let message = AllowedUrls::parse(["http://a", entry]).unwrap_err().message;
             assert!(message.starts_with("entry 2 ") && !message.contains("s3cret"), "{message}");
+        }
+    }
+
+    #[test]
+    fn redis_entry_allows_its_scheme_and_database() {
+        let allowed = AllowedUrls::parse(["redis://one:1", "rediss://two:2/3"]).unwrap();
+        for (url, is_allowed) in [
+            ("redis://one:1/7", true),
+            ("kafka://one:1", false),
+            ("rediss://two:2/3", true),
+            ("rediss://two:2/4", false),
+            ("redis://two:2/3", false),
+        ] {
+            assert_eq!(allowed.check(&url.parse().unwrap()).is_ok(), is_allowed, "{url}");
         }
     }
 }

@@ -116,7 +116,7 @@ pub(super) fn addition(
         password: secret.clone().filter(|_| !is_webhook),
         secret: secret.filter(|_| is_webhook),
         mode: Some(text(fields, "mode").to_owned()).filter(|mode| is_webhook && !mode.is_empty()),
-        overwrite: form.is_database && fields.contains_key("overwrite"),
+        overwrite: form.accepts_overwrite() && fields.contains_key(&form.overwrite_input()),
         events: text(fields, "events").replace("\r\n", "\n")
     });
     Ok(build!(EditRequest {

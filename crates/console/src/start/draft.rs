@@ -101,7 +101,9 @@ impl Draft {
             Step::Tables => self.read_selection(fields),
             Step::Destination => {
                 text(fields, "kind").clone_into(&mut self.kind);
-                self.overwrite = fields.contains_key("overwrite");
+                let chosen = forms.iter().find(|form| form.name == self.kind);
+                self.overwrite =
+                    chosen.is_some_and(|it| fields.contains_key(&it.overwrite_input()));
                 text(fields, "mode").clone_into(&mut self.mode);
             }
         }

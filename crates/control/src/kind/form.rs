@@ -40,6 +40,11 @@ pub struct Form {
     /// Whether the target is a database: its secret replaces the URL's password, and `--schema`,
     /// `--dry-run` and `--overwrite` apply to it.
     pub is_database: bool,
+    /// Whether `--overwrite` applies to a target that is not a database.
+    pub has_overwrite: bool,
+    /// Whether the audit compares a target that is not a database. It reads each table whole.
+    #[serde(skip)]
+    pub has_audit: bool,
     /// The sentence that says what a successful check has shown.
     pub passed: &'static str,
     /// The keys that only this kind has in a pipeline file, each with the setting that it stands for.
@@ -59,9 +64,27 @@ impl Form {
             variables: &[],
             modes: &[],
             is_database: false,
+            has_overwrite: false,
+            has_audit: false,
             file_keys: &[],
             passed: "The database passed the checks, and the server accepted the destination's settings.",
         }
+    }
+
+    /// Returns true if an operator can consent to the replacement of the target's existing data.
+    pub const fn accepts_overwrite(&self) -> bool {
+        self.is_database || self.has_overwrite
+    }
+
+    /// Returns the name of the checkbox for that consent. Each kind has its own, because a page also
+    /// submits the inputs of the kinds that are not chosen.
+    pub fn overwrite_input(&self) -> String {
+        if self.is_database { "overwrite".to_owned() } else { format!("{}_overwrite", self.name) }
+    }
+
+    /// Returns true if the audit can compare the target.
+    pub const fn accepts_audit(&self) -> bool {
+        self.is_database || self.has_audit
     }
 
     /// Adds the input for the URL.

@@ -3,6 +3,7 @@
 //! A [`TargetKind`] is registered once. It parses a URL into a [`Target`], which takes part in
 //! `highwater replicate`, and which supplies a [`Verifier`] and optionally a [`CutoverTarget`].
 
+mod audit_keys;
 mod columns;
 mod copies;
 mod cutover;
@@ -64,6 +65,7 @@ pub use verifier::{
 /// Items for Highwater's own kinds. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::audit_keys::AUDIT_KEYS;
     pub use super::columns::{
         CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
     };
@@ -82,6 +84,12 @@ pub trait TargetKind: Send + Sync {
     /// that no other kind claims.
     fn scheme(&self) -> &'static str;
 
+    /// Returns the starts of its URLs, if it has others besides [`Self::scheme`]. Such a kind must also
+    /// implement [`Self::admit`].
+    fn schemes(&self) -> Vec<&'static str> {
+        vec![self.scheme()]
+    }
+
     /// Returns its fields in the console's guided start.
     fn form(&self) -> Form;
 
@@ -91,7 +99,7 @@ pub trait TargetKind: Send + Sync {
     /// Returns its sink for a server, or `None` if the sink is among the server's plugins already.
     fn connector(&self, host: &Host) -> Option<Arc<dyn SinkConnector>>;
 
-    /// Parses a URL that begins with [`Self::scheme`].
+    /// Parses a URL that begins with one of [`Self::schemes`].
     fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError>;
 
     /// Returns the steps that promote the copy at `url`. `timeout` limits each statement. This method can
@@ -111,6 +119,12 @@ pub trait TargetKind: Send + Sync {
     /// sink that keeps a copy of each table.
     fn needs(&self, settings: &Settings) -> Needs {
         Needs::of_copy(settings)
+    }
+
+    /// Returns the reason why a sink with these settings has no rows that `verify` and the audit could
+    /// compare. By default it has them.
+    fn comparison_obstacle(&self, _settings: &Settings) -> Option<&'static str> {
+        None
     }
 
     /// Returns true if its sinks can take their first rows from the source, instead of the trail.

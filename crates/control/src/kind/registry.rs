@@ -12,6 +12,9 @@ use crate::endpoint::{Endpoint, invalid_url};
 use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 
+/// The schemes of the targets that the kind with an empty scheme gets.
+const DATABASES: [&str; 3] = ["postgres", "mysql", "mariadb"];
+
 /// The kinds of source and destination that a program has.
 #[derive(Clone, Default)]
 pub struct Kinds {
@@ -130,19 +133,40 @@ impl Kinds {
     /// Returns the kind of a target's URL.
     pub fn target(&self, url: &str) -> Result<&dyn TargetKind, CommandError> {
         // The longest matching scheme wins. An empty scheme matches every URL, and is the fallback.
-        let matching = self.targets().filter(|kind| url.starts_with(kind.scheme()));
-        let kind = matching.max_by_key(|kind| kind.scheme().len());
+        let schemes =
+            self.targets().flat_map(|kind| kind.schemes().into_iter().map(move |it| (it, kind)));
+        let matching = schemes.filter(|(scheme, _)| url.starts_with(scheme));
+        let kind = matching.max_by_key(|(scheme, _)| scheme.len()).map(|(_, kind)| kind);
         if kind.is_none_or(|kind| kind.scheme().is_empty()) {
             self.require_target_feature(url)?;
         }
 
-        let kind = kind.ok_or_else(|| invalid_url("target", "no destination has its scheme"))?;
-        if let Some(error) =
-            self.unqueryable_error("target", url).filter(|_| kind.scheme().is_empty())
-        {
+        let kind = kind.ok_or_else(|| self.unknown_scheme())?;
+        if !kind.scheme().is_empty() {
+            return Ok(kind);
+        }
+
+        if let Some(error) = self.unqueryable_error("target", url) {
             return Err(error);
         }
+        // For a text without a scheme, the database's parser has the more exact message.
+        let scheme = url_scheme(url);
+        if kind.form().is_database && !scheme.is_empty() && !DATABASES.contains(&scheme.as_str()) {
+            return Err(self.unknown_scheme());
+        }
         Ok(kind)
+    }
+
+    fn unknown_scheme(&self) -> CommandError {
+        let mut known = Vec::new();
+        for scheme in self.targets().flat_map(TargetKind::schemes) {
+            match scheme {
+                "" => known.extend(DATABASES.map(|name| format!("{name}:"))),
+                _ => known.push(scheme.to_owned()),
+            }
+        }
+        invalid_url("target", "no destination has its scheme")
+            .remedy(format!("begin it with one of {}", known.join(", ")))
     }
 
     /// Parses the URL of a source that the operation must query.
@@ -189,7 +213,7 @@ impl Kinds {
 
     fn require_target_feature(&self, url: &str) -> Result<(), CommandError> {
         let has_scheme = |missing: &&MissingFeature| {
-            missing.feature.target_scheme.is_some_and(|scheme| url.starts_with(scheme))
+            missing.feature.target_schemes.iter().any(|scheme| url.starts_with(scheme))
         };
         match self.missing_features.iter().find(has_scheme) {
             Some(missing) => Err(feature_error("the target URL", missing)),

@@ -13,7 +13,7 @@ const ICEBERG: Feature = Feature {
         "iceberg-sink",
     ]],
     source_schemes: &[],
-    target_scheme: Some("iceberg:"),
+    target_schemes: &["iceberg:"],
 };
 
 const KAFKA: Feature = Feature {
@@ -26,7 +26,7 @@ const KAFKA: Feature = Feature {
         "kafka-sink",
     ]],
     source_schemes: &[],
-    target_scheme: Some("kafka:"),
+    target_schemes: &["kafka:"],
 };
 
 const MYSQL: Feature = Feature {
@@ -42,7 +42,7 @@ const MYSQL: Feature = Feature {
     ]],
     sinks: &[],
     source_schemes: &["mysql", "mariadb"],
-    target_scheme: None,
+    target_schemes: &[],
 };
 
 pub(crate) const ORACLE: Feature = Feature {
@@ -55,7 +55,7 @@ pub(crate) const ORACLE: Feature = Feature {
     ]],
     sinks: &[],
     source_schemes: &["oracle"],
-    target_scheme: None,
+    target_schemes: &[],
 };
 
 pub(crate) const SERVICENOW: Feature = Feature {
@@ -76,7 +76,7 @@ pub(crate) const SERVICENOW: Feature = Feature {
         "ServiceNowSinkConnector",
     ]],
     source_schemes: &["servicenow"],
-    target_scheme: None,
+    target_schemes: &[],
 };
 
 const SQLSERVER: Feature = Feature {
@@ -89,7 +89,7 @@ const SQLSERVER: Feature = Feature {
     ]],
     sinks: &[],
     source_schemes: &["sqlserver", "mssql"],
-    target_scheme: None,
+    target_schemes: &[],
 };
 
 /// Each feature, and whether it is enabled.

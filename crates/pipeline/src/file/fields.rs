@@ -7,6 +7,7 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::SchemaLevel;
 use serde_json::{Map, Value};
 
+use super::store_keys::INVALIDATE;
 use super::tree::{self, YamlContent, YamlNode};
 use super::{
     DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text, WrittenBatch, WrittenEvents,
@@ -34,6 +35,9 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "rename",
     "topics",
     "format",
+    "keys",
+    "expire",
+    "indexes",
     "when",
     "outbox",
     "message_key",
@@ -50,6 +54,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("filter", "where"),
     ("row_filter", "where"),
     ("include_columns", "columns"),
+    ("index", "indexes"),
+    ("ttl", "expire"),
 ];
 
 const MAX_DESTINATIONS: usize = 100;
@@ -86,7 +92,7 @@ impl UnreadMembers {
     }
 
     /// Reads a value that has no blanks around it, unlike a password.
-    fn word(&mut self, key: &str) -> Result<Option<Text>> {
+    pub(super) fn word(&mut self, key: &str) -> Result<Option<Text>> {
         Ok(self.text(key)?.map(|it| Text { value: it.value.trim().to_owned(), line: it.line }))
     }
 
@@ -264,6 +270,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
     };
     destination.read_events(&mut members)?;
     destination.select_outbox_table()?;
+    destination.read_store_keys(&mut members)?;
 
     let PartSpec { url, settings, .. } = &destination.part;
     match (url, &destination.stream) {
@@ -302,7 +309,7 @@ impl DestinationSpec {
         ];
         self.of_kind = of_kind.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
 
-        if let Some(mode) = members.choice("mode", &["events", "copy"])? {
+        if let Some(mode) = members.choice("mode", &["events", "copy", INVALIDATE])? {
             self.mode = Some(mode);
         }
         self.batch = members.take("batch").map(WrittenBatch::read).transpose()?;

@@ -15,6 +15,7 @@ mod outbox;
 mod reach;
 pub(crate) mod shape;
 mod shell_variables;
+pub(crate) mod store_keys;
 #[cfg(test)]
 mod tests;
 mod tree;

@@ -3,6 +3,7 @@
 use highwater_control::text::is_hidden;
 use serde_json::{Value, json};
 
+use super::store_keys::KEYS;
 use super::{DestinationSpec, MASK, PartSpec, PipelineSpec, Text, WrittenBatch, acknowledge};
 
 /// The words that YAML does not read as text.
@@ -53,9 +54,15 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
         member("secret", secret),
         destination.batch.as_ref().map(WrittenBatch::to_line),
     ];
-    let of_kind =
-        destination.of_kind.iter().map(|(key, it)| format!("{key}: {}", scalar(&it.value)));
+    let of_kind = destination.of_kind.iter().map(|(key, it)| member_of_kind(key, &it.value));
     all.into_iter().flatten().chain(of_kind).chain(destination.events.to_lines()).collect()
+}
+
+fn member_of_kind(key: &str, value: &str) -> String {
+    match serde_json::from_str::<Value>(value) {
+        Ok(templates) if key == KEYS => format!("{key}: {}", flow(&templates)),
+        _ => format!("{key}: {}", scalar(value)),
+    }
 }
 
 /// Returns the lines of a source or a destination, with its `extra_members` after its login.

@@ -123,14 +123,17 @@ impl Admitted {
                 Destination::Webhook { url: url.to_owned(), mode }
             }
             Some(kind) => {
-                let is_database = kind.form().is_database;
-                if is_database {
+                let form = kind.form();
+                if form.is_database {
                     // Rejects a product that can only be a source, with an error that names it.
                     kinds.target(url)?;
                 }
                 let login = Box::new(kind.admit(&destination, allowed)?);
                 variables.extend(login.variables.clone());
-                Destination::Copy { login, overwrite: is_database && destination.overwrite }
+                Destination::Copy {
+                    login,
+                    overwrite: form.accepts_overwrite() && destination.overwrite,
+                }
             }
         };
         variables.retain(|_, value| !value.is_empty());

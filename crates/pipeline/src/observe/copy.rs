@@ -219,7 +219,7 @@ impl Checks<'_> {
         let mut options = self.options(destination, changes, &resolved);
         options.sink_settings.extend(emptied.iter().map(|key| (key.clone(), json!(""))));
         // Other kinds of target have their own consent to a takeover, which their checks name.
-        if overwrite::is_takeover(changes) && !kind.form().is_database {
+        if overwrite::is_takeover(changes) && !kind.form().accepts_overwrite() {
             options.overwrite = false;
         }
 

@@ -36,6 +36,8 @@ pub(crate) struct RequestedCopy {
     pub(crate) copy: CheckedCopy,
     /// Whether the source, the target and the sink's settings allow a direct copy.
     can_copy_directly: bool,
+    /// Whether the source and the target have rows that the audit could compare.
+    is_comparable: bool,
 }
 
 impl RequestedCopy {
@@ -85,7 +87,9 @@ impl RequestedCopy {
 
         let reader = TrailReader::new(Kind::Copy, &draft.sink, Some(kind), &settings);
         plan.add_defaults(of_new_source(EntryPolicy::COMMAND, Some(plan.form), engine, &[reader]));
-        Ok(Self { request, plan, copy, can_copy_directly })
+        let is_comparable =
+            plan.form.kind().is_comparable() && kind.comparison_obstacle(&settings).is_none();
+        Ok(Self { request, plan, copy, can_copy_directly, is_comparable })
     }
 
     /// Checks both databases. `is_foreground` tells whether the server runs in this process.
@@ -122,7 +126,7 @@ impl RequestedCopy {
             Some(stored) if is_unchanged => stored.clone(),
             _ => self.copy.target.sink_config(api.operator(), &self.copy.draft)?,
         };
-        if self.copy.draft.stored_sink.is_none() && self.plan.form.kind().is_comparable() {
+        if self.copy.draft.stored_sink.is_none() && self.is_comparable {
             self.enable_audit(api).await;
         }
 

@@ -25,6 +25,7 @@ use super::url_references::{
     URL_LOGIN, URL_PASSWORD, USER, moved_keys, password_reference, resolve_url,
 };
 use crate::file::events::{EVENT_KEYS, EventKey};
+use crate::file::store_keys::INVALIDATE;
 use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Text};
 use crate::model::Context;
 use crate::model::pipeline::Kind;
@@ -525,7 +526,9 @@ impl<'a> SettingsDeriver<'a, '_> {
 
         let in_url = login.variables.get(TARGET_PASSWORD).filter(|it| !it.is_empty());
         let is_overridden = SINK_LOGIN_KEYS.iter().any(|key| part.keys.contains_key(*key));
-        let start = if is_overridden { URL_PASSWORD } else { URL_LOGIN };
+        // Only a database's user can follow the referenced URL.
+        let start =
+            if is_overridden || login.endpoint.is_none() { URL_PASSWORD } else { URL_LOGIN };
         if let Some(password) = password_of(&spec.part, &written, in_url, start) {
             match kind.target(url, &()).map_err(located)?.password_key() {
                 Some(key) => self.set(part, key, &password.value, password.line)?,
@@ -552,8 +555,9 @@ impl<'a> SettingsDeriver<'a, '_> {
             }
         }
 
-        let is_comparable = self.spelling.as_ref().is_some_and(|it| it.form.kind().is_comparable());
-        match (spec.audit, kind.form().is_database && is_comparable) {
+        let is_comparable = self.spelling.as_ref().is_some_and(|it| it.form.kind().is_comparable())
+            && kind.comparison_obstacle(&part.keys).is_none();
+        match (spec.audit, kind.form().accepts_audit() && is_comparable) {
             (Some(is_on), true) => self.set(part, AUDIT, &is_on.to_string(), part.line)?,
             (None, true) => drop(part.defaults.insert(AUDIT.to_owned(), "true".to_owned())),
             (audit, false) => {
@@ -570,6 +574,11 @@ impl<'a> SettingsDeriver<'a, '_> {
         if Address::parse(url).is_err() {
             let suggestion = "correct it; put placeholders into the setting http.url.path";
             return Err(self.spec.mistake(given.line, "the webhook's URL is invalid", suggestion));
+        }
+
+        if let Some(mode) = spec.mode.as_ref().filter(|mode| mode.value == INVALIDATE) {
+            let cause = "a webhook has no mode invalidate";
+            return Err(self.spec.mistake(mode.line, cause, "write mode: events or mode: copy"));
         }
 
         // The sink resolves the references itself, so that it stores no token.

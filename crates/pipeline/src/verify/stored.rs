@@ -34,6 +34,7 @@ use super::rows::{RowLogin, UncapturedColumns, prefixed_lists};
 use super::stops::table_stops;
 use super::verdict::{self, CUT_OVER, DIFFERENT};
 use super::{ignore_hidden_columns, report};
+use crate::model::settings_of;
 use crate::waiting::wait_for_pipeline;
 
 /// Maximum time for which a comparison waits until the pipeline has caught up.
@@ -126,6 +127,10 @@ impl StoredPipeline {
         }
         if is_history(&sink.config) {
             return Err(refused("the sink writes a history of changes, which cannot be verified"));
+        }
+
+        if let Some(reason) = kind.comparison_obstacle(&settings_of(&sink.config)) {
+            return Err(refused(reason));
         }
 
         let form = kinds.source_of_class(feed.class).and_then(|source| source.url_form());

@@ -7,6 +7,7 @@ use highwater_cdc::rules::shape;
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
 use highwater_connector::{ConfigDef, ConfigKey, keys};
+use highwater_control::kind::internal::AUDIT_KEYS;
 use highwater_destination::selection;
 
 /// The defaults of Debezium's JDBC sink, where they differ from Highwater's.
@@ -253,16 +254,10 @@ fn value_keys() -> Vec<ConfigKey> {
 
 /// Returns the keys of the audit. The server reads them; the sink's task does not.
 fn audit_keys() -> Vec<ConfigKey> {
-    Vec::from(keys! {
-        /// Whether the server compares the target's tables with their source in the background, and
-        /// reports the result in highwater status.
-        "audit.enabled": Boolean, Some("false"), Medium;
+    let own = keys! {
         /// Whether the audit has the rows that it finds missing or different read again for this
         /// sink. It removes no rows, and does nothing after a cut-over.
         "audit.repair.enabled": Boolean, Some("false"), Medium;
-        /// The share of the time for which the audit may keep one connection to each database busy.
-        "audit.busy.percent": Int { min: 1, max: 100 }, Some("1"), Low;
-        /// The time after which the audit compares a table again.
-        "audit.interval.ms": Int { min: 1_000, max: 2_000_000_000 }, Some("600000"), Low;
-    })
+    };
+    [AUDIT_KEYS, &own].concat()
 }

@@ -28,7 +28,7 @@ const SUSPECT: [&str; 10] = [
 ];
 
 /// Substrings of the other secret keys of connectors that a smaller build lacks.
-const SECRET_IN_OPTIONAL_CLASSES: [&str; 10] = [
+const SECRET_IN_OPTIONAL_CLASSES: [&str; 11] = [
     "access.key",
     "api.key",
     "cdc.journal.converter.",
@@ -39,6 +39,7 @@ const SECRET_IN_OPTIONAL_CLASSES: [&str; 10] = [
     "schema.history.internal",
     "shape.mask.key",
     "signal.consumer.",
+    "store.tls.key",
 ];
 
 /// Returns true if the value of `key` must never be shown.

@@ -80,8 +80,9 @@ fn classes_and_schemes_are_those_of_the_connectors() {
     assert_eq!(listed.copied().collect::<BTreeSet<_>>(), actual);
 
     let kinds = Registry::new(plugins).kinds;
-    let actual = kinds.targets().map(|kind| kind.scheme()).filter(|scheme| !scheme.is_empty());
-    let listed = missing.iter().filter_map(|it| it.feature.target_scheme);
+    let actual =
+        kinds.targets().flat_map(|kind| kind.schemes()).filter(|scheme| !scheme.is_empty());
+    let listed = missing.iter().flat_map(|it| it.feature.target_schemes).copied();
     assert_eq!(listed.collect::<BTreeSet<_>>(), actual.collect::<BTreeSet<_>>());
 }
 
@@ -123,6 +124,14 @@ fn urls_and_classes_name_their_feature() {
         assert!(error.remedy.ends_with(&format!("--features {feature}")), "{}", error.remedy);
         assert!(!error.text().contains("hush"));
     }
+}
+
+#[test]
+fn unknown_scheme_lists_the_known_ones() {
+    let error = Registry::new(plugins).kinds.target("mongodb://app:hush@db/shop").err().unwrap();
+
+    assert!(error.remedy.contains("postgres:, mysql:, mariadb:, iceberg:, kafka:"));
+    assert!(!error.text().contains("hush"));
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(crate) fn check(
         ),
         (options.dry_run, "--dry-run".into(), "it prints SQL, and this sink runs none"),
         (
-            options.overwrite,
+            options.overwrite && !target.accepts_overwrite(),
             Choice::Overwrite.into(),
             "the sink writes only tables that it created, so drop any other table of the same name",
         ),
