@@ -57,6 +57,21 @@ impl Service {
     pub const MYSQL_ACCOUNTS: &str =
         "SELECT user FROM mysql.user WHERE user LIKE '%superuser' OR user LIKE '%admin'";
 
+    /// A condition on `pg_class` and `pg_namespace` for the tables with the state of one Supabase
+    /// project, such as the version of the vendor's schemas. Another project has its own rows.
+    pub const IS_STATE_TABLE: &str = "(pg_get_userbyid(relowner) ~ '^supabase_'
+        AND (nspname IN ('realtime', '_realtime') OR nspname IN ('auth', 'storage', 'supabase_functions')
+            AND relname IN ('migrations', 'schema_migrations')))";
+
+    /// A condition on `pg_roles r` for the roles that the session's user, who is no superuser, lacks
+    /// but may grant to itself. From PostgreSQL 16, `CREATEROLE` alone does not allow that.
+    pub const IS_GRANTABLE_ROLE: &str = "(NOT pg_has_role(r.oid, 'USAGE') AND NOT r.rolsuper
+        AND r.rolname !~ '^(pg_|supabase_)' AND EXISTS (SELECT FROM pg_roles me
+            WHERE me.rolname = current_user AND me.rolinherit AND NOT pg_has_role(r.oid, me.oid, 'MEMBER')
+            AND (pg_has_role(r.oid, 'MEMBER WITH ADMIN OPTION')
+                OR me.rolcreaterole AND current_setting('server_version_num')::int < 160000
+                OR EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_superuser' AND pg_has_role(oid, 'MEMBER')))))";
+
     /// Returns the service that hosts a session's server, or `None` for any other server.
     ///
     /// # Errors
@@ -144,7 +159,7 @@ impl Service {
                 &["rds_*", "rdsadmin", "rdsrepladmin*", "rdstopmgr", "rdsproxyadmin", "AWS_*"]
             }
             Self::CloudSql => &["cloudsql*"],
-            Self::Azure => &["azuresu", "azure_pg_admin", "azure_superuser", "replication"],
+            Self::Azure => &["azuresu", "azure_pg_admin", "azure_superuser"],
             Self::Supabase => &[
                 "supabase_*",
                 "pgsodium_*",
@@ -192,11 +207,24 @@ impl Service {
         }
     }
 
-    /// Returns true for a table in which the vendor records the version of its own schema. Customers
-    /// cannot write it, and the value belongs to one server.
-    pub fn has_migration_table(self, schema: &str, table: &str) -> bool {
-        self.schemas().contains(&schema)
-            && matches!(table, "migrations" | "schema_migrations" | "migration_id")
+    /// Returns true for a PostgreSQL setting whose value belongs to one server of the service.
+    pub fn has_setting(self, name: &str) -> bool {
+        name.starts_with(match self {
+            Self::Rds | Self::Aurora => "rds.",
+            Self::CloudSql => "cloudsql.",
+            Self::Azure => "azure.",
+            Self::Supabase => "app.settings.jwt_",
+            Self::Neon => "neon.",
+        })
+    }
+
+    /// Returns the procedure with which a MySQL service's first user ends another user's session.
+    pub const fn kill_procedure(self) -> Option<&'static str> {
+        match self {
+            Self::Rds | Self::Aurora => Some("mysql.rds_kill"),
+            Self::Azure => Some("mysql.az_kill"),
+            Self::CloudSql | Self::Supabase | Self::Neon => None,
+        }
     }
 
     /// Returns true if the [administrators](Self::administrators) may set `session_replication_role`.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_database::internal::Service;
 use highwater_verify::{Database, Engine, Listed, TableName};
 use serde_json::Value;
 
@@ -13,10 +14,11 @@ use crate::error::CommandError;
 pub const EXTENSION_TABLES: &str = "extension.tables.enabled";
 
 /// Selects the ordinary and partitioned tables that are members of an extension (`deptype = 'e'`).
+/// Those with a managed service's own state count as such.
 const MEMBERS: &str =
     "SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'
-    WHERE relkind IN ('r', 'p')";
+    WHERE relkind IN ('r', 'p') AND ({is state table} OR EXISTS (
+        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'))";
 
 /// Lists the tables that belong to extensions.
 pub async fn extension_tables(
@@ -25,7 +27,8 @@ pub async fn extension_tables(
     if database.engine != Engine::Postgres {
         return Ok(BTreeSet::new());
     }
-    let rows = database.rows(MEMBERS).await?.into_iter().flat_map(<[String; 2]>::try_from);
+    let sql = MEMBERS.replace("{is state table}", Service::IS_STATE_TABLE);
+    let rows = database.rows(&sql).await?.into_iter().flat_map(<[String; 2]>::try_from);
     Ok(rows.map(|[schema, table]| TableName { schema, table }).collect())
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use highwater_connector::{ConnectorError, Retry};
+use highwater_database::internal::Service;
 use tokio_postgres::Row;
 
 use super::server::QueryPoint;
@@ -45,6 +46,7 @@ impl Catalog {
             && matches!(settings.autocreate, Autocreate::AllTables | Autocreate::AllIfSafe);
         let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
         let sql = sql.replace("{partition key}", PARTITION_KEY);
+        let sql = sql.replace("{is state table}", Service::IS_STATE_TABLE);
         let rows = self.rows("reading the tables", &sql, &[]).await?;
         let tables: Vec<_> = rows.iter().map(table).collect::<Result<_, _>>()?;
         let extension_tables =
@@ -279,7 +281,7 @@ const TABLES: &str = "
            ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition),
            pg_get_expr(c.relpartbound, 0), CASE c.relkind WHEN 'p' THEN {partition key} END,
            EXISTS (SELECT FROM pg_depend WHERE classid = 1259 AND objid = c.oid AND deptype = 'e')
-               AS is_of_extension
+               OR {is state table} AS is_of_extension
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type t ON t.oid = c.reltype
     JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid AND c.relispartition

@@ -316,7 +316,7 @@ pub(crate) fn extension_note(settings: &Settings) -> Option<Finding> {
     }
 
     let what = format!("changes to the tables of extensions are not captured: {}", list(&tables));
-    let reason = "an extension creates and fills its own tables";
+    let reason = "an extension, like a managed service, creates and fills its own tables";
     let remedy = format!("to capture them, list their exact names, or set {EXTENSION_TABLES}=true");
     let note = Finding::new(Severity::Note, code::NOT_PUBLISHED, what, reason, remedy);
     Some(note.about(EXTENSION_TABLES))
