@@ -8,7 +8,6 @@ use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::internal::JournalField;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
 use highwater_cdc::internal::ReadReason;
-use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::events::outbox::message::TrailMessage;
 use highwater_cdc::rules::shape::{self, ShapeError};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
@@ -109,8 +108,6 @@ pub(crate) struct Narrower {
     refusals: BTreeMap<String, String>,
     warnings: Vec<String>,
     stops: ShapeStops,
-    /// For each table whose latest change could show the key of a failing row, the warning.
-    undecided: BTreeMap<String, String>,
     awaited: AwaitedTables,
     /// `None` for a copy.
     events: Option<EventSelection>,
@@ -187,7 +184,6 @@ impl Narrower {
             refusals: BTreeMap::new(),
             warnings: Vec::new(),
             stops: ShapeStops::default(),
-            undecided: BTreeMap::new(),
             awaited: AwaitedTables::watch(context, &trail.topic, selector),
             events: EventSelection::of(&selection),
             outdated: BTreeSet::new(),
@@ -231,7 +227,6 @@ impl Narrower {
             events.forget_names();
         }
         self.stops.review(&selector);
-        self.undecided.retain(|table, _| selector.current().any(|it| it.table.table == *table));
         self.refusals = selector.refusals();
         self.warnings = selector.warnings();
         self.warnings.extend(selector.outdated_names());
@@ -314,10 +309,7 @@ impl Narrower {
         // Each row of a journal can belong to another field.
         let is_journal = event.qualified_table() == Some(JournalField::TABLE);
         let is_compared = self.events.as_ref().is_some_and(EventSelection::compares_values);
-        // Only `narrow` notices that the source has stopped logging old rows.
-        let is_watched =
-            decision.bound_shape().is_some_and(|it| it.may_send_failing_key(event.operation));
-        if is_edited || is_journal || is_compared || is_watched || !is_cacheable(record) {
+        if is_edited || is_journal || is_compared || !is_cacheable(record) {
             return;
         }
 
@@ -409,7 +401,6 @@ impl Narrower {
             }
 
             if let Some(shape) = decision.bound_shape() {
-                self.note_undecided(&decision.table.table, shape, &event);
                 match shape.apply_with(original, &event, change) {
                     Ok(Some(shaped)) => narrowed.record = Some(SinkRecord::raw(shaped)),
                     Ok(None) => narrowed.admission = Admission::Filtered,
@@ -449,14 +440,6 @@ impl Narrower {
         event: &ChangeEvent<'_>,
     ) -> Option<ShapeError> {
         self.events.as_mut()?.unreported_wait(&self.selector.lock(), decision, record, event)
-    }
-
-    fn note_undecided(&mut self, table: &str, shape: &shape::TableShape, event: &ChangeEvent<'_>) {
-        if let Some(warning) = shape.undecided(event) {
-            self.undecided.insert(table.to_owned(), warning);
-        } else if shape.may_send_failing_key(event.operation) {
-            self.undecided.remove(table);
-        }
     }
 
     /// Gives a destination of events a gap record in place of a change that its rules fail for.
@@ -622,9 +605,6 @@ impl Narrower {
         };
         let mut warnings = self.stops.add_facts(&repair, facts);
         warnings.extend(self.events.iter().flat_map(EventSelection::warnings));
-        for (table, text) in &self.undecided {
-            warnings.push(CodedWarning::new(Warning::UNDECIDABLE, [table], text.clone()));
-        }
 
         // A table without a new record has not stored that its rules have changed.
         let mut omissions = committed.clone();

@@ -220,6 +220,9 @@ impl Encoder {
             Selected::Replacement(_) if self.is_hidden_snapshot_row(original, &change) => {
                 self.encode_selected(record, topic_id, &change, aliases)
             }
+            Selected::Replacement(_) if self.is_tested_snapshot_row(original, &change) => {
+                self.encode_removal(original, topic_id, &change, aliases)
+            }
             // It also replaces the dead letter, so that a replay knows that a row must be removed.
             Selected::Replacement(replacement) => {
                 let replacement = SinkRecord::raw(replacement);
@@ -413,15 +416,6 @@ impl Encoder {
             let mut warning = rules.undecided(change, aliases).map(|warning| warning.what);
             if warning.is_none() && !when.is_empty() && rules.show(change, Some(aliases)) {
                 warning = when.undecided(change, aliases);
-            }
-            if warning.is_none()
-                && self.settings.shape.spec().has_filters()
-                && let Some((shaper, lineage)) =
-                    change.server().and_then(|it| self.schemas.shaper(it))
-                && let Ok(Some(shape)) = shaper.table(lineage, change)
-                && rules.show(change, Some(aliases))
-            {
-                warning = shape.undecided(change);
             }
 
             match warning {

@@ -176,6 +176,28 @@ impl Encoder {
         !matches!(shaped, Ok(ShapedRecord { record: Some(_), .. }))
     }
 
+    /// Returns true for a snapshot's row whose table has a condition.
+    pub(super) fn is_tested_snapshot_row(&self, row: &LogRecord, change: &ChangeEvent<'_>) -> bool {
+        change.operation == Operation::SnapshotRow
+            && self
+                .with_shaper(row, change, |shaper, lineage| shaper.table(lineage, change))
+                .is_ok_and(|table| table.is_some_and(|shape| shape.condition().is_some()))
+    }
+
+    /// Returns the messages that delete a snapshot's row which passes its condition.
+    pub(super) fn encode_removal(
+        &self,
+        row: &LogRecord,
+        topic_id: &str,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        let table =
+            self.with_shaper(row, change, |shaper, lineage| shaper.table(lineage, change))?;
+        let record = table.as_ref().and_then(|shape| shape.removal(row, change));
+        self.encode_shaped(ShapedRecord { table, record }, topic_id, aliases)
+    }
+
     /// Returns the delete of a snapshot's row that fails its condition, if the row passed the former one.
     /// A delete shows the row's key, so any other row that the receiver may have causes only a warning.
     fn remove_failing_row(

@@ -97,10 +97,6 @@ impl DestinationShape {
             target: column.target.as_deref().map(member),
         });
         let names = lineage.own_names(&table.table, table.identity.id.as_deref());
-        // A rebuild must not stop its table, so a relative or a replacement only causes a warning.
-        let may_be_unchecked = binder.entries.iter().any(|entry| entry.table == EVERY_TABLE)
-            && !ancestry.is_replacement
-            && ancestry.originals.resembled.is_empty();
         let mut shape = TableShape {
             fingerprint: self.fingerprint(&binder.entries),
             entries: binder.entries.into_iter().cloned().collect(),
@@ -112,7 +108,6 @@ impl DestinationShape {
             filter,
             is_for_events: self.is_for_events,
             shows_deleted_keys: self.shows_deleted_keys,
-            may_be_unchecked,
             warnings: binder.warnings,
             unreviewed: binder.unreviewed,
         };

@@ -9,7 +9,6 @@ use super::binding::unknown_column;
 use super::error::{ShapeError, ShapeRule};
 use super::spec::{DestinationShape, ShapeEntry, is_same_name};
 use super::table::TableShape;
-use crate::decode::{ChangeEvent, Operation};
 use crate::generated::Inputs;
 use crate::rules::catalog::describe_columns;
 use crate::rules::reviewed::EVERY_TABLE;
@@ -99,8 +98,11 @@ impl DestinationShape {
                 .iter()
                 .any(|entry| entry.table == EVERY_TABLE || entry.matches_table(&table.table));
             if has_own_rule && shape.tests_other_than_key() {
-                warnings
-                    .push(shape.sent_keys_warning(&format!("run in the source database: {sql}")));
+                warnings.push(format!(
+                    "the source does not log the old rows of {}, so a delete, or a change of a row that \
+                     fails `where`, is replaced by a gap; run in the source database: {sql}",
+                    table.table
+                ));
             }
         }
         warnings
@@ -363,70 +365,34 @@ fn describe(catalog: &SourceCatalog, name: &str, columns: &[SourceColumn]) -> Ta
 }
 
 impl TableShape {
-    /// Returns a warning if an update or delete from PostgreSQL lacks the old values that the condition tests.
-    /// Other sources cannot be made to log them for one table.
-    pub fn undecided(&self, change: &ChangeEvent<'_>) -> Option<String> {
-        // The warning about a table that stops is that of its stop.
-        if !self.may_send_failing_key(change.operation) || self.may_be_unchecked {
-            return None;
-        }
-
-        let old = self.images(change).ok()?.old;
-        if old.is_some_and(|old| !matches!(self.test_row(&old), Ok(None))) {
-            return None;
-        }
-
-        self.is_from_postgres().then(|| self.sent_keys_warning("give it REPLICA IDENTITY FULL"))
-    }
-
-    /// Returns true if such a change shows readers a failing row's key, unless it has its old row.
-    pub fn may_send_failing_key(&self, operation: Operation) -> bool {
-        self.shows_deleted_keys
-            && matches!(operation, Operation::Update | Operation::Delete)
-            && self.tests_other_than_key()
-    }
-
     /// Fails if readers must not get the key of a row that may never have matched.
     pub(super) fn check_undecided_key(&self) -> Result<(), ShapeError> {
-        if !(self.shows_deleted_keys && self.may_be_unchecked && self.is_from_postgres()) {
+        if !self.shows_deleted_keys {
             return Ok(());
         }
 
         let table = &self.source.table;
-        let parts = name_parts(table).into_iter();
-        let quoted: Vec<_> = parts.map(|it| format!("\"{}\"", it.replace('"', "\"\""))).collect();
+        let first = self.source.columns.first();
+        let statement = match first.and_then(|it| DescribedType::of(&self.source, it).database) {
+            Some(Dialect::Postgres) => {
+                let parts: Vec<_> =
+                    name_parts(table).iter().map(|it| Dialect::Postgres.quote(it)).collect();
+                format!("ALTER TABLE {} REPLICA IDENTITY FULL", parts.join("."))
+            }
+            Some(Dialect::MySql) => "SET GLOBAL binlog_row_image = FULL".to_owned(),
+            // No statement would help. For a source without any old rows, the plan asks for consent.
+            _ => return Ok(()),
+        };
         let what = format!(
             "the source does not log the old rows of {table}, so a change could show the key of a row \
              that fails the condition"
         );
-        let remedy = format!(
-            "run in the source database: ALTER TABLE {} REPLICA IDENTITY FULL",
-            quoted.join(".")
-        );
-        Err(self.error(what, &remedy))
-    }
-
-    fn is_from_postgres(&self) -> bool {
-        self.source.columns.first().is_some_and(|column| {
-            DescribedType::of(&self.source, column).database == Some(Dialect::Postgres)
-        })
+        Err(self.error(what, &format!("run in the source database: {statement}")))
     }
 
     fn tests_other_than_key(&self) -> bool {
         let mut tested = self.filter.iter().flat_map(|filter| &filter.tested);
         tested.any(|at| !self.source.columns[*at].key)
-    }
-
-    fn sent_keys_warning(&self, remedy: &str) -> String {
-        let effect = if self.may_be_unchecked {
-            "a delete, or a change of a row that fails `where`, is replaced by a gap"
-        } else {
-            "a change of a row that fails `where` is sent as a delete of its key"
-        };
-        format!(
-            "the source does not log the old rows of {}, so {effect}; {remedy}",
-            self.source.table
-        )
     }
 
     /// Reports a condition that needs old rows which the source does not log.

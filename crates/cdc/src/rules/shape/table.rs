@@ -58,9 +58,6 @@ pub struct TableShape {
     pub(super) filter: Option<BoundCondition>,
     pub(super) is_for_events: bool,
     pub(super) shows_deleted_keys: bool,
-    /// Whether the condition for every table may have released the table, without a plan that checks
-    /// whether the source logs its old rows.
-    pub(super) may_be_unchecked: bool,
     pub(super) fingerprint: String,
     pub(super) warnings: Vec<String>,
     pub(super) unreviewed: BTreeMap<String, String>,

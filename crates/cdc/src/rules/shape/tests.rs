@@ -119,8 +119,8 @@ fn an_update_that_crosses_a_condition_stays_an_update_for_events() {
 }
 
 #[test]
-fn the_condition_for_every_table_shows_no_key_of_a_row_without_its_old_values() {
-    let spec = ShapeSpec::parse(r#"{"*": {"where": "region = 'eu'"}}"#).unwrap();
+fn a_condition_shows_no_key_of_a_row_without_its_old_values() {
+    let spec = ShapeSpec::parse(r#"{"t": {"where": "region = 'eu'"}}"#).unwrap();
     let copy = DestinationShape::new(spec, None).unwrap();
     let mut source = people();
     DescribedTypes::new(Dialect::Postgres).store_in(&mut source);
