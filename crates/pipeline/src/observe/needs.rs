@@ -22,7 +22,7 @@ use crate::model::selection::Lists;
 use crate::model::selection::WEBHOOK_KEYS;
 use crate::model::settings_of;
 use crate::plan::changes::{Change, Changes, DestinationChange};
-use crate::plan::events::polled_filter_warning;
+use crate::plan::events::{polled_filter_step, polled_key_warning};
 use crate::plan::shape::settings::stored_shape;
 use crate::plan::unmet_needs::{RowNeed, UnmetNeed, UnmetNeeds};
 use crate::plan::wanted::WEBHOOK_MODE;
@@ -71,15 +71,16 @@ impl Checks<'_> {
         Ok(unmet)
     }
 
-    /// Warns of each new or changed destination whose `where` needs old values that no setting can provide.
+    /// Warns of each changed destination whose stored `where` needs old values that no setting can provide.
     fn warn_of_polled_filters(&self, changes: &Changes<'_>) {
         if !changes.is_polled() {
             return;
         }
 
         for destination in changes.destinations.iter().filter(|it| !it.is_empty()) {
-            let key = &destination.wanted.spec.key;
-            if let Some(warning) = polled_filter_warning(key, &destination.change.after) {
+            if polled_filter_step(destination).is_none()
+                && let Some(warning) = polled_key_warning(destination)
+            {
                 self.context.api.operator().warn(&warning);
             }
         }

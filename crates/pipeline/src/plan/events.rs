@@ -6,10 +6,13 @@ use highwater_cdc::rules::events::{BEGIN, WHEN, outbox};
 use highwater_control::kind::{Settings, setting};
 
 use super::changes::{Change, DestinationChange};
-use super::debezium::changes_records;
+use super::debezium::{KAFKA_SCHEME, changes_records};
 use super::effects::step;
+use super::shape::effects::ShapeDifference;
 use super::shape::settings::stored_shape;
 use crate::file::PipelineSpec;
+use crate::model::listed;
+use crate::model::pipeline::Kind;
 use crate::webhook::WEBHOOK_MODE;
 
 /// The setting that decides whether an update which crosses a `where` stays an update.
@@ -36,8 +39,19 @@ fn rewrites_updates(config: &Settings) -> bool {
         && !has_value(config, VERSION, KEEPS_UPDATES)
 }
 
+/// Returns the warning for a destination whose readers see the keys of a polled source's failing rows.
+pub(crate) fn polled_key_warning(
+    DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+) -> Option<String> {
+    // A store of rows finds no row with such a key, and keeps no trace of the delete.
+    if wanted.kind == Kind::Copy && !wanted.url.starts_with(KAFKA_SCHEME) {
+        return None;
+    }
+    polled_filter_warning(&wanted.spec.key, &change.after)
+}
+
 /// Describes what a `where` sends for a failing row, if the source has no old values.
-pub(crate) fn polled_filter_warning(key: &str, config: &Settings) -> Option<String> {
+fn polled_filter_warning(key: &str, config: &Settings) -> Option<String> {
     if !stored_shape(config).has_filters() {
         return None;
     }
@@ -52,6 +66,18 @@ pub(crate) fn polled_filter_warning(key: &str, config: &Settings) -> Option<Stri
     Some(format!(
         "the source has no old values, so {key} gets {effect}, even if it never got that row"
     ))
+}
+
+/// Returns the step that asks for consent to [`polled_key_warning`], once for each new condition.
+pub(crate) fn polled_filter_step(destination: &DestinationChange<'_>) -> Option<PlanStep> {
+    let warning = polled_key_warning(destination)?;
+    let tables = ShapeDifference::of(&destination.change).filtered;
+    if tables.is_empty() {
+        return None;
+    }
+
+    let sentence = format!("Show the keys of the other rows of {}: {warning}.", listed(&tables));
+    Some(step(Effect::Reveal, &destination.wanted.part.name, tables, sentence))
 }
 
 /// Returns the settings that a new webhook with this configuration needs besides.

@@ -16,7 +16,7 @@ use crate::plan::effects::step;
 #[derive(Default)]
 pub(crate) struct ShapeDifference {
     /// The tables with a new or changed condition.
-    filtered: Vec<String>,
+    pub(crate) filtered: Vec<String>,
     /// The tables whose stored condition no longer applies.
     unfiltered: Vec<String>,
     hidden: Vec<String>,
