@@ -3,15 +3,20 @@
 //!
 //! `gaps` chooses the views, routines and triggers that fit such a copy, and `literals` finds the
 //! constants in a definition. `hidden` tells which of them a copy must not show, and `routines` follows
-//! them through procedural code. `domains` does so for types. `comments` removes free text. `losses`
-//! names what the tables lose.
+//! them through procedural code. `calls` follows them from one routine to another, and `functions` from a
+//! table to a routine. `domains` and `enums` find them in types. `comments` removes free text. `renames`
+//! creates views on renamed tables. `losses` names what the tables lose.
 
-mod comments;
+mod calls;
+pub(super) mod comments;
 mod domains;
+mod enums;
+mod functions;
 pub(super) mod gaps;
 mod hidden;
 mod literals;
 mod losses;
+mod renames;
 mod routines;
 
 use std::collections::BTreeMap;
@@ -157,11 +162,20 @@ impl TableRules {
         let clauses = table.partitions.iter().map(|it| &it.clause).chain([&table.partitioning]);
         let mut keys = clauses.filter_map(|clause| Some(clause.split_once("PARTITION BY")?.1));
         keys.any(|key| {
-            // A list has the values of rows that the condition may hide. A range has only limits.
+            // A list has the values of rows that the condition may hide.
             self.is_filtered && key.trim_start().starts_with("LIST")
+                || key.trim_start().starts_with("RANGE") && self.tests_range_key(table, key)
                 || self.is_altered_in(key)
                 || self.names.keys().any(|name| mentions(key, name))
         })
+    }
+
+    /// Returns true if the limits of a range can be hidden values. Those of a calendar identify no row.
+    fn tests_range_key(&self, table: &DefinedTable, key: &str) -> bool {
+        let key = key.to_lowercase();
+        let tested = self.tested.iter().filter(|it| mentions(&key, &it.name));
+        let mut columns = tested.filter_map(|it| table.columns.get(it.position));
+        columns.any(|it| !["date", "timestamp"].iter().any(|name| it.declared.starts_with(name)))
     }
 
     fn shares_condition(&self, parent: &Self) -> bool {
@@ -246,6 +260,9 @@ impl TableRules {
     fn apply_to_column(&self, engine: Engine, column: &mut DefinedColumn) {
         let values = self.values_of(&column.name);
         self.remove_hidden_values(engine, column);
+        if engine == Engine::MySql && self.hides_label(engine, column, &column.labels) {
+            column.drop_mysql_labels();
+        }
         if values != CopiedValues::Original {
             for clause in [
                 &mut column.identity,
@@ -350,6 +367,7 @@ impl DefinitionCatalog {
     pub(super) fn restore_generated(&mut self, originals: &Self, selection: &Selection) {
         // A list may have left the column out on purpose.
         let restores_masked = !selection.shape().spec().has_column_lists();
+        let quoting = originals.quoting_calls(selection);
         for table in &mut self.tables {
             if restores_masked
                 && let Some(original) = originals.table(&table.name)
@@ -359,6 +377,7 @@ impl DefinitionCatalog {
                 for column in &original.columns {
                     if rules.values_of(&column.name) == CopiedValues::Absent
                         && rules.is_altered_in(&column.generated)
+                        && !quoting.contains(&column.generated)
                         && table.can_generate(self.engine, original, &column.generated, &rules)
                     {
                         table.columns.push(DefinedColumn { is_nullable: true, ..column.clone() });
@@ -393,6 +412,12 @@ impl DefinitionCatalog {
         }
 
         let domains = self.quoting_domains(selection);
+        let enums = self.quoting_enums(selection);
+        let calls = self.quoting_calls(selection);
+        for function in self.prerequisites.iter_mut().filter(|it| it.kind == "function") {
+            function.sql = comments::without(self.engine, &function.sql);
+        }
+
         let mut all = BTreeMap::<TableName, TableRules>::new();
         self.tables.retain(|table| match selection.shape_of(&table.name.to_string()) {
             // A table can be created before the source has described it.
@@ -426,6 +451,7 @@ impl DefinitionCatalog {
             let rules = all.get(&table.name).unwrap_or(&no_rules);
             table.has_hidden_bounds =
                 rules.hides_bounds(table) || selection.copy_name(&table.name.to_string()).is_some();
+            table.remove_clauses(&calls);
             for object in &mut table.objects {
                 let parent = all.get(&object.parent).unwrap_or(&no_rules);
                 rules.apply_to_object(self.engine, object, parent);
@@ -463,6 +489,7 @@ impl DefinitionCatalog {
                 }
             }
         }
+        self.replace_enums(&enums);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Gives a full copy with `where`, `columns`, `mask` or `rename` the objects around its tables.
 //!
 //! The tables come from the catalog, under the sink's rules. Views, routines and triggers are copied
-//! as they are, from `pg_dump` or MySQL's catalog, unless [`CopyGaps`] leaves them out.
+//! without their comments, from `pg_dump` or MySQL's catalog, unless [`CopyGaps`] leaves them out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,7 @@ use crate::schema::partitions::conversion::partition_copy;
 use crate::schema::reader::CatalogSession;
 use crate::schema::runner::DdlRunner;
 use crate::schema::script::{Script, is_portable_partitioning};
+use crate::schema::shaped::comments;
 use crate::schema::shaped::gaps::{Candidate, CopyGaps, with_users};
 use crate::schema::store::ManagedTable;
 use crate::schema::text::mentions;
@@ -76,7 +77,11 @@ impl ShapedObjects {
             "SEQUENCE" => entry.sql.starts_with("CREATE "),
             kind => !SKIPPED_KINDS.contains(&kind),
         };
-        Self { entries: all.iter().filter(is_wanted).cloned().collect(), unselected }
+        let entries = all.iter().filter(is_wanted).map(|entry| DumpEntry {
+            sql: comments::without(Engine::Postgres, &entry.sql),
+            ..entry.clone()
+        });
+        Self { entries: entries.collect(), unselected }
     }
 
     fn candidate(&self, entry: &DumpEntry) -> Candidate {
@@ -109,15 +114,17 @@ impl ShapedObjects {
         let quoting = self.with_users(&candidates, |entry| self.quotes_row(entry, gaps, &left_out));
         left_out.extend(quoting);
 
-        // A materialized view would keep the values that a later rule hides.
+        // A materialized view would keep the values that a later rule hides. An adapted view differs from
+        // the source's, so every pass would replace it.
         let postponed = self.with_users(&candidates, |entry| {
             entry.kind == MATERIALIZED_VIEW
+                || entry.kind == "VIEW" && gaps.adapted(&entry.sql) != entry.sql
                 || matches!(entry.phase, DumpPhase::Linking | DumpPhase::Cutover)
         });
 
         let [mut early, mut late, mut never] = [Vec::new(), Vec::new(), Vec::new()];
         for (at, entry) in self.entries.iter().enumerate() {
-            if left_out.contains(&at) {
+            if left_out.contains(&at) || gaps.is_replaced_enum(&entry.sql) {
                 never.push(entry);
             } else if postponed.contains(&at) {
                 late.push(entry);
@@ -302,7 +309,10 @@ impl Copier {
                 if entry.replaceable_name().is_some_and(|name| preexisting.contains(&name)) {
                     script.omissions.push(entry.kept_in_target());
                 } else {
-                    changes.extend(entry.repeated());
+                    let repeated = entry.repeated().into_iter();
+                    changes.extend(
+                        repeated.map(|it| DdlChange { text: gaps.adapted(&it.text), ..it }),
+                    );
                 }
             }
         }
@@ -320,6 +330,13 @@ impl Copier {
         gaps: &CopyGaps,
         others: &[OtherObject],
     ) -> Result<Script> {
+        let others: Vec<_> = others
+            .iter()
+            .map(|other| OtherObject {
+                definition: comments::without(Engine::MySql, &other.definition),
+                ..other.clone()
+            })
+            .collect();
         let candidate = |other: &OtherObject| Candidate {
             name: if other.table.is_some() { String::new() } else { other.name.clone() },
             sql: other.definition.clone(),

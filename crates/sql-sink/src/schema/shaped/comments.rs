@@ -1,14 +1,14 @@
 //! Keeps comments out of a shaped copy, because free text can quote any value. No I/O.
 
-use super::hidden::HiddenColumn;
 use super::token_length;
 use crate::schema::model::DefinedTable;
 use crate::schema::text::words;
 use crate::types::Engine;
 
-/// Removes the comments of a MySQL table, and those of its columns and indexes.
+/// Removes the comments of a MySQL table, and those of its columns, indexes and partitions.
 pub(super) fn remove_from(table: &mut DefinedTable) {
     remove_clause(&mut table.options);
+    table.partitioning = without_partition_comments(&table.partitioning);
     for column in &mut table.columns {
         remove_clause(&mut column.other_clauses);
         remove_clause(&mut column.line);
@@ -35,36 +35,136 @@ fn remove_clause(sql: &mut String) {
     *sql = kept.join(" ");
 }
 
-/// Returns true if a comment in a routine has a quoted word or an email address that `column` hides.
-pub(super) fn quote_value(engine: Engine, sql: &str, column: &HiddenColumn) -> bool {
-    let mut all = comments(engine, sql).into_iter().flat_map(str::split_whitespace);
-    all.any(|word| {
-        let is_quoted = word.trim_start_matches('(').starts_with(['\'', '"']);
-        let value = word.trim_matches(|letter: char| !letter.is_alphanumeric());
-        (is_quoted || value.contains('@')) && column.hides(engine, &format!("'{value}'"))
-    })
-}
-
-fn comments(engine: Engine, mut sql: &str) -> Vec<&str> {
-    let mut found = Vec::new();
+/// Removes each `COMMENT = 'text'`. These are inside parentheses, where [`words`] does not look.
+fn without_partition_comments(mut sql: &str) -> String {
+    let mut kept = String::new();
     while !sql.is_empty() {
-        let is_line = sql.starts_with("--") || engine == Engine::MySql && sql.starts_with('#');
-        if is_line || sql.starts_with("/*") {
-            let end = if is_line { "\n" } else { "*/" };
-            let (comment, rest) = sql.split_once(end).unwrap_or((sql, ""));
-            found.push(comment);
-            sql = rest;
+        if let Some(comment) = sql.strip_prefix(" COMMENT = ") {
+            sql = &comment[token_length(Engine::MySql, comment)..];
         } else {
-            sql = &sql[token_length(engine, sql)..];
+            let (token, rest) = sql.split_at(token_length(Engine::MySql, sql));
+            kept += token;
+            sql = rest;
         }
     }
-    found
+    kept
+}
+
+/// Returns the definition of a routine, a trigger or an event without its comments.
+pub(in crate::schema) fn without(engine: Engine, definition: &str) -> String {
+    if engine == Engine::MySql {
+        // The catalog prints a routine's own comment on one line.
+        let lines = definition.split_inclusive('\n');
+        let code: String = lines.filter(|line| !line.starts_with("    COMMENT '")).collect();
+        return without_code_comments(engine, &code).trim_end().to_owned();
+    }
+
+    match body_of(definition) {
+        Some([head, body, tail]) if is_sql(&definition.to_lowercase()) => {
+            [head, &without_code_comments(engine, body), tail].concat()
+        }
+        _ => definition.to_owned(),
+    }
+}
+
+/// Returns false for a PostgreSQL routine in a language whose comments are unknown. `sql` is in lower case.
+pub(super) fn is_sql(sql: &str) -> bool {
+    let language = body_of(sql).and_then(|[head, ..]| head.split_once(" language "));
+    language.is_none_or(|(_, rest)| rest.starts_with("sql") || rest.starts_with("plpgsql"))
+}
+
+/// Splits a PostgreSQL routine at the inner ends of the dollar quotes around its body.
+fn body_of(definition: &str) -> Option<[&str; 3]> {
+    let keyword = definition.find("AS $").or_else(|| definition.find("as $"))?;
+    let quoted = &definition[keyword + "AS ".len()..];
+    let quote = dollar_quote(quoted)?;
+    let (head, rest) = definition.split_at(definition.len() - quoted.len() + quote.len());
+    let (body, tail) = rest.split_at(rest.find(quote)?);
+    Some([head, body, tail])
+}
+
+/// Returns the `$tag$` with which `sql` begins.
+fn dollar_quote(sql: &str) -> Option<&str> {
+    let (tag, _) = sql.strip_prefix('$')?.split_once('$')?;
+    let is_name = tag.chars().all(|it| it.is_alphanumeric() || it == '_')
+        && !tag.starts_with(|it: char| it.is_ascii_digit());
+    is_name.then(|| &sql[..tag.len() + 2])
+}
+
+fn without_code_comments(engine: Engine, mut sql: &str) -> String {
+    let mut kept = String::new();
+    while !sql.is_empty() {
+        if let Some(length) = comment_length(engine, sql) {
+            // The tokens around a comment must stay apart.
+            kept.push(' ');
+            sql = &sql[length..];
+        } else {
+            let (code, rest) = sql.split_at(code_length(engine, sql));
+            kept += code;
+            sql = rest;
+        }
+    }
+    kept
+}
+
+/// Returns the length of the comment with which `sql` begins, without the end of its line.
+fn comment_length(engine: Engine, sql: &str) -> Option<usize> {
+    let is_mysql = engine == Engine::MySql;
+    // In MySQL, `1--1` is a subtraction, and the server runs or obeys the text of some comments.
+    let is_line = match sql.strip_prefix("--") {
+        Some(rest) => !is_mysql || rest.chars().next().is_none_or(char::is_whitespace),
+        None => is_mysql && sql.starts_with('#'),
+    };
+    if is_line {
+        return Some(sql.find('\n').unwrap_or(sql.len()));
+    }
+
+    let mut rest = sql.strip_prefix("/*")?;
+    if is_mysql && (rest.starts_with(['!', '+']) || rest.starts_with("M!")) {
+        return None;
+    }
+
+    // Only PostgreSQL's comments nest.
+    let mut depth = 1;
+    while depth > 0 {
+        let Some((text, after)) = rest.split_once("*/") else { return Some(sql.len()) };
+        depth += if is_mysql { 0 } else { text.matches("/*").count() };
+        depth -= 1;
+        rest = after;
+    }
+    Some(sql.len() - rest.len())
+}
+
+/// Returns the length of the token with which `sql` begins. It knows all the quotes of a routine's body.
+fn code_length(engine: Engine, sql: &str) -> usize {
+    if engine == Engine::MySql {
+        return if sql.starts_with('"') { escaped_length(sql) } else { token_length(engine, sql) };
+    }
+
+    if let Some(quote) = dollar_quote(sql) {
+        sql[quote.len()..].find(quote).map_or(sql.len(), |end| end + 2 * quote.len())
+    } else if sql.starts_with("E'") || sql.starts_with("e'") {
+        1 + token_length(Engine::MySql, &sql[1..])
+    } else {
+        token_length(engine, sql)
+    }
+}
+
+/// Returns the length of a text in double quotes, in which a backslash escapes.
+fn escaped_length(sql: &str) -> usize {
+    let mut letters = sql.char_indices().skip(1);
+    while let Some((at, letter)) = letters.next() {
+        match letter {
+            '\\' => _ = letters.next(),
+            '"' => return at + 1,
+            _ => {}
+        }
+    }
+    sql.len()
 }
 
 #[cfg(test)]
 mod tests {
-    use highwater_cdc::rules::shape::RowCondition;
-
     use super::*;
 
     #[test]
@@ -81,17 +181,26 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_may_quote_only_a_value_that_passes() {
-        let condition = Some(RowCondition::parse("tenant = 'own'").unwrap());
-        let column = HiddenColumn { name: "tenant".to_owned(), position: 0, condition };
-
-        for (sql, expected) in [
-            ("select 1 -- slow for 'acme'\nfrom notes", true),
-            ("select /* ask boss@example.com. */ 1", true),
-            ("select 1 -- it's step 2, for 'own'", false),
-            ("select '-- ', 'acme'", false),
+    fn a_routine_loses_its_comments_and_keeps_its_texts() {
+        for (body, expected) in [
+            ("select 1 -- it's acme\nfrom t -- acme", "select 1  \nfrom t  "),
+            ("select/* a /* b */ acme */1", "select 1"),
+            (
+                r"select '--', E'\'--', $q$ -- $q$, $1--acme",
+                r"select '--', E'\'--', $q$ -- $q$, $1 ",
+            ),
         ] {
-            assert_eq!(quote_value(Engine::Postgres, sql, &column), expected, "{sql}");
+            let [routine, expected] = [body, expected]
+                .map(|it| format!("CREATE FUNCTION f() LANGUAGE sql AS $_${it}$_$;"));
+            assert_eq!(without(Engine::Postgres, &routine), expected);
         }
+
+        let script = "CREATE FUNCTION f() LANGUAGE plv8 AS $$ n--; $$";
+        assert_eq!(without(Engine::Postgres, script), script);
+        let mysql = "f()\n    COMMENT 'acme'\nSET n = 1--1 /*!50000 + 1 */, t = \"\\\"#\" # acme";
+        assert_eq!(
+            without(Engine::MySql, mysql),
+            "f()\nSET n = 1--1 /*!50000 + 1 */, t = \"\\\"#\""
+        );
     }
 }

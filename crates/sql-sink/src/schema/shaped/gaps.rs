@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use highwater_destination::selection::Selection;
 
+use super::calls::CallGraph;
 use super::hidden::HiddenColumn;
 use super::literals::has_value;
-use super::{CopiedValues, TableRules, routines};
+use super::renames::RenamedTable;
+use super::{CopiedValues, TableRules, enums, functions, routines};
 use crate::record::TableName;
-use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog};
+use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog, Prerequisite};
 use crate::schema::text::mentions;
 use crate::types::Engine;
 
@@ -24,6 +26,8 @@ pub(in crate::schema) struct Candidate {
 struct TableGaps {
     table: String,
     absent: Vec<String>,
+    /// The source's names of the renamed columns, and of the table if it is renamed.
+    renamed: Vec<String>,
     /// The columns that are masked or left out, or that a condition tests.
     hidden: Vec<HiddenColumn>,
 }
@@ -36,6 +40,11 @@ pub(in crate::schema) struct CopyGaps {
     engine: Engine,
     absent_tables: BTreeSet<String>,
     tables: Vec<TableGaps>,
+    renamed: Vec<RenamedTable>,
+    /// The enums that the copy has as text.
+    enums: Vec<Prerequisite>,
+    /// The tables' own clauses, which can pass a column to a routine.
+    clauses: Vec<String>,
 }
 
 /// Returns true if `sql` has `name`, which a routine may spell in upper case.
@@ -53,11 +62,14 @@ impl CopyGaps {
         let mut absent_tables: BTreeSet<_> = unselected.iter().map(|it| it.table.clone()).collect();
         let mut tables = Vec::new();
         for table in &source.tables {
-            let name = table.name.to_string();
-            let copy =
-                copies.namesake(&table.name).filter(|_| selection.copy_name(&name).is_none());
+            // The source's definition stands for a renamed copy, which has no partitions.
+            let is_renamed = selection.copy_name(&table.name.to_string()).is_some();
+            let copy = if is_renamed { Some(table) } else { copies.namesake(&table.name) };
 
-            let partitions = copy.map_or(&[][..], |copy| &copy.partitions);
+            let partitions = match copy {
+                Some(copy) if !is_renamed => &copy.partitions[..],
+                _ => &[],
+            };
             let lacking = table.partitions.iter().filter(|it| !partitions.contains(it));
             absent_tables.extend(lacking.map(|it| it.table.table.clone()));
 
@@ -76,17 +88,78 @@ impl CopyGaps {
                 absent_tables.extend([&domain.name, &quoted[1]].map(|it| format!("{schema}.{it}")));
             }
         }
-        Self { engine: source.engine, absent_tables, tables }
+
+        let clauses = source.tables.iter().flat_map(functions::clauses);
+        Self {
+            engine: source.engine,
+            absent_tables,
+            tables,
+            renamed: source
+                .tables
+                .iter()
+                .filter_map(|it| RenamedTable::of(it, selection))
+                .collect(),
+            enums: source.quoting_enums(selection),
+            clauses: clauses.map(|(_, sql)| sql).collect(),
+        }
+    }
+
+    /// Returns true for a PostgreSQL view, which [`Self::adapted`] can create on renamed tables.
+    fn follows_renames(&self, sql: &str) -> bool {
+        self.engine == Engine::Postgres
+            && ["CREATE VIEW ", "CREATE OR REPLACE VIEW ", "CREATE MATERIALIZED VIEW "]
+                .iter()
+                .any(|start| sql.starts_with(start))
+    }
+
+    /// Returns the statements that create an object with the copy's names and types.
+    pub(in crate::schema) fn adapted(&self, sql: &str) -> String {
+        let mut adapted = enums::as_text(&self.enums, sql);
+        if self.follows_renames(sql) {
+            for table in self.renamed.iter().filter(|it| uses(sql, &it.source.table)) {
+                adapted = table.around(&adapted);
+            }
+        }
+        adapted
+    }
+
+    /// Returns true for the statement that creates an enum which the copy has as text.
+    pub(in crate::schema) fn is_replaced_enum(&self, sql: &str) -> bool {
+        let mut references = self.enums.iter().flat_map(|it| &it.references);
+        references.any(|it| sql.starts_with(&format!("CREATE TYPE {it} AS ENUM")))
     }
 
     fn prevents(&self, sql: &str) -> bool {
         let lower = sql.to_lowercase();
         let is_used = |name: &String| mentions(&lower, &name.to_lowercase());
 
+        let needs_names = !self.follows_renames(sql);
         let mut used = self.tables.iter().filter(|it| is_used(&it.table));
         self.absent_tables.iter().any(is_used)
-            || used.any(|it| it.absent.iter().any(is_used))
-            || self.shows_value(sql)
+            || used.any(|it| {
+                it.absent.iter().any(is_used) || needs_names && it.renamed.iter().any(is_used)
+            })
+    }
+
+    /// Returns the positions of the candidates that have a hidden value, or bring one to its column in a call.
+    pub(super) fn showing_values(&self, candidates: &[Candidate]) -> BTreeSet<usize> {
+        let named = candidates.iter().map(|it| (it.name.as_str(), &it.sql));
+        let definitions: Vec<_> = named
+            .chain(self.clauses.iter().map(|sql| ("", sql)))
+            .map(|(name, sql)| Candidate { name: name.to_lowercase(), sql: sql.to_lowercase() })
+            .collect();
+        let graph = CallGraph::new(self.engine, &definitions);
+
+        let all = 0..candidates.len();
+        let mut showing: BTreeSet<_> =
+            all.filter(|at| self.shows_value(&candidates[*at].sql)).collect();
+        for gaps in &self.tables {
+            for column in &gaps.hidden {
+                showing.extend(graph.showing_value(&gaps.table.to_lowercase(), column));
+            }
+        }
+        showing.retain(|at| *at < candidates.len());
+        showing
     }
 
     /// Returns true if `sql` has a constant that can be a hidden value of a column that it uses.
@@ -106,7 +179,7 @@ impl CopyGaps {
     /// Returns the positions of the candidates that the copy cannot have.
     pub(in crate::schema) fn left_out(&self, candidates: &[Candidate]) -> BTreeSet<usize> {
         let prevented = (0..candidates.len()).filter(|at| self.prevents(&candidates[*at].sql));
-        with_users(candidates, prevented.collect())
+        with_users(candidates, prevented.chain(self.showing_values(candidates)).collect())
     }
 }
 
@@ -115,6 +188,10 @@ impl TableGaps {
         let rules = TableRules::expected(table, selection);
         let names = [table.name.to_string()];
         let mut absent = Vec::new();
+        let mut renamed: Vec<_> = rules.names.keys().cloned().collect();
+        if selection.copy_name(&names[0]).is_some() {
+            renamed.push(table.name.table.clone());
+        }
         let mut hidden = rules.tested.clone();
 
         for (position, DefinedColumn { name, generated, .. }) in table.columns.iter().enumerate() {
@@ -122,15 +199,16 @@ impl TableGaps {
             // A promoted copy can compute a generated column that the rules leave out.
             let is_left_out = generated.is_empty()
                 && (values == CopiedValues::Absent || selection.excludes_column(&names, name));
-            let is_missing = is_left_out || copy.column(name).is_none();
-            if is_missing || rules.names.contains_key(name) {
+            let is_missing =
+                is_left_out || !rules.names.contains_key(name) && copy.column(name).is_none();
+            if is_missing {
                 absent.push(name.clone());
             }
             if is_missing || values != CopiedValues::Original {
                 hidden.push(HiddenColumn { name: name.to_lowercase(), position, condition: None });
             }
         }
-        Self { table: table.name.table.clone(), absent, hidden }
+        Self { table: table.name.table.clone(), absent, renamed, hidden }
     }
 }
 
@@ -139,10 +217,16 @@ pub(in crate::schema) fn with_users(
     candidates: &[Candidate],
     mut chosen: BTreeSet<usize>,
 ) -> BTreeSet<usize> {
+    let definitions: Vec<_> = candidates.iter().map(|it| it.sql.to_lowercase()).collect();
     let mut waiting = Vec::from_iter(chosen.iter().copied());
     while let Some(used) = waiting.pop() {
-        for (at, candidate) in candidates.iter().enumerate() {
-            if uses(&candidate.sql, &candidates[used].name) && chosen.insert(at) {
+        let name = candidates[used].name.to_lowercase();
+        if name.is_empty() {
+            continue;
+        }
+
+        for (at, sql) in definitions.iter().enumerate() {
+            if mentions(sql, &name) && chosen.insert(at) {
                 waiting.push(at);
             }
         }
@@ -168,10 +252,18 @@ mod tests {
         let users = TableGaps {
             table: "users".to_owned(),
             absent: vec!["phone".to_owned()],
+            renamed: Vec::new(),
             hidden: vec![HiddenColumn { name: "email".to_owned(), position: 1, condition: None }],
         };
         let absent_tables = ["salaries".to_owned()].into();
-        let gaps = CopyGaps { engine: Engine::Postgres, absent_tables, tables: vec![users] };
+        let gaps = CopyGaps {
+            engine: Engine::Postgres,
+            absent_tables,
+            tables: vec![users],
+            renamed: Vec::new(),
+            enums: Vec::new(),
+            clauses: Vec::new(),
+        };
 
         let candidates = [
             ("outer", "SELECT * FROM phones"),

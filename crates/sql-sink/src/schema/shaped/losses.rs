@@ -61,9 +61,11 @@ fn written_values(written: &TableShapeSpec, column: &str) -> Option<CopiedValues
 }
 
 impl DefinitionCatalog {
-    /// Lists the defaults, domains, indexes, checks and partitions of an unshaped catalog that a copy does not get.
+    /// Lists the defaults, types, indexes, checks and partitions of an unshaped catalog that a copy does not get.
     pub(in crate::schema) fn losses(&self, selection: &Selection) -> Vec<Omission> {
         let domains = self.quoting_domains(selection);
+        let enums = self.quoting_enums(selection);
+        let calls = self.quoting_calls(selection);
         let mut lost = Vec::new();
         for table in &self.tables {
             let name = &table.name;
@@ -72,10 +74,14 @@ impl DefinitionCatalog {
             for column in &table.columns {
                 let values = rules.values_of(&column.name);
                 let is_masked = !matches!(values, CopiedValues::Original | CopiedValues::Absent);
-                if values != CopiedValues::Absent && rules.hides_default(self.engine, column) {
+                if values != CopiedValues::Absent && rules.hides_default(self.engine, column)
+                    || calls.contains(&column.default)
+                {
                     lost.push(("default", format!("{name}.{}", column.name)));
                 }
-                if rules.is_tested_value_in(self.engine, &column.generated) {
+                if rules.is_tested_value_in(self.engine, &column.generated)
+                    || calls.contains(&column.generated)
+                {
                     lost.push(("generation expression", format!("{name}.{}", column.name)));
                 }
                 if is_masked && column.other_clauses.contains("CHECK (")
@@ -88,11 +94,17 @@ impl DefinitionCatalog {
                 {
                     lost.push(("domain", format!("{name}.{}", column.name)));
                 }
+                if rules.hides_label(self.engine, column, &column.labels)
+                    || enums.iter().any(|it| it.is_enum_of(column))
+                {
+                    lost.push(("enum", format!("{name}.{}", column.name)));
+                }
             }
 
             for object in table.objects.iter().filter(|it| it.kind != ObjectKind::ForeignKey) {
                 if !rules.can_keep(self.engine, object, &rules)
                     && !rules.can_check_masks(self.engine, object)
+                    || calls.contains(&object.definition)
                 {
                     lost.push((object.kind.noun(), format!("{} of {name}", object.name)));
                 }

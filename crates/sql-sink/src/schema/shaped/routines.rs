@@ -22,15 +22,16 @@ pub(super) fn shows_value(engine: Engine, sql: &str, table: &str, column: &Hidde
         return false;
     }
 
-    if mentions(sql, &column.name) && comments::quote_value(engine, sql, column) {
+    // The constants and comments of another language cannot be told from its code.
+    if mentions(sql, &column.name) && !comments::is_sql(sql) {
         return true;
     }
 
-    let routine = Routine { engine, sql, tokens: code_tokens(engine, sql), table, column };
+    let routine = Routine::new(engine, sql, table, column);
     mentions(sql, table) && routine.has_static_value() || routine.has_dynamic_value()
 }
 
-fn unquoted(token: &str) -> &str {
+pub(super) fn unquoted(token: &str) -> &str {
     token.trim_matches(['"', '`'])
 }
 
@@ -88,7 +89,7 @@ fn precedes_row(tokens: &[&str]) -> bool {
 }
 
 /// One definition, which is searched for the values of one column.
-struct Routine<'a> {
+pub(super) struct Routine<'a> {
     engine: Engine,
     sql: &'a str,
     tokens: Vec<&'a str>,
@@ -97,12 +98,47 @@ struct Routine<'a> {
 }
 
 impl<'a> Routine<'a> {
+    pub(super) fn new(
+        engine: Engine,
+        sql: &'a str,
+        table: &'a str,
+        column: &'a HiddenColumn,
+    ) -> Self {
+        Self { engine, sql, tokens: code_tokens(engine, sql), table, column }
+    }
+
+    /// Returns true if the `arguments` of one of its calls have a hidden value.
+    pub(super) fn passes_value(&self, arguments: &[&str]) -> bool {
+        self.is_hiding(arguments, &self.hiding_variables())
+    }
+
+    /// Returns true if it matches one of the `parameters`, which stand for the column, with a hidden value.
+    pub(super) fn matches_value(&self, parameters: &BTreeSet<&str>) -> bool {
+        let variables = self.hiding_variables();
+        parameters.iter().any(|name| self.matches_hidden(name, &variables))
+    }
+
+    /// Returns true if its result can be a hidden constant, or a variable with one.
+    pub(super) fn returns_value(&self) -> bool {
+        let variables = self.hiding_variables();
+        self.tokens.windows(2).any(|pair| {
+            // A body's dollar quote and its first word are one token.
+            let word = pair[0].rsplit('$').next().unwrap_or_default();
+            is_one_of(&["select", "return", "then", "else"], word)
+                && self.is_hiding(&pair[1..], &variables)
+        })
+    }
+
+    fn matches_hidden(&self, name: &str, variables: &BTreeSet<&str>) -> bool {
+        let is_hidden =
+            |token: &str| variables.contains(token) || self.column.hides(self.engine, token);
+        matches_with(self.engine, self.sql, name, &is_hidden)
+    }
+
     /// Returns true if a hidden constant, or a variable with one, is matched with the column or inserted.
     fn has_static_value(&self) -> bool {
         let variables = self.hiding_variables();
-        let is_hidden =
-            |token: &str| variables.contains(token) || self.column.hides(self.engine, token);
-        matches_with(self.engine, self.sql, &self.column.name, &is_hidden)
+        self.matches_hidden(&self.column.name, &variables)
             || (0..self.tokens.len()).any(|at| self.inserts_value(at, &variables))
     }
 
@@ -206,9 +242,7 @@ impl<'a> Routine<'a> {
             return self.column.hides(self.engine, constant);
         }
 
-        let Self { engine, table, column, .. } = *self;
-        let tokens = code_tokens(engine, &text);
-        Routine { engine, sql: &text, tokens, table, column }.has_static_value()
+        Routine::new(self.engine, &text, self.table, self.column).has_static_value()
     }
 }
 

@@ -1,0 +1,101 @@
+//! Replaces an enum by text if a condition tests it and one of its labels fails. No I/O.
+//!
+//! A shorter list of labels would reject the writes of an application on the promoted copy.
+
+use highwater_destination::selection::Selection;
+
+use super::TableRules;
+use super::hidden::HiddenColumn;
+use crate::schema::model::{DefinedColumn, DefinitionCatalog, Prerequisite};
+use crate::schema::text::replace_name;
+use crate::types::Engine;
+
+impl TableRules {
+    /// Returns true if the condition tests `column`, and one of the `labels` is a hidden value of it.
+    pub(super) fn hides_label(
+        &self,
+        engine: Engine,
+        column: &DefinedColumn,
+        labels: &[String],
+    ) -> bool {
+        let name = column.name.to_lowercase();
+        self.tested.iter().any(|it| it.name == name && hides_any(engine, it, labels))
+    }
+}
+
+fn hides_any(engine: Engine, column: &HiddenColumn, labels: &[String]) -> bool {
+    let mut constants = labels.iter().map(|it| format!("'{}'", it.replace('\'', "''")));
+    constants.any(|constant| column.hides(engine, &constant.to_lowercase()))
+}
+
+impl Prerequisite {
+    /// Returns true for the enum of `column`, also if that is an array or has a domain over the enum.
+    pub(super) fn is_enum_of(&self, column: &DefinedColumn) -> bool {
+        let element = column.declared.trim_end_matches("[]");
+        !self.labels.is_empty()
+            && (self.labels == column.labels || self.references.iter().any(|it| it == element))
+    }
+}
+
+/// Returns `sql` with `text` in place of the `enums`.
+pub(super) fn as_text(enums: &[Prerequisite], sql: &str) -> String {
+    let references = enums.iter().flat_map(|it| &it.references);
+    references.fold(sql.to_owned(), |sql, reference| replace_name(&sql, reference, "text"))
+}
+
+impl DefinedColumn {
+    /// Gives a MySQL enum or set a text type.
+    pub(super) fn drop_mysql_labels(&mut self) {
+        // A set's value lists all its members.
+        let length = if self.declared.starts_with("set(") { 2_000 } else { 255 };
+        self.declared = format!("varchar({length})");
+        self.labels.clear();
+        self.is_custom = false;
+        self.line = self.definition(Engine::MySql);
+    }
+}
+
+impl DefinitionCatalog {
+    /// Lists the PostgreSQL enums of an unshaped catalog that a copy must not have.
+    pub(super) fn quoting_enums(&self, selection: &Selection) -> Vec<Prerequisite> {
+        let mut enums = Vec::new();
+        for table in self.tables.iter().filter(|it| it.columns.iter().any(|own| own.is_custom)) {
+            let rules = TableRules::expected(table, selection);
+            for column in &table.columns {
+                let own = self.prerequisites.iter().filter(|it| it.is_enum_of(column));
+                let quoting = own.filter(|it| rules.hides_label(self.engine, column, &it.labels));
+                enums.extend(quoting.cloned());
+            }
+        }
+        enums
+    }
+
+    /// Removes the `enums`, and lets everything that has used one of them use `text`.
+    pub(super) fn replace_enums(&mut self, enums: &[Prerequisite]) {
+        if enums.is_empty() {
+            return;
+        }
+
+        self.prerequisites.retain(|it| !enums.contains(it));
+        for prerequisite in &mut self.prerequisites {
+            prerequisite.sql = as_text(enums, &prerequisite.sql);
+            prerequisite.arguments = as_text(enums, &prerequisite.arguments);
+        }
+
+        for table in &mut self.tables {
+            for object in &mut table.objects {
+                object.definition = as_text(enums, &object.definition);
+            }
+            for column in &mut table.columns {
+                if enums.iter().any(|it| it.is_enum_of(column)) {
+                    let is_array = column.declared.ends_with("[]");
+                    (if is_array { "text[]" } else { "text" }).clone_into(&mut column.declared);
+                    column.labels.clear();
+                    column.is_custom = false;
+                }
+                column.default = as_text(enums, &column.default);
+                column.generated = as_text(enums, &column.generated);
+            }
+        }
+    }
+}
