@@ -41,6 +41,8 @@ pub struct CopyOptions {
     /// Whether a [streamed target](crate::StreamedTarget) has NULL for dates and decimals that its
     /// types cannot hold, such as `infinity`.
     pub has_null_for_unfit: bool,
+    /// Whether the target's rows expire, so that a missing one is no difference.
+    pub allows_missing_rows: bool,
     /// Whether the sink writes the names of tables and columns in lower case.
     pub folds_names: bool,
     /// Whether the sink truncates the fractional seconds of a [`crate::RowSource`] to the precision

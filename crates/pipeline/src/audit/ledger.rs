@@ -266,6 +266,14 @@ impl Ledger {
         Some((name.clone(), work))
     }
 
+    /// Returns up to `limit` tables that have work, those that have waited longest first.
+    pub(super) fn due(&self, pace: Pace, now: i64, limit: usize) -> Vec<(String, TableWork)> {
+        let due = self.tables.iter().filter_map(|(name, it)| Some((name, it, it.work(pace, now)?)));
+        let mut due: Vec<_> = due.collect();
+        due.sort_by_key(|(_, table, _)| table.visited_at);
+        due.into_iter().take(limit).map(|(name, _, work)| (name.clone(), work)).collect()
+    }
+
     pub(super) fn table(&mut self, name: &str) -> &mut TableLedger {
         self.tables.entry(name.to_owned()).or_default()
     }
@@ -339,6 +347,14 @@ impl TableLedger {
             is_held: false,
         };
         self.pass.get_or_insert_with(begin).cursor.clone()
+    }
+
+    /// Begins a pass whose only range is the whole table. The known differences stay until it ends.
+    pub(super) fn begin_whole_pass(&mut self, now: i64) {
+        let difference = self.difference.take();
+        self.pass = None;
+        self.cursor("", now);
+        self.difference = difference;
     }
 
     /// Makes the next range smaller, without moving the cursor.

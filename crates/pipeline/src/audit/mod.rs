@@ -5,7 +5,7 @@
 //! `scope` decides which pipelines and tables can be compared, `schedule` when, `progress` in which
 //! order, and `ledger` what the results mean. `meter` measures the spent budget. `report` describes
 //! the results, and `extra_rows` passes some on to the sink. `server` is what the audit and a repair
-//! need from the server.
+//! need from the server. `whole_tables` replaces the ranges for a target that is not a database.
 
 pub(crate) mod extra_rows;
 mod ledger;
@@ -21,6 +21,7 @@ mod sessions;
 mod step;
 #[cfg(test)]
 mod tests;
+mod whole_tables;
 
 pub use ledger::Ledger;
 pub use report::is_worth_storing;
@@ -28,7 +29,7 @@ pub use schedule::{Hindrance, Schedule, Side};
 pub use server::{AuditServer, Observation};
 pub use step::step;
 
-/// The SQL sink's setting that turns the audit on.
+/// The sink's setting that turns the audit on.
 pub const ENABLED: &str = "audit.enabled";
 
 /// Items for Highwater's server. They can change in any release.

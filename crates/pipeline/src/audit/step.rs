@@ -13,7 +13,8 @@ use highwater_control::kind::Verifier;
 use highwater_control::selection::qualified;
 use highwater_control::text::{cut, shell_word};
 use highwater_verify::{
-    Cause, CopiedTable, DifferenceKind, Error, JudgedRow, Matching, Sessions, Suspects, TablePair,
+    Cause, CopiedTable, DifferenceKind, Error, JudgedRow, Listed, Matching, Sessions, Suspects,
+    TablePair, TableReport,
 };
 
 use super::ledger::{Difference, DifferingRow, Gap, RangeResult, RowKind, TableLedger, TableWork};
@@ -22,9 +23,10 @@ use super::plan::AuditPlan;
 use super::progress::AuditSpeed;
 use super::schedule::{Pace, SuspectReads, watch_pause, worthwhile_after};
 use super::sessions::{AuditPool, AuditSessions};
+use super::whole_tables::WholeTableStep;
 use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, scope};
 use crate::verify::advice::advice;
-use crate::verify::stops::table_stops;
+use crate::verify::stops::{TableStops, table_stops};
 use crate::waiting::catch_up::{self, SHORT_POLL_INTERVAL};
 
 /// One in this many parts of a step goes to the tables that have waited longest, whatever their size.
@@ -35,7 +37,7 @@ const MIN_REST: Duration = Duration::from_secs(1);
 /// The busy time for one range's suspects, after which they get only the least number of reads.
 const REREAD_TIME: Duration = Duration::from_secs(2);
 /// The busy time that is counted for a barrier, at which the source connector checks its catalog.
-const BARRIER_COST: Duration = Duration::from_millis(50);
+pub(super) const BARRIER_COST: Duration = Duration::from_millis(50);
 /// The time within which the target must pass a barrier, or reach the end of the trail.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -48,7 +50,7 @@ const MAX_SUSPECTS: usize = 1_000;
 const SMALL_RANGE: u64 = 250;
 
 /// These limits let the state of an audit fit into one record.
-const MAX_TABLES: usize = 5_000;
+pub(super) const MAX_TABLES: usize = 5_000;
 const MAX_ERROR_WIDTH: usize = 200;
 
 /// Does the work that is due, records its results in `ledger`, and schedules the next step.
@@ -95,11 +97,11 @@ pub async fn step_with(
 }
 
 /// Prepares a database's message for the status. It may quote a row.
-fn status_text(server: &impl AuditServer, what: &str) -> String {
+pub(super) fn status_text(server: &impl AuditServer, what: &str) -> String {
     row_data(cut(server.redact(what), MAX_ERROR_WIDTH))
 }
 
-fn now() -> i64 {
+pub(super) fn now() -> i64 {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
@@ -150,8 +152,10 @@ async fn run(
         meter.wait(within_catch_up_timeout(caught_up(server, observation, 0))).await?;
 
     let verifier = observation.pipeline.verifier(server.host(), &observation.settings[1])?;
-    let unsupported = || Hindrance::Obstacle("the target is not a database".to_owned());
-    let address = verifier.address().ok_or_else(unsupported)?;
+    let Some(address) = verifier.address() else {
+        let step = WholeTableStep { server, meter, schedule, verifier, observation };
+        return Box::pin(step.run(ledger, pace)).await;
+    };
 
     let stops = meter.wait(table_stops(server.api(), observation.pipeline.names().sink)).await?;
     audit_sessions.plan.take_if(|plan| {
@@ -337,15 +341,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
 
     fn remedy(&self, plan: &AuditPlan, table: &CopiedTable, difference: &Difference) -> String {
         let report = difference.as_report(table.source(), table.target());
-        let advice = advice(&self.pipeline, &plan.all, &plan.stops, &[&report]);
-        let keeps_extra = report.counts[DifferenceKind::Extra as usize] > 0
-            && scope::kept_rows(&self.pipeline).is_some();
-
-        if advice.has_snapshot && !keeps_extra && !self.observation.pipeline.reads_rows() {
-            format!("run highwater pipeline repair {}", shell_word(&self.pipeline.source.name))
-        } else {
-            advice.text
-        }
+        remedy(&self.observation, &plan.all, &plan.stops, &report)
     }
 
     /// Asks the source to read the table's missing and different rows for this sink. The next
@@ -557,10 +553,7 @@ impl<S: AuditServer> AuditStep<'_, S> {
         let server = self.server;
         let source = &self.pipeline.source.name;
         server.check_running()?;
-        let mut passing = Box::pin(within_catch_up_timeout(async {
-            let offset = catch_up::barrier(server.api(), source).await?.offset;
-            caught_up(server, observe(server).await?, offset).await
-        }));
+        let mut passing = Box::pin(await_barrier(server, source));
         self.meter.charged += BARRIER_COST;
 
         let mut is_changing = true;
@@ -609,6 +602,37 @@ impl<S: AuditServer> AuditStep<'_, S> {
         }
         Ok(())
     }
+}
+
+/// Returns the remedy for a table that differs.
+pub(super) fn remedy(
+    observation: &Observation,
+    all: &[Listed],
+    stops: &TableStops,
+    report: &TableReport,
+) -> String {
+    let pipeline = observation.connectors();
+    let advice = advice(&pipeline, all, stops, &[report]);
+    let keeps_extra =
+        report.counts[DifferenceKind::Extra as usize] > 0 && scope::kept_rows(&pipeline).is_some();
+
+    if advice.has_snapshot && !keeps_extra && !observation.pipeline.reads_rows() {
+        format!("run highwater pipeline repair {}", shell_word(&pipeline.source.name))
+    } else {
+        advice.text
+    }
+}
+
+/// Waits until the target has every change that the connector `source` can read now.
+pub(super) async fn await_barrier(
+    server: &impl AuditServer,
+    source: &str,
+) -> Result<Observation, Hindrance> {
+    within_catch_up_timeout(async {
+        let offset = catch_up::barrier(server.api(), source).await?.offset;
+        caught_up(server, observe(server).await?, offset).await
+    })
+    .await
 }
 
 fn table_altered() -> Interruption {

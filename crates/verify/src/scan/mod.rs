@@ -197,7 +197,12 @@ impl<D: Sides> Comparison<'_, D> {
     /// Looks up the keys whose hashes differ, and queues those whose values differ for a recheck.
     async fn inspect(&mut self, at: usize, pair: &Pair, sides: &[Hashes; 2]) -> Result<(), Error> {
         self.reports[at].fetched += sides[0].rows + sides[1].rows;
-        for keys in differing_keys(sides).chunks(D::batch_keys(pair)) {
+        let mut differing = differing_keys(sides);
+        if self.copy_options.allows_missing_rows {
+            differing.retain(|key| sides[1].sums.contains_key(key));
+        }
+
+        for keys in differing.chunks(D::batch_keys(pair)) {
             if self.reports[at].is_abandoned {
                 break;
             }

@@ -8,7 +8,7 @@ use highwater_database::Fields;
 use super::{Comparison, OpenTable, Sides};
 use crate::internal::WAITING_STEP;
 use crate::pair::{Key, natural_order};
-use crate::suspect::{Observation, Suspect};
+use crate::suspect::{Observation, Row, Suspect};
 use crate::{Difference, DifferenceKind, Error};
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
@@ -35,6 +35,12 @@ impl<D: Sides> Comparison<'_, D> {
                     }
                 };
                 for (key, rows) in keys.iter().zip(rows) {
+                    // The row has expired since the scan.
+                    if self.copy_options.allows_missing_rows && rows[1] == Row::default() {
+                        suspects.remove(key);
+                        continue;
+                    }
+
                     let seen = suspects.get_mut(key).map(|it| it.observe(rows, Instant::now()));
                     if seen == Some(Observation::Equal) {
                         suspects.remove(key);

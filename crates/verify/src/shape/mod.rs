@@ -45,6 +45,14 @@ impl CopyShapes {
         !self.of(table).is_ok_and(|shape| columns.iter().all(|name| shape.mask(name).is_none()))
     }
 
+    /// Returns the source's name of the column that the copy calls `copied`.
+    pub fn source_column(&self, table: &TableName, copied: &str) -> String {
+        let shape = self.of(table).ok().and_then(|compared| compared.shape);
+        let mut columns = shape.iter().flat_map(|shape| shape.columns());
+        let renamed = columns.find(|column| column.target.as_deref() == Some(copied));
+        renamed.map_or(copied, |column| column.source.as_str()).to_owned()
+    }
+
     pub(crate) fn copy_name(&self, table: &TableName) -> Option<String> {
         self.0.as_ref()?.copy_name(table)
     }
