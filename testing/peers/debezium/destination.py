@@ -44,7 +44,7 @@ LISTED = [
     Listed(
         case="marked_deletes",
         topic="*",
-        path="headers.__debezium.context.*",
+        path="headers[__debezium.context.*]",
         debezium="*",
         highwater="<absent>",
         reason="The format row is not Debezium's, and has none of its context headers.",

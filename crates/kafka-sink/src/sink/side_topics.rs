@@ -16,6 +16,7 @@ use highwater_kafka::{OutgoingRecord, partition_of};
 use tokio::time::Instant;
 
 use super::publisher::Publisher;
+use crate::author::{SINK_HEADER, signature};
 use crate::encode::{ChangedRows, SideEncoder, TopicLayout};
 use crate::error::{Result, invalid_setting};
 use crate::settings::KafkaSinkSettings;
@@ -132,12 +133,14 @@ impl Publisher {
         let partitions = self.side.partitions[topic];
 
         let [key, value] = self.side.encoder.encode(topic, &record).await?;
+        let author = signature(&self.topics.settings, &self.trail.topic);
         let outgoing = OutgoingRecord {
             topic: Arc::from(topic),
             partition: Some(key.as_ref().map_or(0, |key| partition_of(key, partitions))),
             key,
             value,
-            headers: self.encoder.as_ref().map(|it| it.headers.clone()).unwrap_or_default(),
+            // Debezium adds its context headers only to changes.
+            headers: vec![(SINK_HEADER.into(), author.into())],
         };
         self.transaction.stage(outgoing).await
     }
