@@ -47,6 +47,22 @@ class Subjects(BusTest):
         fields = json.loads(self.registry.schemas[-1])["fields"][0]["type"][1]["fields"]
         self.assertEqual([field["name"] for field in fields if "default" not in field], ["id"])
 
+    def test_a_table_waits_for_a_schema_that_the_sink_must_not_register(self):
+        settings = {URL: self.registry.url, "kafka.schema.registry.auto.register": False}
+        self.write({"bus": self.destination(settings)}, tables=["orders"])
+        self.apply("--yes")
+        self.reports("bus.orders-")
+        self.assertEqual((self.count(), self.registry.schemas), (0, []))
+
+        # Another destination registers the schemas of the same subjects.
+        registering = self.destination({URL: self.registry.url}, mode="events")
+        registering["url"] = f"kafka://{self.server.kafka}"
+        self.allow(f"kafka://{self.bootstrap}", registering["url"], self.registry.url)
+        self.write({"bus": self.destination(settings), "other": registering}, tables=["orders"])
+        self.apply("--yes")
+        self.sql("INSERT INTO orders VALUES (2, 'new')")
+        wait_until("both rows arrive", lambda: self.count() >= 2, 90, 0.2, self.status)
+
     def test_the_plan_checks_the_path_and_the_login(self):
         self.registry.authorization = "Basic " + base64.b64encode(b"app:right").decode()
         for path, login, code, text in [

@@ -9,6 +9,7 @@ import time
 from testing.demos.replicate.engines import MySqlEngine
 from testing.e2e.kafka_sink.bus import BusTest
 from testing.peers.debezium.jdbc.jdbc_worker import start_registry
+from testing.support.partitions import add_partitions
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
@@ -154,6 +155,26 @@ class Topics(BusTest):
             self.mirrors(table)
         self.has("customers")
         self.verify()
+
+    def test_added_partitions_stay_empty_until_the_topic_is_recreated(self):
+        def used_partitions():
+            return {record["partition"] for record in self.records("orders")}
+
+        self.start_bus()
+        self.deliver({"kafka.topic.partitions": 1})
+        self.mirrors("orders")
+        add_partitions(self.broker, "bus.orders", 3)
+        self.restart()
+        self.sql("INSERT INTO orders SELECT n, 'more' FROM generate_series(2, 30) n")
+        self.mirrors("orders")
+        self.reports("the added partitions of the compacted topic bus.orders stay empty")
+        self.assertEqual(used_partitions(), {0})
+
+        self.deliver({"kafka.topic.partitions": 3})
+        self.bus.run("highwater topic delete bus.orders --yes").check_returncode()
+        self.mirrors("orders")
+        self.assertEqual(used_partitions(), {0, 1, 2})
+        wait_until("the warning ends", lambda: "stay empty" not in self.status())
 
     def test_a_read_that_skips_a_row_is_not_repeated(self):
         self.start_bus()

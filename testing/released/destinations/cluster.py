@@ -1,12 +1,11 @@
 """The cluster of a Kafka destination, which is a second Highwater whose data folder is part of the fixture."""
 
 import json
-import socket
-import struct
 from contextlib import ExitStack
 
-from testing.released.harness import TIMEOUT, Highwater, Json
+from testing.released.harness import Highwater, Json
 from testing.released.sinks import TRAIL
+from testing.support.partitions import add_partitions
 
 CLUSTER_DATA = "cluster/data"
 CENTURY_MS = 100 * 365 * 86_400_000
@@ -43,14 +42,8 @@ class Cluster(Highwater):
         return config | self.address() | {f"kafka.topic.config.{key}": text for key, text in TOPIC_SETTINGS.items()}
 
     def add_partitions(self, topic: str, total: int) -> None:
-        """Sends version 0 of the CreatePartitions request, for which kcat and `highwater topic` have no command."""
-        header = struct.pack(">hhih", 37, 0, 1, -1)
-        body = struct.pack(f">ih{len(topic)}siii?", 1, len(topic), topic.encode(), total, -1, TIMEOUT * 1000, False)
-
-        host, port = self.kafka.split(":")
-        with socket.create_connection((host, int(port)), TIMEOUT) as connection:
-            connection.sendall(struct.pack(">i", len(header + body)) + header + body)
-            connection.recv(4096)
+        """Raises a topic's number of partitions."""
+        add_partitions(self.kafka, topic, total)
         assert f"with {total} partitions".encode() in self.kcat("-L", "-t", topic)
 
     def records(self, topic: str) -> list[Json]:
