@@ -77,9 +77,12 @@ fn value_ranges(value: &str) -> Vec<Range<usize>> {
 
     let is_secret = |name: &str| {
         let name = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
-        ["password", "passwd", "pwd", "secret", "clientkey", "serverkey"]
-            .iter()
-            .any(|end| name.ends_with(end))
+        let is_aws_secret = name.starts_with("aws")
+            && ["secretaccesskey", "sessiontoken"].contains(&name[3..].replace('.', "").as_str());
+        is_aws_secret
+            || ["password", "passwd", "pwd", "secret", "clientkey", "serverkey"]
+                .iter()
+                .any(|end| name.ends_with(end))
     };
     let mut found = parameters(value, is_secret);
     found.extend(database_login(&lower));

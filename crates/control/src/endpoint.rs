@@ -2,16 +2,18 @@
 //! databases, without going through the server.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use highwater_database::internal::tls_fallback_warning;
+use highwater_database::internal::{IAM_KEYS, IAM_REMEDY, tls_fallback_warning};
 use highwater_database::postgres::{SchemaChoice, SchemaParameter};
 use highwater_database::{Address, ConnectionSettings, DatabaseUrl, WritableSession};
 use highwater_verify::{Cause, Database, Engine, Error};
 
 use crate::error::{CommandError, Exit};
+use crate::host::Permission;
 use crate::operator::Operator;
 use crate::remedy::{RENAME, Remedy};
 use crate::text::{printable, segment};
@@ -254,6 +256,8 @@ impl Endpoint {
         };
 
         let mut parameters = URL_PARAMETERS.map(|(name, key)| (name, self.part(key))).to_vec();
+        let iam_names = IAM_KEYS.map(|key| key.name.trim_start_matches("database."));
+        parameters.extend(iam_names.map(|name| (name, self.part(name))));
         // The URL takes whole seconds, and the setting has milliseconds.
         let seconds = self.part("connect.timeout.ms").strip_suffix("000");
         parameters.extend(seconds.map(|seconds| ("connect_timeout", seconds)));
@@ -309,12 +313,12 @@ impl Endpoint {
         let mut opened = Database::connect(&self.address, self.role, timeout).await;
         let is_refused = opened.as_ref().is_err_and(|error| error.cause == Cause::Login);
         // A password in PGPASSWORD may be meant for the other database.
-        if is_refused && operator.can_prompt() {
+        if is_refused && self.address.iam().is_none() && operator.can_prompt() {
             let prompt = format!("Password for user {} of the {}:", self.part("user"), self.role);
             let password = operator.ask_password(&prompt)?;
             match &mut self.address {
                 Address::Postgres(login) => login.password.clone_from(&password),
-                Address::MySql(login, _) => login.password = password.as_str().into(),
+                Address::MySql(login, _) => login.password.renew(password.clone()),
             }
             self.settings.keys.insert("database.password".to_owned(), password);
             opened = Database::connect(&self.address, self.role, timeout).await;
@@ -326,6 +330,9 @@ impl Endpoint {
             (_, Engine::MySql) => Remedy::password("MYSQL_PWD", "the password"),
         };
         let mut database = opened.map_err(|error| match error.cause {
+            Cause::Login if self.address.iam().is_some() => {
+                CommandError::from(error).remedy(IAM_REMEDY.to_owned())
+            }
             Cause::Login => CommandError::from(error).remedy(remedy),
             _ => error.into(),
         })?;
@@ -348,6 +355,16 @@ impl Endpoint {
         }
         Ok(database)
     }
+}
+
+/// Returns what a server must allow for the IAM login in a URL. Any other URL needs nothing.
+pub fn iam_permissions(url: &str) -> Vec<Permission> {
+    let Ok(address) = Address::parse(url) else { return Vec::new() };
+    let needs = address.iam_needs();
+    // Kubernetes rotates a token by replacing the files in its folder.
+    let folder = needs.token_file.as_deref().and_then(|file| Path::new(file).parent());
+    let folder = folder.map(|folder| Permission::Folder(folder.to_owned()));
+    needs.urls.into_iter().map(Permission::Url).chain(folder).collect()
 }
 
 /// Returns the error for a database URL that cannot be parsed.

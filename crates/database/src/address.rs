@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::iam::{IamLogin, IamNeeds};
 use crate::url::port_number;
 use crate::{ConnectionSettings, DatabaseUrl, Engine, mysql, postgres};
 
@@ -38,6 +39,25 @@ impl Address {
         }
     }
 
+    /// Returns the IAM login, if tokens replace the password.
+    #[doc(hidden)]
+    pub fn iam(&self) -> Option<IamLogin> {
+        match self {
+            Self::Postgres(login) => login.iam().cloned(),
+            Self::MySql(login, _) => login.iam(),
+        }
+    }
+
+    /// Returns everything that a server must allow for the IAM login, if there is one.
+    #[doc(hidden)]
+    pub fn iam_needs(&self) -> IamNeeds {
+        let servers = match self {
+            Self::Postgres(login) => login.hosts.all().to_vec(),
+            Self::MySql(login, _) => login.servers().iter().map(mysql::Login::server).collect(),
+        };
+        self.iam().map(|iam| iam.needs(&servers)).unwrap_or_default()
+    }
+
     /// Builds an address from resolved settings.
     ///
     /// # Errors
@@ -65,7 +85,7 @@ impl Address {
                     ssl_mode: mysql::SslMode::of(mode),
                     tls: mysql::with_key_file(tls, given("ssl.key")),
                 };
-                Ok(Self::MySql(login, settings.database.clone()))
+                Ok(Self::MySql(login.with_iam(&text)?, settings.database.clone()))
             }
         }
     }

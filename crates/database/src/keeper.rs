@@ -247,6 +247,7 @@ fn is_same_login(left: &Address, right: &Address) -> bool {
                 && left.password == right.password
                 && left.database == right.database
                 && left.answer_timeout == right.answer_timeout
+                && left.iam() == right.iam()
                 && left.tls == right.tls
                 && left.allowed_methods == right.allowed_methods
                 && left.options == right.options

@@ -16,6 +16,7 @@ pub mod conversion;
 mod engine;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod iam;
 mod keeper;
 pub mod mysql;
 pub mod postgres;
@@ -37,6 +38,7 @@ pub use url::{DatabaseUrl, unwrapped_url, url_scheme};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::iam::{IAM_KEYS, IAM_REMEDY, IamLogin, IamNeeds, IamPolicy, set_iam_policy};
     pub use crate::keeper::{
         Keepable, SessionKeeper, SessionLease, delays_shutdown, has_room, is_alive,
     };
@@ -44,6 +46,9 @@ pub mod internal {
         LoginFailure, log_in, share_tls_fallbacks, tls_fallback_warning,
     };
     pub use crate::postgres::pooler::Pooler;
+    pub use crate::postgres::session_settings::{
+        FORMAT_SETTINGS, SERVER_DEPENDENT_SETTINGS, SessionSettings, startup_settings,
+    };
     pub use crate::postgres::shutdown::{is_shutting_down, watch_shutdown};
     pub use crate::service::{Service, TakesEffect};
 }

@@ -1,5 +1,6 @@
 //! The one reader of database URLs: it resolves a URL to the settings of a connection.
 
+use crate::iam::{self, IamLogin};
 use crate::settings::Client;
 use crate::url::parameters::is_variable;
 use crate::{ConnectionSettings, DatabaseUrl, mysql, postgres};
@@ -31,7 +32,9 @@ impl ConnectionSettings {
         let client = Client { environment: &environment };
         let mut settings = Self::resolve(&DatabaseUrl { parameters, ..url.clone() }, Some(client))?;
         for (key, path) in &mut settings.keys {
-            if FILES.contains(&key.trim_start_matches("database.")) && path != "system" {
+            let is_file =
+                FILES.contains(&key.trim_start_matches("database.")) || key == iam::TOKEN_FILE_KEY;
+            if is_file && path != "system" {
                 *path = client.absolute(path);
             }
         }
@@ -48,13 +51,33 @@ impl ConnectionSettings {
     }
 
     fn resolve(url: &DatabaseUrl, client: Option<Client<'_>>) -> Result<Self, String> {
-        let settings = match url.scheme.as_str() {
-            "postgres" => postgres::resolve(url, client)?,
-            "mysql" | "mariadb" => mysql::resolve(url, client)?,
+        let mut url = url.clone();
+        let iam_keys = iam::take_parameters(&mut url)?;
+        if !iam_keys.is_empty() {
+            // A token needs a verified server. A later parameter overrides this default.
+            let (name, mode) = match url.scheme.as_str() {
+                "postgres" => ("sslmode", "verify-full"),
+                _ => ("ssl-mode", "verify_identity"),
+            };
+            url.parameters.insert(0, (name.to_owned(), mode.to_owned()));
+        }
+
+        let mut settings = match url.scheme.as_str() {
+            "postgres" => postgres::resolve(&url, client)?,
+            "mysql" | "mariadb" => mysql::resolve(&url, client)?,
             _ => return Err("its scheme is not postgres, postgresql, mysql or mariadb".to_owned()),
         };
-        // Every value but the password is printed in messages.
-        let shown = settings.keys.iter().filter(|(key, _)| *key != "database.password");
+        settings.keys.extend(iam_keys);
+        let login = IamLogin::read(&|key| settings.keys.get(key).cloned().unwrap_or_default())?;
+        // A password from a variable or a file is meant for another database.
+        if login.is_some_and(|login| !login.uses_password()) {
+            settings.keys.remove("database.password");
+        }
+
+        // Every value but the password is printed in messages. An endpoint has been checked as a URL.
+        let shown = settings.keys.iter().filter(|(key, _)| {
+            *key != "database.password" && !iam::ENDPOINT_KEYS.contains(&key.as_str())
+        });
         let schemas = settings.schemas.iter().map(|schemas| &schemas.search_path);
         let shown = shown.map(|(_, value)| value).chain([&settings.database]).chain(schemas);
         let is_misplaced = |value: &String| {

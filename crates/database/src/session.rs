@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, ErrorKind};
 
 use crate::mysql::{ClientError, Flavor};
 use crate::postgres::LoginError;
 use crate::postgres::pooler::Pooler;
+use crate::postgres::session_settings::{IDLE_SESSION_TIMEOUT, SessionSettings};
 use crate::{Address, Engine, Fields, TextRows, mysql, postgres, texts};
 
 /// Timeout for table locks. It is short because a waiting statement also blocks those queued after
@@ -17,13 +18,9 @@ const LOCK_TIMEOUT_SECONDS: u64 = 5;
 /// the timeout first.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// The SQL that precedes each PostgreSQL statement. The settings last for one statement, so they
-/// never reach other clients of a connection pooler. With `row_security` off, a policy causes an
-/// error instead of hiding rows.
-const POSTGRES_SETTINGS: &str = "\
-    SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL max_parallel_workers_per_gather = 0; \
-    SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL TimeZone = 'UTC'; \
-    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex";
+/// The PostgreSQL settings that these sessions add to the common ones. With `row_security` off, a
+/// policy causes an error instead of hiding rows.
+const POSTGRES_SETTINGS: &str = "SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL max_parallel_workers_per_gather = 0";
 
 /// The transaction mode of a read-only session.
 const READ_ONLY: &str = "TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY";
@@ -58,7 +55,11 @@ pub struct Error {
 
 impl Error {
     fn of_connector(error: ConnectorError) -> Self {
-        let cause = if error.code == mysql::code::LOGIN { Cause::Login } else { Cause::Connection };
+        let cause = match error.code {
+            // No other password helps against a mistake in the settings.
+            mysql::code::LOGIN if error.kind != ErrorKind::Configuration => Cause::Login,
+            _ => Cause::Connection,
+        };
         Self { cause, code: error.code, what: error.what }
     }
 
@@ -103,7 +104,8 @@ impl Error {
 }
 
 enum EngineSession {
-    /// A session, and the statement that sets its search path before each query.
+    /// A session, and the statements that precede each query. Their settings last for one
+    /// transaction, so they never reach other clients of a connection pooler.
     Postgres(postgres::Session, String),
     MySql(Box<mysql::Connection>),
 }
@@ -113,7 +115,6 @@ pub struct ReadOnlySession {
     link: EngineSession,
     role: &'static str,
     timeout: Duration,
-    mode: &'static str,
 }
 
 /// An open session that can write. Each call commits its statements.
@@ -161,10 +162,10 @@ impl ReadOnlySession {
         mode: &'static str,
     ) -> Result<Self, Error> {
         let link = match address {
-            Address::Postgres(login) => connect_postgres(login).await,
+            Address::Postgres(login) => connect_postgres(login, timeout, mode).await,
             Address::MySql(login, name) => connect_mysql(login, name, timeout, mode).await,
         };
-        Ok(Self { link: link.map_err(|error| error.in_role(role))?, role, timeout, mode })
+        Ok(Self { link: link.map_err(|error| error.in_role(role))?, role, timeout })
     }
 
     /// Returns the kind of database.
@@ -181,9 +182,8 @@ impl ReadOnlySession {
     /// If the statement fails or the connection breaks.
     pub async fn each(&mut self, sql: &str, take: &mut impl FnMut(Fields)) -> Result<(), Error> {
         let done = match &mut self.link {
-            EngineSession::Postgres(session, set_path) => {
-                postgres_rows(session, self.mode, &format!("{set_path}{sql}"), self.timeout, take)
-                    .await
+            EngineSession::Postgres(session, settings) => {
+                postgres_rows(session, &format!("{settings}{sql}"), self.timeout, take).await
             }
             EngineSession::MySql(link) => link.each(sql, take).await.map_err(Error::of_mysql),
         };
@@ -224,16 +224,22 @@ fn timeout_error(timeout: Duration) -> Error {
     Error::of_connector(postgres::connection(what))
 }
 
-async fn connect_postgres(login: &postgres::Login) -> Result<EngineSession, Error> {
+async fn connect_postgres(
+    login: &postgres::Login,
+    timeout: Duration,
+    mode: &str,
+) -> Result<EngineSession, Error> {
     let open = async {
         let session = postgres::Session::open(login).await?;
-        let mut set_path = postgres::set_search_path(&login.search_path);
-        if set_path.is_empty()
-            && let Some(pooler) = Pooler::find(&session).await.map_err(LoginError::Server)?
-        {
-            set_path = pooler.set_search_path;
-        }
-        Ok(EngineSession::Postgres(session, set_path))
+        let prepared = prepare_postgres(&session, &login.search_path).await;
+        let common = prepared.map_err(LoginError::Server)?;
+        // The statements of one message share a transaction, which ends with the message.
+        let settings = format!(
+            "SET {mode}; {common}{POSTGRES_SETTINGS}; \
+             SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS}s'; SET LOCAL statement_timeout = {}; ",
+            timeout.as_millis()
+        );
+        Ok(EngineSession::Postgres(session, settings))
     };
 
     let connected = tokio::time::timeout(login.connect_timeout, open).await;
@@ -244,20 +250,40 @@ async fn connect_postgres(login: &postgres::Login) -> Result<EngineSession, Erro
     }
 }
 
+/// Returns the statements that give a transaction the common settings and its search path.
+async fn prepare_postgres(
+    session: &postgres::Session,
+    search_path: &str,
+) -> Result<String, tokio_postgres::Error> {
+    let settings = SessionSettings::read(session).await?;
+    let pooler = Pooler::find(session).await?;
+
+    // Two settings come too late inside a message: the server parses the whole message before it
+    // runs any of it, and a session is idle only between messages.
+    if pooler.is_none() {
+        let mut sql = "SET standard_conforming_strings = on".to_owned();
+        if settings.has(IDLE_SESSION_TIMEOUT) {
+            sql.extend(["; SET ", IDLE_SESSION_TIMEOUT, " = 0"]);
+        }
+        session.rows(&sql).await?;
+    }
+
+    let mut set_path = postgres::set_search_path(search_path);
+    if set_path.is_empty()
+        && let Some(pooler) = pooler
+    {
+        set_path = pooler.set_search_path;
+    }
+    Ok(settings.statements("SET LOCAL") + &set_path)
+}
+
 async fn postgres_rows(
     session: &postgres::Session,
-    mode: &str,
     sql: &str,
     timeout: Duration,
     take: &mut impl FnMut(Fields),
 ) -> Result<(), Error> {
-    // The statements of one message share a transaction, which ends with the message.
-    let sql = format!(
-        "SET {mode}; {POSTGRES_SETTINGS}; SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS}s'; \
-         SET LOCAL statement_timeout = {}; {sql}",
-        timeout.as_millis()
-    );
-    let read = tokio::time::timeout(timeout + GRACE, session.each(&sql, take)).await;
+    let read = tokio::time::timeout(timeout + GRACE, session.each(sql, take)).await;
     read.map_err(|_| timeout_error(timeout + GRACE))?.map_err(|error| Error::of_postgres(&error))
 }
 

@@ -19,6 +19,7 @@ mod settings;
 use std::process::ExitCode;
 
 use highwater_control::error::OUTPUT_CLOSED;
+use highwater_database::internal::{IamPolicy, set_iam_policy};
 
 use crate::cli::args::Cli;
 
@@ -40,6 +41,8 @@ pub fn run(registry: &Registry) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return output::error(&error.into(), cli.output),
     };
+    // A server replaces this policy with its allow-lists before it has any connector.
+    set_iam_policy(IamPolicy::Command);
     let done = runtime.block_on(cli::run(&cli, registry));
     // Tasks that exceeded their shutdown timeout must not keep the process alive.
     runtime.shutdown_background();

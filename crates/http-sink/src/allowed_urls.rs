@@ -11,13 +11,14 @@ use reqwest::Url;
 pub const ALLOWED_URLS: &str = "worker.allowed_urls";
 
 /// The schemes of the servers that do not speak HTTP.
-const SERVER_SCHEMES: [&str; 5] = ["kafka", "redis", "rediss", "valkey", "valkeys"];
+const SERVER_SCHEMES: [&str; 6] = ["kafka", "rds", "redis", "rediss", "valkey", "valkeys"];
 
 /// The URL prefixes to which a webhook may post. A URL matches a prefix if the scheme, host,
 /// port and leading path segments are equal. The default list allows no URL.
 ///
 /// An entry `kafka://HOST:PORT` allows a broker. Its host can begin with `*.`, because managed
-/// clusters add brokers without notice. Entries for Redis have the same form, and can end in the
+/// clusters add brokers without notice. An entry `rds://HOST:PORT`, in the same form, allows IAM
+/// logins to a database. Entries for Redis have the same form, and can end in the
 /// number of the only allowed database.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AllowedUrls(Vec<Url>);

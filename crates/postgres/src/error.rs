@@ -336,6 +336,17 @@ pub(crate) fn from_login(error: LoginError) -> ConnectorError {
     }
 }
 
+/// Replaces the advice about passwords if the server has rejected the token of an IAM login.
+pub(crate) fn with_iam_remedy(
+    login: &highwater_database::postgres::Login,
+    error: ConnectorError,
+) -> ConnectorError {
+    if login.iam().is_none() || error.code != code::LOGIN || error.kind != ErrorKind::Source {
+        return error;
+    }
+    ConnectorError { remedy: highwater_database::internal::IAM_REMEDY.to_owned(), ..error }
+}
+
 /// Converts a query error to a `ConnectorError`.
 pub(crate) fn from_query(doing: &str, error: &tokio_postgres::Error) -> ConnectorError {
     match error.as_db_error() {

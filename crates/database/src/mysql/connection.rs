@@ -35,6 +35,9 @@ const TRANSIENT: [u16; 20] = [
     1317, 1412, 1927, 4031,
 ];
 
+/// The error `ER_QUERY_TIMEOUT`.
+const STATEMENT_TIMED_OUT: u16 = 3024;
+
 /// Errors that report a missing privilege.
 const DENIED: [u16; 5] = [1044, 1045, 1142, 1143, 1227];
 
@@ -75,7 +78,12 @@ impl ClientError {
         // The layout is 0xFF, the number, optionally `#` and a five-character SQLSTATE, and the message.
         let number = little_endian(packet.get(1..3).unwrap_or_default()) as u16;
         let message = packet.get(if packet.get(3) == Some(&b'#') { 9 } else { 3 }..);
-        Self::Server(number, lossy(message.unwrap_or_default()))
+        let mut message = lossy(message.unwrap_or_default());
+        // This message does not name its limit.
+        if number == STATEMENT_TIMED_OUT {
+            message.push_str(" (max_execution_time)");
+        }
+        Self::Server(number, message)
     }
 
     /// Returns true if the user lacks a privilege.

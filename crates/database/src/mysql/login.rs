@@ -21,7 +21,8 @@ use tokio::net::{TcpStream, UnixStream};
 use super::connection::Transport;
 use super::error::{Result, code, connection};
 use super::reader::{Reader, lossy};
-use super::{ClientError, Connection, Flavor};
+use super::{ClientError, Connection, Flavor, session_settings};
+use crate::iam::IAM_REMEDY;
 use crate::postgres::name_and_port;
 
 const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
@@ -35,15 +36,6 @@ const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
 const MAX_ALLOWED_PACKET: u32 = 1 << 30;
 /// The id of the collation `utf8mb4_general_ci`.
 const UTF8MB4: u8 = 45;
-
-/// The SQL that sets up each session. It makes values arrive in their column's character set, as in
-/// the binary log.
-///
-/// It also sets long timeouts. The connector may stop reading while its output log is full, and the
-/// server must not drop the connection then.
-const SESSION: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', \
-    sql_mode = 'ALLOW_INVALID_DATES', autocommit = 1, sql_big_selects = 1, lock_wait_timeout = 60, \
-    sql_select_limit = 18446744073709551615, net_write_timeout = 86400, wait_timeout = 86400";
 
 const FILES_REMEDY: &str = "set database.ssl.truststore to a PEM file with the server's CA, and \
     database.ssl.keystore to one with the client's certificate and key";
@@ -181,7 +173,7 @@ impl Login {
     }
 
     /// Returns true if `host` is the path of a Unix socket.
-    fn is_socket(&self) -> bool {
+    pub(super) fn is_socket(&self) -> bool {
         self.host.starts_with('/')
     }
 
@@ -232,7 +224,10 @@ impl Login {
         let mut opened =
             tokio::time::timeout(self.connect_timeout, self.open()).await.map_err(timed_out)??;
         // An expired password is reported only now.
-        opened.query(SESSION).await.map_err(|error| self.rejected(error))?;
+        session_settings::apply(&mut opened).await.map_err(|error| match error {
+            ClientError::Broken(error) => error,
+            ClientError::Server(..) => self.rejected(error),
+        })?;
         let identity = match opened.flavor {
             Flavor::MySql => "SELECT @@server_uuid",
             Flavor::MariaDb => "SELECT CONCAT('server-', @@GLOBAL.server_id)",
@@ -274,6 +269,7 @@ impl Login {
     async fn open(&self) -> Result<Connection> {
         let address = self.address();
         let unreachable = |error| connection(format!("cannot connect to {address}: {error}"));
+        let password = Box::pin(self.password_or_token()).await?;
         let stream = self.transport().await.map_err(unreachable)?;
         let mut opened = Connection {
             stream,
@@ -307,7 +303,8 @@ impl Login {
             let remedy = "enable TLS on the server, or set database.ssl.mode=preferred";
             return Err(tls_error(format!("{address} does not offer TLS"), remedy));
         }
-        let outcome = self.authenticate(&mut opened, &greeting, capabilities).await;
+        let outcome =
+            self.authenticate(&mut opened, &greeting, capabilities, password.reveal()).await;
         outcome.map(|()| opened).map_err(|error| self.rejected(error))
     }
 
@@ -365,8 +362,8 @@ impl Login {
         opened: &mut Connection,
         greeting: &HandshakePacket<'_>,
         capabilities: CapabilityFlags,
+        password: &str,
     ) -> Result<(), ClientError> {
-        let password = self.password.reveal();
         let is_encrypted = capabilities.contains(CapabilityFlags::CLIENT_SSL);
         // The server asks for another method if the account has one.
         let mut plugin = match greeting.auth_plugin() {
@@ -436,6 +433,7 @@ impl Login {
     fn rejected(&self, error: ClientError) -> ConnectorError {
         let error = ConnectorError::from(error);
         match error.code {
+            code::PRIVILEGE if self.iam().is_some() => self.login_error(&error.what, IAM_REMEDY),
             code::PRIVILEGE | code::STATEMENT => self.login_error(
                 &error.what,
                 "check database.user, database.password, database.ssl.mode and the account's host",

@@ -5,10 +5,12 @@
 
 mod connection;
 mod error;
+mod iam;
 mod login;
 pub(crate) mod option_file;
 pub mod reader;
 mod rows;
+mod session_settings;
 mod url;
 
 pub use connection::{ClientError, Connection, Row, fields};

@@ -28,7 +28,11 @@ impl Login {
             ("PGPORT", list(|host| host.port.to_string())),
             ("PGTARGETSESSIONATTRS", self.hosts.wanted.clone()),
             ("PGUSER", self.user.clone()),
-            ("PGPASSWORD", self.password.clone()),
+            // An IAM login must be signed first. Its own password is a secret access key.
+            (
+                "PGPASSWORD",
+                if self.iam().is_some() { String::new() } else { self.password.clone() },
+            ),
             ("PGDATABASE", self.database.clone()),
             ("PGOPTIONS", self.options.clone()),
             ("PGCONNECT_TIMEOUT", self.connect_timeout.as_secs().max(1).to_string()),

@@ -82,7 +82,10 @@ pub async fn log_in<T, E: LoginFailure, F: Future<Output = Result<T, E>>>(
     login: &Login,
     authenticate: impl Fn(Transport) -> F,
 ) -> Result<T, E> {
-    let transport = Transport::open(login).await.map_err(E::of_transport)?;
+    let token = Box::pin(login.token()).await.map_err(E::of_transport)?;
+    let mut transport = Transport::open(login).await.map_err(E::of_transport)?;
+    transport.token = token;
+
     let may_retry = transport.is_encrypted() && login.allows_clear_text();
     let rejection = match attempt(login, transport, &authenticate).await {
         Err(error) if may_retry && error.sqlstate() == Some(INVALID_AUTHORIZATION) => error,

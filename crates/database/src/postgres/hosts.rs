@@ -8,6 +8,7 @@ use tokio_postgres::error::SqlState;
 
 use super::fallback::SharedFallbacks;
 use super::{Login, LoginError, connection};
+use crate::iam::IamLogin;
 use crate::url::{host_and_port, port_number};
 
 /// The values of `target_session_attrs`.
@@ -44,7 +45,7 @@ impl Host {
 /// The servers that a login may use, in the order in which they are tried.
 #[derive(Clone)]
 pub struct HostList {
-    hosts: Vec<Host>,
+    pub(super) hosts: Vec<Host>,
     /// The required kind of server, as a value of `target_session_attrs` such as `read-write`.
     /// Empty means `any`.
     pub(super) wanted: String,
@@ -53,6 +54,8 @@ pub struct HostList {
     /// The server that [`Login::pin_host`] chose. Clones of the list share it.
     pinned: Arc<OnceLock<Host>>,
     pub(super) fallbacks: SharedFallbacks,
+    /// The login that signs a token for each of these servers.
+    pub(super) iam: Option<Arc<IamLogin>>,
 }
 
 impl HostList {
@@ -95,6 +98,7 @@ impl HostList {
             preference: String::new(),
             pinned: Arc::default(),
             fallbacks: Arc::default(),
+            iam: IamLogin::read(text)?.map(Arc::new),
         })
     }
 

@@ -102,7 +102,7 @@ impl Login {
     ) -> Result<Self, String> {
         let hosts = HostList::new(text, prefix)?;
         let first = hosts.all().first().cloned().unwrap_or_default();
-        Ok(Self {
+        let login = Self {
             host: first.name,
             address: first.address,
             port: first.port,
@@ -116,7 +116,9 @@ impl Login {
             hosts,
             options: Options::parse(&text("database.options")).forwarded,
             search_path: String::new(),
-        })
+        };
+        login.check_iam_tls(prefix)?;
+        Ok(login)
     }
 
     /// Opens an ordinary connection to `host` with these session settings. The caller applies the
@@ -154,8 +156,9 @@ impl Login {
         if self.tls.channel_binding == ChannelBindingMode::Require {
             config.channel_binding(ChannelBinding::Require);
         }
-        if !self.password.is_empty() {
-            config.password(&self.password);
+        let password = transport.password(self);
+        if !password.is_empty() {
+            config.password(password);
         }
 
         config.connect_raw(transport, Established).await.map_err(|error| {

@@ -1,30 +1,27 @@
 //! Parses libpq's `options`, the command-line options that a client sends to the server.
 
-/// The settings that Highwater chooses for its sessions. Other values would change the text of
-/// values, hide rows, or end a snapshot.
-const OWN_SETTINGS: [&str; 21] = [
+use super::session_settings::startup_settings;
+
+/// The settings that Highwater chooses for its sessions, apart from the [`startup_settings`]. Other
+/// values would change the text of values, hide rows, or end a snapshot.
+const OWN_SETTINGS: [&str; 11] = [
     "application_name",
-    "array_nulls",
-    "bytea_output",
     "client_encoding",
-    "datestyle",
     "default_transaction_isolation",
-    "extra_float_digits",
-    "idle_in_transaction_session_timeout",
     "idle_session_timeout",
-    "intervalstyle",
     "jit",
     "lc_monetary",
     "lock_timeout",
-    "quote_all_identifiers",
     "row_security",
     "session_replication_role",
-    "standard_conforming_strings",
-    "statement_timeout",
-    "timezone",
     "transaction_isolation",
     "transaction_timeout",
 ];
+
+fn is_own_setting(name: &str) -> bool {
+    OWN_SETTINGS.contains(&name)
+        || startup_settings().any(|(own, _)| own.eq_ignore_ascii_case(name))
+}
 
 /// The parsed value of libpq's `options` parameter: the options to forward, the search path, and
 /// the options that were dropped.
@@ -35,7 +32,7 @@ pub(crate) struct Options {
     /// The value of `search_path`.
     pub(crate) search_path: Option<String>,
     /// The names of the settings that were dropped because Highwater sets them.
-    pub(crate) dropped: Vec<&'static str>,
+    pub(crate) dropped: Vec<String>,
 }
 
 impl Options {
@@ -55,13 +52,13 @@ impl Options {
             };
             let (name, value) = setting.split_once('=').unwrap_or((&setting, ""));
             let name = name.to_ascii_lowercase().replace('-', "_");
-            match OWN_SETTINGS.iter().find(|own| **own == name) {
-                Some(own) => options.dropped.push(own),
-                None if name == "search_path" => options.search_path = Some(value.to_owned()),
-                None if name.is_empty() => {}
+            match name.as_str() {
+                "search_path" => options.search_path = Some(value.to_owned()),
+                "" => {}
+                own if is_own_setting(own) => options.dropped.push(own.to_owned()),
                 // A proxy may expect its own option in this form, as in --cluster=NAME.
-                None if word.starts_with("--") => forwarded.push(escaped(&word)),
-                None => forwarded.push(format!("-c {}", escaped(&setting))),
+                _ if word.starts_with("--") => forwarded.push(escaped(&word)),
+                _ => forwarded.push(format!("-c {}", escaped(&setting))),
             }
         }
         Self { forwarded: forwarded.join(" "), ..options }
@@ -104,7 +101,7 @@ mod tests {
         let expected = Options {
             forwarded: r"endpoint=e -c role=a\ b".to_owned(),
             search_path: Some("s".to_owned()),
-            dropped: vec!["datestyle", "timezone", "bytea_output"],
+            dropped: ["datestyle", "timezone", "bytea_output"].map(String::from).to_vec(),
         };
         assert_eq!(Options::parse(text), expected);
     }

@@ -66,6 +66,8 @@ pub struct Transport {
     guard: Option<AuthGuard>,
     /// Keeps the warning about clear text while this connection is open.
     pub(super) fallback: Option<Arc<Fallback>>,
+    /// The token of an IAM login, which was signed for this connection.
+    pub(super) token: Option<String>,
 }
 
 /// The reason that a connection could not be encrypted.
@@ -147,6 +149,7 @@ impl Transport {
             blocked_password_message: None,
             guard: None,
             fallback: None,
+            token: None,
         }
     }
 
@@ -174,6 +177,12 @@ impl Transport {
     /// Returns true if the connection uses TLS.
     pub const fn is_encrypted(&self) -> bool {
         self.encrypted
+    }
+
+    /// Returns the password with which `login` authenticates on this connection.
+    #[doc(hidden)]
+    pub fn password<'a>(&'a self, login: &'a Login) -> &'a str {
+        self.token.as_deref().unwrap_or(&login.password)
     }
 
     /// Returns the SCRAM channel binding data, if the connection has any.

@@ -6,6 +6,7 @@ use highwater_connector::AllowedPaths;
 use highwater_control::host::Host;
 use highwater_control::kind::internal::set_missing_features;
 use highwater_control::kind::{Kinds, TargetKind};
+use highwater_database::internal::{IamPolicy, set_iam_policy};
 use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
 use highwater_kafka::Bootstrap;
@@ -94,11 +95,16 @@ impl Registry {
     }
 
     /// Returns a server's connectors. The webhook is added here because it needs
-    /// `worker.allowed_urls`, which a [`Plugins`] function does not receive.
+    /// `worker.allowed_urls`, which a [`Plugins`] function does not receive. From now on, that
+    /// list also limits the IAM logins of this process.
     pub(crate) fn connectors(&self, settings: &Settings, log: &Bootstrap) -> Vec<Plugin> {
         let mut all = (self.plugins)(settings.allowed_paths());
         all.push(Plugin::Sink(Arc::new(HttpSink::new(settings.allowed_urls.clone()))));
         let host = host(settings, log);
+        set_iam_policy(IamPolicy::Server {
+            allowed_paths: host.allowed_paths.clone(),
+            check_url: Arc::clone(&host.check_url),
+        });
         all.extend(self.kinds.targets().filter_map(|kind| kind.connector(&host)).map(Plugin::Sink));
         all
     }

@@ -37,12 +37,8 @@ impl Endpoint {
     pub(crate) async fn reader(&self) -> Result<Connection> {
         let mut reader = self.connect().await?;
         reader.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
-        let limit =
-            if self.flavor == Flavor::MySql { "max_execution_time" } else { "max_statement_time" };
         // An unfinished query makes DDL wait, and with it the application, so the server ends one that stalls.
-        reader
-            .query(&format!("SET {limit} = 0, net_write_timeout = 60, wait_timeout = 120"))
-            .await?;
+        reader.query("SET net_write_timeout = 60, wait_timeout = 120").await?;
         Ok(reader)
     }
 

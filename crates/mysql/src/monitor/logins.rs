@@ -44,8 +44,9 @@ impl Logins {
     async fn current(&self) -> Login {
         let mut login = self.login.clone();
         login.user = self.store.current_secret("database.user").await.unwrap_or(login.user);
-        let password = self.store.current_secret("database.password").await;
-        login.password = password.map_or(login.password, Into::into);
+        if let Some(password) = self.store.current_secret("database.password").await {
+            login.password.renew(password);
+        }
         login
     }
 

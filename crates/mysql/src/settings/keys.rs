@@ -5,6 +5,7 @@ use highwater_cdc::debezium::driver::Alias;
 use highwater_cdc::debezium::keys::{Ignored, Restricted};
 use highwater_cdc::source;
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
+use highwater_database::internal::IAM_KEYS;
 
 const JAVA: &str = "Java code cannot be loaded. Remove the key.";
 const WHOLE_SETS: &str =
@@ -146,7 +147,13 @@ pub(super) fn restricted() -> Vec<Restricted> {
 
 pub(crate) fn definition() -> ConfigDef {
     let driver = super::driver::ALIASES.iter().map(Alias::key).collect();
-    let own = [login_keys(), driver, capture_keys(), converter_keys(BINLOG_CONVERTERS)];
+    let own = [
+        login_keys(),
+        IAM_KEYS.to_vec(),
+        driver,
+        capture_keys(),
+        converter_keys(BINLOG_CONVERTERS),
+    ];
     source::keys::definition(own.concat(), RESTRICTED, IGNORED)
 }
 

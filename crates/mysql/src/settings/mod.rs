@@ -84,7 +84,7 @@ impl Settings {
                 || !shared.is_per_table && config.flag("debezium.takeover"),
             shared,
             stops_at_restore,
-            login: login(config),
+            login: login(config).map_err(|problem| DIALECT.wrong_key(&problem))?,
             server_id: u32::try_from(config.int("database.server.id")).ok().filter(|id| *id > 0),
             filter,
             snapshot_threads: usize::try_from(config.int("snapshot.max.threads"))
@@ -174,14 +174,14 @@ pub(crate) fn fingerprint(config: &Config) -> String {
     format!("{:08x}", crc32fast::hash(all.as_bytes()))
 }
 
-fn login(config: &Config) -> Login {
+fn login(config: &Config) -> Result<Login, Problem> {
     let mode = config.text("database.ssl.mode");
     let tls = client_tls(
         mode,
         config.given("database.ssl.truststore"),
         config.given("database.ssl.keystore"),
     );
-    Login {
+    let login = Login {
         host: config.text("database.hostname").trim_matches(['[', ']']).to_owned(),
         port: u16::try_from(config.int("database.port")).unwrap_or(3306),
         user: config.text("database.user").to_owned(),
@@ -190,5 +190,8 @@ fn login(config: &Config) -> Login {
         answer_timeout: config.millis("database.answer.timeout.ms"),
         ssl_mode: SslMode::of(mode),
         tls: with_key_file(tls, config.given("database.ssl.key")),
-    }
+    };
+    login.with_iam(&|key| config.text(key).to_owned()).map_err(|why| {
+        Problem::new("database.aws.region", format!("belongs to an invalid login: {why}"))
+    })
 }

@@ -1,5 +1,6 @@
 //! Client TLS settings that refer to PEM files or PEM text.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -153,24 +154,45 @@ impl Pem {
 
 /// A secret that `Debug` does not print.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Password(String);
+pub struct Password {
+    text: String,
+    token_settings: BTreeMap<&'static str, String>,
+}
 
 impl Password {
     /// Returns the secret.
     pub fn reveal(&self) -> &str {
-        &self.0
+        &self.text
+    }
+
+    /// Returns the settings of a login that signs tokens instead of sending this secret. They are
+    /// empty for an ordinary password.
+    #[doc(hidden)]
+    pub const fn token_settings(&self) -> &BTreeMap<&'static str, String> {
+        &self.token_settings
+    }
+
+    /// Sets the [`Self::token_settings`].
+    #[doc(hidden)]
+    pub fn set_token_settings(&mut self, settings: BTreeMap<&'static str, String>) {
+        self.token_settings = settings;
+    }
+
+    /// Replaces the secret, and keeps the way in which it is used.
+    pub fn renew(&mut self, text: String) {
+        self.text = text;
     }
 }
 
 impl From<String> for Password {
     fn from(text: String) -> Self {
-        Self(text)
+        Self { text, token_settings: BTreeMap::new() }
     }
 }
 
 impl From<&str> for Password {
     fn from(text: &str) -> Self {
-        Self(text.to_owned())
+        Self::from(text.to_owned())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
+use highwater_control::endpoint::iam_permissions;
 use highwater_control::host::Permission;
 use highwater_control::kind::Kinds;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,9 @@ use super::{PartSpec, PipelineSpec, Text};
 use crate::webhook::{Address, WEBHOOK_DELETE_URL};
 
 /// The parameters of database URLs whose values are files or folders.
-const FILE_PARAMETERS: [&str; 10] = [
+const FILE_PARAMETERS: [&str; 12] = [
+    "aws.token.file",
+    "aws_token_file",
     "sslrootcert",
     "sslcert",
     "sslkey",
@@ -39,6 +42,16 @@ pub struct References {
     pub folders: BTreeSet<PathBuf>,
     /// The URLs that destinations contact.
     pub urls: BTreeSet<String>,
+}
+
+impl References {
+    fn add(&mut self, permission: Permission) {
+        match permission {
+            Permission::Folder(folder) => drop(self.folders.insert(folder)),
+            Permission::Url(url) => drop(self.urls.insert(url)),
+            _ => {}
+        }
+    }
 }
 
 impl PartSpec {
@@ -107,6 +120,7 @@ impl PipelineSpec {
                 path.starts_with('/') && (FILE_PARAMETERS.contains(name) || *name == "host")
             });
             found.paths.extend(files.map(|(_, path)| PathBuf::from(path)));
+            iam_permissions(&url).into_iter().for_each(|permission| found.add(permission));
         }
 
         let for_deletes =
@@ -119,11 +133,7 @@ impl PipelineSpec {
             found.urls.extend(Address::parse(&url).ok().map(|it| it.origin + &it.path));
             let target = kinds.target(&url).and_then(|kind| kind.target(&url, &()));
             for permission in target.map(|target| target.permissions()).unwrap_or_default() {
-                match permission {
-                    Permission::Folder(folder) => drop(found.folders.insert(folder)),
-                    Permission::Url(url) => drop(found.urls.insert(url)),
-                    _ => {}
-                }
+                found.add(permission);
             }
         }
     }

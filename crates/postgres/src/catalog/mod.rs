@@ -24,8 +24,10 @@ use tokio::time::timeout;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
-use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
-use crate::error::{code, from_login, from_query, pooler, sqlstate, unreadable};
+use crate::client::replication_connection::{
+    preparation, session_settings, silent, until_shutdown,
+};
+use crate::error::{code, from_login, from_query, pooler, sqlstate, unreadable, with_iam_remedy};
 
 /// A regular SQL connection to the database, as opposed to a replication connection.
 pub(crate) struct Catalog {
@@ -101,7 +103,7 @@ impl Catalog {
 
     async fn open(login: &Login, lifespan: Lifespan) -> Result<Self, ConnectorError> {
         match timeout(login.connect_timeout, Self::connect_and_prepare(login, lifespan)).await {
-            Ok(catalog) => catalog,
+            Ok(catalog) => catalog.map_err(|error| with_iam_remedy(login, error)),
             Err(_) => Err(silent(login, login.connect_timeout)),
         }
     }
@@ -119,7 +121,7 @@ impl Catalog {
             return Err(pooler("the server did not receive the connection's startup options"));
         }
 
-        catalog.statement("preparing the connection", PREPARE).await?;
+        catalog.statement("preparing the connection", &preparation()).await?;
         let sql = "SELECT current_setting('server_version_num')::int4,
                           current_setting('server_encoding') = 'SQL_ASCII'";
         let row = catalog.one("reading the version", sql, &[]).await?;
@@ -248,7 +250,7 @@ impl Catalog {
 fn options() -> Vec<(&'static str, &'static str)> {
     // With `row_security` off the server raises an error instead of hiding rows.
     let own = [("lock_timeout", "10000"), ("row_security", "off"), ("jit", "off")];
-    SESSION_SETTINGS.into_iter().chain(own).collect()
+    session_settings().chain(own).collect()
 }
 
 /// SQL condition that is true if row-level security may hide rows of the table aliased `c` from the

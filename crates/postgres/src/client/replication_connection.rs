@@ -6,7 +6,9 @@ use bytes::{Bytes, BytesMut};
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
 pub(crate) use highwater_database::internal::is_shutting_down;
-use highwater_database::internal::{LoginFailure, log_in};
+use highwater_database::internal::{
+    LoginFailure, SERVER_DEPENDENT_SETTINGS, log_in, startup_settings,
+};
 use highwater_database::postgres::Login;
 use highwater_database::postgres::tls_error;
 use highwater_database::postgres::{Transport, tls_cause};
@@ -18,40 +20,27 @@ use super::auth::{AuthStep, Authentication};
 use super::byte_reader::{Cursor, DecodeError};
 use super::frame::{Frame, FrameBuffer};
 use super::session_mark::{Owner, SessionMark};
-use crate::error::{ServerError, connection, from_login, unreadable};
+use crate::error::{ServerError, connection, from_login, unreadable, with_iam_remedy};
 
-/// Session settings of every connection. They make the snapshot and the stream format values
-/// identically, regardless of server, database or role settings.
-pub(crate) const SESSION_SETTINGS: [(&str, &str); 13] = [
-    ("DateStyle", "ISO"),
-    ("IntervalStyle", "postgres"),
-    ("TimeZone", "UTC"),
-    ("extra_float_digits", "3"),
-    ("bytea_output", "hex"),
-    ("search_path", "pg_catalog"),
-    ("quote_all_identifiers", "off"),
-    ("standard_conforming_strings", "on"),
-    ("array_nulls", "on"),
-    ("default_transaction_isolation", "read committed"),
-    ("default_transaction_read_only", "off"),
-    ("statement_timeout", "0"),
-    ("idle_in_transaction_session_timeout", "0"),
-];
+/// Returns the session settings of every connection. They make the snapshot and the stream format
+/// values identically, regardless of server, database or role settings.
+pub(crate) fn session_settings() -> impl Iterator<Item = (&'static str, &'static str)> {
+    startup_settings().chain([
+        ("search_path", "pg_catalog"),
+        ("default_transaction_isolation", "read committed"),
+        ("default_transaction_read_only", "off"),
+    ])
+}
 
-/// SQL that sets `lc_monetary`, and the session parameters that exist only in some PostgreSQL
-/// versions.
-///
-/// `lc_monetary` is set to `C` only if the current locale prints `money` with two fraction digits,
-/// as `C` does. The server stores `money` as a count of the smallest currency unit, so a different
-/// number of fraction digits would change the amounts.
+/// Returns the SQL that applies the settings which depend on the server.
 ///
 /// Nothing is set in a session that lacks the startup settings, because a pooler may share it.
-pub(crate) const PREPARE: &str = "
-    SELECT set_config(name, value, false) FROM (
-        SELECT name, '0' AS value FROM unnest('{idle_session_timeout,transaction_timeout}'::text[]) name
-        WHERE current_setting(name, true) IS NOT NULL
-        UNION ALL SELECT 'lc_monetary', 'C' WHERE scale(1::money::numeric) = 2) wanted
-    WHERE EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'bytea_output' AND source = 'client')";
+pub(crate) fn preparation() -> String {
+    format!(
+        "SELECT set_config(name, value, false) FROM ({SERVER_DEPENDENT_SETTINGS}) wanted
+         WHERE EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'bytea_output' AND source = 'client')"
+    )
+}
 
 /// The pause between two checks whether the server is shutting down.
 pub(crate) const SHUTDOWN_CHECK: Duration = Duration::from_secs(2);
@@ -128,11 +117,11 @@ impl Session {
         let attempt = async {
             let login = &login.pin_host().await.map_err(from_login)?;
             let mut session = log_in(login, |stream| Self::start(login, stream)).await?;
-            session.query(PREPARE).await?;
+            session.query(&preparation()).await?;
             Ok(session)
         };
         match timeout(login.connect_timeout, attempt).await {
-            Ok(result) => result,
+            Ok(result) => result.map_err(|error| with_iam_remedy(login, error)),
             Err(_) => Err(silent(login, login.connect_timeout)),
         }
     }
@@ -151,7 +140,8 @@ impl Session {
         // The server applies `options` first, so the session settings override it.
         let options =
             Some(("options", login.options.as_str())).filter(|_| !login.options.is_empty());
-        let parameters = parameters.into_iter().chain(options).chain(SESSION_SETTINGS);
+        let settings: Vec<_> = session_settings().collect();
+        let parameters = parameters.into_iter().chain(options).chain(settings.iter().copied());
         let mut out = BytesMut::new();
         frontend::startup_message(parameters, &mut out)
             .map_err(|error| connection(format!("cannot encode the startup message: {error}")))?;
@@ -161,7 +151,8 @@ impl Session {
     }
 
     async fn authenticate(&mut self, login: &Login) -> Result<(), QueryError> {
-        let mut authentication = Authentication::new(login, self.stream.channel_binding());
+        let login = Login { password: self.stream.password(login).to_owned(), ..login.clone() };
+        let mut authentication = Authentication::new(&login, self.stream.channel_binding());
         loop {
             let (tag, body) = self.message().await?;
             match tag {

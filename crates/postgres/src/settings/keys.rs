@@ -1,6 +1,7 @@
 //! The configuration keys, with their defaults and documentation.
 
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
+use highwater_database::internal::IAM_KEYS;
 use highwater_database::postgres::{ChannelBindingMode, SESSION_ATTRIBUTES, SslMode};
 
 use super::debezium;
@@ -9,6 +10,7 @@ use super::debezium;
 pub(crate) fn definition() -> ConfigDef {
     let mut keys = login_keys();
     keys.extend(tls_keys());
+    keys.extend(IAM_KEYS);
     keys.extend(super::driver::ALIASES.iter().map(highwater_cdc::debezium::driver::Alias::key));
     keys.extend(capture_keys());
     keys.extend(snapshot_keys());

@@ -18,6 +18,9 @@ pub(crate) type NamedValues = BTreeMap<String, Option<String>>;
 /// would look the same in the result.
 const PRESENT: char = '=';
 
+/// The field for a value whose text exceeds MySQL's `max_allowed_packet`. `CONCAT` returns NULL for it.
+pub(crate) const TOO_LARGE: &str = "!";
+
 fn stored_columns(table: &Table) -> impl Iterator<Item = &Column> {
     table.columns.iter().filter(|column| !column.is_generated)
 }
@@ -65,7 +68,7 @@ pub(crate) fn select(engine: Engine, table: &Table, key: &NamedValues) -> String
             (_, SqlType::Float32) => format!("{name} + 0e0"),
             _ => format!("CONVERT({name} USING utf8mb4)"),
         };
-        format!("CONCAT('{PRESENT}', {value})")
+        format!("COALESCE(CONCAT('{PRESENT}', {value}), IF({name} <=> NULL, NULL, '{TOO_LARGE}'))")
     };
     let fields = join(stored_columns(table), ", ", text);
     let condition = key_condition(engine, table, key);

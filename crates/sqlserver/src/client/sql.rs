@@ -23,8 +23,10 @@ impl<T: Into<String>> From<T> for Query {
 }
 
 /// Session settings. A lower TEXTSIZE would truncate large values. The low deadlock priority lets
-/// the application win a deadlock (rule R8).
+/// the application win a deadlock (rule R8). The server's options can turn on implicit transactions,
+/// errors for rounding, and a limit on a query's estimated cost.
 pub(super) const SESSION: &str = "SET TEXTSIZE 2147483647; SET DEADLOCK_PRIORITY LOW; \
+    SET IMPLICIT_TRANSACTIONS OFF; SET NUMERIC_ROUNDABORT OFF; SET QUERY_GOVERNOR_COST_LIMIT 0; \
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
 
 /// Sets a lock timeout, like Debezium's `snapshot.lock.timeout.ms`. Only snapshots use it, because

@@ -11,7 +11,7 @@ from .storage import Column, Constraint, Index
 
 OPTIONS = """ansi_defaults ansi_null_dflt_on ansi_nulls ansi_padding ansi_warnings arithabort concat_null_yields_null
 cursor_close_on_commit datefirst dateformat deadlock_priority implicit_transactions language lock_timeout nocount
-numeric_roundabort quoted_identifier textsize xact_abort""".split()  # noqa: SIM905
+numeric_roundabort query_governor_cost_limit quoted_identifier textsize xact_abort""".split()  # noqa: SIM905
 LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable", "snapshot")
 PERMISSIONS = ("select", "view database state", "view database performance state", "view server state",
                "view server performance state", "view definition", "connect", "unmask")  # fmt: skip

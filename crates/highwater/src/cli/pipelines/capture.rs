@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use highwater_control::endpoint::iam_permissions;
 use highwater_control::error::CommandError;
 use highwater_control::server::configs::patched;
 use highwater_pipeline::capture::{Attachment, Capture, WebhookRequest};
@@ -34,7 +35,7 @@ pub(crate) async fn run(
         return Ok(output::json(&file)?);
     }
 
-    let permissions = capture.permissions()?;
+    let permissions = [capture.permissions()?, iam_permissions(&arguments.database)].concat();
     let is_detached = arguments.count == Some(0);
     let work = async |api: &Api, root: Value, is_foreground| {
         let attachment = match is_foreground {

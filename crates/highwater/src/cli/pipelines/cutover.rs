@@ -8,8 +8,9 @@ use std::path::Path;
 
 use highwater_api::build;
 use highwater_api::cutover::{CutoverStage, CutoverState};
-use highwater_control::endpoint::Endpoint;
+use highwater_control::endpoint::{Endpoint, iam_permissions};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::host::Permission;
 use highwater_control::kind::CutoverLog;
 use highwater_control::remedy::RETRY;
 use highwater_control::server::Server;
@@ -47,7 +48,11 @@ pub(crate) async fn run(
     Box::pin(refuse_by_hand(kinds, &terminal, server, urls, &options)).await?;
 
     let cutover = Cutover::new(kinds, &log, urls, options)?;
-    run_and_print(cli, &arguments.flags, registry, &log, async |api| cutover.run(api).await).await
+    let permissions = urls.map(iam_permissions).concat();
+    run_and_print(cli, &arguments.flags, permissions, registry, &log, async |api| {
+        cutover.run(api).await
+    })
+    .await
 }
 
 pub(super) async fn run_for_pipeline(
@@ -68,7 +73,7 @@ pub(super) async fn run_for_pipeline(
         Box::pin(refuse_by_hand(kinds, &terminal, Some(api), urls, &options)).await?;
         Cutover::new(kinds, &log, urls, options)?.run(api).await
     };
-    run_and_print(cli, flags, registry, &log, work).await
+    run_and_print(cli, flags, Vec::new(), registry, &log, work).await
 }
 
 /// Adds the passwords of the pipeline's file, unless that is on another machine.
@@ -99,6 +104,7 @@ fn options_of(flags: &CutoverFlags) -> CutoverOptions {
 async fn run_and_print(
     cli: &Cli,
     flags: &CutoverFlags,
+    permissions: Vec<Permission>,
     registry: &Registry,
     log: &CutoverLog<'_>,
     cutover: impl AsyncFnOnce(&Api) -> Result<CutoverReport, CommandError>,
@@ -112,7 +118,7 @@ async fn run_and_print(
         is_done = true;
         Ok(())
     };
-    Box::pin(with_server(cli, Some(&flags.foreground), Vec::new(), registry, work)).await?;
+    Box::pin(with_server(cli, Some(&flags.foreground), permissions, registry, work)).await?;
 
     // A signal stops the foreground server without an error.
     if !is_done {

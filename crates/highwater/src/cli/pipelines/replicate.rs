@@ -1,6 +1,7 @@
 //! `highwater replicate`: starts a source connector and a sink, and prints their progress.
 
 use highwater_control::connector::Connectors;
+use highwater_control::endpoint::iam_permissions;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{ReplicateOptions, SchemaLevel};
 use highwater_control::remedy::RETRY;
@@ -35,7 +36,9 @@ pub(crate) async fn run(
         return Ok(output::line(&replication.preview(&terminal).await?)?);
     }
 
-    let permissions = replication.permissions();
+    let mut permissions = replication.permissions();
+    permissions.extend(iam_permissions(&arguments.urls.source));
+    permissions.extend(iam_permissions(&arguments.urls.target));
     let mut is_done = false;
     let name = replication.names().source.to_owned();
 

@@ -3,6 +3,7 @@
 //! Their rows depend on the owner's row security and on the database's settings, which are copied last.
 
 use highwater_control::error::CommandError;
+use highwater_database::internal::FORMAT_SETTINGS;
 use highwater_verify::{Cause, Database, Engine};
 
 use super::SqlCutover;
@@ -27,11 +28,13 @@ const POPULATED_VIEWS: &str = "WITH RECURSIVE reads AS (
 
 const ALL_VIEWS: &str = "SELECT format('%I.%I', schemaname, matviewname) FROM pg_matviews";
 
-/// Replaces the settings of Highwater's session with those that an application gets.
-const DEFAULT_SETTINGS: &str = "SET LOCAL TimeZone TO DEFAULT; SET LOCAL DateStyle TO DEFAULT;
-    SET LOCAL IntervalStyle TO DEFAULT; SET LOCAL extra_float_digits TO DEFAULT;
-    SET LOCAL bytea_output TO DEFAULT; SET LOCAL lc_monetary TO DEFAULT;
-    SET LOCAL row_security TO DEFAULT";
+/// Returns the statements that replace the settings of Highwater's session with those that an
+/// application gets.
+fn default_settings() -> String {
+    let names =
+        FORMAT_SETTINGS.into_iter().map(|(name, _)| name).chain(["lc_monetary", "row_security"]);
+    names.map(|name| format!("SET LOCAL {name} TO DEFAULT")).collect::<Vec<_>>().join("; ")
+}
 
 struct CopiedView {
     name: String,
@@ -95,7 +98,7 @@ impl SqlCutover<'_> {
             let mut failures = Vec::new();
             for name in &waiting {
                 match writer
-                    .rows(&format!("{DEFAULT_SETTINGS}; REFRESH MATERIALIZED VIEW {name}"))
+                    .rows(&format!("{}; REFRESH MATERIALIZED VIEW {name}", default_settings()))
                     .await
                 {
                     Err(error) if error.cause == Cause::Connection => return Err(error.into()),

@@ -116,6 +116,11 @@ async fn stored_rows(
 ) -> Result<Vec<NamedValues>> {
     let sql = whole_row::select(session.engine(), table, key);
     let rows = session.target.query(&sql).await?;
+    if rows.iter().flatten().any(|field| field == whole_row::TOO_LARGE) {
+        let what = "its row must wait for a unique index, but is too large for max_allowed_packet \
+                    in the form in which it would wait";
+        return Err(bad_record(what));
+    }
     Ok(rows.iter().map(|fields| whole_row::parse(table, fields)).collect())
 }
 
