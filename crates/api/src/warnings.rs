@@ -19,6 +19,7 @@ pub const ACCEPTABLE_CODES: &[&str] = &[
     "SNOW_ROWS_HIDDEN",
     "SOURCE_DELETES",
     "SQLSERVER_ADVICE",
+    "SQL_SINK_COPY_EXPOSED",
     MISSED_CHANGES,
 ];
 

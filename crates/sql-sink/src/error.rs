@@ -55,6 +55,12 @@ pub(crate) enum Cause {
     LockTimeout,
     /// The changes must be written in smaller groups.
     MustSplit,
+    /// The PostgreSQL user lacks a privilege.
+    Denied,
+    /// MySQL cannot parse the statement.
+    Syntax,
+    /// A MySQL table does not exist.
+    MissingTable,
     Other,
 }
 

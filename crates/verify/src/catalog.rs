@@ -169,10 +169,13 @@ impl Database {
             Engine::Postgres => self.value("SELECT current_schema()").await?,
             Engine::MySql => self.name.clone(),
         };
+        let is_folded_by_server = self.engine == Engine::MySql
+            && self.value("SELECT @@lower_case_table_names").await? == "1";
         Ok(TargetNames {
             engines: [source.map_or(Engine::Postgres, |it| it.engine), self.engine],
             source_database: source.map(|it| it.name.clone()).unwrap_or_default(),
             is_folded: false,
+            is_folded_by_server,
             shapes: CopyShapes::default(),
             default_schema,
             format: format.map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned),

@@ -64,6 +64,8 @@ pub struct TargetNames {
     pub(crate) format: Option<String>,
     /// Whether the target's names are converted to lower case.
     pub(crate) is_folded: bool,
+    /// Whether the target itself converts the names of tables, as under `lower_case_table_names=1`.
+    pub(crate) is_folded_by_server: bool,
     pub(crate) shapes: CopyShapes,
 }
 
@@ -121,7 +123,8 @@ impl TargetNames {
     /// Builds the target's name from the parts of the source's name. Without a format, a MySQL
     /// target prefixes the table with its schema if `has_prefix` is true, except for default schemas.
     fn named(&self, [database, schema, table]: [&str; 3], has_prefix: bool) -> TableName {
-        let fold = |name: &str| if self.is_folded { name.to_lowercase() } else { name.to_owned() };
+        let is_folded = self.is_folded || self.is_folded_by_server;
+        let fold = |name: &str| if is_folded { name.to_lowercase() } else { name.to_owned() };
         let named = |schema: Option<&str>, table: &str| TableName {
             schema: schema.map_or_else(|| self.default_schema.clone(), fold),
             table: fold(table),
@@ -184,6 +187,7 @@ mod tests {
                 default_schema: "own".into(),
                 format: format.map(str::to_owned),
                 is_folded: false,
+                is_folded_by_server: false,
                 shapes: CopyShapes::default(),
             };
             let name = names.of(&TableName { schema: schema.into(), table: "a.b".into() });

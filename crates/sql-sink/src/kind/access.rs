@@ -2,6 +2,8 @@
 //!
 //! A freeze is a `REVOKE` that only stops the writes to the source for a cut-over. It must not be copied.
 
+pub(super) mod default_privileges;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! Checks that the target can take the names and types of the tables that join a copy.
 
+mod required_keys;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::definitions::{Definitions, Delivery};
@@ -20,7 +22,7 @@ use serde_json::Value;
 use super::config::as_settings;
 use super::obstacles::listed;
 use crate::record::{self, target_table};
-use crate::settings::{EvolutionMode, Settings};
+use crate::settings::{EvolutionMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType, declare};
 
 /// The share of a source column's values that a target column can store.
@@ -124,6 +126,7 @@ pub(super) async fn check(
     };
 
     let mut sources = BTreeMap::new();
+    let mut keyless = Vec::new();
     for (name, table) in received.tables.iter().filter(|(_, table)| table.parents.is_empty()) {
         let Some(copy) = check.copy_name(&received.database, table, &default_schema) else {
             continue;
@@ -140,9 +143,19 @@ pub(super) async fn check(
 
         if !copied.contains(name) {
             check.check_table(table, &copy, existing.get(&copy).map_or(&[], Vec::as_slice));
+            if !existing.contains_key(&copy) && table.columns.iter().all(|column| !column.is_key) {
+                keyless.push(name.clone());
+            }
         }
     }
 
+    // These settings can give a copy a key that its source lacks.
+    let may_get_key = settings.write_mode == WriteMode::History
+        || !settings.key_fields.is_empty()
+        || !draft.source_config["message.key.columns"].is_null();
+    if !may_get_key {
+        required_keys::check(target, &keyless).await?;
+    }
     check.report(operator)
 }
 

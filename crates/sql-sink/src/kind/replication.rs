@@ -30,6 +30,7 @@ use highwater_destination::selection::{EXCLUDED_TABLES, INCLUDED_TABLES};
 use highwater_verify::{Database, Engine, Listed};
 use serde_json::{Map, Value};
 
+use super::access::default_privileges::warn_of_default_readers;
 use super::config::{
     SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_address, sink_settings, table_format,
 };
@@ -574,6 +575,11 @@ impl Target for SqlTarget {
         let checked = match &mut source {
             Some(source) => {
                 let tables = draft.tables.as_deref().unwrap_or_default();
+                let names = target.target_names(source, setup.format).await?;
+                let names = narrowing.rename(names.folded(setup.folds_names));
+                let databases = [&mut *source, &mut target];
+                Box::pin(warn_of_default_readers(api.operator(), databases, tables, &names))
+                    .await?;
                 checks::check_target(source, &mut target, tables, &setup, &mut guard).await?
             }
             None => unlisted::check_target(&mut target, &setup, &selection, &mut guard).await?,

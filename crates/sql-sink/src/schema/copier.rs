@@ -4,8 +4,10 @@
 //! compares those objects with the source, and drops or replaces the outdated ones.
 
 mod adoption;
+mod public_routines;
 mod rebuilds;
 mod shaped_objects;
+mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -116,7 +118,8 @@ pub struct Copier {
     shaped_objects: Option<ShapedObjects>,
     /// The source's definitions, if its connector has read them.
     definitions: Option<Definitions>,
-    empties_views: bool,
+    /// Whether a cut-over or a promotion uses the copier.
+    is_handing_over: bool,
     /// Whether the column rules only leave columns out, so that the others have the source's values.
     only_omits_columns: bool,
 }
@@ -152,7 +155,7 @@ impl Copier {
             entries,
             shaped_objects: None,
             definitions: None,
-            empties_views: false,
+            is_handing_over: false,
             only_omits_columns: false,
         })
     }
@@ -188,9 +191,10 @@ impl Copier {
     }
 
     /// Makes the cut-over empty the materialized views, which the caller fills once they have their
-    /// owners. The target's user may see more rows than those.
+    /// owners. The target's user may see more rows than those. Before the sink stops, the copier also
+    /// tries the statements that must wait until then.
     pub(crate) fn emptying_views(self) -> Self {
-        Self { empties_views: true, ..self }
+        Self { is_handing_over: true, ..self }
     }
 
     /// Tells the copier whether no column rule masks a value or replaces a key.
@@ -348,7 +352,9 @@ impl Copier {
         runner.target.end_prefetch().await?;
         runner.store().claim(script.claims.clone()).await?;
         let pass = self.begin_pass(&mut runner, Stage::CaughtUp).await?;
+        let closed = Box::pin(self.closed_routines()).await?;
         runner.create_all(script.before.clone()).await?;
+        Box::pin(self.open_public_routines(&mut runner, &closed)).await?;
         if let Some(mut pass) = pass {
             pass.refresh().await?;
             pass.end(&mut runner).await?;
@@ -433,6 +439,7 @@ impl Copier {
         self.extend_prepared(&mut runner, &mut session).await?;
         let rejected_partitions = std::mem::take(&mut runner.rejected);
 
+        let closed = Box::pin(self.closed_routines()).await?;
         let mut pass = self.begin_pass(&mut runner, stage).await?;
         if let Some(pass) = &mut pass {
             pass.clear_way(&mut runner).await?;
@@ -455,6 +462,7 @@ impl Copier {
             }
         }
 
+        Box::pin(self.open_public_routines(&mut runner, &closed)).await?;
         if let Some(pass) = pass {
             pass.postpone_partitioning(&mut omissions);
             pass.end(&mut runner).await?;
@@ -631,13 +639,16 @@ impl Copier {
 
         runner.create_all(std::mem::take(&mut script.after)).await?;
         self.refresh_views(runner, is_cutover).await?;
+        if self.is_handing_over {
+            Box::pin(trial::try_postponed(runner, &script.at_cutover)).await?;
+        }
         Ok(script.all_omissions())
     }
 
     /// Refreshes the materialized views that were created from `pg_dump` output. Populated ones are
     /// skipped until the cut-over.
     async fn refresh_views(&self, runner: &mut DdlRunner<'_>, refreshes_all: bool) -> Result<()> {
-        let ending = if refreshes_all && self.empties_views { " WITH NO DATA" } else { "" };
+        let ending = if refreshes_all && self.is_handing_over { " WITH NO DATA" } else { "" };
         let views: Vec<_> = self
             .dumped()
             .into_iter()

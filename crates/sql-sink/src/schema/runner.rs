@@ -13,6 +13,7 @@ use crate::error::{Cause, Result, SinkError, code};
 use crate::record::TableName;
 use crate::settings::Settings;
 use crate::sql::literal;
+use crate::sql::privileges::closed_to_web_roles;
 use crate::target::Target;
 use crate::types::Engine;
 
@@ -35,10 +36,8 @@ pub(crate) async fn define(
     sql_mode: Option<&str>,
 ) -> Result<()> {
     if engine == Engine::Postgres {
-        return target
-            .execute(format!("SET LOCAL check_function_bodies = off; {sql}"))
-            .await
-            .map(drop);
+        let sql = format!("SET LOCAL check_function_bodies = off; {}", closed_to_web_roles(sql));
+        return target.execute(sql).await.map(drop);
     }
 
     // MySQL 8 rejects this mode of MariaDB.

@@ -1,6 +1,8 @@
 //! Records which objects Highwater has created in the target, in extra rows of the bookkeeping
 //! table `highwater_tables`.
 
+mod exposure;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::Generation;

@@ -5,7 +5,7 @@
 //! `batch` groups changes into steps, which are groups of changes that can share statements.
 //! `stages` orders changes around unlogged foreign key actions.
 //! `postgres` and `mysql` write the statements of a step. `bookkeeping` names the rows of
-//! `highwater_tables`.
+//! `highwater_tables`. `privileges` closes new PostgreSQL objects to the roles of a public API.
 //!
 //! Names and values from records reach a statement only through the functions of this module, or as
 //! parameters.
@@ -23,6 +23,7 @@ mod mysql_keyless;
 mod net;
 mod new_table;
 mod postgres;
+pub(crate) mod privileges;
 mod snapshot;
 mod spelling;
 mod stages;

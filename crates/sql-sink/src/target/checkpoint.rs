@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use highwater_cdc::apply::{Applied, LastRecord, PositionLost, StoredMarks};
 use highwater_connector::remedy::Action;
-use highwater_connector::{CONNECTOR_NAME, TopicPartition};
+use highwater_connector::{CONNECTOR_NAME, Retry, TopicPartition};
 
 use super::Target;
 use crate::error::{Result, SinkError, code, position_lost, retry, stop};
 use crate::record::TableName;
+use crate::settings::Settings;
 use crate::sql::bookkeeping::{RowKey, TABLES};
+use crate::sql::privileges::{BackupRoles, bookkeeping_privileges};
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
 use crate::types::Engine;
 
@@ -91,6 +93,29 @@ impl Target {
             }
         }
         Ok(())
+    }
+
+    /// Corrects the privileges on the bookkeeping tables, which an earlier release may have created.
+    pub(super) async fn protect_own_tables(&mut self, settings: &Settings) -> Result<()> {
+        if self.engine() != Engine::Postgres {
+            return Ok(());
+        }
+
+        let backup_roles =
+            if settings.adopts_tables { BackupRoles::All } else { BackupRoles::Owners };
+        match self.execute(bookkeeping_privileges(backup_roles)).await {
+            // PostgreSQL rejects the second of two concurrent grants, and another task makes the same.
+            Err(error) if error.retry == Retry::Never => {
+                let connector = &self.connector;
+                tracing::warn!(
+                    connector,
+                    cause = error.what,
+                    "the sink's tables keep their privileges"
+                );
+                Ok(())
+            }
+            outcome => outcome.map(drop),
+        }
     }
 
     fn row_condition(&self, partition: &TopicPartition) -> String {

@@ -50,6 +50,7 @@ use self::watchdog::Watchdog;
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
+use crate::sql::privileges::{BackupRoles, bookkeeping_privileges, closed_to_web_roles};
 use crate::sql::{Binding, CopyIn, Statement, Table};
 use crate::types::Engine;
 
@@ -120,6 +121,7 @@ impl Target {
             failure: None,
         };
         target.prepare_own_tables().await?;
+        target.protect_own_tables(settings).await?;
         Ok(target)
     }
 
@@ -222,7 +224,14 @@ impl Target {
         is_done: impl Fn(&Table) -> bool,
     ) -> Result<Table> {
         tracing::info!(connector = self.connector, sql, "changing a table in the target");
-        let outcome = self.execute(sql).await;
+        let statements = match self.engine() {
+            Engine::Postgres if is_own_table(&name.table) => {
+                format!("{sql}; {}", bookkeeping_privileges(BackupRoles::Owners))
+            }
+            Engine::Postgres => closed_to_web_roles(sql),
+            Engine::MySql => sql.to_owned(),
+        };
+        let outcome = self.execute(statements).await;
         match (outcome, self.describe(name).await) {
             (Err(_), Ok(Some(table))) if is_done(&table) => Ok(table),
             (Err(error), _) => Err(not_defined(error, sql)),

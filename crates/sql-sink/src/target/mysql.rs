@@ -20,6 +20,11 @@ use crate::types::Engine;
 const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0, sql_mode = \
     'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO,NO_BACKSLASH_ESCAPES,NO_ENGINE_SUBSTITUTION'";
 
+/// Keeps MySQL from adding the invisible key `my_row_id` to the copy of a keyless table, unless it
+/// requires a key. Only some servers have the setting, and it needs `SESSION_VARIABLES_ADMIN`.
+const NO_GENERATED_KEYS: &str = "SET sql_generate_invisible_primary_key = \
+    @@sql_generate_invisible_primary_key AND @@sql_require_primary_key";
+
 /// Timeout for a statement's response. It is long because altering or clearing a large table is
 /// slow. The watchdog detects a silent server.
 const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
@@ -82,6 +87,7 @@ impl MySql {
         let server = connection.row(&sql).await.map_err(classified)?;
         let max_packet = server.number::<usize>(0);
         let folds_case = server.text(1) != "0";
+        connection.optional(NO_GENERATED_KEYS).await.map_err(classified)?;
         let mut grants = None;
         if ShownGrants::are_needed(server.text(2)) {
             let rows = connection.optional("SHOW GRANTS").await.map_err(classified)?;
@@ -277,6 +283,8 @@ const fn cause(number: u16) -> Cause {
         // A table, a routine or a trigger already exists.
         1050 | 1304 | 1359 => Cause::DuplicateObject,
         1205 => Cause::LockTimeout,
+        1064 => Cause::Syntax,
+        1146 => Cause::MissingTable,
         _ => Cause::Other,
     }
 }

@@ -407,6 +407,7 @@ fn cause(state: &str) -> Cause {
         // A feature is not supported, or dependent objects still exist.
         "0A000" | "2BP01" => Cause::DependentObjects,
         "55P03" => Cause::LockTimeout,
+        "42501" => Cause::Denied,
         _ => Cause::Other,
     }
 }

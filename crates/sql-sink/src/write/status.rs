@@ -81,6 +81,8 @@ pub(super) struct WriterStatus {
     pub(super) postponed_types: Vec<Widening>,
     /// The warnings about connections that are unencrypted after a failed handshake.
     pub(super) tls_warnings: Vec<String>,
+    /// The statement that closes each object which a web role may use, by the object's name.
+    pub(super) exposed_objects: BTreeMap<String, String>,
 }
 
 /// The number of tables that get a warning each about kept rows, or about a stop.
@@ -88,6 +90,24 @@ const MAX_TABLE_WARNINGS: usize = 10;
 
 /// The code of the warnings about drops that wait for consent, or that the target has rejected.
 const DROP_HELD: &str = "SQL_SINK_DROP_HELD";
+
+/// The code of the warning about objects that `anon` or `authenticated` may use.
+const COPY_EXPOSED: &str = "SQL_SINK_COPY_EXPOSED";
+
+/// The number of exposed objects in that warning. The others follow once those are closed.
+const MAX_EXPOSED_OBJECTS: usize = 100;
+
+fn exposure_warning(objects: &BTreeMap<String, String>) -> CodedWarning {
+    let statements: Vec<_> =
+        objects.values().take(MAX_EXPOSED_OBJECTS).map(String::as_str).collect();
+    let text = format!(
+        "the role anon or authenticated, which serves a public API, may use {} of the objects that \
+         Highwater has created in the target; unless that is intended, run this SQL there: {};",
+        objects.len(),
+        statements.join("; ")
+    );
+    CodedWarning::new(COPY_EXPOSED, objects.keys(), text)
+}
 
 fn kept_rows_warning(table: &str, kept: &KeptRows) -> String {
     let remedy = match kept.other_writer() {
@@ -152,6 +172,9 @@ impl WriterStatus {
 
     fn warnings(&self) -> Vec<CodedWarning> {
         let mut all = Vec::new();
+        if !self.exposed_objects.is_empty() {
+            all.push(exposure_warning(&self.exposed_objects));
+        }
         if let Some(wait) = &self.lock_wait {
             let text = format!(
                 "the sink waits for {wait}; it continues when that session's transaction ends"

@@ -1,5 +1,6 @@
 //! Runs the target transactions. Each holds whole source transactions and their checkpoints.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -163,8 +164,8 @@ impl Writer {
         });
     }
 
-    /// Looks for unencrypted connections, for target tables that somebody has dropped and created
-    /// again, for postponed types that can be applied, and for stopped tables that can catch up, at
+    /// Looks for unencrypted connections, for exposed copies, for target tables that somebody has dropped
+    /// and created again, for postponed types that can be applied, and for stopped tables that can catch up, at
     /// most once per `CHECK_INTERVAL`.
     async fn check_copies(&mut self) -> Result<()> {
         if self.copies_checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
@@ -173,6 +174,7 @@ impl Writer {
         self.copies_checked_at = Some(Instant::now());
 
         self.check_encryption();
+        self.check_exposure().await?;
         self.replacements.check_next(&mut self.applier.session, &mut self.applier.tables).await?;
         self.check_postponed_types().await?;
         self.check_stopped_tables().await?;
@@ -191,6 +193,17 @@ impl Writer {
         if self.status.borrow().tls_warnings != warnings {
             self.report(|status| status.tls_warnings = warnings);
         }
+    }
+
+    async fn check_exposure(&mut self) -> Result<()> {
+        let session = &mut self.applier.session;
+        let settings = Arc::clone(&session.settings);
+        let exposed = Box::pin(session.schema_store().exposed_objects(&settings)).await?;
+
+        if self.status.borrow().exposed_objects != exposed {
+            self.report(|status| status.exposed_objects = exposed);
+        }
+        Ok(())
     }
 
     async fn check_postponed_types(&mut self) -> Result<()> {

@@ -12,6 +12,7 @@ use super::{SqlCutover, behaviour};
 use crate::kind::access::{AccessSides, is_access_copied};
 use crate::kind::privileges::{self, Fix};
 use crate::kind::schema::LEVEL;
+use crate::sql::privileges::{BackupRoles, bookkeeping_privileges};
 
 /// The most rounds of corrections. A change of owner merges privileges, and a new definer drops them, so
 /// one round is not enough.
@@ -103,11 +104,20 @@ impl SqlCutover<'_> {
     /// Copies the privileges, the settings and then the owners. The sink must be stopped, because
     /// its user may lose the right to alter the tables.
     pub(super) async fn copy_access(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
-        let engine = self.target.engine;
-        if !is_access_copied([&self.source, &self.target], &pipeline.sink) {
-            return Ok(());
+        if is_access_copied([&self.source, &self.target], &pipeline.sink) {
+            self.apply_access_fixes(pipeline).await?;
         }
 
+        // Only now does the target show who will back it up.
+        if self.target.engine == Engine::Postgres {
+            let mut writer = self.target.connect_writable(self.timeout).await?;
+            writer.rows(&bookkeeping_privileges(BackupRoles::All)).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_access_fixes(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
+        let engine = self.target.engine;
         self.log.operator.note("Copying access. A REVOKE in the source applies to the target too.");
         let mut previous = Vec::new();
         let mut failures = Vec::new();

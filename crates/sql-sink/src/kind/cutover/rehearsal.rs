@@ -171,8 +171,14 @@ impl SqlCutover<'_> {
 
         let difference = |Omission { reason, kind, name, .. }| {
             let Reason::Rejected(cause) = reason else { return None };
-            let what = format!("is left to the pause, because {}", show_row_data(&cause));
-            Some(Difference::new(&format!("{kind} {name}"), what, Impact::Minor))
+            let cause = show_row_data(&cause);
+            // The sink's writes do not stand in the way of a key, so its change would fail again.
+            let (what, impact) = if kind == "primary key" {
+                (format!("cannot be made as in the source, because {cause}"), Impact::Essential)
+            } else {
+                (format!("is left to the pause, because {cause}"), Impact::Minor)
+            };
+            Some(Difference::new(&format!("{kind} {name}"), what, impact))
         };
         Ok(rejected
             .map_err(|error| failed(error.into()))?

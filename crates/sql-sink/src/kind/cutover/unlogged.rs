@@ -18,6 +18,7 @@ use highwater_verify::{CopyOptions, Database, Engine, Error, Listed, Scope, Tabl
 
 use super::{SqlCutover, marker, unlogged_names};
 use crate::sql::bookkeeping::SingleRow;
+use crate::sql::privileges::closed_to_web_roles;
 use crate::types::{ColumnType, SqlType, declare};
 
 /// The number of rows that are read at a time.
@@ -520,6 +521,8 @@ impl SqlCutover<'_> {
 
             let sql = if exists(&table.copy) {
                 format!("{prefix}DELETE FROM {only}{}", table.copy.quoted(engine))
+            } else if engine == Engine::Postgres {
+                closed_to_web_roles(&table.create_table_sql(engine, collation))
             } else {
                 table.create_table_sql(engine, collation)
             };

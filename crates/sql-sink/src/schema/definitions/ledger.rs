@@ -54,6 +54,11 @@ impl DefinitionLedger {
         self.owned.contains(id)
     }
 
+    /// Lists the words of the ids, among which is the `CATALOG:OID` of each PostgreSQL object.
+    pub(in crate::schema) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.owned.iter().flat_map(|id| id.split(' '))
+    }
+
     pub(in crate::schema) fn has_ids(&self) -> bool {
         !self.owned.is_empty()
     }

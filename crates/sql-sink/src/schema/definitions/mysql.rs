@@ -17,6 +17,9 @@ use crate::types::Engine;
 
 const ENGINE: Engine = Engine::MySql;
 
+/// The column that `sql_generate_invisible_primary_key` adds to a table without a key.
+const GENERATED_KEY: &str = "my_row_id";
+
 /// Reads the tables that are keys of `names`, and the other objects of the session's database. The
 /// statements are written for the tables that are its values, and for the database `destination`.
 pub(super) async fn read(
@@ -182,10 +185,18 @@ impl TableItems<'_> {
         let mut items = Vec::new();
         if !table.key.is_empty() {
             let key = &table.key_clause;
+            // The column of a generated key cannot exist without that key.
+            let is_generated = table.key == [GENERATED_KEY]
+                && table.column(GENERATED_KEY).is_some_and(|it| it.line.contains("INVISIBLE"));
+            let removal = if is_generated {
+                format!("DROP PRIMARY KEY, DROP COLUMN {GENERATED_KEY}")
+            } else {
+                "DROP PRIMARY KEY".to_owned()
+            };
             items.push(DefinitionItem {
                 creation: self.alter(&format!("ADD {key}")),
                 alteration: self.alter(&format!("DROP PRIMARY KEY, ADD {key}")),
-                removal: self.alter("DROP PRIMARY KEY"),
+                removal: self.alter(&removal),
                 ..self.item("primary key", "", key.trim_end_matches(" USING BTREE"))
             });
         }

@@ -11,6 +11,7 @@ use crate::record::{Action, TableName};
 use crate::schema::{CheckOccasion, Follower, define};
 use crate::settings::CopyLevel;
 use crate::sql::Table;
+use crate::sql::privileges::closed_to_web_roles;
 use crate::target::not_defined;
 use crate::types::Engine;
 use crate::write::Entry;
@@ -58,7 +59,7 @@ impl SchemaEditor {
         }
 
         target.execute("SAVEPOINT step").await?;
-        if let Err(error) = target.execute(sql).await {
+        if let Err(error) = target.execute(closed_to_web_roles(sql)).await {
             if error.retry == Retry::Never {
                 target.execute("ROLLBACK TO SAVEPOINT step").await?;
             }

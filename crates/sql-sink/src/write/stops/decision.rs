@@ -78,6 +78,9 @@ pub(super) fn is_own_problem(error: &SinkError) -> bool {
             | Cause::Unfit { .. }
             | Cause::PostponedType { .. }
             | Cause::SchemaChange
+            | Cause::Denied
+            | Cause::Syntax
+            | Cause::MissingTable
             | Cause::Other
     );
     is_own_cause && error.retry == Retry::Never && [code::RECORD, code::TABLE].contains(&error.code)

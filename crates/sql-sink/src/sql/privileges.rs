@@ -1,0 +1,154 @@
+//! Writes the SQL that keeps a PostgreSQL target's default privileges from opening what Highwater creates.
+//!
+//! The web roles `anon` and `authenticated` serve the public API of Supabase, Neon and PostgREST. A grant
+//! reaches them directly, through a role of which they are members, or through `PUBLIC`.
+
+use super::SNAPSHOT_KEYS;
+use super::bookkeeping::TABLES;
+
+/// The `FROM` item and the `WHERE` clause for the web roles.
+const WEB_ROLES: &str = "pg_roles web WHERE web.rolname IN ('anon', 'authenticated')";
+
+/// The name of the role `grantee` as SQL.
+const GRANTEE: &str = "CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END";
+
+/// The relations and routines that are not built in. `address` is spelled as in the ledger.
+const OBJECTS: &str = "(
+    SELECT concat(tableoid, ':', oid) AS address, tableoid AS class, oid AS id, xmin AS writer,
+        CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END AS keyword, relowner AS owner, relacl AS acl
+    FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S')
+    UNION ALL
+    SELECT concat(tableoid, ':', oid), tableoid, oid, xmin, 'ROUTINE', proowner,
+        coalesce(proacl, acldefault('f', proowner))
+    FROM pg_proc WHERE oid >= 16384) objects";
+
+/// Returns the condition that a grant to the role with the OID `role` reaches a web role.
+pub(crate) fn reaches_web_role(role: &str) -> String {
+    format!(
+        "EXISTS (SELECT FROM {WEB_ROLES} AND ({role} = 0 OR pg_has_role(web.oid, {role}, 'MEMBER')))"
+    )
+}
+
+/// Returns the query for those [`OBJECTS`] that meet `condition` and that a web role may use. It adds
+/// the columns `identity` and `revocation`. The parts of an extension keep their privileges.
+fn open_objects(condition: &str) -> String {
+    format!(
+        "SELECT objects.*, identity,
+             format('REVOKE ALL ON %s %s FROM %s CASCADE', keyword, identity, grantees) AS revocation
+         FROM (SELECT * FROM {OBJECTS} WHERE EXISTS (SELECT FROM {WEB_ROLES}) AND {condition} OFFSET 0) objects,
+             pg_identify_object(class, id, 0) named,
+             LATERAL (SELECT string_agg(DISTINCT {GRANTEE}, ', ') AS grantees FROM aclexplode(nullif(acl, '{{}}'))
+                 WHERE grantee <> owner AND {reaches}) granted
+         WHERE grantees IS NOT NULL AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = class AND objid = id
+             AND (deptype = 'e' OR deptype = 'i' AND keyword = 'ROUTINE'))",
+        reaches = reaches_web_role("grantee"),
+    )
+}
+
+/// Extends DDL so that no web role may use the objects which it creates. The result must run as one
+/// transaction, so that no other session sees them open. Replaced and altered objects keep their grants.
+pub(crate) fn closed_to_web_roles(ddl: &str) -> String {
+    let created = open_objects(
+        "address NOT IN (SELECT unnest(current_setting('highwater.earlier_objects')::text[]))",
+    );
+
+    // Another session can commit an object meanwhile. A catalog row that is visible while its
+    // transaction is in progress must be this session's. `age` counts back from `own`.
+    format!(
+        "SELECT set_config('highwater.earlier_objects',
+             ARRAY(SELECT address FROM {OBJECTS} WHERE EXISTS (SELECT FROM {WEB_ROLES}))::text, true) IS NULL;
+         {ddl}
+         ; DO $closing$ DECLARE item record; own bigint; BEGIN
+             IF NOT EXISTS (SELECT FROM {WEB_ROLES}) THEN RETURN; END IF;
+             own := txid_current();
+             FOR item IN {created} LOOP
+                 IF txid_status(own - age(item.writer)) = 'in progress' THEN EXECUTE item.revocation; END IF;
+             END LOOP;
+         END $closing$"
+    )
+}
+
+/// Returns the query for the objects through which a web role reaches data without row security.
+///
+/// A row has the schema and the name of the table to which the object belongs, the object's address,
+/// its name, and the statement that closes it.
+pub(crate) fn exposed_objects_query() -> String {
+    format!(
+        "SELECT nspname, t.relname, address, identity, revocation FROM ({open}) found
+         LEFT JOIN pg_class c ON c.tableoid = class AND c.oid = id
+         LEFT JOIN pg_proc p ON p.tableoid = class AND p.oid = id
+         LEFT JOIN pg_depend d ON c.relkind = 'S' AND classid = class AND objid = id
+             AND refclassid = class AND deptype IN ('a', 'i')
+         LEFT JOIN pg_class t ON t.oid = coalesce(refobjid, pg_partition_root(c.oid)::oid, c.oid)
+         LEFT JOIN pg_namespace n ON n.oid = t.relnamespace
+         WHERE CASE
+             WHEN p.oid IS NOT NULL THEN prosecdef OR NOT has_function_privilege('public', p.oid, 'EXECUTE')
+             WHEN t.relrowsecurity AND (c.relrowsecurity OR c.relkind = 'S') THEN EXISTS (
+                 SELECT FROM pg_policy WHERE polrelid = c.oid AND polpermissive AND polroles = '{{0}}'
+                     AND pg_get_expr(polqual, polrelid) = 'true')
+             ELSE NOT EXISTS (SELECT FROM pg_options_to_table(c.reloptions)
+                 WHERE option_name = 'security_invoker' AND option_value IN ('true', 'on', 'yes', '1')) END
+         ORDER BY identity",
+        open = open_objects("true"),
+    )
+}
+
+/// The roles that may read the bookkeeping tables if they may read all tables beside them. Their
+/// `pg_dump` would fail otherwise.
+#[derive(Clone, Copy)]
+pub(crate) enum BackupRoles {
+    /// The owners of those tables. A new copy has too few tables to tell which other roles read everything.
+    Owners,
+    /// Any role, because the database has an application's tables and grants.
+    All,
+}
+
+/// Returns the statement that gives the bookkeeping tables their privileges, if the user owns them.
+///
+/// The web roles get nothing, and other default grantees may only read. The owners of the database and
+/// of the schema may read, and so may `backup_roles`.
+pub(crate) fn bookkeeping_privileges(backup_roles: BackupRoles) -> String {
+    let is_candidate = match backup_roles {
+        BackupRoles::Owners => "r.oid IN (SELECT relowner FROM neighbours)",
+        BackupRoles::All => "EXISTS (SELECT FROM neighbours)",
+    };
+
+    // Another sink can have another user, who writes the tables through a default grant.
+    let may_serve_other_sink = "(SELECT count(DISTINCT connector) FROM highwater_offsets) > 1
+        AND EXISTS (SELECT FROM pg_roles r WHERE rolcanlogin AND NOT pg_has_role(r.oid, own.relowner, 'USAGE')
+            AND (grantee = 0 OR pg_has_role(r.oid, grantee, 'USAGE')))";
+
+    format!(
+        "DO $privileges$ DECLARE own record; item record; BEGIN
+         FOR own IN SELECT oid, relowner, relnamespace, relacl FROM pg_class WHERE pg_has_role(relowner, 'USAGE')
+             AND oid IN (to_regclass('highwater_offsets'), to_regclass('{TABLES}'), to_regclass('{SNAPSHOT_KEYS}'))
+         LOOP
+             FOR item IN SELECT privilege_type, {GRANTEE} AS name FROM aclexplode(nullif(own.relacl, '{{}}'))
+                 WHERE grantee <> own.relowner AND ({is_web_grantee}
+                     OR privilege_type <> 'SELECT' AND NOT ({may_serve_other_sink}) AND grantee IN (
+                         SELECT (aclexplode(nullif(defaclacl, '{{}}'))).grantee FROM pg_default_acl
+                         WHERE defaclrole = own.relowner AND defaclobjtype = 'r'
+                             AND defaclnamespace IN (0, own.relnamespace)))
+             LOOP
+                 EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', item.privilege_type, own.oid::regclass, item.name);
+             END LOOP;
+
+             FOR item IN WITH tables AS (SELECT oid, relowner, relnamespace FROM pg_class WHERE oid >= 16384
+                     AND relkind IN ('r', 'p') AND relpersistence <> 't' AND relname !~ '^highwater_'),
+                 neighbours AS (SELECT * FROM tables WHERE relnamespace = own.relnamespace
+                     OR NOT EXISTS (SELECT FROM tables WHERE relnamespace = own.relnamespace))
+                 SELECT r.oid FROM pg_roles r WHERE CASE
+                     WHEN rolname ~ '^pg_' OR has_table_privilege(r.oid, own.oid, 'SELECT') OR {is_web_role} THEN false
+                     WHEN r.oid = (SELECT datdba FROM pg_database WHERE datname = current_database()) THEN true
+                     WHEN r.oid = (SELECT nspowner FROM pg_namespace WHERE oid = own.relnamespace) THEN true
+                     ELSE {is_candidate} AND NOT EXISTS (
+                         SELECT FROM neighbours t WHERE NOT has_table_privilege(r.oid, t.oid, 'SELECT')) END
+             LOOP
+                 EXECUTE format('GRANT SELECT ON %s TO %s', own.oid::regclass, item.oid::regrole);
+             END LOOP;
+         END LOOP;
+         END $privileges$",
+        is_web_grantee = reaches_web_role("grantee"),
+        is_web_role = reaches_web_role("r.oid"),
+    )
+}
