@@ -10,14 +10,14 @@ use highwater_database::mysql::{ClientError, Connection, Flavor, Login};
 use super::{Rows, ShownGrants, foreign_key_error, login_refused, not_connected, statement_error};
 use crate::error::{Cause, Result, SinkError, bad_record, code, retry};
 use crate::settings::Settings;
-use crate::sql::{Statement, literal};
+use crate::sql::{LargeStatement, Statement, literal};
 use crate::types::Engine;
 
-/// The SQL that configures each MySQL session.
+/// The settings that the sink adds to the common ones.
 ///
 /// Strict mode rejects a value that does not fit instead of truncating it. The date `0000-00-00`,
 /// and 0 in an `AUTO_INCREMENT` column, are stored unchanged.
-const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0, sql_mode = \
+const SESSION: &str = "SET character_set_results = utf8mb4, sql_mode = \
     'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO,NO_BACKSLASH_ESCAPES,NO_ENGINE_SUBSTITUTION'";
 
 /// Keeps MySQL from adding the invisible key `my_row_id` to the copy of a keyless table, unless it
@@ -120,7 +120,37 @@ impl MySql {
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {
-        self.connection.rows(sql).await.map_err(classified)
+        if self.fits(sql) {
+            return self.connection.rows(sql).await.map_err(classified);
+        }
+
+        let large = self.prepare_large(sql).await?;
+        let rows = self.connection.rows(&large.execution()).await;
+        let freed = self.execute_all(large.cleanup()).await;
+        rows.and_then(|rows| freed.map(|()| rows)).map_err(classified)
+    }
+
+    /// Returns false if the server would close the connection when it receives this request.
+    const fn fits(&self, sql: &str) -> bool {
+        sql.len() + 1 < self.max_packet
+    }
+
+    /// Sends the long values of a statement that does not fit into one request, and prepares it.
+    async fn prepare_large<'a>(&mut self, sql: &'a str) -> Result<LargeStatement<'a>> {
+        let limit = self.max_packet;
+        let large = LargeStatement::split(sql, limit).ok_or_else(|| {
+            let size = sql.len();
+            too_large(format!("its statement has {size} bytes, but max_allowed_packet is {limit}"))
+        })?;
+        self.execute_all(large.preparation()).await.map_err(classified)?;
+        Ok(large)
+    }
+
+    async fn execute_all(&mut self, requests: Vec<String>) -> Result<(), ClientError> {
+        for sql in requests {
+            self.connection.execute(&sql).await?;
+        }
+        Ok(())
     }
 
     /// Runs queries together, and returns the rows of each. Every query must have several columns.
@@ -151,16 +181,12 @@ impl MySql {
         let texts: Vec<_> = statements.iter().map(|statement| statement.sql.as_str()).collect();
         let mut counts = Vec::with_capacity(statements.len());
         for sql in requests(&texts, self.request_bytes) {
-            // The server would close the connection, and the task would retry forever.
-            if sql.len() + 1 >= self.max_packet {
-                let what = format!(
-                    "its statement has {} bytes, but max_allowed_packet is {}",
-                    sql.len(),
-                    self.max_packet
-                );
-                let remedy =
-                    "raise the limit: SET GLOBAL max_allowed_packet = 1073741824".to_owned();
-                return Err(bad_record(what).with_remedy(remedy));
+            if !self.fits(&sql) {
+                let large = self.prepare_large(&sql).await?;
+                let outcome = self.execute(&large.execution(), &mut counts).await;
+                let freed = self.execute_all(large.cleanup()).await;
+                outcome.and(freed).map_err(classified)?;
+                continue;
             }
 
             let outcome = self.execute(&sql, &mut counts).await;
@@ -248,6 +274,12 @@ async fn allow_several_statements(connection: &mut Connection) -> Result<bool> {
         Err(ClientError::Server(..)) => Ok(false),
         Err(error) => Err(classified(error)),
     }
+}
+
+fn too_large(what: String) -> SinkError {
+    let remedy = "raise the limit: SET GLOBAL max_allowed_packet = 1073741824, or on a managed \
+                  service change the parameter max_allowed_packet";
+    bad_record(what).with_remedy(remedy.to_owned())
 }
 
 fn is_table_ddl(sql: &str) -> bool {

@@ -8,7 +8,7 @@ use futures_util::SinkExt as _;
 use futures_util::future::{join, maybe_done};
 use highwater_connector::remedy::{RESTART, TASK_RETRIES};
 use highwater_connector::text::row_data;
-use highwater_database::internal::Pooler;
+use highwater_database::internal::{Pooler, SessionSettings};
 use highwater_database::postgres::{Login, LoginError, SchemaParameter, Session};
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::{ToSql, Type};
@@ -32,22 +32,9 @@ const PIPELINE: usize = 2_000;
 const IS_ORIGIN: &str = "SELECT 1 FROM pg_catalog.pg_settings
     WHERE name = 'session_replication_role' AND reset_val <> 'replica'";
 
-/// The settings of the sink's statements. Lock waits time out after a minute, so that the
-/// connector's status can report a blocked write.
-const SETTINGS: [&str; 12] = [
-    "DateStyle = ISO",
-    "IntervalStyle = postgres",
-    "TimeZone = UTC",
-    "extra_float_digits = 3",
-    "bytea_output = hex",
-    "standard_conforming_strings = on",
-    "array_nulls = on",
-    "jit = off",
-    "statement_timeout = 0",
-    "lock_timeout = '60s'",
-    "idle_in_transaction_session_timeout = 0",
-    "row_security = off",
-];
+/// The settings that the sink adds to the common ones. Lock waits time out after a minute, so that
+/// the connector's status can report a blocked write.
+const SETTINGS: [&str; 3] = ["jit = off", "lock_timeout = '60s'", "row_security = off"];
 
 pub(super) struct Postgres {
     session: Session,
@@ -58,7 +45,12 @@ pub(super) struct Postgres {
 
 /// Returns the statements that apply the sink's settings to a session, or to one transaction if
 /// `is_local` is true. Each ends with a semicolon.
-fn configuration(owner: &str, is_replica: bool, is_local: bool) -> String {
+fn configuration(
+    common: &SessionSettings,
+    owner: &str,
+    is_replica: bool,
+    is_local: bool,
+) -> String {
     let (set, isolation) = if is_local {
         ("SET LOCAL", "transaction_isolation")
     } else {
@@ -73,12 +65,8 @@ fn configuration(owner: &str, is_replica: bool, is_local: bool) -> String {
         settings.push("session_replication_role = replica".to_owned());
     }
 
-    // The locale C is used for `money` only if the server's own locale also has two decimal places.
     let statements: Vec<_> = settings.iter().map(|setting| format!("{set} {setting}; ")).collect();
-    format!(
-        "{}SELECT set_config('lc_monetary', 'C', {is_local}) WHERE scale(1::money::numeric) = 2; ",
-        statements.concat()
-    )
+    statements.concat() + &common.statements(set)
 }
 
 impl Postgres {
@@ -104,11 +92,12 @@ impl Postgres {
         })?;
 
         let pooler = Pooler::find(&session).await.map_err(|error| classified(&error))?;
+        let common = SessionSettings::read(&session).await.map_err(|error| classified(&error))?;
         let mut session = Self { session, pooled: None, lease: None };
         // Before version 15, only a superuser may set it, but it can be the default of any user.
         let is_replica =
             !settings.checks_foreign_keys && !session.query(IS_ORIGIN).await?.is_empty();
-        let configuration = configuration(owner, is_replica, pooler.is_some());
+        let configuration = configuration(&common, owner, is_replica, pooler.is_some());
 
         match pooler {
             Some(pooler) => session.use_pooler(configuration + &pooler.set_search_path).await?,
