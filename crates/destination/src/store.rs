@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_cdc::apply::{Applied, PositionLost};
-use highwater_connector::{ConnectorError, ErrorKind, SinkContext, TopicPartition};
+use highwater_connector::{ConnectorError, ErrorKind, SinkContext, SinkOffsets, TopicPartition};
 
 use crate::selection::Selection;
 use crate::{CommitPolicy, Destination, Reader, Reporter, Result};
@@ -45,6 +45,10 @@ pub trait Store: Send + 'static {
     /// # Errors
     /// If the target is unreachable or rejects the login.
     async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<Self::Reader>;
+
+    /// Receives the consumer group's offsets before each [`Self::claim`]. The group commits only what the
+    /// target has confirmed, so an earlier checkpoint shows that the target has rolled back.
+    fn note_group_offsets(&mut self, _offsets: &SinkOffsets) {}
 
     /// Takes over the checkpoints of one or more partitions, so that their previous owner can no
     /// longer commit.

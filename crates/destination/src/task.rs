@@ -188,6 +188,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
         // The group revokes all partitions before it assigns any.
         self.end_run();
+        self.store.note_group_offsets(partitions);
         let (reports, progress) = watch::channel(self.earlier.clone().unwrap_or_default());
         let partitions: Vec<_> = partitions.keys().cloned().collect();
         let rebuilds = Arc::new(Rebuilds::load(&context, &partitions).await?);

@@ -99,7 +99,7 @@ impl Worker {
     /// The log cannot be read.
     pub async fn rebuild_status(&self, sink: &str) -> Result<RebuildStatus, ConnectorError> {
         // An empty edit reads the ledger.
-        let RebuildLedger { mut stopped, requests } =
+        let RebuildLedger { mut stopped, requests, .. } =
             self.herder.edit_rebuilds(sink, &|_| {}).await?;
 
         let mut pending = Vec::new();

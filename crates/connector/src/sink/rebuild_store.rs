@@ -40,6 +40,9 @@ pub struct RebuildLedger {
     pub stopped: BTreeSet<String>,
     /// The requests whose results the target has not confirmed.
     pub requests: BTreeMap<String, TableRebuild>,
+    /// For a sink that keeps no state in its target, the id of the server that has all its changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_server: Option<String>,
 }
 
 /// A change to a stored ledger.

@@ -36,6 +36,11 @@ pub trait Subject {
     fn hides_snapshots(&self) -> bool {
         false
     }
+
+    /// Returns false if readers can see a part of a source transaction.
+    fn is_atomic(&self) -> bool {
+        true
+    }
 }
 
 /// Runs every scenario once.

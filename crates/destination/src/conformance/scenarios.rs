@@ -163,7 +163,9 @@ async fn large_transaction(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("d", More);
     worker.run_until_holding().await;
     worker.stop().await;
-    worker.assert_notes("bag", &["a"]).await;
+    if worker.subject.is_atomic() {
+        worker.assert_notes("bag", &["a"]).await;
+    }
 
     worker.trail.add("e", Commit);
     worker.run_until_durable().await;
@@ -186,7 +188,9 @@ async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.add("half", More);
     worker.trail.change("c", &Null, &bad, Commit);
     worker.fails_with(ErrorKind::Data).await;
-    worker.assert_notes("bag", &[]).await;
+    if worker.subject.is_atomic() {
+        worker.assert_notes("bag", &[]).await;
+    }
 }
 
 async fn withheld_offsets(worker: &mut Worker<'_, impl Subject>) {

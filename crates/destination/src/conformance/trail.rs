@@ -151,14 +151,18 @@ impl Trail {
         self.versions = vec![BagVersion { next_offset: 0, rows: self.bag.len() }];
     }
 
-    /// Returns true if the sorted `notes` are `bag` at the end of a source transaction, and include
+    /// Returns true if the sorted `notes` are the first rows of `bag`, and include
     /// all transactions before the offset `confirmed`.
     pub(super) fn allows(&self, notes: &[String], confirmed: i64) -> bool {
         let mut expected: Vec<_> = self.bag.iter().take(notes.len()).cloned().collect();
         expected.sort();
-        let is_whole = notes.is_empty() || self.versions.iter().any(|it| it.rows == notes.len());
         let is_lost = |it: &BagVersion| it.next_offset <= confirmed && it.rows > notes.len();
-        notes == expected && is_whole && !self.versions.iter().any(is_lost)
+        notes == expected && !self.versions.iter().any(is_lost)
+    }
+
+    /// Returns true if `bag` has this many rows between two source transactions.
+    pub(super) fn is_boundary(&self, rows: usize) -> bool {
+        rows == 0 || self.versions.iter().any(|it| it.rows == rows)
     }
 
     fn position(&self) -> Hw {

@@ -158,7 +158,8 @@ impl<'a, S: Subject> Worker<'a, S> {
 
     async fn check_bag(&mut self, confirmed: i64) {
         let notes = self.notes("bag").await;
-        let is_allowed = self.trail.allows(&notes, confirmed);
+        let is_torn = self.subject.is_atomic() && !self.trail.is_boundary(notes.len());
+        let is_allowed = !is_torn && self.trail.allows(&notes, confirmed);
         assert!(is_allowed, "{}: bag has {notes:?} with offset {confirmed} confirmed", self.label);
     }
 
