@@ -118,7 +118,7 @@ impl ShapedObjects {
         // the source's, so every pass would replace it.
         let postponed = self.with_users(&candidates, |entry| {
             entry.kind == MATERIALIZED_VIEW
-                || entry.kind == "VIEW" && gaps.adapted(&entry.sql) != entry.sql
+                || self.is_adapted_view(entry, gaps)
                 || matches!(entry.phase, DumpPhase::Linking | DumpPhase::Cutover)
         });
 
@@ -133,6 +133,16 @@ impl ShapedObjects {
             }
         }
         [early, late, never]
+    }
+
+    /// Returns true for a view that the copy gets with other names or types, and for its split-off query.
+    fn is_adapted_view(&self, entry: &DumpEntry, gaps: &CopyGaps) -> bool {
+        if !matches!(entry.kind.as_str(), "VIEW" | "RULE") {
+            return false;
+        }
+
+        let sql = self.candidate(entry).sql;
+        gaps.adapted(&sql) != sql
     }
 
     /// Returns true for a trigger function that can show a hidden value. It reads `NEW` and `OLD`, so

@@ -74,7 +74,7 @@ pub(super) fn is_sql(sql: &str) -> bool {
 }
 
 /// Splits a PostgreSQL routine at the inner ends of the dollar quotes around its body.
-fn body_of(definition: &str) -> Option<[&str; 3]> {
+pub(super) fn body_of(definition: &str) -> Option<[&str; 3]> {
     let keyword = definition.find("AS $").or_else(|| definition.find("as $"))?;
     let quoted = &definition[keyword + "AS ".len()..];
     let quote = dollar_quote(quoted)?;

@@ -8,7 +8,7 @@ use super::calls::CallGraph;
 use super::hidden::HiddenColumn;
 use super::literals::has_value;
 use super::renames::RenamedTable;
-use super::{CopiedValues, TableRules, enums, functions, routines};
+use super::{CopiedValues, TableRules, comments, enums, functions, routines};
 use crate::record::TableName;
 use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog, Prerequisite};
 use crate::schema::text::mentions;
@@ -47,9 +47,10 @@ pub(in crate::schema) struct CopyGaps {
     clauses: Vec<String>,
 }
 
-/// Returns true if `sql` has `name`, which a routine may spell in upper case.
-fn uses(sql: &str, name: &str) -> bool {
-    mentions(&sql.to_lowercase(), &name.to_lowercase())
+/// Returns a definition in the form in which it is searched. A routine may spell a name in upper case, and
+/// a dollar quote next to a name would count as a part of it.
+fn searchable(sql: &str) -> String {
+    comments::body_of(sql).map_or_else(|| sql.to_owned(), |parts| parts.join(" ")).to_lowercase()
 }
 
 impl CopyGaps {
@@ -116,7 +117,7 @@ impl CopyGaps {
     pub(in crate::schema) fn adapted(&self, sql: &str) -> String {
         let mut adapted = enums::as_text(&self.enums, sql);
         if self.follows_renames(sql) {
-            for table in self.renamed.iter().filter(|it| uses(sql, &it.source.table)) {
+            for table in self.renamed.iter().filter(|it| mentions(sql, &it.source.table)) {
                 adapted = table.around(&adapted);
             }
         }
@@ -130,7 +131,7 @@ impl CopyGaps {
     }
 
     fn prevents(&self, sql: &str) -> bool {
-        let lower = sql.to_lowercase();
+        let lower = searchable(sql);
         let is_used = |name: &String| mentions(&lower, &name.to_lowercase());
 
         let needs_names = !self.follows_renames(sql);
@@ -146,7 +147,7 @@ impl CopyGaps {
         let named = candidates.iter().map(|it| (it.name.as_str(), &it.sql));
         let definitions: Vec<_> = named
             .chain(self.clauses.iter().map(|sql| ("", sql)))
-            .map(|(name, sql)| Candidate { name: name.to_lowercase(), sql: sql.to_lowercase() })
+            .map(|(name, sql)| Candidate { name: name.to_lowercase(), sql: searchable(sql) })
             .collect();
         let graph = CallGraph::new(self.engine, &definitions);
 
@@ -164,7 +165,7 @@ impl CopyGaps {
 
     /// Returns true if `sql` has a constant that can be a hidden value of a column that it uses.
     pub(in crate::schema) fn shows_value(&self, sql: &str) -> bool {
-        let lower = sql.to_lowercase();
+        let lower = searchable(sql);
         self.tables.iter().any(|gaps| {
             let table = gaps.table.to_lowercase();
             gaps.hidden.iter().any(|it| routines::shows_value(self.engine, &lower, &table, it))
@@ -217,7 +218,7 @@ pub(in crate::schema) fn with_users(
     candidates: &[Candidate],
     mut chosen: BTreeSet<usize>,
 ) -> BTreeSet<usize> {
-    let definitions: Vec<_> = candidates.iter().map(|it| it.sql.to_lowercase()).collect();
+    let definitions: Vec<_> = candidates.iter().map(|it| searchable(&it.sql)).collect();
     let mut waiting = Vec::from_iter(chosen.iter().copied());
     while let Some(used) = waiting.pop() {
         let name = candidates[used].name.to_lowercase();

@@ -122,9 +122,7 @@ impl<'a> Routine<'a> {
     pub(super) fn returns_value(&self) -> bool {
         let variables = self.hiding_variables();
         self.tokens.windows(2).any(|pair| {
-            // A body's dollar quote and its first word are one token.
-            let word = pair[0].rsplit('$').next().unwrap_or_default();
-            is_one_of(&["select", "return", "then", "else"], word)
+            is_one_of(&["select", "return", "then", "else"], pair[0])
                 && self.is_hiding(&pair[1..], &variables)
         })
     }
