@@ -169,6 +169,18 @@ class Long(Case):
         self.assertNotIn("SECRET", str([streamed, topic, self.hook.requests, self.events.requests]))
         self.assertNotRegex(self.highwater("status"), "degraded|stopped")
 
+    def test_only_readers_of_other_keys_need_consent(self) -> None:
+        self.apply(self.copy)
+        file = self.folder / "itsm.yaml"
+        pipeline = json.loads(file.read_text())
+        pipeline["destinations"]["feed"] = {"stream": {}, "where": RULES["where"]}
+        file.write_text(json.dumps(pipeline))
+
+        with self.assertRaisesRegex(AssertionError, r"(?s)Show the keys of the other rows of incident.*consent"):
+            self.highwater("pipeline", "apply", "itsm.yaml")
+        self.assertNotIn("so copy gets", self.highwater("pipeline", "apply", "itsm.yaml", "--yes"))
+        self.assertNotIn("Show the keys", self.highwater("pipeline", "apply", "itsm.yaml"))
+
     def test_a_repair_and_a_changed_condition_correct_a_copy(self) -> None:
         for row, priority in ("stays", "1"), ("second", "2"), ("tampered", "1"), ("revealed", "4"):
             self.put(row, priority, **OLD)

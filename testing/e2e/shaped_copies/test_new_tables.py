@@ -129,6 +129,35 @@ class NewTables(ShopTest):
         wait_until("the warnings end", lambda: not warns(), 60, 0.5)
         self.assertNotRegex(self.sent(), r"\b424242\b")
 
+    def test_a_rebuilt_table_shows_no_other_key_and_stays_stopped_after_a_restart(self) -> None:
+        self.sql("""CREATE TABLE notes (id int PRIMARY KEY, body text, tenant int);
+            ALTER TABLE notes REPLICA IDENTITY FULL; INSERT INTO notes VALUES (1, 'own', 7), (424242, 'other', 8)""")
+        self.serve()
+        self.start({"where": {"notes": "tenant = 7"}})
+        self.sql("""CREATE TABLE notes_new (LIKE notes INCLUDING ALL); INSERT INTO notes_new TABLE notes;
+            DROP TABLE notes; ALTER TABLE notes_new RENAME TO notes; UPDATE notes SET body = 'rebuilt' WHERE id = 1""")
+        wait_until("the webhook has the new table", lambda: "rebuilt" in self.sent())
+        self.sql("UPDATE notes SET body = 'changed'")
+        self.fence(2)
+        self.expect("notes", "1|changed|7")
+        self.assertNotRegex(self.sent(), r"\b424242\b")
+
+        def state() -> str:
+            return " ".join(self.highwater("connector", "show", "shop-hook").split())
+
+        self.server.stop()
+        self.serve()
+        self.fence(3)
+        statement = 'ALTER TABLE "public"."notes" REPLICA IDENTITY FULL'
+        wait_until("the webhook still has the remedy", lambda: statement in state(), 60, 0.5, state)
+
+        self.sql(statement)
+        self.highwater("snapshot", "shop", "public.notes")
+        self.sql("UPDATE notes SET body = 'again'")
+        wait_until("the webhook continues", lambda: "again" in self.sent())
+        wait_until("the warning ends", lambda: statement not in state(), 60, 0.5, state)
+        self.assertNotRegex(self.sent(), r"\b424242\b")
+
     def test_the_warning_about_a_sent_column_can_be_acknowledged(self) -> None:
         self.serve()
         self.write({"staging": self.login("copy") | MASK, "app": {"stream": {}} | MASK})

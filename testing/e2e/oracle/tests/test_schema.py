@@ -107,6 +107,23 @@ class Definitions(PipelineTest):
         self.assertRegex(printed, r"(?s)sequence PDB1.SHOP.TICKETS: INCREMENT BY 1.*next value is 41")
         self.assertRegex(target.run("SHOW CREATE TABLE orders"), r"(?s)by_day.*FOREIGN KEY")
 
+    def test_a_promoted_copy_continues_the_counters_and_checks_its_keys(self):
+        target, file = Schema.create("postgres"), Path(self.folder, "shop.yaml")
+        copy = {"url": target.url(), "schema": "full", "mask": {"orders.customer": "nobody"}}
+        source = {"url": self.url, "tables": ["shop.orders"]}
+        file.write_text(json.dumps({"name": "shop", "source": source, "destinations": {"copy": copy}}))
+        self.assertRegex(self.command("pipeline", "apply", str(file), "--yes"), r"hidden value: .*ORDERS.CUSTOMER")
+
+        promoted = self.command("pipeline", "promote", "shop", "--destination", "copy", "--yes")
+        self.assertIn("does not get the source's triggers", promoted)
+        self.assertEqual(target.run('SELECT DISTINCT "CUSTOMER" FROM "SHOP"."ORDERS" WHERE "CUSTOMER" > \'\''), "nobody")
+        insert = """INSERT INTO "SHOP"."ORDERS" ("CUSTOMER") VALUES ('new')"""
+        target.run(insert)
+        self.assertEqual(target.run("""SELECT "ID" FROM "SHOP"."ORDERS" WHERE "CUSTOMER" = 'new'"""), "900000")
+        self.assertEqual(target.run("""SELECT nextval('"SHOP"."TICKETS"')"""), "41")
+        self.assertEqual(target.run("SELECT conname FROM pg_constraint WHERE contype = 'f'"), "SELF")
+        self.assertIn("was promoted", self.command("pipeline", "apply", str(file)))
+
     def test_tables_and_columns_are_offered_and_excluded(self):
         answer = self.server.rest("POST", "/highwater/v1/pipelines/source", {"source": self.url})
         [orders] = (table for table in answer["tables"] if table["name"] == "PDB1.SHOP.ORDERS")

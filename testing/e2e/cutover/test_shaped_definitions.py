@@ -1,0 +1,106 @@
+"""The types, partitions, routines and views of a copy whose rules hide rows or change names."""
+
+# suite: full
+
+import re
+
+from testing.e2e.cutover.bank import BankTest
+
+PROMOTE = "highwater pipeline promote bank --destination moved --yes"
+OWN = {"*": "tenant = 'own'", "payments": "true", "entries": "true"}
+
+TYPES = """
+    CREATE TYPE firm AS ENUM ('own', 'PRIVATE-a'); CREATE TYPE state AS ENUM ('new', 'paid');
+    CREATE TABLE notes (id int PRIMARY KEY, tenant firm DEFAULT 'own', state state DEFAULT 'new');
+    CREATE INDEX ours ON notes (id) WHERE tenant = 'own';
+    CREATE VIEW own_notes AS SELECT id, state FROM notes WHERE tenant = 'own';
+    CREATE TABLE ranged (tenant text PRIMARY KEY) PARTITION BY RANGE (tenant);
+    CREATE TABLE early PARTITION OF ranged FOR VALUES FROM (MINVALUE) TO ('PRIVATE-b');
+    CREATE TABLE late PARTITION OF ranged DEFAULT;
+    CREATE TABLE visits (day date PRIMARY KEY) PARTITION BY RANGE (day);
+    CREATE TABLE recent PARTITION OF visits FOR VALUES FROM ('2020-01-01') TO ('2030-01-01');
+    ALTER TABLE notes REPLICA IDENTITY FULL;
+    INSERT INTO notes VALUES (1, 'own'), (2, 'PRIVATE-a'); INSERT INTO ranged VALUES ('own');
+    INSERT INTO visits VALUES ('2026-01-01')"""
+
+CALLS = """
+    CREATE FUNCTION is_vip(t text) RETURNS bool IMMUTABLE LANGUAGE sql AS $$SELECT t = 'PRIVATE-a'$$;
+    CREATE FUNCTION tidy(t text) RETURNS text IMMUTABLE LANGUAGE sql AS $$SELECT btrim(t) -- for PRIVATE$$;
+    CREATE FUNCTION boss() RETURNS text LANGUAGE sql AS $$SELECT 'PRIVATE-a'$$;
+    CREATE TABLE notes (id int PRIMARY KEY, tenant text, state text DEFAULT tidy(' new'));
+    CREATE INDEX vips ON notes (id) WHERE is_vip(tenant);
+    CREATE VIEW of_boss AS SELECT id FROM notes WHERE tenant = boss();
+    CREATE PROCEDURE settle(t text) LANGUAGE plpgsql AS $$BEGIN -- PRIVATE is slow
+        UPDATE notes /* not PRIVATE's */ SET state = state || '--' WHERE tenant = t; END$$;
+    CREATE PROCEDURE nightly() LANGUAGE plpgsql AS $$BEGIN CALL settle('PRIVATE-a'); END$$;
+    ALTER TABLE notes REPLICA IDENTITY FULL; INSERT INTO notes VALUES (1, 'own'), (2, 'PRIVATE-a')"""
+
+MYSQL = """
+    CREATE TABLE notes (id int PRIMARY KEY, tenant enum('own', 'PRIVATE-a') DEFAULT 'own', state enum('new', 'paid'))
+        PARTITION BY RANGE (id) (PARTITION first VALUES LESS THAN (100) COMMENT 'of PRIVATE');
+    CREATE PROCEDURE settle(t text) COMMENT 'for PRIVATE' UPDATE notes SET state = 'paid' WHERE tenant = t;
+    CREATE PROCEDURE nightly() CALL settle('PRIVATE-a');
+    INSERT INTO notes VALUES (1, 'own', 'new'), (2, 'PRIVATE-a', 'new')"""
+
+RENAMED = """
+    CREATE TABLE users (id int PRIMARY KEY, email text, city text); INSERT INTO users VALUES (1, 'a@b', 'Oslo');
+    CREATE VIEW mail AS SELECT id, email FROM users GROUP BY id;
+    CREATE VIEW of_mail AS SELECT email FROM mail;
+    CREATE VIEW paid AS SELECT city, amount FROM users, payments;
+    CREATE VIEW boss AS SELECT id FROM users WHERE city = 'PRIVATE';
+    CREATE FUNCTION total() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM users'"""
+
+POSTGRES_DEFINITIONS = """SELECT definition FROM pg_views WHERE schemaname = 'public'; SELECT enumlabel FROM pg_enum;
+    SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition;
+    SELECT prosrc FROM pg_proc WHERE pronamespace = 'public'::regnamespace"""
+
+
+class ShapedDefinitions(BankTest):
+    def promote(self) -> str:
+        """Verifies and promotes the copy, and returns the objects that its plan has named."""
+        named = " ".join(re.findall("hidden value: (.*)", self.shell("highwater pipeline plan bank.yaml")))
+        self.shell("highwater pipeline apply bank.yaml --yes")
+        self.shell("highwater pipeline verify bank")
+        self.shell(PROMOTE)
+        return named
+
+    def test_a_tested_enum_or_range_shows_no_other_tenant(self) -> None:
+        self.start("postgres", TYPES, applies=False, where=OWN | {"visits": "day > '2025-01-01'"})
+        named = self.promote()
+
+        self.assertNotIn("PRIVATE", self.new.run(POSTGRES_DEFINITIONS))
+        self.assertRegex(named, "enum public.notes.tenant.*partitioning public.ranged")
+        self.new.run("INSERT INTO notes VALUES (3)")
+        self.assertEqual(self.new.run("TABLE own_notes ORDER BY 1"), "1|new\n3|new")
+        kept = "SELECT to_regtype('state'), to_regclass('ours'), day FROM recent"
+        self.assertEqual(self.new.run(kept), "state|ours|2026-01-01")
+
+    def test_neither_a_call_nor_a_comment_shows_another_tenant(self) -> None:
+        self.start("postgres", CALLS, applies=False, where=OWN)
+        named = self.promote()
+
+        self.assertNotIn("PRIVATE", self.new.run(POSTGRES_DEFINITIONS))
+        self.assertRegex(named, "public.boss.*public.is_vip.*index vips.*public.nightly.*public.of_boss")
+        self.new.run("INSERT INTO notes VALUES (3, 'own'); CALL settle('own')")
+        self.assertEqual(self.new.run("SELECT state FROM notes"), "new--\nnew--")
+
+    def test_mysql_shows_no_other_tenant(self) -> None:
+        self.start("mysql", MYSQL, applies=False, where=OWN)
+        named = self.promote()
+
+        definition = self.new.run("SHOW CREATE TABLE notes")
+        routines = "SELECT routine_definition, routine_comment FROM information_schema.routines"
+        self.assertNotIn("PRIVATE", definition + self.new.run(routines))
+        self.assertRegex(definition, r"(?s)enum\('new','paid'\).*PARTITION BY RANGE")
+        self.assertRegex(named, "enum bank.notes.tenant.*procedure nightly")
+        self.assertEqual(self.new.run("CALL settle('own'); SELECT CONCAT(tenant, state) FROM notes"), "ownpaid")
+
+    def test_views_read_renamed_tables_and_columns(self) -> None:
+        rename = {"users": "crm.people", "users.email": "address", "payments.amount": "cents"}
+        self.start("postgres", RENAMED, applies=False, rename=rename, mask={"users.city": "nowhere"})
+        named = self.promote()
+
+        self.assertRegex(named, "function public.total.*view public.boss")
+        self.assertNotRegex(named, "mail|paid")
+        self.new.run("UPDATE crm.people SET address = 'c@d'; UPDATE payments SET cents = 9")
+        self.assertEqual(self.new.run("SELECT email FROM of_mail; SELECT city, amount FROM paid"), "c@d\nnowhere|9")
