@@ -2,10 +2,13 @@ import { HighwaterError } from "./errors.js";
 import { type Checkpoint, CheckpointTaken, type Scope, type Store } from "./store.js";
 
 // IF NOT EXISTS alone needs the CREATE privilege, and fails when two sessions run it at once.
-const CREATE = `DO $$ BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
+const CREATE = `DO $$ DECLARE web name; BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
     PERFORM pg_advisory_xact_lock(hashtext('highwater_checkpoints'));
     CREATE TABLE IF NOT EXISTS highwater_checkpoints
         (stream text, consumer text, pos text NOT NULL, PRIMARY KEY (stream, consumer));
+    -- Default privileges can give the table to the roles of a public API.
+    FOR web IN SELECT rolname FROM pg_roles WHERE rolname IN ('anon', 'authenticated') AND rolname <> current_user
+    LOOP EXECUTE 'REVOKE ALL ON highwater_checkpoints FROM PUBLIC, ' || web; END LOOP;
     END IF; END $$`;
 // This also waits for a commit that a killed predecessor left in progress.
 const ADD = "INSERT INTO highwater_checkpoints VALUES ($1, $2, '') ON CONFLICT DO NOTHING";

@@ -9,10 +9,13 @@ use crate::Error;
 ///
 /// A plain `CREATE TABLE IF NOT EXISTS` is not enough. It needs the CREATE privilege even if the
 /// table exists, and it can fail when two sessions run it at once.
-const CREATE: &str = "DO $$ BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
+const CREATE: &str = "DO $$ DECLARE web name; BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
     PERFORM pg_advisory_xact_lock(hashtext('highwater_checkpoints'));
     CREATE TABLE IF NOT EXISTS highwater_checkpoints
         (stream text, consumer text, pos text NOT NULL, PRIMARY KEY (stream, consumer));
+    -- Default privileges can give the table to the roles of a public API.
+    FOR web IN SELECT rolname FROM pg_roles WHERE rolname IN ('anon', 'authenticated') AND rolname <> current_user
+    LOOP EXECUTE 'REVOKE ALL ON highwater_checkpoints FROM PUBLIC, ' || web; END LOOP;
     END IF; END $$";
 /// Inserts the checkpoint's row if it is missing. If a previous consumer process was killed while
 /// committing an update of that row, the statement waits for that transaction to end.
