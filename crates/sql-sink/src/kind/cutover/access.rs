@@ -187,6 +187,11 @@ impl SqlCutover<'_> {
             }
             differences.push(fix.difference);
         }
+
+        if is_full && !is_sink_stopped && target.engine == Engine::MySql {
+            let fixes = scope.future_definers(&mut source, &mut target).await?;
+            differences.extend(fixes.into_iter().map(|fix| fix.difference));
+        }
         Ok(differences)
     }
 }

@@ -4,13 +4,13 @@
 //! cannot alter the definer of a routine or a trigger, so those are created again. So are those that
 //! have kept the database's former collation for their parameters and variables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_control::kind::Impact;
-use highwater_verify::{Database, Engine, Error};
+use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
 use super::mysql::MySqlAccount;
-use super::{Fix, PrivilegePlan};
+use super::{Fix, PrivilegePlan, PrivilegeScope};
 use crate::settings::{ROLE_MAP, RoleMap};
 
 const ENGINE: Engine = Engine::MySql;
@@ -25,6 +25,9 @@ const OBJECTS: [&str; 3] = [
     "SELECT 'TRIGGER', trigger_name, definer, CONCAT('the triggers of ', event_object_table), database_collation, collation_connection
      FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order, trigger_name",
 ];
+
+const TRIGGER_DEFINERS: &str = "SELECT trigger_schema, event_object_table, definer
+    FROM information_schema.triggers WHERE trigger_schema = DATABASE() AND definer <> '' ORDER BY action_order";
 
 struct DefinedObject {
     keyword: String,
@@ -57,6 +60,62 @@ async fn read(database: &mut Database) -> Result<Vec<DefinedObject>, Error> {
     Ok(objects)
 }
 
+/// Returns true if the user has a global privilege that allows naming another account as the definer.
+async fn may_set_definer(target: &mut Database) -> Result<bool, Error> {
+    Ok(target.rows("SHOW GRANTS").await?.concat().iter().any(|line| {
+        let privileges = line.split_once(" ON *.* ").unwrap_or_default().0;
+        let needed = ["ALL PRIVILEGES", "SUPER", "SET USER", "SET_USER_ID", "SET_ANY_DEFINER"];
+        needed.iter().any(|name| privileges.contains(name))
+    }))
+}
+
+/// Returns true for a definer whose rights the target's user replaces, as one administrator another's.
+fn is_administrator(definer: &MySqlAccount, source_user: &MySqlAccount) -> bool {
+    definer.is_built_in() || definer == source_user
+}
+
+/// Describes a group whose definer `is` (or will be) `actual` in place of `wanted`.
+fn definer_fix(group: &str, is: &str, [actual, wanted]: [&MySqlAccount; 2], impact: Impact) -> Fix {
+    let what = format!(
+        "{is} {actual} in the target, and should be {wanted} (the account must exist, or be in the sink's \
+         {ROLE_MAP}, and the user must be allowed to name definers)"
+    );
+    Fix::manual(&format!("definer of {group}"), what, impact, Vec::new())
+}
+
+impl PrivilegeScope {
+    /// Lists the triggers that cannot get their definers. The target has none until its sink has stopped.
+    pub(crate) async fn future_definers(
+        &self,
+        source: &mut Database,
+        target: &mut Database,
+    ) -> Result<Vec<Fix>, Error> {
+        let source_user = MySqlAccount::parse(&source.value("SELECT CURRENT_USER()").await?);
+        let target_user = MySqlAccount::parse(&target.value("SELECT CURRENT_USER()").await?);
+        let mut nameable = BTreeSet::from([target_user.clone()]);
+        if may_set_definer(target).await? {
+            match target.rows("SELECT CONCAT(user, '@', host) FROM mysql.user").await {
+                Err(error) if error.cause == Cause::Denied => {}
+                rows => nameable.extend(rows?.iter().flatten().map(|it| MySqlAccount::parse(it))),
+            }
+        }
+
+        let mut fixes = BTreeMap::new();
+        let triggers = source.rows(TRIGGER_DEFINERS).await?;
+        for [schema, table, definer] in triggers.into_iter().flat_map(<[String; 3]>::try_from) {
+            let Some(copy) = self.copies.get(&TableName { schema, table }) else { continue };
+            let wanted = MySqlAccount::parse(&definer).mapped(&self.roles);
+            if !nameable.contains(&wanted) && !is_administrator(&wanted, &source_user) {
+                let group = format!("the triggers of {}", copy.table);
+                let fix =
+                    definer_fix(&group, "will be", [&target_user, &wanted], Impact::Essential);
+                fixes.entry(group).or_insert(fix);
+            }
+        }
+        Ok(fixes.into_values().collect())
+    }
+}
+
 /// Compares the definers and collations. `accounts` are the target's, if its user may list them.
 /// `collation` is the target database's after the plan's earlier fixes.
 pub(super) async fn compare(
@@ -71,12 +130,7 @@ pub(super) async fn compare(
     let copies = read(target).await?;
     let source_user = MySqlAccount::parse(&source.value("SELECT CURRENT_USER()").await?);
     let target_user = MySqlAccount::parse(&target.value("SELECT CURRENT_USER()").await?);
-    // Naming another account as the definer needs one of these global privileges.
-    let may_set_definer = target.rows("SHOW GRANTS").await?.concat().iter().any(|line| {
-        let privileges = line.split_once(" ON *.* ").unwrap_or_default().0;
-        let needed = ["ALL PRIVILEGES", "SUPER", "SET USER", "SET_USER_ID", "SET_ANY_DEFINER"];
-        needed.iter().any(|name| privileges.contains(name))
-    });
+    let may_set_definer = may_set_definer(target).await?;
 
     let original = |copy: &DefinedObject| {
         originals.iter().find(|source_object| {
@@ -116,17 +170,9 @@ pub(super) async fn compare(
         let definer = wanted(copy);
         let actual = &copy.definer;
 
-        // The rights of one administrator replace those of another.
-        let is_minor = definer.is_built_in() || definer == source_user;
-        let mut fix = Fix::manual(
-            &format!("definer of {}", copy.group),
-            format!(
-                "is {actual} in the target, and should be {definer} (the account must exist, or be in the sink's \
-                 {ROLE_MAP}, and the user must be allowed to name definers)"
-            ),
-            if is_minor { Impact::Minor } else { Impact::Essential },
-            Vec::new(),
-        );
+        let is_minor = is_administrator(&definer, &source_user);
+        let impact = if is_minor { Impact::Minor } else { Impact::Essential };
+        let mut fix = definer_fix(&copy.group, "is", [actual, &definer], impact);
 
         let exists = |copy: &DefinedObject| accounts.is_some_and(|all| all.contains(&wanted(copy)));
         if may_set_definer && *actual == target_user && group.iter().all(exists) {
