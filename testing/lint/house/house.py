@@ -52,7 +52,7 @@ MAY_USE = {
     "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "table-sink", "verify"},
     "http-sink": {"cdc", "connector", "data", "net"},
     "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "table-sink", "verify"},
-    "kafka-sink": {"cdc", "connector", "control", "data", "destination", "kafka", "table-sink", "verify"},
+    "kafka-sink": {"cdc", "connector", "control", "data", "database", "destination", "kafka", "table-sink", "verify"},
     "documents": {"cdc", "connector", "control", "destination", "table-sink", "verify"},
     **{store: {"cdc", "connector", "control", "destination", "net", "table-sink"} for store in KEYED_STORES},
     "table-sink": {"cdc", "connector", "control", "destination", "verify"},

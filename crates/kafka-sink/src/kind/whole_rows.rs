@@ -7,6 +7,8 @@ use highwater_connector::qualified_name;
 use highwater_control::kind::internal::{ReceivedTables, copied_tables};
 use highwater_control::kind::{Draft, rejected};
 use highwater_control::server::Server;
+use highwater_database::internal::{Service, TakesEffect};
+use highwater_verify::internal::session_of;
 use highwater_verify::{Database, Engine};
 
 use super::CommandResult;
@@ -52,7 +54,14 @@ impl Omissions {
         } else if copied.is_empty()
             && !source.value("SELECT @@GLOBAL.binlog_row_image").await?.starts_with("FULL")
         {
-            found.statements.insert("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
+            found.statements.insert(match Service::detect(session_of(source)).await? {
+                Some(service) => {
+                    let steps =
+                        service.set(Engine::MySql, "binlog_row_image", "FULL", TakesEffect::AtOnce);
+                    format!("-- {steps}")
+                }
+                None => "SET GLOBAL binlog_row_image = 'FULL'".to_owned(),
+            });
         }
         Ok(found)
     }

@@ -5,9 +5,12 @@ use highwater_cdc::rules::{OldValues, SourceCatalog, SourceColumn};
 use highwater_cdc::schema::LogicalType;
 use highwater_cdc::source::Name as _;
 use highwater_connector::Dialect;
+use highwater_database::Engine;
+use highwater_database::internal::TakesEffect;
 
 use crate::catalog::{self, DictionaryLookup, Variables};
 use crate::error::Result;
+use crate::preflight::server_settings::service;
 use crate::settings::Settings;
 
 pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
@@ -20,6 +23,15 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
     let mut found = SourceCatalog::default();
     let rules = &settings.shared.options.columns;
     let row_image = variables.get("binlog_row_image");
+    let full_image = match service(&mut session, &variables, &settings.login.host).await? {
+        Some(service) => {
+            format!(
+                "-- {}",
+                service.set(Engine::MySql, "binlog_row_image", "FULL", TakesEffect::AtOnce)
+            )
+        }
+        None => "SET GLOBAL binlog_row_image = 'FULL'".to_owned(),
+    };
     for name in names {
         let lookup = match definitions.remove(name) {
             Some(lookup) => lookup,
@@ -43,7 +55,7 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
         });
         found.tables.insert(name.to_string(), columns.collect());
         if matches!(row_image, "MINIMAL" | "NOBLOB") {
-            let sql = Some("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
+            let sql = Some(full_image.clone());
             found.old_values.push(OldValues { table: name.to_string(), sql });
         }
     }

@@ -5,7 +5,7 @@
 
 pub(crate) mod move_plan;
 mod offset_edit;
-mod server_settings;
+pub(crate) mod server_settings;
 mod tables;
 mod unlogged;
 

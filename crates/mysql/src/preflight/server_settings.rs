@@ -20,18 +20,23 @@ enum Hosting {
     Managed(Service),
 }
 
-impl Hosting {
-    async fn read(session: &mut Connection, variables: &Variables, host: &str) -> Result<Self> {
-        let pairs = variables.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        if let Some(service) = Service::of_mysql(pairs, host) {
-            return Ok(Self::Managed(service));
-        }
-
-        let rows = session.optional(Service::MYSQL_ACCOUNTS).await?.unwrap_or_default();
-        let users: Vec<_> = rows.iter().map(|row| row.text(0).to_owned()).collect();
-        Ok(Service::of_mysql_accounts(&users).map_or(Self::Own(session.flavor), Self::Managed))
+/// Returns the managed service that hosts the server, if any.
+pub(crate) async fn service(
+    session: &mut Connection,
+    variables: &Variables,
+    host: &str,
+) -> Result<Option<Service>> {
+    let pairs = variables.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    if let Some(service) = Service::of_mysql(pairs, host) {
+        return Ok(Some(service));
     }
 
+    let rows = session.optional(Service::MYSQL_ACCOUNTS).await?.unwrap_or_default();
+    let users: Vec<_> = rows.iter().map(|row| row.text(0).to_owned()).collect();
+    Ok(Service::of_mysql_accounts(&users))
+}
+
+impl Hosting {
     const fn is_amazon(self) -> bool {
         matches!(self, Self::Managed(service) if service.is_amazon())
     }
@@ -54,7 +59,8 @@ impl HostingFacts {
         variables: &Variables,
         host: &str,
     ) -> Result<Self> {
-        let hosting = Hosting::read(session, variables, host).await?;
+        let hosting = service(session, variables, host).await?;
+        let hosting = hosting.map_or(Hosting::Own(session.flavor), Hosting::Managed);
         let replication = match session.flavor {
             Flavor::MySql => "SHOW REPLICA STATUS",
             Flavor::MariaDb => "SHOW STATUS WHERE Variable_name = 'Slave_running' AND Value = 'ON'",

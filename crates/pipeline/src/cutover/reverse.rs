@@ -83,8 +83,8 @@ impl CutoverRun<'_> {
             // The triggers are still there, and this setting makes the checks accept them.
             trial.sink_settings.insert("foreign.key.checks".to_owned(), "true".into());
             self.log.warn(&format!(
-                "MySQL cannot suspend triggers, so --reverse saves and drops these in the old \
-                 database, until you go back: {}",
+                "the old database cannot suspend these, so --reverse saves and drops them \
+                 there, until you go back: {}",
                 plan.triggers.join(", ")
             ));
         }

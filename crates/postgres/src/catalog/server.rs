@@ -12,7 +12,7 @@ use crate::error::unreadable;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::Visibility;
 use crate::preflight::retained_wal::WalRetention;
-use crate::preflight::role::Role;
+use crate::preflight::role::{ForeignOwner, Role};
 use crate::preflight::start_decision::Slot;
 use crate::preflight::{Capacity, WalSenders};
 
@@ -108,13 +108,33 @@ impl Catalog {
     /// Returns the privileges of the connection's user.
     pub(crate) async fn role(&self) -> Result<Role, ConnectorError> {
         let row = self.one("reading the user's privileges", ROLE, &[]).await?;
+        let owners = OWNERS.replace("{is grantable}", Service::IS_GRANTABLE_ROLE);
+        let owners = self.rows("reading the owners", &owners, &[]).await?;
+        let owners = owners.iter().map(|row| ForeignOwner {
+            name: row.get(0),
+            is_grantable: row.get(1),
+            tables: row.get(2),
+            forced_tables: row.get(3),
+            schemas: row.get(4),
+            publications: row.get(5),
+            owns_database: row.get(6),
+        });
         Ok(Role {
             can_replicate: row.get(0),
             is_administrator: row.get(1),
             can_create: row.get(2),
-            is_on_rds: row.get(3),
+            service: Service::of_postgres(&row.get::<_, Vec<String>>(3)),
             closed_schemas: row.get(4),
+            owners: owners.collect(),
         })
+    }
+
+    /// Returns true if the server accepts `sql`, which is then rolled back. Managed services allow
+    /// statements for which the catalog shows no privilege.
+    pub(crate) async fn accepts(&self, sql: &str) -> bool {
+        // The statements of one message share a transaction, which an error also ends.
+        let probe = format!("SET LOCAL lock_timeout = 1000; {sql}; ROLLBACK");
+        self.statement("trying a statement", &probe).await.is_ok()
     }
 
     /// Returns the maximum and the current number of WAL senders.
@@ -328,9 +348,21 @@ const ROLE: &str = "
     SELECT rolsuper OR rolreplication OR EXISTS (SELECT FROM member WHERE rolname ~ '^rds_(replication|superuser)$'),
            rolsuper OR EXISTS (SELECT FROM member WHERE rolname ~ '(superuser|pg_admin)$'),
            has_database_privilege(current_database(), 'CREATE'),
-           to_regrole('rds_replication') IS NOT NULL,
+           ARRAY(SELECT rolname::text FROM pg_roles WHERE rolname ~ '(superuser|admin)$'),
            ARRAY(SELECT nspname::text FROM pg_namespace WHERE NOT has_schema_privilege(oid, 'USAGE'))
     FROM pg_roles WHERE rolname = session_user";
+
+/// Query for the ordinary roles whose rights the session's user lacks, each as a [`ForeignOwner`].
+const OWNERS: &str = "
+    SELECT rolname::text, {is grantable},
+           coalesce(tables, '{}'), coalesce(forced, '{}'),
+           ARRAY(SELECT nspname::text FROM pg_namespace WHERE nspowner = r.oid),
+           ARRAY(SELECT pubname::text FROM pg_publication WHERE pubowner = r.oid),
+           r.oid = (SELECT datdba FROM pg_database WHERE datname = current_database())
+    FROM pg_roles r LEFT JOIN (
+        SELECT relowner, array_agg(oid) AS tables, array_agg(oid) FILTER (WHERE relforcerowsecurity) AS forced
+        FROM pg_class WHERE relkind IN ('r', 'p') GROUP BY 1) owned ON relowner = r.oid
+    WHERE NOT rolsuper AND rolname !~ '^pg_' AND NOT pg_has_role(r.oid, 'USAGE') ORDER BY 1";
 
 const WRITERS: &str = "
     WITH RECURSIVE locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted),

@@ -51,7 +51,16 @@ async fn findings(
     // Last, because the SQL that publishes tables is safe only after their replica identity is fixed.
     let is_unsafe = problems.iter().any(|it| it.code == code::REPLICA_IDENTITY && it.sql.is_none());
     let published = if is_unsafe { &PublicationPlan::Keep } else { &plan };
-    problems.extend(role::problems(settings, &catalog.role().await?, &inventory, published));
+    let user = catalog.role().await?;
+    problems.extend(role::problems(settings, &user, &inventory, published));
+    if let Some(problem) = role::publishing_problem(settings, &user, &inventory, published) {
+        // One statement stands for all, because each locks up to 200 tables until the rollback.
+        let statement = published.statements(settings, &inventory).into_iter().next();
+        if user.service.is_none() || !catalog.accepts(&statement.unwrap_or_default()).await {
+            problems.push(problem);
+        }
+    }
+    role::add_owner_grants(settings, &user, &inventory, &mut problems);
     let foreign = slot.as_ref().filter(|_| is_first && is_streamed && settings.adopt == Adopt::No);
     problems.extend(foreign.map(|slot| slot_without_offset(&settings.slot, slot)));
     let mut findings: Vec<Finding> = problems.iter().map(Finding::from_error).collect();

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use highwater_connector::ConnectorError;
 use highwater_connector::remedy::AS_ADMINISTRATOR;
+use highwater_database::Engine;
+use highwater_database::internal::Service;
 
 use super::plan::PublicationPlan;
 use super::refusal;
@@ -23,15 +25,119 @@ pub(crate) struct Role {
     pub(crate) is_administrator: bool,
     /// Whether the user has the CREATE privilege on the database.
     pub(crate) can_create: bool,
-    /// Whether the server is on Amazon RDS or Aurora. There, users are granted the
-    /// `rds_replication` role instead of the REPLICATION attribute.
-    pub(crate) is_on_rds: bool,
+    pub(crate) service: Option<Service>,
     /// The schemas on which the user lacks the USAGE privilege.
     pub(crate) closed_schemas: Vec<String>,
+    pub(crate) owners: Vec<ForeignOwner>,
 }
 
-/// Returns the privileges that the user lacks, including those needed to apply `plan` to the
-/// publication.
+/// A role whose rights the connector's user lacks, and its objects in the database.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ForeignOwner {
+    pub(crate) name: String,
+    /// Whether the user may grant itself this role.
+    pub(crate) is_grantable: bool,
+    pub(crate) tables: Vec<u32>,
+    /// The tables whose policies also restrict their owner.
+    pub(crate) forced_tables: Vec<u32>,
+    pub(crate) schemas: Vec<String>,
+    pub(crate) publications: Vec<String>,
+    pub(crate) owns_database: bool,
+}
+
+/// The codes of the problems whose SQL needs the rights of an owner.
+const NEED_OWNER: [&str; 7] = [
+    code::COLUMN_LIST,
+    code::FILTER,
+    code::PRIVILEGE,
+    code::PUBLICATION,
+    code::PUBLISH,
+    code::REPLICA_IDENTITY,
+    code::ROW_SECURITY,
+];
+
+impl Role {
+    /// Lists the owners of what the connector reads, publishes or creates.
+    fn needed_owners(&self, settings: &Settings, inventory: &Inventory) -> Vec<&ForeignOwner> {
+        let tables: BTreeSet<_> = inventory.captured().map(|table| table.oid).collect();
+        let mut schemas: BTreeSet<_> = inventory.captured().map(|it| &it.name.schema).collect();
+        schemas.retain(|schema| self.closed_schemas.contains(schema));
+        let needs_database = !self.can_create && inventory.publication.is_none();
+
+        let owners = self.owners.iter().filter(|owner| {
+            owner.tables.iter().any(|oid| tables.contains(oid))
+                || owner.schemas.iter().any(|schema| schemas.contains(schema))
+                || owner.publications.contains(&settings.publication)
+                || owner.owns_database && needs_database
+        });
+        owners.collect()
+    }
+
+    /// Returns the grants after which the user can publish its tables, if it may run them itself.
+    fn self_grants(&self, settings: &Settings, inventory: &Inventory) -> Option<Vec<String>> {
+        let owners = self.needed_owners(settings, inventory);
+        let mut unowned = inventory.captured().filter(|table| !table.is_owned);
+        let suffices = !owners.is_empty()
+            && owners.iter().all(|owner| owner.is_grantable)
+            && unowned.all(|table| owners.iter().any(|owner| owner.tables.contains(&table.oid)));
+
+        let user = quoted(&settings.login.user);
+        let grants = owners.iter().map(|owner| format!("GRANT {} TO {user}", quoted(&owner.name)));
+        suffices.then(|| grants.collect())
+    }
+}
+
+/// Makes the SQL of `problems` work for an administrator who is no superuser, and so must first get
+/// the rights of the tables' owners.
+pub(crate) fn add_owner_grants(
+    settings: &Settings,
+    role: &Role,
+    inventory: &Inventory,
+    problems: &mut [ConnectorError],
+) {
+    let owners = role.needed_owners(settings, inventory);
+    let grants = match (role.self_grants(settings, inventory), role.service) {
+        (Some(grants), _) => {
+            let mut hiding = inventory.captured().filter(|table| table.hides_rows);
+            // Policies that are not forced do not restrict an owner.
+            if hiding
+                .all(|it| !it.is_owned && owners.iter().all(|o| !o.forced_tables.contains(&it.oid)))
+            {
+                for problem in problems.iter_mut().filter(|it| it.code == code::ROW_SECURITY) {
+                    problem.remedy = format!("{AS_ADMINISTRATOR} {}", grants.join("; "));
+                    *problem = problem.clone().fixed_by(grants.clone());
+                }
+            }
+            grants
+        }
+        (None, Some(service)) => {
+            let customers = owners.iter().filter(|owner| !service.has_role(&owner.name));
+            customers.map(|owner| grant_to_administrator(&owner.name)).collect()
+        }
+        (None, None) => return,
+    };
+
+    let first = problems.iter_mut().find(|it| it.sql.is_some() && NEED_OWNER.contains(&it.code));
+    if let Some(sql) = first.and_then(|problem| problem.sql.as_mut()) {
+        let mut lines: Vec<_> = grants.into_iter().map(|grant| grant + ";").collect();
+        lines.retain(|grant| sql.lines().all(|line| line != grant));
+        lines.push(sql.to_string());
+        *sql = lines.join("\n").into();
+    }
+}
+
+/// Returns the statement with which any administrator gets a role. A plain `GRANT` would fail for the
+/// role itself.
+fn grant_to_administrator(owner: &str) -> String {
+    let body = format!(
+        "BEGIN IF NOT pg_has_role({}, 'USAGE') THEN GRANT {} TO CURRENT_USER; END IF; END",
+        Engine::Postgres.literal(owner),
+        quoted(owner)
+    );
+    format!("DO {}", Engine::Postgres.literal(&body))
+}
+
+/// Returns the privileges that the user lacks to read the tables once `plan` is applied.
 pub(crate) fn problems(
     settings: &Settings,
     role: &Role,
@@ -41,17 +147,17 @@ pub(crate) fn problems(
     let name = &settings.login.user;
     let user = quoted(&settings.login.user);
     let mut problems = Vec::new();
-    let mut lacks = |what: String, sql: Vec<String>| {
-        let remedy = format!("{AS_ADMINISTRATOR} {}", sql.join("; "));
-        problems
-            .push(refusal(code::PRIVILEGE, format!("user {name} {what}"), remedy).fixed_by(sql));
-    };
     if !role.can_replicate {
-        let sql = match role.is_on_rds {
-            true => format!("GRANT rds_replication TO {user}"),
-            false => format!("ALTER ROLE {user} REPLICATION"),
-        };
-        lacks("does not have the REPLICATION attribute".to_owned(), vec![sql]);
+        let what = format!("user {name} does not have the REPLICATION attribute");
+        problems.push(match role.service {
+            Some(Service::Neon) => refusal(
+                code::PRIVILEGE,
+                what,
+                "connect as a role that was created in Neon's console",
+            ),
+            Some(Service::Rds) => lacking(what, vec![format!("GRANT rds_replication TO {user}")]),
+            _ => lacking(what, vec![format!("ALTER ROLE {user} REPLICATION")]),
+        });
     }
 
     let schemas: BTreeSet<&String> = plan
@@ -61,10 +167,29 @@ pub(crate) fn problems(
         .collect();
     if !schemas.is_empty() && settings.snapshot.reads_data() {
         let schemas = schemas.into_iter().map(|it| quoted(it)).collect::<Vec<_>>().join(", ");
-        lacks(
-            format!("cannot use schema {schemas}"),
+        problems.push(lacking(
+            format!("user {name} cannot use schema {schemas}"),
             vec![format!("GRANT USAGE ON SCHEMA {schemas} TO {user}")],
-        );
+        ));
+    }
+
+    problems
+}
+
+fn lacking(what: String, sql: Vec<String>) -> ConnectorError {
+    let remedy = format!("{AS_ADMINISTRATOR} {}", sql.join("; "));
+    refusal(code::PRIVILEGE, what, remedy).fixed_by(sql)
+}
+
+/// Returns an error if the catalog shows that the user cannot apply `plan`.
+pub(crate) fn publishing_problem(
+    settings: &Settings,
+    role: &Role,
+    inventory: &Inventory,
+    plan: &PublicationPlan,
+) -> Option<ConnectorError> {
+    if inventory.is_standby {
+        return None;
     }
 
     let owns = |oids: &[u32]| {
@@ -82,12 +207,15 @@ pub(crate) fn problems(
         }
         _ => None,
     };
-    if let Some(needed) = needed.filter(|_| !inventory.is_standby) {
-        let what = format!(
-            "cannot publish the tables in publication {}, which needs {needed}",
-            settings.publication
-        );
-        lacks(what, plan.statements(settings, inventory));
-    }
-    problems
+    let what = format!(
+        "user {} cannot publish the tables in publication {}, which needs {}",
+        settings.login.user, settings.publication, needed?
+    );
+
+    // No owner's rights allow a publication of all tables.
+    let grants = match plan {
+        PublicationPlan::CreateForAll => None,
+        _ => role.self_grants(settings, inventory),
+    };
+    Some(lacking(what, grants.unwrap_or_else(|| plan.statements(settings, inventory))))
 }

@@ -303,6 +303,7 @@ pub(super) async fn conclude(
         sink_settings.extend(features.suspension(target, sink, &mut found).await?);
     }
 
+    features.prepend_owner_grants(&mut found);
     obstacles::report(&found).map(|()| CheckedTarget { sink_settings, ..CheckedTarget::default() })
 }
 

@@ -9,9 +9,11 @@
 //! `columns` checks names and types, and `changed_settings` the changes of an existing sink.
 //! `overwrite` protects live databases and earlier copies.
 //! `definitions` and `access` compare what rows do not show, and `document` stores the source's earlier state.
-//! `privileges` compares and copies owners, grants and settings.
+//! `privileges` compares and copies owners, grants and settings. `administration` finds out what the
+//! first user of a managed service may do.
 
 mod access;
+mod administration;
 mod changed_settings;
 mod checks;
 mod columns;

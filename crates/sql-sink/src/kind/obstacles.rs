@@ -4,13 +4,15 @@
 use std::collections::BTreeSet;
 
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::kind::REJECTED;
+use highwater_control::kind::{REJECTED, SchemaLevel};
 use highwater_control::remedy;
 use highwater_control::remedy::{Choice, RETRY, Remedy};
 use highwater_control::text::printable;
-use highwater_verify::{Cause, Database, Engine, TableName};
+use highwater_database::internal::Service;
+use highwater_verify::{Database, Engine, TableName};
 use serde_json::Value;
 
+use super::administration::{ReplicaRole, owner_grants};
 use super::checks::MYSQL_USER;
 use super::hidden_triggers::ShownGrants;
 use crate::settings::ISOLATION;
@@ -85,22 +87,35 @@ const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elemen
         JOIN pg_catalog.pg_namespace n ON nspname::text = t ->> 0
         JOIN pg_catalog.pg_class c ON relnamespace = n.oid AND relname::text = t ->> 1),
     tree AS (SELECT id FROM named UNION SELECT relid FROM named, pg_partition_tree(id)),
-    tables AS (SELECT c.oid AS id, format('%I.%I', nspname, relname) AS name, relkind, relpersistence
+    tables AS (SELECT c.oid AS id, format('%I.%I', nspname, relname) AS name, relkind, relpersistence,
+            relowner, relforcerowsecurity
         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace WHERE c.oid IN (TABLE tree))
     SELECT 'storage', name || ' (unlogged)', format('ALTER TABLE %s SET LOGGED', name) FROM tables WHERE relpersistence = 'u'
     UNION ALL SELECT 'view', name, '' FROM tables WHERE relkind NOT IN ('r', 'p') AND id IN (TABLE named)
-    UNION ALL SELECT 'policy', name, format('ALTER ROLE %I BYPASSRLS', current_user) FROM tables
-        WHERE id IN (TABLE named) AND row_security_active(id)
+    UNION ALL SELECT 'policy', name, CASE WHEN relforcerowsecurity OR NOT {is grantable}
+            THEN format('ALTER ROLE %I BYPASSRLS', current_user) ELSE format('GRANT %I TO %I', rolname, current_user) END
+        FROM tables JOIN pg_catalog.pg_roles r ON r.oid = relowner WHERE id IN (TABLE named) AND row_security_active(id)
     UNION ALL SELECT CASE WHEN NOT tgisinternal AND tgenabled <> 'O' THEN 'firing' WHEN NOT tgisinternal THEN 'link'
             WHEN contype = 'f' THEN 'link' ELSE 'deferrable' END,
         CASE WHEN contype = 'f' THEN format('foreign key %I of %s', conname, conrelid::regclass)
             ELSE format('trigger %I of %s', tgname, name) END,
-        format('ALTER TABLE %s ENABLE TRIGGER %I', name, tgname)
+        CASE WHEN contype = 'f' THEN (SELECT format('ALTER TABLE %s DROP CONSTRAINT IF EXISTS %I', k.conrelid::regclass, k.conname)
+                WHERE k.conparentid = 0)
+            WHEN tgenabled <> 'O' THEN format('ALTER TABLE %s ENABLE TRIGGER %I', name, tgname)
+            WHEN tgparentid = 0 THEN format('DROP TRIGGER %I ON %s', tgname, name) END
         FROM tables JOIN pg_catalog.pg_trigger ON tgrelid = id AND tgenabled <> 'D'
         LEFT JOIN pg_catalog.pg_constraint k ON k.oid = tgconstraint
     UNION ALL SELECT CASE ev_enabled WHEN 'O' THEN 'link' ELSE 'firing' END, format('rule %I of %s', rulename, name),
-        format('ALTER TABLE %s ENABLE RULE %I', name, rulename)
+        CASE ev_enabled WHEN 'O' THEN format('DROP RULE %I ON %s', rulename, name)
+            ELSE format('ALTER TABLE %s ENABLE RULE %I', name, rulename) END
         FROM tables JOIN pg_catalog.pg_rewrite ON ev_class = id AND ev_type <> '1' AND ev_enabled <> 'D'";
+
+/// PostgreSQL query for the owners of the tables in the JSON array `{tables}`. It also has the
+/// owners of their schemas, or of the database if a schema does not exist.
+const POSTGRES_OWNERS: &str = "SELECT unnest(ARRAY[relowner, coalesce(nullif(nspowner, to_regrole('pg_database_owner')), datdba)])
+    FROM json_array_elements({tables}) t JOIN pg_catalog.pg_database ON datname = current_database()
+    LEFT JOIN pg_catalog.pg_namespace n ON nspname::text = coalesce(nullif(t ->> 0, ''), 'public')
+    LEFT JOIN pg_catalog.pg_class ON relnamespace = n.oid AND relname::text = t ->> 1";
 
 /// A feature of a target table that affects replication, such as a trigger or a foreign key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +134,8 @@ struct TableFeature {
 pub(super) struct Features {
     engine: Engine,
     all: BTreeSet<TableFeature>,
+    /// The statements with which the user can get the rights of the tables' owners.
+    owner_grants: Vec<String>,
 }
 
 impl Features {
@@ -129,11 +146,14 @@ impl Features {
         tables: &BTreeSet<&TableName>,
     ) -> Result<Self, CommandError> {
         let engine = target.engine;
+        let mut grants = Vec::new();
         let rows = match engine {
             Engine::Postgres => {
                 let names = tables.iter().map(|name| vec![&*name.schema, &*name.table]);
                 let names = engine.literal(&names.collect::<Value>().to_string());
-                target.rows(&POSTGRES.replace("{tables}", &names)).await?
+                grants = owner_grants(target, &POSTGRES_OWNERS.replace("{tables}", &names)).await?;
+                let sql = POSTGRES.replace("{is grantable}", Service::IS_GRANTABLE_ROLE);
+                target.rows(&sql.replace("{tables}", &names)).await?
             }
             Engine::MySql => mysql_features(target, tables).await?,
         };
@@ -142,7 +162,11 @@ impl Features {
             let [kind, description, removal] = row.try_into().ok()?;
             Some(TableFeature { kind, description, removal })
         };
-        Ok(Self { engine, all: rows.into_iter().filter_map(feature).collect() })
+        Ok(Self {
+            engine,
+            all: rows.into_iter().filter_map(feature).collect(),
+            owner_grants: grants,
+        })
     }
 
     fn of(&self, kind: &'static str) -> impl Iterator<Item = &TableFeature> {
@@ -228,10 +252,13 @@ impl Features {
         let is_needed =
             checks_setting.is_some() || self.of("link").chain(self.of("firing")).next().is_some();
         let is_useful = is_needed || self.of("deferrable").next().is_some();
-        let may_suspend =
-            !is_useful || self.engine == Engine::MySql || may_set_role(target).await?;
+        let mut role = ReplicaRole::Allowed;
+        if is_useful && self.engine == Engine::Postgres {
+            role = ReplicaRole::of(target).await?;
+        }
+        let may_suspend = role == ReplicaRole::Allowed;
         if is_needed && !may_suspend {
-            obstacles.push(self.role_obstacle(target).await?);
+            obstacles.extend(self.role_obstacle(target, role, checks_setting).await?);
         }
 
         Ok(Some(if is_useful && may_suspend {
@@ -241,7 +268,17 @@ impl Features {
         }))
     }
 
-    async fn role_obstacle(&self, target: &mut Database) -> Result<TargetObstacle, CommandError> {
+    /// Returns the obstacle for a user who lacks `role`. `checks_setting` is the value of [`CHECKS_KEY`].
+    async fn role_obstacle(
+        &self,
+        target: &mut Database,
+        role: ReplicaRole,
+        checks_setting: Option<bool>,
+    ) -> Result<Option<TargetObstacle>, CommandError> {
+        if let ReplicaRole::Forbidden(service) = role {
+            return Ok(self.forbidden_role_obstacle(service, checks_setting));
+        }
+
         let user = target.value("SELECT quote_ident(current_user)").await?;
         let mut what = format!(
             "user {user} may not set session_replication_role, which suspends foreign keys and triggers"
@@ -250,7 +287,9 @@ impl Features {
             what += &format!(": {}", self.names("link"));
         }
         let supports_grant_query = "SELECT current_setting('server_version_num')::int >= 150000";
-        let (advice, sql) = if target.value(supports_grant_query).await? == "t" {
+        let (advice, sql) = if let ReplicaRole::Grantable(grant) = role {
+            ("", grant)
+        } else if target.value(supports_grant_query).await? == "t" {
             ("", format!("GRANT SET ON PARAMETER session_replication_role TO {user}"))
         } else {
             (
@@ -262,23 +301,41 @@ impl Features {
                 ),
             )
         };
-        Ok(TargetObstacle { exit: Exit::Denied, what, advice: advice.into(), sql: vec![sql] })
+        Ok(Some(TargetObstacle { exit: Exit::Denied, what, advice: advice.into(), sql: vec![sql] }))
     }
-}
 
-/// Returns true if the PostgreSQL user can run with `session_replication_role = replica`.
-///
-/// The check tries to set the parameter, because hosted services grant this permission in ways that
-/// the catalog does not show.
-async fn may_set_role(target: &mut Database) -> Result<bool, CommandError> {
-    let is_default = "SELECT 1 WHERE current_setting('session_replication_role') = 'replica'";
-    if !target.rows(is_default).await?.is_empty() {
-        return Ok(true);
+    /// Returns the obstacle on a service where foreign keys and triggers can only be dropped.
+    fn forbidden_role_obstacle(
+        &self,
+        service: Service,
+        checks_setting: Option<bool>,
+    ) -> Option<TargetObstacle> {
+        let cause = format!("{} forbids session_replication_role", service.name());
+        if checks_setting.is_some() {
+            return Some(TargetObstacle {
+                exit: Exit::Denied,
+                what: format!("{cause}, which {CHECKS_KEY}=false needs"),
+                advice: "remove that setting".into(),
+                sql: Vec::new(),
+            });
+        }
+
+        self.obstacle(
+            "link",
+            &format!("{cause}, so the sink cannot suspend these"),
+            remedy![
+                "save their definitions, and create them again after the cut-over; with ",
+                Choice::SchemaLevel(SchemaLevel::Full),
+                ", the cut-over creates those of the source"
+            ],
+        )
     }
-    // Supabase allows SET, but not set_config. Outside a transaction, SET LOCAL changes nothing.
-    match target.rows("SET LOCAL session_replication_role = replica").await {
-        Err(error) if error.cause == Cause::Denied => Ok(false),
-        rows => Ok(rows.map(|_| true)?),
+
+    /// Lets the obstacles' SQL begin with the grants through which the user can run it.
+    pub(super) fn prepend_owner_grants(&self, obstacles: &mut [TargetObstacle]) {
+        if let Some(first) = obstacles.iter_mut().find(|obstacle| !obstacle.sql.is_empty()) {
+            first.sql = [self.owner_grants.clone(), std::mem::take(&mut first.sql)].concat();
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs PostgreSQL's `pg_dump` to read a source's schema.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -33,6 +34,14 @@ const FLAGS: [&str; 10] = [
 pub(super) struct PgDump {
     login: Option<Login>,
     roles: RoleMap,
+}
+
+/// The parts of a schema that a dump leaves out.
+pub(super) struct Undumped {
+    /// The quoted names of tables.
+    pub(super) tables: Vec<String>,
+    /// The addresses of objects, each as `CATALOG:OID`.
+    pub(super) objects: BTreeSet<String>,
 }
 
 /// Lists the `pg_dump` executables to try. The one on the `PATH` comes first, followed by those of
@@ -80,6 +89,35 @@ async fn refuse_pooler(login: &Login) -> Result<(), CommandError> {
     }
 }
 
+/// Removes the objects at `addresses` from a verbose dump, and also the lines that only such a dump has.
+///
+/// Each entry begins with `-- TOC entry ID (class CATALOG OID OID)`. A comment or another property has
+/// the class 0, and the id of its object in the line `-- Dependencies: ID`.
+fn without_objects(dump: String, addresses: &BTreeSet<String>) -> String {
+    const ENTRY: &str = "\n--\n-- TOC entry ";
+    if addresses.is_empty() {
+        return dump;
+    }
+
+    let objects = dump.rsplit_once("\n-- Completed on ").map_or(&*dump, |(objects, _)| objects);
+    let mut kept = String::new();
+    let mut removed = BTreeSet::new();
+    for entry in objects.split(ENTRY).skip(1) {
+        let Some((header, body)) = entry.split_once("\n-- Name: ") else { continue };
+        let numbers: Vec<_> =
+            header.split(|it: char| !it.is_ascii_digit()).filter(|it| !it.is_empty()).collect();
+        let [id, class, oid, dependencies @ ..] = &numbers[..] else { continue };
+        let is_property = *class == "0" && dependencies.iter().any(|it| removed.contains(it));
+        if is_property || addresses.contains(&format!("{class}:{oid}")) {
+            removed.insert(*id);
+        } else {
+            kept += "\n--\n-- Name: ";
+            kept += body;
+        }
+    }
+    kept
+}
+
 impl PgDump {
     pub(super) fn of(source: &Endpoint) -> Self {
         let login = match source.address() {
@@ -95,8 +133,8 @@ impl PgDump {
         Self { roles: roles.unwrap_or_default(), ..self }
     }
 
-    /// Returns the schema as SQL, without the `excluded` tables, whose names must be quoted.
-    pub(super) async fn run(&self, excluded: Vec<String>) -> Result<String, CommandError> {
+    /// Returns the schema as SQL.
+    pub(super) async fn run(&self, undumped: &Undumped) -> Result<String, CommandError> {
         // An empty value removes the variable.
         let mut environment = Vec::new();
         if let Some(login) = &self.login {
@@ -104,12 +142,16 @@ impl PgDump {
             environment = login.libpq_environment();
         }
 
+        let excluded = undumped.tables.clone();
+        // Only a verbose dump has the addresses.
+        let verbose = (!undumped.objects.is_empty()).then_some("--verbose");
         let outcome = blocking(move || {
             let mut cause = "it is not installed".to_owned();
             for program in programs() {
                 let mut command = Command::new(program);
                 command
                     .args(FLAGS)
+                    .args(verbose)
                     .args(excluded.iter().map(|name| format!("--exclude-table={name}")));
                 for (name, value) in &environment {
                     // Before version 16, libpq ignores the variable, but rejects the parameter.
@@ -131,10 +173,10 @@ impl PgDump {
                     return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
                 }
 
-                cause = String::from_utf8_lossy(&output.stderr)
-                    .split_whitespace()
-                    .collect::<Vec<_>>()
-                    .join(" ");
+                // A verbose run reports its progress first.
+                let messages = String::from_utf8_lossy(&output.stderr);
+                let error = &messages[messages.find("pg_dump: error").unwrap_or(0)..];
+                cause = error.split_whitespace().collect::<Vec<_>>().join(" ");
                 // Only these two failures can differ with another release of the program.
                 if !cause.contains("version mismatch") && !cause.contains("require_auth") {
                     break;
@@ -143,7 +185,8 @@ impl PgDump {
             Err(cause)
         });
 
-        outcome.await?.map(|dump| self.roles.in_dump(dump)).map_err(|cause| {
+        let dump = outcome.await?.map(|dump| without_objects(dump, &undumped.objects));
+        dump.map(|dump| self.roles.in_dump(dump)).map_err(|cause| {
             let what = format!("a copy of the full schema needs pg_dump, which failed: {cause}");
             let remedy = remedy![
                 "put a pg_dump of the source's release or later on the PATH, and let the user read \
@@ -154,5 +197,19 @@ impl PgDump {
             let what = printable(what.as_bytes());
             CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", what).remedy(remedy)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vendors_object_is_removed_with_its_comment() {
+        let dump = "\n--\n-- TOC entry 6 (class 2615 OID 70)\n-- Name: auth\n--\nA;\n\
+            \n--\n-- TOC entry 9 (class 0 OID 0)\n-- Dependencies: 6\n-- Name: SCHEMA auth\n--\nB;\n\
+            \n--\n-- TOC entry 7 (class 2615 OID 71)\n-- Name: shop\n--\nC;\n\n-- Completed on today\n";
+        let kept = without_objects(dump.to_owned(), &BTreeSet::from(["2615:70".to_owned()]));
+        assert_eq!(kept, "\n--\n-- Name: shop\n--\nC;\n");
     }
 }

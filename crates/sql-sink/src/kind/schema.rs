@@ -20,14 +20,15 @@ use highwater_control::text::{cut, plain, printable};
 use highwater_database::Address;
 use highwater_database::ReadOnlySession;
 use highwater_database::internal::SessionKeeper;
-use highwater_verify::internal::list_tables;
+use highwater_verify::internal::{list_tables, session_of};
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::{Map, Value};
 
+use super::administration::may_set_replica_role;
 use super::checks::root_of;
 use super::config::{SINK_PASSWORD, SINK_URL, table_format};
 use super::evolution;
-use super::pg_dump::PgDump;
+use super::pg_dump::{PgDump, Undumped};
 use super::replaced::has_placeholder_name;
 use crate::record;
 use crate::schema::CATALOG_TIMEOUT;
@@ -162,19 +163,7 @@ impl SchemaRequest<'_> {
 /// Returns true if the target database's user may disable foreign key checks. In PostgreSQL, the
 /// same permission also disables triggers.
 pub(super) async fn may_bypass_links(target: &mut Database) -> bool {
-    // Before PostgreSQL 15, the second query fails.
-    let queries = [
-        "SELECT rolsuper FROM pg_roles WHERE rolname = current_user",
-        "SELECT has_parameter_privilege('session_replication_role', 'SET')",
-    ];
-    for sql in queries {
-        if target.engine == Engine::MySql
-            || target.value(sql).await.is_ok_and(|answer| answer == "t")
-        {
-            return true;
-        }
-    }
-    false
+    target.engine == Engine::MySql || may_set_replica_role(target).await.unwrap_or(false)
 }
 
 /// Returns true if the sink is configured to copy more of the source schema than columns and
@@ -216,6 +205,7 @@ enum ShapedSource {
 /// with the credentials from the command line.
 pub(crate) struct SchemaCopySteps {
     source: CatalogAccess,
+    target: Box<Address>,
     source_config: Value,
     narrowing: Narrowing,
     sink_config: BTreeMap<String, String>,
@@ -336,6 +326,7 @@ impl SchemaCopySteps {
         let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {user}");
         Some(Self {
             source,
+            target: Box::new(target.address().clone()),
             source_config: config.clone(),
             narrowing: Narrowing::default(),
             sink_config: values,
@@ -399,11 +390,26 @@ impl SchemaCopySteps {
         others.retain(|name| !wanted.contains(name));
         others.retain(|name| source.engine == Engine::Postgres || name.schema == source.name);
 
+        let mut undumped = Undumped {
+            tables: others.iter().map(|name| name.quoted(Engine::Postgres)).collect(),
+            objects: BTreeSet::new(),
+        };
+        if self.pg_dump.is_some() || matches!(self.shaped_source, Some(ShapedSource::Dump(_))) {
+            let mut target =
+                ReadOnlySession::connect(&self.target, "target", CATALOG_TIMEOUT).await?;
+            let names: Vec<_> =
+                wanted.iter().map(|it| format!("{}.{}", it.schema, it.table)).collect();
+            let objects =
+                definitions::uncopied_objects(session_of(&mut source), &mut target, &names);
+            undumped.objects = Box::pin(objects).await?;
+        }
+
         let mut dump = None;
         if let Some(pg_dump) = &self.pg_dump {
-            dump = Some(dump_without(pg_dump, &others).await?);
+            dump = Some(pg_dump.run(&undumped).await?);
         }
-        let shaped_objects = Box::pin(self.shaped_objects(operator, &others, stage)).await?;
+        let shaped_objects =
+            Box::pin(self.shaped_objects(operator, &others, &undumped, stage)).await?;
 
         let roots: BTreeSet<_> = tables.iter().map(|table| root_of(table, &all).clone()).collect();
         let tables = roots
@@ -430,12 +436,13 @@ impl SchemaCopySteps {
         &self,
         operator: &dyn Operator,
         unselected: &[&TableName],
+        undumped: &Undumped,
         stage: Stage,
     ) -> Result<Option<ShapedObjects>, CommandError> {
         let dump = match &self.shaped_source {
             None => return Ok(None),
             Some(ShapedSource::Catalog) => String::new(),
-            Some(ShapedSource::Dump(pg_dump)) => match dump_without(pg_dump, unselected).await {
+            Some(ShapedSource::Dump(pg_dump)) => match pg_dump.run(undumped).await {
                 Err(error) if stage == Stage::CaughtUp => {
                     operator.warn(&format!("the copy gets no views or routines: {}", error.what));
                     return Ok(None);
@@ -650,17 +657,12 @@ impl SchemaCopySteps {
             {
                 let unchecked = Choice::sink_setting("foreign.key.checks", "false");
                 operator.detail(&format!(
-                    "  To get them earlier, let an administrator run {grant}; then {RETRY} with {}",
+                    "  To get them earlier, let a superuser run {grant}; then {RETRY} with {}",
                     operator.wording(unchecked.into())
                 ));
             }
         }
     }
-}
-
-/// Returns the source's schema without the tables `excluded`.
-async fn dump_without(pg_dump: &PgDump, excluded: &[&TableName]) -> Result<String, CommandError> {
-    pg_dump.run(excluded.iter().map(|name| name.quoted(Engine::Postgres)).collect()).await
 }
 
 /// Names the objects that a shaped copy never gets.

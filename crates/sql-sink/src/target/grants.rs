@@ -65,6 +65,14 @@ impl ShownGrants {
         self.has("TRIGGER", database, table)
     }
 
+    /// Returns true if the user manages accounts but cannot set global variables, as the first user of
+    /// a managed service does.
+    pub(crate) fn is_restricted_administrator(&self) -> bool {
+        self.has("CREATE USER", "", "")
+            && !self.has("SUPER", "", "")
+            && !self.has("SYSTEM_VARIABLES_ADMIN", "", "")
+    }
+
     /// Lists the kinds of which a database may have objects that the user does not see.
     pub(crate) fn hidden_kinds(&self, database: &str) -> impl Iterator<Item = GuardedKind> {
         // No database and no table has an empty name, so only a wider grant covers it.

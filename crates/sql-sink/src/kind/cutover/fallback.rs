@@ -36,7 +36,7 @@ impl FallbackTarget for SqlCutover<'_> {
 
     async fn save_suspended(&mut self, plan: &Reversal) -> Result<(), CommandError> {
         if self.source.engine != Engine::MySql {
-            return Ok(());
+            return self.save_links(plan).await;
         }
 
         let mut old = self.connect_source().await?;
@@ -97,7 +97,7 @@ impl FallbackTarget for SqlCutover<'_> {
             if !names.is_empty() {
                 self.log.warn(&format!("these have not followed the lost database: {names}"));
             }
-            return Ok(Vec::new());
+            return self.restore_links(&mut old, &way_back.source.name).await;
         }
 
         for name in old.rows(DISABLED_EVENTS).await?.concat() {

@@ -4,22 +4,24 @@
 //! names what another engine does differently. `unlogged_names` finds the renames that rules have missed.
 //!
 //! `steps`, `views` and `large_objects` prepare the target, `marker` stores the progress in it, and
-//! `privileges` builds the SQL for administrators. `rehearsal` works while the source is written.
+//! `privileges` and `freezing` build the SQL for administrators. `rehearsal` works while the source is written.
 //! `extension_rows` copies what users have added to the tables of extensions.
 //! `reversal` prepares the way back, which is a pipeline from the new database to the old one.
-//! `saved_triggers` and `standby` store in the old database what
+//! `saved_links`, `saved_triggers` and `standby` store in the old database what
 //! `fallback` needs when the new one is lost. `promotion` hands a copy over while its source stays live.
 
 mod access;
 mod behaviour;
 pub(super) mod extension_rows;
 mod fallback;
+mod freezing;
 mod large_objects;
 pub(super) mod marker;
 mod privileges;
 pub(super) mod promotion;
 mod rehearsal;
 mod reversal;
+mod saved_links;
 mod saved_triggers;
 pub(super) mod standby;
 mod steps;

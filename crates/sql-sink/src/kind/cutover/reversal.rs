@@ -10,13 +10,15 @@ use highwater_control::kind::{Reversal, ReversalTarget, refused};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::internal::{EXTENSION_TABLES, extension_tables};
 use highwater_control::selection::is_bookkeeping;
-use highwater_control::text::plain;
+use highwater_control::text::{indented, plain};
 use highwater_verify::{CopyOptions, Database, Engine, Listed, Scope, TableName};
 
-use super::SqlCutover;
-use super::privileges::{freezing_postgres, grantee};
+use super::freezing::{freezing_postgres, mysql_guard, releasing_sql};
+use super::privileges::grantee;
 use super::rehearsal::{lineages, own_tables};
+use super::{SqlCutover, saved_links};
 use crate::kind::access::role_map;
+use crate::kind::administration::ReplicaRole;
 use crate::kind::config::configure_comparison;
 use crate::kind::obstacles::listed;
 use crate::kind::schema::LEVEL;
@@ -127,6 +129,10 @@ impl ReversalTarget for SqlCutover<'_> {
                     && lineages(scope).any(|it| row.last() == Some(&it.table))
             });
             plan.triggers = triggers.iter().filter_map(|row| row.first().cloned()).collect();
+        } else if level.as_deref() == Some("full")
+            && matches!(ReplicaRole::of(&mut old).await?, ReplicaRole::Forbidden(_))
+        {
+            plan.triggers = saved_links::names(&mut old, &lineages(scope).collect()).await?;
         }
         Ok(plan)
     }
@@ -153,6 +159,10 @@ impl ReversalTarget for SqlCutover<'_> {
             return Ok(());
         }
 
+        if self.source.engine == Engine::Postgres {
+            return self.drop_links(plan).await;
+        }
+
         let copies = self.connect_target().await?.rows(MYSQL_TRIGGERS).await?;
         let mut old = self.source.connect_writable(self.timeout).await?;
         // A trigger that the new database lacks would be lost. The sink's checks name it instead.
@@ -168,7 +178,7 @@ impl ReversalTarget for SqlCutover<'_> {
     async fn guarding_sql(&mut self) -> Result<Vec<String>, CommandError> {
         let mut old = self.connect_source().await?;
         if old.engine == Engine::Postgres {
-            return Ok(freezing_postgres(&old.name));
+            return freezing_postgres(&mut old).await;
         }
         if old.server != self.connect_target().await?.server {
             return mysql_guard(&mut old).await;
@@ -183,23 +193,7 @@ impl ReversalTarget for SqlCutover<'_> {
     }
 
     async fn releasing_sql(&mut self) -> Result<Vec<String>, CommandError> {
-        let mut target = self.connect_target().await?;
-        let (is_read_only_query, sql) = match target.engine {
-            Engine::Postgres => (
-                "SELECT 1 FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) s \
-                 WHERE datname = current_database() AND setrole = 0 \
-                 AND s ~* '^default_transaction_read_only=(on|t|y|1)'",
-                format!(
-                    "BEGIN READ WRITE; ALTER DATABASE {} RESET default_transaction_read_only; COMMIT;",
-                    target.engine.quoted(&target.name)
-                ),
-            ),
-            Engine::MySql => (
-                "SELECT CONCAT(@@GLOBAL.read_only) NOT IN ('0', 'OFF')",
-                "SET GLOBAL read_only = OFF;".to_owned(),
-            ),
-        };
-        if target.value(is_read_only_query).await? == "1" { Ok(vec![sql]) } else { Ok(Vec::new()) }
+        releasing_sql(&mut self.connect_target().await?).await
     }
 }
 
@@ -233,26 +227,11 @@ impl SqlCutover<'_> {
         Err(refused(
             &format!("--reverse cannot write to the {}", error.what),
             format!(
-                "let the user write there, and release any read lock; then {RETRY}. Under read_only, run: {}",
-                mysql_guard(old).await?.join(" ")
+                "let the user write there, and release any read lock; then {RETRY}. If the database was made read-only, run this SQL in the source as an administrator\n{}",
+                indented(&mysql_guard(old).await?)
             ),
         ))
     }
-}
-
-/// Returns the statements that make a MySQL server read-only, except for the session's user.
-async fn mysql_guard(old: &mut Database) -> Result<Vec<String>, CommandError> {
-    let user = grantee(old).await?;
-    let mut statements = if old.value("SELECT VERSION()").await?.contains("MariaDB") {
-        vec![format!("GRANT READ_ONLY ADMIN ON *.* TO {user};")]
-    } else {
-        vec![
-            "SET GLOBAL super_read_only = OFF;".to_owned(),
-            format!("GRANT CONNECTION_ADMIN ON *.* TO {user};"),
-        ]
-    };
-    statements.push("SET GLOBAL read_only = ON; -- applies to the whole server".to_owned());
-    Ok(statements)
 }
 
 /// Returns a setting under which the copy's values are not the source's.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_database::internal::Service;
 use highwater_verify::{Cause, Database, Error, TableName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -60,6 +61,8 @@ pub(super) struct PrivilegeCatalog {
     pub(super) own_tables: String,
     pub(super) objects: Vec<OwnedObject>,
     pub(super) defaults: Vec<Defaults>,
+    #[serde(skip)]
+    pub(super) service: Option<Service>,
 }
 
 #[derive(Default, Deserialize)]
@@ -160,12 +163,13 @@ pub(super) async fn read(
         WHERE relname IN ('highwater_offsets', 'highwater_tables', 'highwater_snapshot_keys')
           AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('highwater_tables'))
         ORDER BY oid)";
-    Ok(PrivilegeCatalog {
+    let catalog = PrivilegeCatalog {
         own_tables: database.value(own_tables).await?,
         objects: query_json(database, &objects).await?,
         defaults: query_json(database, DEFAULTS).await?,
         ..query_json(database, DATABASE).await?.pop().unwrap_or_default()
-    })
+    };
+    Ok(catalog.without_vendor())
 }
 
 async fn query_json<T: DeserializeOwned>(

@@ -5,6 +5,7 @@
 //!
 //! - `catalog` reads PostgreSQL's side of the comparison. `roles`, `objects` and `settings` turn it
 //!   into [`Fix`]es, without I/O.
+//! - `vendor` removes from a catalog what a managed service has put there.
 //! - `mysql` compares MySQL's accounts and grants, and `definers` the accounts that its views,
 //!   routines and triggers run as.
 //! - `freeze` finds the revocations that may only have stopped the applications.
@@ -18,6 +19,7 @@ mod roles;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod vendor;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +27,7 @@ use highwater_control::kind::{Difference, Impact};
 use highwater_database::WritableSession;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
+pub(crate) use self::mysql::{LoginState, writing_accounts};
 use crate::settings::RoleMap;
 
 /// The number of fixes in one PostgreSQL transaction. Each holds a lock until the commit.

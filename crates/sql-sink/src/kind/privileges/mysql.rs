@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_control::kind::Impact;
+use highwater_database::internal::Service;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
 use super::freeze::{GrantSubject, HeldPrivileges, Holdings};
@@ -43,8 +44,8 @@ const OTHER_OBJECTS: [&str; 2] = [
 
 /// A user or a role. MariaDB's roles have no host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(super) struct MySqlAccount {
-    user: String,
+pub(crate) struct MySqlAccount {
+    pub(crate) user: String,
     host: String,
 }
 
@@ -66,17 +67,20 @@ impl MySqlAccount {
         }
     }
 
-    pub(super) fn quoted(&self) -> String {
+    pub(crate) fn quoted(&self) -> String {
         match self.host.as_str() {
             "" => ENGINE.quoted(&self.user),
             host => format!("{}@{}", ENGINE.quoted(&self.user), ENGINE.quoted(host)),
         }
     }
 
-    /// Returns true for an account that comes with a server.
+    /// Returns true for an account that comes with a server, or with a managed service.
     pub(super) fn is_built_in(&self) -> bool {
         let start = self.user.split('.').next().unwrap_or_default();
-        matches!(start, "root" | "mysql" | "mariadb" | "debian-sys-maint" | "rdsadmin")
+        matches!(start, "root" | "mysql" | "mariadb" | "debian-sys-maint")
+            || [Service::Rds, Service::Azure, Service::CloudSql]
+                .iter()
+                .any(|it| it.has_role(&self.user))
     }
 }
 
@@ -179,6 +183,52 @@ pub(super) async fn holdings(
     });
     let local_users = users.map(|user| user.to_string()).collect();
     Ok(Some(Holdings { holdings, roles, subjects, local_users }))
+}
+
+/// The state of an account's login.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoginState {
+    Open,
+    /// It is locked, and has a password. Unlocking any other account would admit everybody.
+    Locked,
+}
+
+/// Lists the other users in `state` that may write to the session's database, directly or through roles.
+/// The list is empty if the user may not read the grant tables.
+pub(crate) async fn writing_accounts(
+    database: &mut Database,
+    state: LoginState,
+) -> Result<Vec<MySqlAccount>, Error> {
+    const WRITES: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "EXECUTE"];
+    let Some(catalog) = read(database).await? else { return Ok(Vec::new()) };
+    let mut writers = BTreeSet::new();
+    for (account, grants) in &catalog.grants {
+        if grants.values().flatten().any(|held| WRITES.iter().any(|it| held.starts_with(it))) {
+            writers.insert(account);
+        }
+    }
+    while let Some([member, _]) = catalog
+        .memberships
+        .iter()
+        .find(|[member, role]| writers.contains(role) && !writers.contains(member))
+    {
+        writers.insert(member);
+    }
+
+    let logins = if catalog.is_mariadb {
+        "SELECT CONCAT(user, '@', host) AS account, priv LIKE '%\"account_locked\":true%' AS is_locked,
+            JSON_VALUE(priv, '$.authentication_string') <> '' AS has_password FROM mysql.global_priv WHERE host <> ''"
+    } else {
+        "SELECT CONCAT(user, '@', host) AS account, account_locked = 'Y' AS is_locked,
+            authentication_string <> '' AS has_password FROM mysql.user"
+    };
+    let condition =
+        if state == LoginState::Open { "NOT is_locked" } else { "is_locked AND has_password" };
+    let sql = format!("SELECT account FROM ({logins}) logins WHERE {condition} ORDER BY 1");
+    let mut accounts: Vec<_> =
+        database.rows(&sql).await?.concat().iter().map(|it| MySqlAccount::parse(it)).collect();
+    accounts.retain(|it| writers.contains(it) && !it.is_built_in() && it.user != catalog.user.user);
+    Ok(accounts)
 }
 
 /// Returns `None` if the user may not read the grant tables. `information_schema` would then

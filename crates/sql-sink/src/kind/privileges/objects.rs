@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_control::kind::Impact;
 use highwater_verify::{Engine, TableName};
 
-use super::catalog::{ObjectGrant, OwnedObject};
+use super::catalog::{ObjectGrant, OwnedObject, PrivilegeCatalog};
 use super::roles::{Roles, is_superuser, quoted};
 use super::{Fix, PrivilegeScope};
 
@@ -196,6 +196,23 @@ fn clause(group: &[&ObjectGrant], on: &str) -> String {
     format!("{}{on} TO {}{option}", privileges.join(", "), quoted(&group[0].grantee))
 }
 
+/// Returns true if an object's next owner has no CREATE of its own on the schema, in either database.
+/// Only a superuser can give an object to such a role.
+fn lacks_create(roles: &Roles<'_>, object: &OwnedObject, copy: &OwnedObject) -> bool {
+    copy.kind != "SCHEMA"
+        && !is_superuser(roles.target, &roles.target.user)
+        && may_create(roles.target, &copy.schema, roles.mapped(&object.owner)) == Some(false)
+        && may_create(roles.source, &object.schema, &object.owner) != Some(true)
+}
+
+/// Returns whether a schema grants CREATE to a role itself, or `None` if the catalog lacks the schema.
+fn may_create(catalog: &PrivilegeCatalog, schema: &str, role: &str) -> Option<bool> {
+    let mut schemas =
+        catalog.objects.iter().take_while(|it| matches!(&*it.kind, "DATABASE" | "SCHEMA"));
+    let schema = schemas.find(|it| it.kind == "SCHEMA" && it.schema == schema)?;
+    Some(schema.grants.iter().any(|it| it.grantee == role && it.privilege == "CREATE"))
+}
+
 impl ObjectPair<'_> {
     pub(super) fn privileges(&self, roles: &Roles<'_>) -> Option<Fix> {
         let missing = uncovered_grants(&self.wanted, &self.actual);
@@ -277,7 +294,7 @@ impl ObjectPair<'_> {
 
         // A column's sequence follows its table, and a missing role has its own difference.
         let stays = object.keeps_owner || !copy.numbered_column.is_empty() || !roles.exists(wanted);
-        if stays || wanted == copy.owner {
+        if stays || wanted == copy.owner || roles.target.is_vendors(&copy.owner) {
             return None;
         }
 
@@ -294,11 +311,19 @@ impl ObjectPair<'_> {
             && roles.controls(wanted)
             && roles.controls(&copy.owner)
             && (!is_database || roles.target.roles.get(user)?.creates_databases);
+        let mut sql =
+            vec![format!("ALTER {} {} OWNER TO {};", copy.kind, copy.identity, quoted(wanted))];
+        if lacks_create(roles, object, copy) {
+            let schema = Engine::Postgres.quoted(&copy.schema);
+            sql.insert(0, format!("GRANT CREATE ON SCHEMA {schema} TO {};", quoted(wanted)));
+            sql.push(format!("REVOKE CREATE ON SCHEMA {schema} FROM {};", quoted(wanted)));
+        }
+
         let fix = Fix::manual(
             &format!("owner of {}", label(copy)),
             format!("is {} in the target, and should be {wanted}", copy.owner),
             if is_minor { Impact::Minor } else { Impact::Essential },
-            vec![format!("ALTER {} {} OWNER TO {};", copy.kind, copy.identity, quoted(wanted))],
+            sql,
         );
         Some(fix.automatic_if(is_allowed))
     }

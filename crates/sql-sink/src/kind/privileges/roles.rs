@@ -72,6 +72,12 @@ impl<'a> Roles<'a> {
         self.target.roles.get(name).is_some_and(|role| role.is_controlled)
     }
 
+    /// Returns true if `name` is the source's user, and manages roles. It has its groups in order to
+    /// manage that server, or to run the pipeline.
+    fn is_source_administrator(&self, name: &str) -> bool {
+        name == self.source.user && self.source.roles.get(name).is_some_and(|it| it.creates_roles)
+    }
+
     pub(super) fn involved(&self, scope: &PrivilegeScope) -> Involved<'a> {
         let source = self.source;
         let mut all = BTreeSet::new();
@@ -93,12 +99,18 @@ impl<'a> Roles<'a> {
 
         all.extend(source.settings.iter().filter(|it| it.is_local).map(|it| it.role.as_str()));
         all.extend(&owners);
-        all.retain(|name| !name.is_empty() && !name.starts_with("pg_"));
+        all.retain(|name| !name.is_empty() && !name.starts_with("pg_") && !source.is_vendors(name));
+
+        // A policy cannot be created without its roles, even if they are a vendor's.
+        let copied = source.objects.iter().filter(|object| object.is_copied(scope));
+        let of_policies = copied.flat_map(|object| &object.policy_roles).map(String::as_str);
+        all.extend(of_policies.filter(|name| !self.exists(self.mapped(name))));
 
         // An application often has its privileges only through a group.
         while let Some((member, _)) = source.roles.iter().find(|(name, role)| {
             !all.contains(name.as_str())
                 && !role.is_superuser
+                && !source.is_vendors(name)
                 && role.groups.iter().any(|it| all.contains(&**it) || ALL_DATA.contains(&&**it))
         }) {
             all.insert(member);
@@ -115,6 +127,16 @@ impl<'a> Roles<'a> {
             notes.push(format!(
                 "role {} takes the place of the source's role {}; the sink's {ROLE_MAP} can choose another",
                 self.target.user, self.source.user
+            ));
+        }
+
+        let grants = self.source.objects.iter().flat_map(|object| &object.grants);
+        let mut lacking: BTreeSet<_> = grants.map(|grant| grant.grantee.as_str()).collect();
+        lacking.retain(|it| self.source.is_application_role(it) && !self.exists(self.mapped(it)));
+        if !lacking.is_empty() {
+            let names = Vec::from_iter(lacking).join(", ");
+            notes.push(format!(
+                "the target lacks the service's roles {names}, so their privileges are not copied"
             ));
         }
 
@@ -139,7 +161,9 @@ impl<'a> Roles<'a> {
         // The memberships that the target should have, as (member, group).
         let mut wanted = BTreeSet::new();
         let is_relevant = |group: &&String| {
-            involved.all.contains(group.as_str()) || ALL_DATA.contains(&group.as_str())
+            involved.all.contains(group.as_str())
+                || ALL_DATA.contains(&group.as_str())
+                || self.target.is_application_role(group)
         };
         for (name, role) in self.source.roles.iter().filter(|it| involved.all.contains(&**it.0)) {
             let fix = self.fix(name, role, involved.owners.contains(name.as_str()));
@@ -147,8 +171,18 @@ impl<'a> Roles<'a> {
             let is_new =
                 |new: &Fix| fixes.iter().all(|it| it.difference.name != new.difference.name);
             fixes.extend(fix.filter(is_new));
-            let groups = role.groups.iter().filter(is_relevant);
-            wanted.extend(groups.map(|group| (self.mapped(name), self.mapped(group))));
+            if !self.is_source_administrator(name) {
+                let groups = role.groups.iter().filter(is_relevant);
+                wanted.extend(groups.map(|group| (self.mapped(name), self.mapped(group))));
+            }
+        }
+
+        // Customers can add a vendor's role to their own groups, such as Supabase's `authenticator`.
+        for (name, role) in &self.source.roles {
+            if self.source.is_vendors(name) && self.target.is_vendors(name) {
+                let groups = role.groups.iter().filter(|it| involved.all.contains(it.as_str()));
+                wanted.extend(groups.map(|group| (name.as_str(), self.mapped(group))));
+            }
         }
 
         for &(member, group) in wanted.iter().filter(|(member, group)| member != group) {
@@ -182,13 +216,21 @@ impl<'a> Roles<'a> {
                     && !wanted.contains(&(member.as_str(), group))
                     && !role.is_superuser
                     && *member != self.target.user
+                    && !self.target.is_vendors(member)
+ && !self.is_source_administrator(member)
                     // On one server, a role keeps its groups although another one replaces it.
                     && self.mapped(member) == member
             };
             for group in role.groups.iter().filter(is_surplus) {
                 let what = format!("is a member of {group} only in the target");
-                let sql = vec![format!("REVOKE {} FROM {};", quoted(group), quoted(member))];
-                let fix = Fix::manual(&format!("role {member}"), what, Impact::Essential, sql);
+                let name = format!("role {member}");
+                // A service adds the roles from its console to its group, and only it can remove them.
+                let fix = if self.target.is_vendors(group) {
+                    Fix::manual(&name, what, Impact::Minor, Vec::new())
+                } else {
+                    let sql = vec![format!("REVOKE {} FROM {};", quoted(group), quoted(member))];
+                    Fix::manual(&name, what, Impact::Essential, sql)
+                };
                 fixes.push(Fix { is_more_open: true, ..fix });
             }
         }
@@ -218,10 +260,16 @@ impl<'a> Roles<'a> {
                 "does not exist in the target, so its privileges cannot be copied (the sink's {ROLE_MAP} can name another)"
             );
             // A user that only serves the pipeline is not needed afterwards.
-            return Some(fix(what, name == self.source.user && !is_owner, sql));
+            let mut fix = fix(what, name == self.source.user && !is_owner, sql);
+            // Creating a role does not allow its creator to give it objects.
+            if is_owner && !is_superuser(self.target, &self.target.user) {
+                let grant = format!("GRANT {} TO {};", quoted(new), quoted(&self.target.user));
+                fix.difference.sql.push(grant);
+            }
+            return Some(fix);
         };
 
-        if new == self.target.user {
+        if new == self.target.user || self.target.is_vendors(new) {
             return None;
         }
 

@@ -69,8 +69,13 @@ pub(super) fn fixes(
 
     let names: BTreeSet<_> = involved.all.iter().map(|it| roles.mapped(it)).chain([""]).collect();
     for setting in target.settings.iter().filter(|setting| names.contains(&*setting.role)) {
-        values.entry(RoleSettingKey { role: &setting.role, name: &setting.name }).or_default()[1] =
-            Some(&setting.value);
+        let key = RoleSettingKey { role: &setting.role, name: &setting.name };
+        // A service chooses some settings of its first user.
+        let is_preset =
+            target.service.is_some() && setting.role == target.user && !setting.is_local;
+        if !is_preset || values.contains_key(&key) {
+            values.entry(key).or_default()[1] = Some(&setting.value);
+        }
     }
 
     let differing = values

@@ -69,6 +69,9 @@ impl DefinitionSurvey {
         let mut unlogged: BTreeSet<_> = unlogged.filter_map(|item| item.relation.clone()).collect();
         unlogged.retain(|name| names.get(name).is_none_or(|copy| !existing.contains(copy)));
 
+        let vendor_tables = source.items.iter().filter(|item| item.is_vendors);
+        let vendor_tables: BTreeSet<_> = vendor_tables.filter_map(|it| it.root.clone()).collect();
+
         for mut item in std::mem::take(&mut source.items) {
             let is_excluded = item.root.as_ref().is_some_and(|root| {
                 !names.contains_key(root)
@@ -78,7 +81,14 @@ impl DefinitionSurvey {
             for name in item.root.iter_mut().chain(&mut item.relation) {
                 *name = names.get(name).unwrap_or(name).clone();
             }
-            if is_excluded {
+            if item.is_vendors && !is_excluded {
+                self.vendor_keys.insert(item.key());
+            } else if is_excluded {
+                let is_on_vendor_table =
+                    item.root.as_ref().is_some_and(|it| vendor_tables.contains(it));
+                if is_on_vendor_table && !item.is_vendors && item.class() == ItemClass::Action {
+                    self.on_vendor_tables.push(item.clone());
+                }
                 self.excluded.push(item);
             } else {
                 source.items.push(item);
@@ -194,6 +204,7 @@ impl DefinitionSurvey {
         for item in &self.excluded {
             unpaired.remove(&item.key());
         }
+        unpaired.retain(|key, item| !item.is_vendors && !self.vendor_keys.contains(key));
 
         // An item that only the target has counts if it belongs to a copy or Highwater created it, or if the
         // whole database is copied.

@@ -73,6 +73,8 @@ pub(super) struct DefinitionItem {
     /// Whether the user may see that the object exists, but not its content.
     pub(super) is_unreadable: bool,
     pub(super) is_unlogged: bool,
+    /// Whether the item comes with the database's managed service.
+    pub(super) is_vendors: bool,
     /// Whether this comment is the sink's mark on a MySQL table. Its content is then empty.
     pub(super) is_marker: bool,
     /// The attributes of a composite type, the `MODIFY` clause of a MySQL column, or ordered triggers.

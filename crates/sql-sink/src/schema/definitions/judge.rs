@@ -50,8 +50,34 @@ impl DefinitionSurvey {
             });
         }
 
+        differences.extend(self.on_vendor_tables.iter().filter_map(|it| self.on_vendor_table(it)));
         differences.sort_by(|first, second| first.name.cmp(&second.name));
         differences
+    }
+
+    /// Reports a customer's trigger or policy on a vendor's table that is not copied, if the target lacks it.
+    fn on_vendor_table(&self, item: &DefinitionItem) -> Option<Difference> {
+        let key = item.key();
+        let copy = self.target.items.iter().find(|it| it.root == item.root && it.key() == key);
+        if copy.is_some_and(|copy| self.is_equal(item, copy)) {
+            return None;
+        }
+
+        let has_table = self.target.items.iter().any(|it| it.root == item.root);
+        let is_move = self.extent.level == Some(CopyLevel::Full);
+        let state = "is not copied, because its table belongs to the service and is not selected";
+        if !has_table || !is_move {
+            return Some(Difference::new(&key, state, Impact::Minor));
+        }
+
+        let removal = copy.map(|copy| &copy.removal);
+        let statements = removal.into_iter().chain([&item.creation]).map(|sql| format!("{sql};"));
+        let mut statements: Vec<_> = statements.collect();
+        // A line break would be printed as an escape.
+        if item.creation.contains(char::is_control) {
+            statements.clear();
+        }
+        Some(Difference::new(&key, state, Impact::Essential).with_sql(statements))
     }
 
     /// Returns the keys of the indexes and constraints that differ only in their names.

@@ -2,6 +2,7 @@
 //! differences in the objects that Highwater has created.
 //!
 //! - `postgres` and `mysql` read a database as a list of `item`s.
+//! - `vendor` finds the objects that come with a managed service.
 //! - `compare` pairs two lists, and uses `spelling` for their SQL.
 //! - `judge` decides how much a difference matters, and `repair` plans its removal.
 //! - `follow` runs those plans, and keeps the `ledger` of what Highwater has created.
@@ -17,8 +18,9 @@ mod repair;
 mod spelling;
 #[cfg(test)]
 mod tests;
+mod vendor;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_control::kind::Difference;
 use highwater_control::selection::is_bookkeeping;
@@ -28,6 +30,7 @@ use sha2::{Digest as _, Sha256};
 pub(super) use self::follow::CopierPass;
 use self::item::DefinitionItem;
 pub(super) use self::ledger::DefinitionLedger;
+pub(crate) use self::vendor::uncopied_objects;
 use super::changes::CreatedObjects;
 use super::read_only;
 use super::reader::{CatalogSession, unreadable_catalog};
@@ -71,6 +74,10 @@ struct DefinitionSurvey {
     target: DefinitionInventory,
     /// The source's items that the pipeline excludes.
     excluded: Vec<DefinitionItem>,
+    /// The keys of the source's items that come with its service.
+    vendor_keys: BTreeSet<String>,
+    /// The customer's triggers and policies on the vendor's tables that the pipeline excludes.
+    on_vendor_tables: Vec<DefinitionItem>,
     ledger: DefinitionLedger,
     /// The tables that Highwater has created.
     managed: BTreeMap<TableName, CreatedObjects>,
@@ -97,6 +104,8 @@ impl DefinitionSurvey {
             source: DefinitionInventory::default(),
             target: DefinitionInventory::default(),
             excluded: Vec::new(),
+            vendor_keys: BTreeSet::new(),
+            on_vendor_tables: Vec::new(),
             ledger: records.ledger,
         }
     }
@@ -114,6 +123,9 @@ impl DefinitionSurvey {
             Engine::MySql => mysql::read(&mut reader, names, &self.extent.default_schema).await?,
         };
         inventory.items.retain(|it| !it.root.as_ref().is_some_and(|it| is_bookkeeping(&it.table)));
+        if self.engine == Engine::Postgres {
+            vendor::mark(session, &mut inventory.items).await.map_err(unreadable_catalog)?;
+        }
         Ok(inventory)
     }
 

@@ -1,0 +1,60 @@
+//! Removes from a PostgreSQL catalog what a managed service has put there. Customers cannot change it,
+//! and it says nothing about their applications. No I/O.
+
+use highwater_database::internal::Service;
+
+use super::catalog::{ObjectGrant, PrivilegeCatalog};
+
+/// Returns true for a vendor's role whose privileges are not the customer's choice.
+fn is_internal(service: Service, role: &str) -> bool {
+    service.has_role(role) && !service.application_roles().contains(&role)
+}
+
+fn remove_internal(grants: &mut Vec<ObjectGrant>, service: Service, owner: &str) {
+    grants.retain(|grant| grant.grantee == owner || !is_internal(service, &grant.grantee));
+}
+
+impl PrivilegeCatalog {
+    /// Returns true for a role that comes with the server's service.
+    pub(super) fn is_vendors(&self, role: &str) -> bool {
+        self.service.is_some_and(|service| service.has_role(role))
+    }
+
+    /// Returns true for a vendor's role as which the customer's applications run.
+    pub(super) fn is_application_role(&self, role: &str) -> bool {
+        self.service.is_some_and(|service| service.application_roles().contains(&role))
+    }
+
+    /// Recognizes the service, and removes its objects, grants, default privileges and settings.
+    pub(super) fn without_vendor(mut self) -> Self {
+        self.service = Service::of_postgres(&Vec::from_iter(self.roles.keys().cloned()));
+        let Some(service) = self.service else { return self };
+        let superusers: Vec<_> = self
+            .roles
+            .iter()
+            .filter(|(name, role)| role.is_superuser && **name != self.user)
+            .map(|(name, _)| name)
+            .collect();
+
+        self.objects.retain(|object| {
+            let is_vendors = service.has_role(&object.owner) || superusers.contains(&&object.owner);
+            let is_in_vendor_schema = service.schemas().contains(&object.schema.as_str());
+            !(is_in_vendor_schema && object.kind == "SCHEMA"
+                || is_vendors && (is_in_vendor_schema || object.is_built_in))
+        });
+        for object in &mut self.objects {
+            // Some services own the customer's databases, or their schema `public`.
+            object.keeps_owner |= service.has_role(&object.owner);
+            remove_internal(&mut object.grants, service, &object.owner);
+        }
+
+        self.defaults.retain(|it| !service.has_role(&it.owner) && !superusers.contains(&&it.owner));
+        for defaults in &mut self.defaults {
+            remove_internal(&mut defaults.grants, service, &defaults.owner);
+        }
+
+        self.settings.retain(|it| !service.has_role(&it.role) && !service.has_setting(&it.name));
+        self.extension_owners.retain(|_, owner| !service.has_role(owner));
+        self
+    }
+}
