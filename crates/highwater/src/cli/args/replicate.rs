@@ -33,6 +33,7 @@ pub(crate) struct DatabaseUrls {
     pub(crate) source: String,
     /// The PostgreSQL, MySQL or MariaDB target, in the same form. For replicate and verify, also Iceberg
     /// tables: iceberg:FOLDER, iceberg:s3://BUCKET/PREFIX or iceberg:https://CATALOG?warehouse=NAME.
+    /// Also kafka://BROKER, redis://HOST, opensearch:https://HOST or meilisearch:https://HOST.
     #[arg(value_name = "TARGET_URL")]
     pub(crate) target: String,
 }
