@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::iam::{IamLogin, IamNeeds};
+use highwater_connector::Problem;
+
+use crate::iam::{IamLogin, IamNeeds, check_policy};
 use crate::url::port_number;
 use crate::{ConnectionSettings, DatabaseUrl, Engine, mysql, postgres};
 
@@ -56,6 +58,15 @@ impl Address {
             Self::MySql(login, _) => login.servers().iter().map(mysql::Login::server).collect(),
         };
         self.iam().map(|iam| iam.needs(&servers)).unwrap_or_default()
+    }
+
+    /// Returns a problem with `key` if this process may not use the IAM login. A server must not
+    /// store such a login, because a command that reads it has no allow-lists.
+    #[doc(hidden)]
+    pub fn iam_problem(&self, key: &str) -> Option<Problem> {
+        self.iam()?;
+        let why = check_policy(&self.iam_needs()).err()?;
+        Some(Problem::new(key, format!("has an IAM login that is not allowed: {why}")))
     }
 
     /// Builds an address from resolved settings.

@@ -114,7 +114,13 @@ impl SinkConnector for SqlSinkConnector {
     }
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
-        self.checked(config).err().into_iter().collect()
+        let settings = match self.checked(config) {
+            Ok(settings) => settings,
+            Err(problem) => return vec![problem],
+        };
+        let source = settings.schema_copy.source.as_ref();
+        let of_source = source.and_then(|source| source.iam_problem("schema.source.url"));
+        settings.address.iam_problem("connection.url").into_iter().chain(of_source).collect()
     }
 
     fn warnings(&self, config: &Config) -> Vec<Finding> {

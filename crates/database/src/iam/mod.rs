@@ -6,6 +6,7 @@ mod policy;
 mod settings;
 mod token;
 
+pub(crate) use policy::check_policy;
 pub use policy::{IamPolicy, set_iam_policy};
 pub(crate) use settings::{ENDPOINT_KEYS, TOKEN_FILE_KEY, take_parameters};
 pub use settings::{IAM_KEYS, IamLogin};

@@ -35,7 +35,7 @@ pub fn set_iam_policy(policy: IamPolicy) {
 }
 
 /// Fails unless this process may use everything in `needs`.
-pub(super) fn check(needs: &IamNeeds) -> Result<(), String> {
+pub(crate) fn check_policy(needs: &IamNeeds) -> Result<(), String> {
     let policy = POLICY.read().unwrap_or_else(PoisonError::into_inner).clone();
     policy.ok_or("this program does not allow IAM logins")?.check(needs)
 }

@@ -108,7 +108,8 @@ impl IamLogin {
         if !letters.all(|letter| letter.is_ascii_alphanumeric() || "-._:".contains(letter)) {
             return Err(TokenError::Refused("the host is not a valid name".to_owned()));
         }
-        policy::check(&self.needs(std::slice::from_ref(&server))).map_err(TokenError::Refused)?;
+        policy::check_policy(&self.needs(std::slice::from_ref(&server)))
+            .map_err(TokenError::Refused)?;
 
         let signer = signer_of(self.credentials(password).map_err(TokenError::Refused)?)?;
         let host = server.with_port().to_ascii_lowercase();

@@ -12,6 +12,7 @@ use highwater_cdc::encode::TimeMode;
 use highwater_cdc::schema::internal::HANDOVER_KEY;
 use highwater_cdc::source::{Name as _, SourceSettings};
 use highwater_connector::{Config, Problem, RECOVERY_POLICY};
+use highwater_database::Address;
 use highwater_database::mysql::{Login, SslMode, client_tls, with_key_file};
 
 use crate::error::{DIALECT, Result};
@@ -153,7 +154,15 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = debezium::keys::problems(&keys::restricted(), config);
     problems.extend(converter_problems(BINLOG_CONVERTERS, config));
     problems.extend(selection(config).err().into_iter().chain(with_driver_keys(config).err()));
+    problems.extend(iam_problem(config));
     problems
+}
+
+fn iam_problem(config: &Config) -> Option<Problem> {
+    match login(&with_driver_keys(config).ok()?) {
+        Ok(login) => Address::MySql(login, String::new()).iam_problem("database.hostname"),
+        Err(problem) => Some(problem),
+    }
 }
 
 /// Returns a checksum of the settings that determine which change events are delivered, such as

@@ -143,6 +143,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
             .flatten(),
     );
     problems.extend(with_driver_keys(config).err());
+    problems.extend(super::iam_problem(config));
     problems
 }
 

@@ -20,6 +20,7 @@ pub(crate) use highwater_cdc::settings::{
 pub(crate) use highwater_cdc::source::SnapshotMode;
 use highwater_cdc::source::{Dialect, SourceSettings};
 use highwater_connector::{Config, ConnectorError, Problem, RECOVERY_POLICY};
+use highwater_database::Address;
 use highwater_database::postgres::Login;
 use sha2::{Digest as _, Sha256};
 
@@ -333,6 +334,11 @@ fn login(config: &Config) -> Result<Login, ConnectorError> {
         highwater_database::Engine::Postgres.literal(config.text("slot.name"))
     ));
     Ok(login)
+}
+
+fn iam_problem(config: &Config) -> Option<Problem> {
+    let login = login(&debezium::with_driver_keys(config).ok()?).ok()?;
+    Address::Postgres(login).iam_problem("database.hostname")
 }
 
 fn size(config: &Config, name: &str) -> usize {

@@ -11,7 +11,7 @@ use highwater_control::remedy;
 use highwater_control::remedy::{Choice, RETRY};
 use highwater_control::text::printable;
 use highwater_database::Address;
-use highwater_database::internal::Pooler;
+use highwater_database::internal::{Pooler, SessionSettings};
 use highwater_database::postgres::{Login, Session};
 use serde_json::Value;
 
@@ -64,16 +64,35 @@ fn programs() -> Vec<PathBuf> {
         .collect()
 }
 
+/// The way in which a login reaches its server.
+enum Route {
+    /// The login has a session of its own. The value is the one for `pg_dump`.
+    Direct(Box<Login>),
+    Pooled,
+}
+
+/// Logs in, to learn the route and the settings that the server needs. Returns `None` after a failure.
+async fn find_route(login: &Login) -> Option<Route> {
+    let session = Session::open(login).await.ok()?;
+    if Pooler::find(&session).await.ok()?.is_some() {
+        return Some(Route::Pooled);
+    }
+
+    let settings = SessionSettings::read(&session).await.ok()?;
+    let mut login = login.signed().await.ok()?;
+    login.options = format!("{} {}", login.options, settings.options()).trim().to_owned();
+    Some(Route::Direct(Box::new(login)))
+}
+
+/// Returns the login for `pg_dump`, with Highwater's session settings.
+///
 /// Fails unless the login has a server session of its own. `pg_dump` empties its session's search
 /// path, which would reach the other clients of a pooler.
-async fn refuse_pooler(login: &Login) -> Result<(), CommandError> {
-    let search = async { Pooler::find(&Session::open(login).await.ok()?).await.ok() };
-    let found = tokio::time::timeout(login.connect_timeout, search).await;
-
-    // `None` is a failure or a timeout, and `Some(None)` a direct connection.
+async fn dump_login(login: &Login) -> Result<Login, CommandError> {
+    let found = tokio::time::timeout(login.connect_timeout, Box::pin(find_route(login))).await;
     match found.ok().flatten() {
-        Some(None) => Ok(()),
-        Some(Some(_)) => {
+        Some(Route::Direct(login)) => Ok(*login),
+        Some(Route::Pooled) => {
             let what = "the source's address leads to a connection pooler, whose other clients \
                 would get pg_dump's settings";
             Err(CommandError::unchanged(Exit::Refused, "PG_POOLER", what).remedy(format!(
@@ -138,8 +157,7 @@ impl PgDump {
         // An empty value removes the variable.
         let mut environment = Vec::new();
         if let Some(login) = &self.login {
-            refuse_pooler(login).await?;
-            environment = login.libpq_environment();
+            environment = dump_login(login).await?.libpq_environment();
         }
 
         let excluded = undumped.tables.clone();
