@@ -1,8 +1,8 @@
 """Highwater's tables do not break the backups of a moved database, or of the old one."""
 
-# suite: full
+# suite: skip=test_mysqldump full
+# suite: only=test_mysqldump part=managed/backups-mysql mysql=8.4 full
 
-import shutil
 from pathlib import Path
 
 from testing.e2e.managed.two_databases import PASSWORD, TwoDatabasesTest
@@ -37,10 +37,7 @@ class Backups(TwoDatabasesTest):
     def test_mysqldump_works_in_both_databases(self) -> None:
         old, self.source = self.mysql()
         new, self.target = self.mysql()
-        program = shutil.which("mysqldump", path=Path(old.client).parent)
-        if not program:
-            self.skipTest("needs mysqldump")
-
+        program = Path(old.client).with_name("mysqldump")
         old.run("CREATE TABLE sale (id int PRIMARY KEY); INSERT INTO sale VALUES (1)", "shop")
         for server in (old, new):
             server.run(f"CREATE USER owner IDENTIFIED BY '{PASSWORD}', clerk IDENTIFIED BY '{PASSWORD}'")

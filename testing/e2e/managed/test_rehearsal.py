@@ -63,6 +63,7 @@ class OnMySql(Triggers):
             f"""{KEYLESS} CREATE TABLE Orders (id int AUTO_INCREMENT PRIMARY KEY, total int);
             INSERT INTO Orders () VALUES (), (), (); DELETE FROM Orders WHERE id = 3;
             CREATE VIEW Large AS SELECT id FROM Orders; CREATE USER app; GRANT SELECT ON shop.Orders TO app;
+            GRANT SELECT ON shop.Large TO app;
             CREATE DEFINER = admin TRIGGER Fills BEFORE INSERT ON Orders FOR EACH ROW SET new.total = 7""",
             "shop",
         )
@@ -72,6 +73,7 @@ class OnMySql(Triggers):
 
         inserted = new.run("INSERT INTO Orders () VALUES (); SELECT * FROM Orders WHERE id > 2", "shop")
         self.assertEqual(inserted, "4\t7")
+        self.assertRegex(new.run("SHOW GRANTS FOR app"), r"(?s)`large`.*`orders`")
         self.assertEqual(new.run(GENERATED_KEYS), "")
 
     def test_generated_keys_that_the_user_cannot_prevent(self) -> None:

@@ -565,7 +565,7 @@ impl SchemaCopySteps {
         operator: &dyn Operator,
         stage: Stage,
     ) -> Result<Vec<Omission>, CommandError> {
-        let copier = self.copier_for(operator, stage).await?.emptying_views();
+        let copier = self.copier_for(operator, stage).await?.for_handover();
         let omissions = copier.finish(stage).await.map_err(failed)?;
         let mut reported = omissions.clone();
         match stage {

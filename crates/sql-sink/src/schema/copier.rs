@@ -193,7 +193,7 @@ impl Copier {
     /// Makes the cut-over empty the materialized views, which the caller fills once they have their
     /// owners. The target's user may see more rows than those. Before the sink stops, the copier also
     /// tries the statements that must wait until then.
-    pub(crate) fn emptying_views(self) -> Self {
+    pub(crate) fn for_handover(self) -> Self {
         Self { is_handing_over: true, ..self }
     }
 

@@ -40,6 +40,16 @@ struct DefinedObject {
     literals: String,
 }
 
+impl DefinedObject {
+    /// `folds_names` tells whether the target stores the names of views in lower case.
+    fn is_copy_of(&self, original: &Self, folds_names: bool) -> bool {
+        let is_folded = folds_names && self.keyword == "VIEW";
+        self.keyword == original.keyword
+            && (self.name == original.name
+                || is_folded && self.name == original.name.to_lowercase())
+    }
+}
+
 async fn read(database: &mut Database) -> Result<Vec<DefinedObject>, Error> {
     let mut objects = Vec::new();
     for sql in OBJECTS {
@@ -131,11 +141,10 @@ pub(super) async fn compare(
     let source_user = MySqlAccount::parse(&source.value("SELECT CURRENT_USER()").await?);
     let target_user = MySqlAccount::parse(&target.value("SELECT CURRENT_USER()").await?);
     let may_set_definer = may_set_definer(target).await?;
+    let folds_names = target.value("SELECT @@lower_case_table_names").await? == "1";
 
     let original = |copy: &DefinedObject| {
-        originals.iter().find(|source_object| {
-            source_object.keyword == copy.keyword && source_object.name == copy.name
-        })
+        originals.iter().find(|source_object| copy.is_copy_of(source_object, folds_names))
     };
     let wanted = |copy: &DefinedObject| {
         original(copy).map_or_else(

@@ -118,6 +118,10 @@ type AccountGrants = BTreeMap<GrantLevel, BTreeSet<String>>;
 struct AccountCatalog {
     user: MySqlAccount,
     is_mariadb: bool,
+    /// Whether the user has `GRANT OPTION` on anything.
+    may_grant: bool,
+    /// Whether the server stores the names of tables and views in lower case.
+    folds_names: bool,
     /// The database's name as a `GRANT` must spell it, so that it matches no other database.
     pattern: String,
     name: String,
@@ -245,7 +249,10 @@ async fn read_all(database: &mut Database) -> Result<AccountCatalog, Error> {
     // With `partial_revokes`, `_` and `%` in a database's name are no wildcards.
     let partial_revokes_query =
         "SHOW VARIABLES WHERE variable_name = 'partial_revokes' AND value = 'ON'";
+    let own_grants = database.rows("SHOW GRANTS").await?.concat();
     let mut catalog = AccountCatalog {
+        may_grant: own_grants.iter().any(|line| line.contains(" GRANT OPTION")),
+        folds_names: database.value("SELECT @@lower_case_table_names").await? == "1",
         user: MySqlAccount::parse(&database.value("SELECT CURRENT_USER()").await?),
         is_mariadb: database.value("SELECT VERSION()").await?.contains("MariaDB"),
         pattern: if database.rows(partial_revokes_query).await?.is_empty() {
@@ -418,6 +425,9 @@ fn translated(
             if let GrantLevel::Object { keyword, name } = &mut level {
                 let table = TableName { schema: source.name.clone(), table: name.clone() };
                 let copy = if keyword == "TABLE" { scope.copies.get(&table) } else { None };
+                if keyword == "TABLE" && target.folds_names {
+                    *name = name.to_lowercase();
+                }
                 match copy {
                     Some(copy) if copy.schema == target.name => name.clone_from(&copy.table),
                     None if target.others.contains(name) => {}
@@ -584,9 +594,8 @@ fn grant_fixes(
         if !missing.is_empty() {
             let sql = format!("GRANT {missing} ON {} TO {grantee};", subject(own_pattern));
             let what = format!("differ: only the source grants {missing}");
-            fixes.push(
-                Fix::manual(&name, what, Impact::Essential, vec![sql]).automatic_if(is_allowed),
-            );
+            let fix = Fix::manual(&name, what, Impact::Essential, vec![sql]);
+            fixes.push(fix.automatic_if(is_allowed && target.may_grant));
         }
 
         if !surplus.is_empty() && *account != target.user {

@@ -61,6 +61,10 @@ impl DefinitionSurvey {
         mut source: DefinitionInventory,
         is_hidden: impl Fn(&TableName, &str) -> bool,
     ) {
+        if self.target.folds_names {
+            source.fold_names();
+        }
+
         let names = &self.extent.names;
         // Without a dump, an unlogged table is compared once the operator or the cut-over has created it.
         let existing: BTreeSet<_> =

@@ -49,6 +49,19 @@ struct DefinitionInventory {
     /// The kinds of which MySQL may hide objects from the user.
     hidden_kinds: Vec<&'static str>,
     is_mariadb: bool,
+    /// Whether MySQL stores the names of tables and views in lower case.
+    folds_names: bool,
+}
+
+impl DefinitionInventory {
+    /// Gives MySQL's views and sequences the names under which a server that folds names stores them.
+    fn fold_names(&mut self) {
+        for item in &mut self.items {
+            if matches!(item.kind.as_str(), "view" | "sequence") {
+                item.name = item.name.to_lowercase();
+            }
+        }
+    }
 }
 
 /// The part of a source that a target should have.

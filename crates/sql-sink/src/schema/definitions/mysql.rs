@@ -39,7 +39,8 @@ pub(super) async fn read(
     );
 
     // A server that ignores case may list a table in another case than `names` has.
-    let ignores_case = reader.rows("SELECT @@lower_case_table_names").await?.concat() != ["0"];
+    let case_mode = reader.rows("SELECT @@lower_case_table_names").await?.concat();
+    let ignores_case = case_mode != ["0"];
     let folded = |name: &TableName| name.to_string().to_lowercase();
     let mut names_by_lower_case = BTreeMap::new();
     if ignores_case {
@@ -74,6 +75,7 @@ pub(super) async fn read(
         items,
         hidden_kinds,
         is_mariadb: catalog.is_mariadb,
+        folds_names: case_mode == ["1"],
         ..DefinitionInventory::default()
     })
 }
