@@ -103,6 +103,13 @@ impl<'a> CopyStatus<'a> {
         }
     }
 
+    /// Lists a table among the incomplete ones, for a cause of the sink's own.
+    pub fn add_incomplete(&mut self, table: &'a str) {
+        if !self.incomplete.contains(&table) {
+            self.incomplete.push(table);
+        }
+    }
+
     /// Adds a warning of the sink's own.
     pub fn warn(&mut self, code: &str, subject: &str, text: String) {
         self.warnings.push(CodedWarning::new(code, [subject], text));

@@ -47,7 +47,7 @@ impl Kind {
             "bpchar" => Self::Char(modifier.parse().unwrap_or(0_usize).saturating_sub(4)),
             "text" | "varchar" => Self::Text,
             "bytea" => Self::Binary,
-            "json" | "jsonb" => Self::Json,
+            "json" | "jsonb" | crate::EMBEDDED_JSON => Self::Json,
             _ => Self::Other,
         }
     }

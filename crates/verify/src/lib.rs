@@ -71,7 +71,7 @@ pub use sessions::Sessions;
 pub use source_key::SourceKey;
 pub use source_queries::{ListedColumn, file_number, lsn_halves};
 pub use stepwise::{ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair};
-pub use streamed_target::{StreamedColumn, StreamedTarget};
+pub use streamed_target::{EMBEDDED_JSON, StreamedColumn, StreamedTarget};
 
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]

@@ -8,6 +8,9 @@ use crate::form::{Form, digest};
 use crate::pair::{Key, LABEL_CHARACTERS, LABEL_COLUMNS, Pair};
 use crate::{Engine, Error, TableName};
 
+/// The [`StreamedColumn::type_name`] of JSON inside a JSON document, where `null` is the same as NULL.
+pub const EMBEDDED_JSON: &str = "embedded_json";
+
 /// A target whose tables can only be read whole, such as files.
 pub trait StreamedTarget {
     /// Returns the name of the copy of a source table.
@@ -79,6 +82,7 @@ impl HashedRow {
             if let (Some(text), Form::Padded(_)) = (field.as_mut(), form) {
                 text.truncate(text.trim_end_matches(' ').len());
             }
+            field.take_if(|text| column.type_name == EMBEDDED_JSON && text.trim() == "null");
             field.take_if(|text| has_null_for_unfit && is_unfit(text, column.kind));
             digests.push(pair.digest(at, field.as_deref()));
         }

@@ -120,7 +120,7 @@ class ExampleDestination(unittest.TestCase):
             INSERT INTO t VALUES (6, 'late')"""
         self.cluster.run(changes, "shop")
         self.catch_up_and_verify()
-        self.assertEqual({tuple(row) for row in self.rows(self.copy)}, {("cost", "id", "large", "note")})
+        self.assertEqual({tuple(row) for row in self.rows(self.copy)}, {("id", "note", "cost", "large")})
 
     def test_a_damaged_copy_is_repaired(self):
         file = self.copy / "tables.json"
@@ -159,4 +159,4 @@ class ExampleDestination(unittest.TestCase):
         wait_until("the status reports the skipped delete", is_reported)
         self.server.run("highwater snapshot shop public.bag").check_returncode()
         wait_until("the snapshot has repaired the copy", lambda: not is_reported())
-        self.assertEqual(self.rows(self.copy, "bag"), [{"n": "1"}])
+        self.assertEqual(self.rows(self.copy, "bag"), [{"n": 1}])

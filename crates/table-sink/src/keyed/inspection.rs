@@ -7,8 +7,9 @@ use highwater_control::kind::{Defect, Inventory};
 use highwater_control::selection::qualified;
 use highwater_verify::{Cause, Error, StreamedColumn, StreamedTarget, TableName};
 
+use super::Table;
+use super::compared::{compared_row, compared_type};
 use super::saved::{CopiedTable, SavedState};
-use super::{Row, Table};
 
 /// Reads what a sink has committed, without claiming the store. Its calls block. An error is a
 /// sentence without any value.
@@ -22,11 +23,11 @@ pub trait KeyedReader {
     /// If the store cannot be read.
     fn state(&self) -> Result<Option<String>, String>;
 
-    /// Calls `take` with each row of a copy.
+    /// Calls `take` with each document of a copy.
     ///
     /// # Errors
     /// If the store cannot be read.
-    fn scan(&self, table: &Table, take: &mut dyn FnMut(Row)) -> Result<(), String>;
+    fn scan(&self, table: &Table, take: &mut dyn FnMut(&str)) -> Result<(), String>;
 }
 
 /// The copies in a store, as `Location` and `TargetKind::stored_verifier` need them. Each call reads
@@ -66,10 +67,10 @@ impl<R: KeyedReader> Inventory for KeyedCopies<R> {
 
     fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError> {
         let mut defects = BTreeMap::new();
-        for CopiedTable { source, state, .. } in self.state()?.tables.into_values() {
+        for CopiedTable { source, state, rejected, .. } in self.state()?.tables.into_values() {
             if state.kept_rows().is_some() {
                 defects.insert(source, Defect::KeptRows);
-            } else if !state.is_complete() {
+            } else if !state.is_complete() || !rejected.is_empty() {
                 defects.insert(source, Defect::Recorded("is incomplete"));
             }
         }
@@ -88,25 +89,28 @@ impl<R: KeyedReader> StreamedTarget for KeyedCopies<R> {
 
     fn columns(&self, source: &TableName) -> Result<Option<Vec<StreamedColumn>>, Error> {
         let Some(copy) = self.copy_of(source)? else { return Ok(None) };
-        let names = copy.columns.into_iter().map(|column| column.name);
-        Ok(Some(names.map(|name| StreamedColumn { name, type_name: "text" }).collect()))
+        let columns = copy.fields.into_iter().filter_map(|field| {
+            Some(StreamedColumn { type_name: compared_type(&field)?, name: field.name })
+        });
+        Ok(Some(columns.collect()))
     }
 
     fn scan(
         &self,
         source: &TableName,
         names: &[&str],
-        take: &mut dyn FnMut(Row),
+        take: &mut dyn FnMut(Vec<Option<String>>),
     ) -> Result<(), Error> {
         let copy = self.copy_of(source)?.unwrap_or_default();
-        let positions =
-            names.iter().map(|name| copy.columns.iter().position(|it| it.name == *name));
+        let positions = names.iter().map(|name| copy.fields.iter().position(|it| it.name == *name));
         let Some(positions) = positions.collect::<Option<Vec<_>>>() else {
             return Err(Self::unreadable(format!("the copy of {} has changed", qualified(source))));
         };
 
-        let mut select =
-            |row: Row| take(positions.iter().map(|at| row.get(*at).cloned().flatten()).collect());
+        let mut select = |document: &str| {
+            let row = compared_row(&copy.fields, document).unwrap_or_default();
+            take(positions.iter().map(|at| row.get(*at).cloned().flatten()).collect());
+        };
         self.reader.scan(&copy, &mut select).map_err(Self::unreadable)
     }
 }

@@ -1,20 +1,37 @@
-//! One version of a table, and the reading of its rows. No I/O.
+//! One version of a table, and the conversion of its rows to documents. No I/O.
 
 use std::borrow::Cow;
 
-use highwater_cdc::apply::{Cell, Images, Members, join_keys, key_text, reached_keys, runs_action};
-use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::schema::internal::is_excluded;
-use highwater_connector::text::row_data;
+use highwater_cdc::apply::{Cell, Images, join_keys, reached_keys, runs_action};
+use highwater_cdc::decode::{ChangeEvent, Image, Operation};
+use highwater_cdc::rules::events::SimpleType;
+use highwater_cdc::schema::described_types::DescribedTypes;
 use highwater_connector::{CascadeColumn, TableDescription};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{Key, Table};
+use super::document::{NULL, delivered_columns, fields_of, text_of};
+use super::{Field, FieldType};
 
 /// The default of the sources' `unavailable.value.placeholder`.
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
-pub(super) type Cells<'a> = Vec<Cell<Cow<'a, str>>>;
+const INVALID_IMAGE: &str = "a row image is not a JSON object of valid text";
+
+/// A value of a row image.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct TrailValue<'a> {
+    json: &'a str,
+    text: Cow<'a, str>,
+}
+
+impl AsRef<str> for TrailValue<'_> {
+    fn as_ref(&self) -> &str {
+        &self.text
+    }
+}
+
+pub(super) type Cells<'a> = Vec<Cell<TrailValue<'a>>>;
 
 /// The old and the new row of a change, with a cell for each column.
 pub(super) struct ChangedRows<'a> {
@@ -22,22 +39,39 @@ pub(super) struct ChangedRows<'a> {
     pub(super) after: Option<Cells<'a>>,
 }
 
+/// The way in which one column is written.
+struct MemberWriter {
+    /// The quoted name, with its colon.
+    label: String,
+    conversion: SimpleType,
+}
+
 pub(super) struct Layout {
-    pub(super) copy: Table,
+    /// The name of the copy.
+    pub(super) name: String,
+    /// The description, without the excluded columns.
     pub(super) description: TableDescription,
+    pub(super) fields: Vec<Field>,
     names: Vec<String>,
+    writers: Vec<MemberWriter>,
     key: Vec<usize>,
 }
 
 impl Layout {
-    /// Creates the layout of the copy `name`, without the excluded columns.
     pub(super) fn new(name: String, mut description: TableDescription) -> Self {
-        let columns = &mut description.columns;
-        columns.retain(|column| !is_excluded(&description.identity, column));
+        description.columns = delivered_columns(&description);
+        let columns = &description.columns;
+        let types = DescribedTypes::of(&description);
+        let writers = columns.iter().map(|column| MemberWriter {
+            label: format!("{}:", Value::from(column.name.as_str())),
+            conversion: SimpleType::of(&types.column(column)),
+        });
         Self {
+            name,
+            fields: fields_of(&description),
             names: columns.iter().map(|column| column.name.clone()).collect(),
+            writers: writers.collect(),
             key: (0..columns.len()).filter(|at| columns[*at].key).collect(),
-            copy: Table { name, columns: columns.clone() },
             description,
         }
     }
@@ -68,33 +102,66 @@ impl Layout {
     fn row<'a>(
         &self,
         image: &'a RawValue,
-        absent: &Cell<Cow<'a, str>>,
+        absent: &Cell<TrailValue<'a>>,
     ) -> Result<Cells<'a>, String> {
         let mut row = vec![absent.clone(); self.names.len()];
         let mut next = 0;
-        for member in Members::of(image) {
-            let (name, cell) = member.map_err(|error| error.to_string())?;
+        for (name, json) in Image::parse(image).ok_or(INVALID_IMAGE)?.0 {
             // The members are usually in the order of the columns.
             let at = (next..row.len()).chain(0..next).find(|at| self.names[*at] == name);
             let at = at.ok_or_else(|| format!("column {name} is not described"))?;
-            row[at] = cell;
+            row[at] = match json {
+                NULL => Cell::Null,
+                _ => Cell::Text(TrailValue { json, text: text_of(json).ok_or(INVALID_IMAGE)? }),
+            };
             next = at + 1;
         }
         Ok(row)
     }
 
-    pub(super) fn key_of(&self, row: &Cells<'_>) -> Result<Key, String> {
-        let parts = self.key.iter().map(|at| row[*at].text().map(str::to_owned));
-        parts.collect::<Option<_>>().ok_or_else(|| "its key has no value".to_owned())
+    /// Returns the text that each key column has in the document, so that a reader can build the id.
+    pub(super) fn key_of<'a>(&self, row: &Cells<'a>) -> Result<Vec<Cow<'a, str>>, String> {
+        self.key.iter().map(|at| self.key_text(*at, &row[*at])).collect()
     }
 
-    /// Names a row for an error message.
-    pub(super) fn subject(&self, row: &Cells<'_>) -> String {
-        if !self.has_key() {
-            return "the row".to_owned();
+    fn key_text<'a>(&self, at: usize, cell: &Cell<TrailValue<'a>>) -> Result<Cow<'a, str>, String> {
+        let Cell::Text(value) = cell else { return Err("its key has no value".to_owned()) };
+        let Field { name, kind, .. } = &self.fields[at];
+        match &self.writers[at].conversion {
+            SimpleType::Number
+                if *kind == FieldType::Integer && value.text.parse::<f64>().is_err() =>
+            {
+                Err(format!("its key column {name} is not a number"))
+            }
+            // Distinct JSON documents, such as `1` and `"1"`, would lose their difference.
+            SimpleType::Number | SimpleType::Text | SimpleType::Json => Ok(value.text.clone()),
+            conversion => {
+                let mut json = String::new();
+                conversion.write(value.json, &mut json);
+                Ok(text_of(&json).ok_or(INVALID_IMAGE)?.into_owned().into())
+            }
         }
-        let key = key_text(&self.names, &self.key, row);
-        format!("the row with key {}", row_data(format_args!("{key:.200}")))
+    }
+
+    /// Returns a row's document, without the values that the row lacks.
+    pub(super) fn document(&self, row: &Cells<'_>) -> String {
+        let text_bytes: usize = row.iter().filter_map(Cell::text).map(str::len).sum();
+        let label_bytes: usize = self.writers.iter().map(|it| it.label.len() + NULL.len()).sum();
+        let mut document = String::with_capacity(text_bytes + label_bytes + 2);
+
+        document.push('{');
+        for (writer, cell) in self.writers.iter().zip(row).filter(|(_, it)| !it.is_missing()) {
+            if document.len() > 1 {
+                document.push(',');
+            }
+            document.push_str(&writer.label);
+            match cell {
+                Cell::Text(value) => writer.conversion.write(value.json, &mut document),
+                _ => document.push_str(NULL),
+            }
+        }
+        document.push('}');
+        document
     }
 
     /// Returns the tables that a change may have altered through foreign keys, without any record.

@@ -1,40 +1,65 @@
-//! A whole destination for a store that can get, put, delete and list keys, and save a state.
+//! A whole destination for a store that can get, put, delete and list JSON documents, and save a state.
 //!
-//! A store implements [`KeyedStore`], and [`KeyedSink`] runs it as a task. The sink reduces each batch
-//! to one write for each key, supplies unchanged values, follows migrations, removes vanished rows under
-//! the guard on removals, reports incomplete tables, and has them read again. [`KeyedCopies`] gives
-//! `verify` and `repair` access to the rows. `testing/examples/json-destination` is a complete example.
+//! A store implements [`KeyedStore`], and [`KeyedSink`] runs it as a task. The sink turns each row into an
+//! id and a document with the values of `format: simple`. It reduces each batch to one write for each id,
+//! supplies unchanged values, follows migrations, removes vanished rows under the guard on removals,
+//! reports incomplete tables, and has them read again. [`InvalidatingSink`] only deletes keys from a
+//! [`Cache`]. `testing/examples/json-destination` is a complete example.
 //!
-//! A table without a key accepts only inserts. Its rows are keyed by their place in the trail.
-//!
-//! `writer` applies batches, through `layout` and `pending`. `tables` follows migrations, and
-//! `snapshots` removes rows. `upkeep` does the work that no record causes. `saved` is the stored format.
+//! | Job | Modules |
+//! |---|---|
+//! | Ids | `ids`, `template`, `pattern` |
+//! | Documents | `layout`, `document`, `pending` |
+//! | Batches | `writer` |
+//! | Migrations | `tables`, `placement`, `rewrite` |
+//! | Removal of rows | `snapshots` |
+//! | Work that no record causes | `upkeep` |
+//! | `verify` | `inspection`, `compared` |
+//! | The stored state, and its warnings | `saved`, `rejected`, `report` |
 
+mod compared;
+mod document;
+mod ids;
 mod inspection;
+mod invalidate;
 mod layout;
+mod pattern;
 mod pending;
+mod placement;
+mod rejected;
+mod report;
+mod rewrite;
 mod saved;
 mod snapshots;
 mod store;
 mod tables;
+mod template;
 mod upkeep;
 mod writer;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use highwater_cdc::apply::Applied;
 use highwater_connector::{
-    ConfigKey, ConnectorError, ErrorKind, Hw, Importance, KeyType, SinkContext, SinkRecord,
-    TopicPartition,
+    ConfigKey, ConnectorError, ErrorKind, Hw, Importance, KeyType, SinkContext, SinkOffsets,
+    SinkRecord, TopicPartition,
 };
 use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, Decoded, ErrorCodes, Reader, Reporter, Store};
 
+pub use self::document::fields_of;
+pub use self::ids::{Alphabet, IdFormat};
 pub use self::inspection::{KeyedCopies, KeyedReader};
+pub use self::invalidate::InvalidatingSink;
 use self::saved::SavedState;
-pub use self::store::{Key, KeyPage, KeyedStore, Row, Space, Table, Write};
+pub use self::store::{
+    Address, Cache, Field, FieldType, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
+};
+pub use self::template::Template;
 use self::writer::KeyedWriter;
 use crate::Result;
+use crate::event::Gap;
 use crate::state::CopyEvent;
 
 /// A setting that the sink's definition must have. Without it, the sink receives no repairs.
@@ -54,12 +79,20 @@ pub struct KeyedSink<S> {
     connector: String,
     store: S,
     selection: Selection,
+    accepts_keyless_tables: bool,
+    group_offsets: SinkOffsets,
 }
 
 impl<S: KeyedStore> KeyedSink<S> {
     /// Creates a sink of all tables, without connecting.
     pub fn new(connector: &str, store: S) -> Self {
-        Self { connector: connector.to_owned(), store, selection: Selection::default() }
+        Self {
+            connector: connector.to_owned(),
+            store,
+            selection: Selection::default(),
+            accepts_keyless_tables: false,
+            group_offsets: SinkOffsets::new(),
+        }
     }
 
     /// Applies the sink's lists of tables and columns, and its shaping rules.
@@ -68,17 +101,22 @@ impl<S: KeyedStore> KeyedSink<S> {
         Self { selection, ..self }
     }
 
-    fn unusable(what: impl Into<String>) -> ConnectorError {
-        let remedy = "give the sink one trail, and a target that no other pipeline uses";
-        ConnectorError::stop(S::REJECTED, ErrorKind::Configuration, what, remedy)
+    /// Keeps the inserts of a table without a key, under their places in the trail. An update or a delete
+    /// is then a bad record. By default such a table stops.
+    #[must_use]
+    pub fn with_keyless_tables(self) -> Self {
+        Self { accepts_keyless_tables: true, ..self }
     }
 
     /// Parses the store's state. Fails unless it is `owner`'s.
     fn own_state(text: Option<&str>, owner: &str) -> Result<SavedState> {
         let Some(text) = text else { return Ok(SavedState::new(owner)) };
-        let state = SavedState::parse(text).map_err(Self::unusable)?;
+        let state = SavedState::parse(text).map_err(|what| unusable(S::REJECTED, what))?;
         if state.owner != owner {
-            return Err(Self::unusable(format!("the target belongs to connector {}", state.owner)));
+            return Err(unusable(
+                S::REJECTED,
+                format!("the target belongs to connector {}", state.owner),
+            ));
         }
         Ok(state)
     }
@@ -103,15 +141,17 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         self.store.clone().state().await.map(|_| RecordMarker)
     }
 
+    fn note_group_offsets(&mut self, offsets: &SinkOffsets) {
+        self.group_offsets.clone_from(offsets);
+    }
+
     async fn claim(
         &mut self,
         context: &Arc<dyn SinkContext>,
         partitions: &[TopicPartition],
         reporter: Reporter,
     ) -> Result<Claim<KeyedWriter<S>>> {
-        let [trail] = partitions else {
-            return Err(Self::unusable("the sink reads only one partition"));
-        };
+        let trail = one_trail(partitions, S::REJECTED)?;
         let owner = format!("{} of {trail}", self.connector);
 
         // The first read keeps this task from fencing another sink.
@@ -124,12 +164,19 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         if applied.identify_topic(&**context, trail).await? {
             state.note(None, &CopyEvent::PositionChanged);
         }
+        let has_rolled_back = self.group_offsets.get(trail).copied() > applied.next_offset;
+        if has_rolled_back && is_beyond_retention(&**context, trail, &applied).await? {
+            // A sink without a checkpoint starts from snapshots, whose ends remove the deleted rows.
+            applied = Applied { topic_id: applied.topic_id, ..Applied::default() };
+            state.note(None, &CopyEvent::Gap(Gap::NeedsSnapshot));
+        }
         state.checkpoint = (&applied).into();
         let omissions = state.omissions.values().cloned().collect();
         let copies = state.tables.values().filter_map(|table| table.id.clone()).collect();
 
         let selection = self.selection.clone();
         let mut writer = KeyedWriter::new(store, state, trail, context, reporter, selection);
+        writer.accepts_keyless_tables = self.accepts_keyless_tables;
         // From now on the target is taken, even if no record arrives.
         writer.save().await?;
 
@@ -138,6 +185,31 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         claim.copies = copies;
         Ok(claim)
     }
+}
+
+fn unusable(code: &'static str, what: String) -> ConnectorError {
+    let remedy = "give the sink one trail, and a target that no other pipeline uses";
+    ConnectorError::stop(code, ErrorKind::Configuration, what, remedy)
+}
+
+fn one_trail<'a>(
+    partitions: &'a [TopicPartition],
+    code: &'static str,
+) -> Result<&'a TopicPartition> {
+    match partitions {
+        [trail] => Ok(trail),
+        _ => Err(unusable(code, "the sink reads only one partition".to_owned())),
+    }
+}
+
+/// Returns true if the trail no longer has the checkpoint's last record.
+async fn is_beyond_retention(
+    context: &dyn SinkContext,
+    trail: &TopicPartition,
+    applied: &Applied,
+) -> Result<bool> {
+    let Some(last) = applied.last_record else { return Ok(false) };
+    Ok(context.record_time(trail, 0).await? > Some(last.timestamp))
 }
 
 /// Tells records from the entries that only move the checkpoint. The writer decodes them, because an

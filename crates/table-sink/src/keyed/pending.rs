@@ -1,98 +1,113 @@
-//! Reduces the changes of one table to one write for each key. No I/O.
+//! Reduces the changes of one table to one write for each id. No I/O.
 
 use std::collections::HashMap;
 
-use super::layout::Cells;
-use super::{Key, Row, Write};
+use super::document::{Members, NULL, document_of};
+use super::{Field, Write};
 use crate::state::{CopyEvent, Defect};
 
-/// A new row, which may lack unchanged values.
-pub(super) struct PendingRow {
-    pub(super) values: Row,
-    /// The positions of the values that it lacks.
-    missing: Vec<usize>,
-    /// The key under which the store has those values, before any pending write.
-    origin: Option<Key>,
+/// A new row.
+pub(super) enum PendingRow {
+    Whole(String),
+    /// A document that lacks the members of unchanged values.
+    Partial {
+        document: String,
+        /// The id under which the store has those values, before any pending write.
+        origin: Option<String>,
+    },
 }
 
-impl PendingRow {
-    pub(super) fn new(cells: &Cells<'_>) -> Self {
-        Self {
-            values: cells.iter().map(|cell| cell.text().map(str::to_owned)).collect(),
-            missing: (0..cells.len()).filter(|at| cells[*at].is_missing()).collect(),
-            origin: None,
-        }
-    }
-
-    fn fill(&mut self, earlier: &[Option<String>]) {
-        for at in &self.missing {
-            self.values[*at] = earlier.get(*at).cloned().flatten();
-        }
-    }
-}
-
-/// The last change of each key. `None` is a delete.
+/// The last change of each id. `None` is a delete.
 #[derive(Default)]
-pub(super) struct PendingWrites(HashMap<Key, Option<PendingRow>>);
+pub(super) struct PendingWrites(HashMap<String, Option<PendingRow>>);
 
 impl PendingWrites {
-    pub(super) fn delete(&mut self, key: Key) {
-        self.0.insert(key, None);
+    pub(super) fn delete(&mut self, id: String) {
+        self.0.insert(id, None);
     }
 
-    /// Adds an insert or an update. `old_key` is that of an update which changes the key.
-    pub(super) fn put(&mut self, old_key: Option<Key>, key: Key, mut row: PendingRow) {
-        if !row.missing.is_empty() {
-            let origin = old_key.as_ref().unwrap_or(&key);
-            match self.0.get(origin) {
-                None => row.origin = Some(origin.clone()),
-                Some(None) => {}
-                Some(Some(earlier)) => {
-                    row.fill(&earlier.values);
-                    row.missing.retain(|at| earlier.missing.contains(at));
-                    row.origin = earlier.origin.clone().filter(|_| !row.missing.is_empty());
-                }
-            }
+    pub(super) fn put(&mut self, id: String, row: PendingRow) {
+        self.0.insert(id, Some(row));
+    }
+
+    /// Returns the row of an update that lacks values. `old_id` is the row's id before it.
+    pub(super) fn patched(&self, fields: &[Field], old_id: &str, document: String) -> PendingRow {
+        match self.0.get(old_id) {
+            None => PendingRow::Partial { document, origin: Some(old_id.to_owned()) },
+            Some(None) => PendingRow::Partial { document, origin: None },
+            Some(Some(PendingRow::Whole(earlier))) => match merge(fields, &document, earlier, None)
+            {
+                Some(whole) => PendingRow::Whole(whole),
+                None => PendingRow::Partial { document, origin: None },
+            },
+            Some(Some(PendingRow::Partial { document: earlier, origin })) => PendingRow::Partial {
+                document: merge(fields, &document, earlier, None).unwrap_or(document),
+                origin: origin.clone(),
+            },
         }
-
-        if let Some(old_key) = old_key {
-            self.delete(old_key);
-        }
-        self.0.insert(key, Some(row));
     }
 
-    /// Returns the keys whose stored rows [`Self::finish`] needs.
-    pub(super) fn origins(&self) -> Vec<Key> {
-        self.0.values().filter_map(|row| row.as_ref()?.origin.clone()).collect()
+    /// Returns each id that takes values from the store, with the id that has them.
+    fn borrowers(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().filter_map(|(id, row)| match row {
+            Some(PendingRow::Partial { origin: Some(origin), .. }) => Some((id, origin)),
+            _ => None,
+        })
     }
 
-    /// Returns true if a row takes values from another key. Once that key is reused, a replay of the
+    /// Returns the ids whose stored documents [`Self::finish`] needs.
+    pub(super) fn origins(&self) -> Vec<String> {
+        self.borrowers().map(|(_, origin)| origin.clone()).collect()
+    }
+
+    /// Returns true if a row takes values from another id. Once that id is reused, a replay of the
     /// change would take the wrong ones.
     pub(super) fn moves_values(&self) -> bool {
-        let mut rows = self.0.iter().filter_map(|(key, row)| Some((key, row.as_ref()?)));
-        rows.any(|(key, row)| row.origin.as_ref().is_some_and(|origin| origin != key))
+        self.borrowers().any(|(id, origin)| id != origin)
     }
 
     /// Returns the writes, and an event for each row whose values were not found. Such a row is
     /// deleted, so that no reader takes a missing value for NULL.
-    pub(super) fn finish(self, stored: &HashMap<Key, Row>) -> (Vec<Write>, Vec<CopyEvent>) {
+    pub(super) fn finish(
+        self,
+        fields: &[Field],
+        stored: &HashMap<String, String>,
+    ) -> (Vec<Write>, Vec<CopyEvent>) {
         let mut writes = Vec::with_capacity(self.0.len());
         let mut events = Vec::new();
-        for (key, mut pending) in self.0 {
-            if let Some(row) = pending.as_mut().filter(|row| !row.missing.is_empty()) {
-                if let Some(earlier) = row.origin.as_ref().and_then(|origin| stored.get(origin)) {
-                    row.fill(earlier);
-                } else {
-                    // A running snapshot may have passed a new key already.
-                    events.push(match row.origin.as_ref() == Some(&key) {
-                        true => CopyEvent::RowNotFound,
-                        false => CopyEvent::Damaged(Defect::PartialRow),
-                    });
-                    pending = None;
+        for (id, row) in self.0 {
+            let document = match row {
+                None => None,
+                Some(PendingRow::Whole(document)) => Some(document),
+                Some(PendingRow::Partial { document, origin }) => {
+                    let earlier = origin.as_ref().and_then(|origin| stored.get(origin));
+                    let whole = earlier.and_then(|it| merge(fields, &document, it, Some(NULL)));
+                    if whole.is_none() {
+                        // A running snapshot may have passed a new key already.
+                        events.push(match origin.as_ref() == Some(&id) {
+                            true => CopyEvent::RowNotFound,
+                            false => CopyEvent::Damaged(Defect::PartialRow),
+                        });
+                    }
+                    whole
                 }
-            }
-            writes.push((key, pending.map(|row| row.values)));
+            };
+            writes.push((id, document));
         }
         (writes, events)
     }
+}
+
+/// Supplies the members that `document` lacks from `earlier`, or else from `fallback`. Returns `None`
+/// unless both documents are objects.
+fn merge(
+    fields: &[Field],
+    document: &str,
+    earlier: &str,
+    fallback: Option<&str>,
+) -> Option<String> {
+    let own = Members::parse(document)?;
+    let earlier = Members::parse(earlier)?;
+    let values = fields.iter().map(|it| own.get(&it.name).or(earlier.get(&it.name)).or(fallback));
+    Some(document_of(fields, values))
 }

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{Column, TableDescription, TableIdentity};
+use highwater_connector::{Column, TableDescription};
 use highwater_destination::StoredCheckpoint;
 use serde::{Deserialize, Serialize};
 
-use super::Table;
+use super::layout::Layout;
+use super::rejected::RejectedRows;
+use super::rewrite::Rewrite;
+use super::{Address, Table};
 use crate::state::{CopyEvent, CopyState, Defect};
 
 const VERSION: u32 = 1;
@@ -51,28 +54,29 @@ impl SavedState {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct CopiedTable {
     pub(super) copy: Table,
+    /// The source's column for each of the copy's fields.
+    pub(super) columns: Vec<Column>,
     /// The table's qualified name in the source.
     pub(super) source: String,
     pub(super) id: Option<String>,
     pub(super) revision: u32,
     pub(super) state: CopyState,
+    /// The store's instance of the copy. `None` until the store has accepted the table.
+    pub(super) instance: Option<String>,
+    /// The reason why the table's records are left out. The copy keeps its last working form.
+    pub(super) stop: Option<String>,
+    pub(super) rejected: RejectedRows,
     /// Whether the copy had rows when the last snapshot began.
     pub(super) had_rows: bool,
     /// Whether the source no longer captures the table, so that its defects cannot be repaired.
     pub(super) is_uncaptured: bool,
 }
 
-/// A change of the columns, for which each stored row must be written again.
-pub(super) struct Rewrite {
-    pub(super) from: Table,
-    /// The earlier position of each column that has values.
-    pub(super) origins: Vec<Option<usize>>,
-}
-
 impl CopiedTable {
+    /// Creates the state of a table that has no place in the store yet.
     pub(super) fn new(name: &str, description: &TableDescription) -> Self {
         Self {
-            copy: Table { name: name.to_owned(), columns: description.columns.clone() },
+            copy: Table { name: name.to_owned(), ..Table::default() },
             source: description.table.clone(),
             id: description.identity.id.clone(),
             revision: description.identity.revision,
@@ -80,14 +84,14 @@ impl CopiedTable {
         }
     }
 
-    /// Returns a description that [`Self::follow`] takes for the present version.
-    pub(super) fn description(&self) -> TableDescription {
-        TableDescription {
-            table: self.source.clone(),
-            columns: self.copy.columns.clone(),
-            identity: TableIdentity { id: self.id.clone(), ..TableIdentity::default() },
-            ..TableDescription::default()
-        }
+    /// Returns true if the copy exists in the store.
+    pub(super) const fn is_placed(&self) -> bool {
+        self.instance.is_some()
+    }
+
+    /// Returns true if this copy can have documents at the address that the copy `name` wants.
+    pub(super) fn occupies(&self, address: &Address, name: &str) -> bool {
+        self.copy.name != name && self.is_placed() && self.copy.address.overlaps(address)
     }
 
     /// Returns true if the description is provably of this table, under any name.
@@ -99,33 +103,60 @@ impl CopiedTable {
         self.had_rows && self.state.is_reading()
     }
 
-    /// Continues with another version of the table, or with another table of the same name.
-    pub(super) fn follow(&mut self, next: &TableDescription) -> Option<Rewrite> {
-        let has_same_id = self.has_id_of(next);
-        let old = &self.copy.columns;
-        let origins: Vec<_> = next.columns.iter().map(|it| origin(old, it, has_same_id)).collect();
+    /// Returns the present position of each column of another version.
+    fn origins(&self, next: &TableDescription) -> Vec<Option<usize>> {
+        next.columns.iter().map(|it| origin(&self.columns, it, self.has_id_of(next))).collect()
+    }
 
-        let old_key = old.iter().enumerate().filter(|(_, it)| it.key).map(|(at, _)| Some(at));
-        let new_key = next.columns.iter().zip(&origins).filter(|(it, _)| it.key).map(|(_, at)| *at);
-        if self.id != next.identity.id || !old_key.eq(new_key) {
+    /// Returns true if another version's key has the same columns in the same order, under any names.
+    pub(super) fn has_key_of(&self, next: &TableDescription) -> bool {
+        let own = self.columns.iter().enumerate().filter(|(_, it)| it.key).map(|(at, _)| Some(at));
+        let others = next.columns.iter().zip(self.origins(next)).filter(|(it, _)| it.key);
+        own.eq(others.map(|(_, at)| at))
+    }
+
+    /// Takes the name and the id of another version of the table, or of another table of the same name.
+    pub(super) fn identify_as(&mut self, next: &TableDescription) {
+        if self.id != next.identity.id {
             self.state.apply(CopyEvent::Damaged(Defect::Replaced));
+            // The ids of one table's columns mean nothing in another.
+            self.columns.iter_mut().for_each(|column| column.id = None);
         }
 
-        let is_unchanged = |(at, old): (usize, &Column)| {
-            next.columns.iter().zip(&origins).any(|(new, origin)| {
-                *origin == Some(at) && new.name == old.name && new.source_type == old.source_type
-            })
-        };
-        let needs_rewrite = !old.iter().enumerate().all(is_unchanged);
-
         // A description that a `ddl` record supplies has no revision.
-        self.revision = next.identity.revision.max(if has_same_id { self.revision } else { 0 });
+        let earlier = if self.has_id_of(next) { self.revision } else { 0 };
+        self.revision = next.identity.revision.max(earlier);
         self.id.clone_from(&next.identity.id);
         self.source.clone_from(&next.table);
         self.is_uncaptured = false;
-        let copy = Table { name: self.copy.name.clone(), columns: next.columns.clone() };
+    }
+
+    /// Continues with a layout's columns. Returns the rewrite that the stored documents need.
+    pub(super) fn follow(&mut self, next: &Layout, address: Address) -> Option<Rewrite> {
+        let origins = self.origins(&next.description);
+        let has_same_key = self.has_key_of(&next.description);
+        self.columns.clone_from(&next.description.columns);
+        let copy = Table::new(next.name.clone(), next.fields.clone(), address);
         let from = std::mem::replace(&mut self.copy, copy);
-        needs_rewrite.then_some(Rewrite { from, origins })
+        if !self.is_placed() {
+            return None;
+        }
+
+        let rewrite = Rewrite::between(from, &next.fields, origins);
+        if !has_same_key || rewrite.as_ref().is_some_and(Rewrite::loses_values) {
+            self.state.apply(CopyEvent::Damaged(Defect::Replaced));
+        }
+        rewrite
+    }
+
+    /// Removes the columns that `is_hidden` selects. Returns the rewrite that the documents need.
+    pub(super) fn hide(&mut self, is_hidden: impl Fn(&Column) -> bool) -> Option<Rewrite> {
+        let from = self.copy.clone();
+        let kept: Vec<_> =
+            (0..self.columns.len()).filter(|at| !is_hidden(&self.columns[*at])).collect();
+        self.columns = kept.iter().map(|at| self.columns[*at].clone()).collect();
+        self.copy.fields = kept.iter().filter_map(|at| from.fields.get(*at)).cloned().collect();
+        Rewrite::between(from, &self.copy.fields, kept.into_iter().map(Some).collect())
     }
 }
 

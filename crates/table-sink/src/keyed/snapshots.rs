@@ -7,8 +7,9 @@
 use highwater_connector::LogRecord;
 use highwater_destination::internal::{Removal, ReplacingRead, review};
 
+use super::rejected::RejectedRows;
 use super::writer::KeyedWriter;
-use super::{KeyedStore, Row, Space, Table};
+use super::{IdPage, KeyedStore, Space, Table};
 use crate::Result;
 use crate::state::CopyEvent;
 
@@ -21,11 +22,40 @@ enum KeyAction {
 }
 
 impl<S: KeyedStore> KeyedWriter<S> {
-    /// Deletes all rows of a copy.
+    /// Returns a copy that exists in the store.
+    pub(super) fn placed_copy(&self, name: &str) -> Option<Table> {
+        self.state.tables.get(name).filter(|it| it.is_placed()).map(|it| it.copy.clone())
+    }
+
+    /// Deletes all rows of a copy, in one step if the store can replace its container.
     pub(super) async fn empty(&mut self, name: &str) -> Result<()> {
-        let Some(table) = self.state.tables.get(name).cloned() else { return Ok(()) };
-        self.for_keys(&table.copy, Space::Rows, KeyAction::Delete(&[Space::Rows])).await?;
-        self.forget_unconfirmed(&table.copy).await
+        let Some(copy) = self.placed_copy(name) else { return Ok(()) };
+        if self.store.begin_replacement(&copy).await? == Space::Rows {
+            self.for_keys(&copy, Space::Rows, KeyAction::Delete(&[Space::Rows])).await?;
+        } else {
+            self.end_replacement(&copy).await?;
+        }
+
+        if let Some(table) = self.state.tables.get_mut(name) {
+            table.rejected = RejectedRows::default();
+        }
+        self.forget_unconfirmed(&copy).await
+    }
+
+    /// Removes a copy from the store, and keeps its state.
+    pub(super) async fn remove_documents(&mut self, name: &str) -> Result<()> {
+        let Some(copy) = self.placed_copy(name) else { return Ok(()) };
+        // A container that someone else has created in its place is not the sink's (rule R14).
+        if self.has_same_instance(name).await? && !self.store.remove(&copy).await? {
+            self.for_keys(&copy, Space::Rows, KeyAction::Delete(&[Space::Rows])).await?;
+            self.forget_unconfirmed(&copy).await?;
+        }
+
+        if let Some(table) = self.state.tables.get_mut(name) {
+            table.instance = None;
+            table.rejected = RejectedRows::default();
+        }
+        Ok(())
     }
 
     pub(super) async fn begin_snapshot(&mut self, name: &str) -> Result<()> {
@@ -35,10 +65,14 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.distrust_replay(name).await?;
         }
 
-        self.forget_unconfirmed(&table.copy).await?;
-        let rows = self.for_keys(&table.copy, Space::Rows, KeyAction::Unconfirm).await?;
+        let mut rows = 0;
+        if table.is_placed() {
+            self.forget_unconfirmed(&table.copy).await?;
+            rows = self.for_keys(&table.copy, Space::Rows, KeyAction::Unconfirm).await?;
+        }
         if let Some(table) = self.state.tables.get_mut(name) {
             table.had_rows = rows > 0;
+            table.rejected.begin_snapshot();
             table.state.apply(CopyEvent::SnapshotBegan);
         }
         Ok(())
@@ -70,6 +104,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         if let Some(table) = self.state.tables.get_mut(name) {
+            if table.state.is_reading() {
+                table.rejected.end_snapshot();
+            }
             table.state.apply(CopyEvent::SnapshotEnded(kept));
         }
         Ok(())
@@ -80,28 +117,40 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.for_keys(copy, Space::Unconfirmed, action).await.map(drop)
     }
 
+    /// Returns a page of the ids that are the copy's own.
+    pub(super) async fn own_ids(
+        &mut self,
+        copy: &Table,
+        space: Space,
+        cursor: Option<&str>,
+    ) -> Result<IdPage> {
+        self.reporter.step()?;
+        let mut page = self.store.list(copy, space, cursor).await?;
+        page.ids.retain(|id| copy.address.ids.matches(id));
+        page.ids.sort_unstable();
+        page.ids.dedup();
+        Ok(page)
+    }
+
     /// Applies an action to each key of a space, and returns their number.
     async fn for_keys(&mut self, copy: &Table, space: Space, action: KeyAction) -> Result<u64> {
-        let (targets, row): (&[Space], _) = match action {
+        let (targets, document): (&[Space], _) = match action {
             KeyAction::Count => (&[], None),
-            KeyAction::Unconfirm => (&[Space::Unconfirmed], Some(Row::new())),
+            KeyAction::Unconfirm => (&[Space::Unconfirmed], Some("{}".to_owned())),
             KeyAction::Delete(spaces) => (spaces, None),
         };
 
         let mut count = 0;
         let mut cursor = None;
         loop {
-            self.reporter.step()?;
-            let page = self.store.list(copy, space, cursor.as_deref()).await?;
-            count += page.keys.len() as u64;
-            if !page.keys.is_empty() {
-                for target in targets {
-                    let writes = page.keys.iter().map(|key| (key.clone(), row.clone())).collect();
-                    self.store.write(copy, *target, writes).await?;
-                }
+            let IdPage { ids, next } = self.own_ids(copy, space, cursor.as_deref()).await?;
+            count += ids.len() as u64;
+            let writes: Vec<_> = ids.into_iter().map(|id| (id, document.clone())).collect();
+            for target in targets {
+                self.write_ids(copy, *target, &writes).await?;
             }
 
-            cursor = page.next;
+            cursor = next;
             if cursor.is_none() {
                 return Ok(count);
             }

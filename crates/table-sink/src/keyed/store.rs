@@ -1,59 +1,175 @@
 //! The operations that a store provides.
 
 use async_trait::async_trait;
-use highwater_connector::Column;
 use highwater_destination::ErrorCodes;
 use serde::{Deserialize, Serialize};
 
+use super::IdFormat;
 use crate::Result;
 
-/// The source's text of each key column, in the table's order.
-pub type Key = Vec<String>;
+/// The JSON form of a field's values. Any value can be null. A value that the form cannot express, such
+/// as the timestamp `infinity` or the number `NaN`, is a string with the source's text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FieldType {
+    /// `true` or `false`.
+    Boolean,
+    /// A whole number of at most 53 bits.
+    Integer,
+    /// A string with a whole number of 64 bits, which may be unsigned.
+    BigInteger,
+    /// A floating-point number.
+    Float,
+    /// A string with a decimal number of any length.
+    Decimal,
+    /// A string with a UUID.
+    Uuid,
+    /// A string such as `2024-02-29`.
+    Date,
+    /// A string in RFC 3339 form, with or without an offset.
+    Timestamp,
+    /// A string in base64.
+    Binary,
+    /// Any JSON value.
+    Json,
+    /// Any other string.
+    Text,
+}
 
-/// The source's text of each of a [`Table`]'s columns. `None` is NULL.
-pub type Row = Vec<Option<String>>;
+/// A member of a table's documents.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Field {
+    /// The column's name, after the destination's renames.
+    pub name: String,
+    /// The type of the value, or of an array's elements.
+    pub kind: FieldType,
+    /// Whether the value is an array, which may have several dimensions.
+    pub is_array: bool,
+    /// Whether the column is part of the key.
+    pub is_key: bool,
+    /// Whether the source's text can be recovered from a value.
+    pub(super) is_reversible: bool,
+}
 
-/// A key with its new row, or with `None` to delete it.
-pub type Write = (Key, Option<Row>);
+impl Field {
+    /// Creates a field that is neither an array nor part of the key.
+    pub fn new(name: &str, kind: FieldType) -> Self {
+        Self { name: name.to_owned(), kind, is_array: false, is_key: false, is_reversible: true }
+    }
 
-/// The copy of a source table. Its columns can differ in each call, so a store keeps values by name.
+    pub(super) fn has_type_of(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.is_array == other.is_array
+    }
+}
+
+/// The place of a table's documents. The sink saves it, and moves the copy if the settings change it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Address {
+    /// The name of the index or collection. Empty if all tables share one set of ids.
+    pub container: String,
+    /// The form of the documents' ids.
+    pub ids: IdFormat,
+}
+
+impl Address {
+    /// Creates an address.
+    pub const fn new(container: String, ids: IdFormat) -> Self {
+        Self { container, ids }
+    }
+
+    /// Returns true if a document could belong to both addresses.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.container == other.container
+            && (!self.container.is_empty() || self.ids.overlaps(&other.ids))
+    }
+}
+
+/// The copy of a source table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Table {
     /// The qualified name, after the destination's renames.
     pub name: String,
-    /// The columns that the sink receives.
-    pub columns: Vec<Column>,
+    /// The members of its documents.
+    pub fields: Vec<Field>,
+    /// The result of [`KeyedStore::locate`].
+    pub address: Address,
 }
 
-/// One of the two sets of keys that each table has.
+impl Table {
+    /// Creates a table.
+    pub const fn new(name: String, fields: Vec<Field>, address: Address) -> Self {
+        Self { name, fields, address }
+    }
+}
+
+/// One of the sets of ids that a table has.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Space {
     /// The copy itself.
     Rows,
-    /// The keys that a snapshot has not delivered yet. Their rows are empty, and are never read.
+    /// The ids that a snapshot has not delivered yet. Their documents are `{}`, and are never read.
+    /// The first write creates this space. Until then it is empty.
     Unconfirmed,
+    /// The documents between [`KeyedStore::begin_replacement`] and [`KeyedStore::end_replacement`].
+    /// They are only written.
+    Replacement,
 }
 
-/// A part of a list of keys.
-#[derive(Debug)]
+/// An id with its new document, or with `None` to delete it. A document is the text of a JSON object.
+pub type Write = (String, Option<String>);
+
+/// A document that the store will never accept as it is.
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct KeyPage {
-    pub(super) keys: Vec<Key>,
-    pub(super) next: Option<String>,
+pub struct Rejection {
+    /// The document's position among the writes.
+    pub index: usize,
+    /// The cause, without any value of the document.
+    pub reason: String,
 }
 
-impl KeyPage {
-    /// Creates a page. `next` is the cursor of the following page, unless this is the last one.
-    pub const fn new(keys: Vec<Key>, next: Option<String>) -> Self {
-        Self { keys, next }
+impl Rejection {
+    /// Creates a rejection.
+    pub const fn new(index: usize, reason: String) -> Self {
+        Self { index, reason }
     }
 }
 
-/// A target of keys and values. Each task works with a new clone, which connects when it is first used.
+/// A part of a list of ids.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct IdPage {
+    /// The ids. A page can be empty even if it is not the last.
+    pub ids: Vec<String>,
+    /// The cursor of the following page, unless this is the last one.
+    pub next: Option<String>,
+}
+
+impl IdPage {
+    /// Creates a page.
+    pub const fn new(ids: Vec<String>, next: Option<String>) -> Self {
+        Self { ids, next }
+    }
+}
+
+/// The result of preparing a store for a table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Opened {
+    /// The table's documents can be written.
+    Ready,
+    /// The store cannot hold the table, for this reason. The other tables continue.
+    Refused(String),
+}
+
+/// A target of JSON documents with ids. Each task works with a new clone, which connects when it is
+/// first used.
 ///
 /// Reads see all earlier writes of the same clone. The store may lose its data, or return to an earlier
-/// moment, if that affects the rows and the state alike.
+/// moment, if that affects the documents and the state alike, or changes [`Self::instance`].
 #[async_trait]
 pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// The codes of the errors that all destinations share.
@@ -66,6 +182,17 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// operations that cannot be repeated, such as renaming a column, has the table read again.
     const IS_ATOMIC: bool = false;
 
+    /// Chooses the place of a table, without I/O. `name` is [`Table::name`].
+    ///
+    /// # Errors
+    /// The reason why the table has no valid address. It then stops alone.
+    fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String>;
+
+    /// Returns true if documents expire, so that a missing one is no defect.
+    fn expires(&self) -> bool {
+        false
+    }
+
     /// Returns the state that was last committed, as the target has it now.
     async fn state(&mut self) -> Result<Option<String>>;
 
@@ -73,24 +200,77 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// has lost anything that this clone has written.
     async fn claim(&mut self) -> Result<()>;
 
-    /// Returns the row of each key, in order. A column that a stored row lacks is NULL.
-    async fn get(&mut self, table: &Table, keys: &[Key]) -> Result<Vec<Option<Row>>>;
-
-    /// Replaces and deletes whole rows. The keys are distinct, and a deleted one need not exist.
-    async fn write(&mut self, table: &Table, space: Space, writes: Vec<Write>) -> Result<()>;
-
-    /// Returns the first keys, or those at a cursor. The pages must have each key exactly once, even if
-    /// the keys of earlier pages are written or deleted in between. A table that was never written has none.
-    async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<KeyPage>;
-
     /// Makes all writes durable, and then or at once replaces the state.
     async fn commit(&mut self, state: &str) -> Result<()>;
 
-    /// Checks a new row, in which unchanged values are still NULL.
-    ///
-    /// # Errors
-    /// The reason why the store cannot hold it, without any value. The record then counts as bad.
-    fn check_row(&self, _table: &Table, _row: &[Option<String>]) -> Result<(), String> {
+    /// Returns the document of each id, in order.
+    async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>>;
+
+    /// Replaces and deletes whole documents. The ids are distinct, and a deleted one need not exist.
+    /// Returns the rejected documents, whose earlier versions the sink then deletes.
+    async fn write(
+        &mut self,
+        table: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<Vec<Rejection>>;
+
+    /// Returns the first ids, or those at a cursor. The pages must have each id at least once, even if
+    /// the ids of earlier pages are written or deleted in between. The sink ignores ids of another form.
+    async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage>;
+
+    /// Creates the table's container if it is missing, and adds the fields that it lacks. The sink calls
+    /// this for each table after a claim, and again whenever its fields or its instance have changed.
+    async fn open(&mut self, _table: &Table) -> Result<Opened> {
+        Ok(Opened::Ready)
+    }
+
+    /// Returns a text that changes whenever the table's container is created again, or `None` if the
+    /// container is missing. After a change that the sink has not caused, the table is read again.
+    async fn instance(&mut self, _table: &Table) -> Result<Option<String>> {
+        Ok(Some(String::new()))
+    }
+
+    /// Prepares an empty container with the table's new fields, in place of any unfinished one. Returns
+    /// the space that receives all documents again. By default they are rewritten in place.
+    async fn begin_replacement(&mut self, _table: &Table) -> Result<Space> {
+        Ok(Space::Rows)
+    }
+
+    /// Shows [`Space::Replacement`] to readers in one step, and removes the earlier documents.
+    async fn end_replacement(&mut self, _table: &Table) -> Result<()> {
         Ok(())
     }
+
+    /// Removes the containers of a table that is gone, and returns true. By default it returns false, and
+    /// the sink deletes each document.
+    async fn remove(&mut self, _table: &Table) -> Result<bool> {
+        Ok(false)
+    }
+}
+
+/// An application's own cache, from which [`InvalidatingSink`](super::InvalidatingSink) only deletes.
+/// Each task works with a new clone, which connects when it is first used.
+#[async_trait]
+pub trait Cache: Clone + Send + Sync + 'static {
+    /// The codes of the errors that all destinations share.
+    const ERRORS: ErrorCodes;
+
+    /// The code of the error for a bad record.
+    const REJECTED: &'static str;
+
+    /// Returns the form of a table's keys, without I/O, or `None` if the cache has no keys of the table.
+    ///
+    /// # Errors
+    /// The reason why the table has no valid template. It then stops alone.
+    fn ids(&self, name: &str, fields: &[Field]) -> Result<Option<IdFormat>, String>;
+
+    /// Returns a text that changes when the server restarts, or another one takes its place.
+    async fn server_id(&mut self) -> Result<String>;
+
+    /// Deletes keys, which need not exist.
+    async fn delete(&mut self, ids: &[String]) -> Result<()>;
+
+    /// Returns the first keys that start with `prefix`, or those at a cursor.
+    async fn list(&mut self, prefix: &str, cursor: Option<&str>) -> Result<IdPage>;
 }

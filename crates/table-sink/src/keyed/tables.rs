@@ -6,10 +6,10 @@ use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::{TableDescription, TableKey, schema_topic};
 
+use super::KeyedStore;
 use super::layout::Layout;
-use super::saved::{CopiedTable, Rewrite};
+use super::saved::CopiedTable;
 use super::writer::KeyedWriter;
-use super::{KeyedStore, Row, Space};
 use crate::Result;
 use crate::event::{TableEvent, describe};
 use crate::state::{CopyEvent, Defect};
@@ -21,7 +21,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.selection.copy_name(source).unwrap_or_else(|| source.to_owned())
     }
 
-    fn layout_of(&self, description: TableDescription) -> Layout {
+    pub(super) fn layout_of(&self, description: TableDescription) -> Layout {
         Layout::new(self.copy_name(&description.table), description)
     }
 
@@ -42,7 +42,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         let Some(layout) = Box::pin(self.described_layout(event)).await? else { return Ok(None) };
-        Box::pin(self.follow(&layout.copy.name, &layout.description)).await?;
+        Box::pin(self.follow(&layout)).await?;
         let layout = Arc::new(layout);
         self.layouts.insert(source.to_owned(), Arc::clone(&layout));
         Ok(Some(layout))
@@ -59,22 +59,23 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
         // Such a record can have an outdated description. A snapshot's own version is followed at its
         // beginning, so that the snapshot repairs whatever that change damages.
-        if let Some(Layout { copy, description, .. }) = &layout {
+        if let Some(layout) = &layout {
+            let description = &layout.description;
             let mut versions = self.state.tables.values().filter(|it| it.has_id_of(description));
             let is_outdated = versions.any(|it| it.revision > description.identity.revision);
-            let has_copy = self.state.tables.contains_key(&copy.name);
+            let has_copy = self.state.tables.contains_key(&layout.name);
             if !is_outdated
                 && !description.identity.is_dropped
                 && (!has_copy || kind == TableEvent::SnapshotBegin)
             {
-                self.follow(&copy.name, description).await?;
+                self.follow(layout).await?;
             }
         } else if matches!(kind, TableEvent::Gap(_)) {
             self.register_undescribed(source);
         }
 
         // The source empties a renamed table's former name, but a rule can keep the copy the same.
-        let mut copies = self.state.tables.iter();
+        let mut copies = self.state.tables.iter().filter(|(_, it)| it.stop.is_none());
         Ok(copies.find(|(_, it)| it.source == source).map(|(name, _)| name.clone()))
     }
 
@@ -85,44 +86,24 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.state.tables.entry(name).or_insert_with_key(|it| CopiedTable::new(it, &description));
     }
 
-    /// Makes the copy `name` match a version of its table, and creates it if necessary.
-    pub(super) async fn follow(&mut self, name: &str, next: &TableDescription) -> Result<()> {
-        self.layouts.retain(|_, layout| layout.copy.name != name);
+    /// Makes a copy match a version of its table, and creates it if necessary.
+    pub(super) async fn follow(&mut self, next: &Layout) -> Result<()> {
+        let Layout { name, description, .. } = next;
+        self.layouts.retain(|_, layout| layout.name != *name);
         // The pending rows have the earlier columns.
         self.flush().await?;
-        if let Some(table) = self.state.tables.get_mut(name) {
-            let Some(rewrite) = table.follow(next) else { return Ok(()) };
-            return self.rewrite(name, &rewrite).await;
-        }
 
-        let mut table = CopiedTable::new(name, next);
-        // The earlier rows are in a copy of another name.
-        if self.state.tables.values().any(|it| it.has_id_of(next) || it.source == next.table) {
-            table.state.apply(REPLACED);
-        }
-        self.remove_where(|it| it.source == next.table).await?;
-        self.state.tables.insert(name.to_owned(), table);
-        Ok(())
-    }
-
-    /// Writes each row again, with its values under their new names, and without the dropped ones.
-    async fn rewrite(&mut self, name: &str, Rewrite { from, origins }: &Rewrite) -> Result<()> {
-        self.distrust_replay(name).await?;
-        let Some(CopiedTable { copy, .. }) = self.state.tables.get(name) else { return Ok(()) };
-
-        let mut cursor = None;
-        loop {
-            self.reporter.step()?;
-            let page = self.store.list(from, Space::Rows, cursor.as_deref()).await?;
-            let rows = self.store.get(from, &page.keys).await?;
-            let rows = rows.into_iter().map(|row| row.map(|row| rearranged(&row, origins)));
-            self.store.write(copy, Space::Rows, page.keys.into_iter().zip(rows).collect()).await?;
-
-            cursor = page.next;
-            if cursor.is_none() {
-                return Ok(());
+        if !self.state.tables.contains_key(name) {
+            let mut table = CopiedTable::new(name, description);
+            // The earlier rows are in a copy of another name.
+            let mut others = self.state.tables.values();
+            if others.any(|it| it.has_id_of(description) || it.source == description.table) {
+                table.state.apply(REPLACED);
             }
+            self.remove_where(|it| it.source == description.table).await?;
+            self.state.tables.insert(name.clone(), table);
         }
+        self.place(next).await
     }
 
     /// Applies a `ddl` record.
@@ -143,8 +124,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return self.remove_copy_of(&change.table, change).await;
         }
 
-        let Layout { copy, description, .. } = self.layout_of(description);
-        self.follow(&copy.name, &description).await?;
+        let layout = self.layout_of(description);
+        self.follow(&layout).await?;
         for action in &change.actions {
             if let SchemaAction::TableRenamed { from } = action {
                 self.remove_copy_of(from, change).await?;
@@ -181,18 +162,17 @@ impl<S: KeyedStore> KeyedWriter<S> {
             .await
     }
 
-    async fn remove_where(&mut self, is_gone: impl Fn(&CopiedTable) -> bool + Send) -> Result<()> {
+    pub(super) async fn remove_where(
+        &mut self,
+        is_gone: impl Fn(&CopiedTable) -> bool + Send,
+    ) -> Result<()> {
         let gone = self.state.tables.values().filter(|it| is_gone(it));
         let names: Vec<_> = gone.map(|it| it.copy.name.clone()).collect();
         for name in names {
-            self.empty(&name).await?;
+            self.remove_documents(&name).await?;
             self.state.tables.remove(&name);
-            self.layouts.retain(|_, layout| layout.copy.name != name);
+            self.layouts.retain(|_, layout| layout.name != name);
         }
         Ok(())
     }
-}
-
-fn rearranged(row: &Row, origins: &[Option<usize>]) -> Row {
-    origins.iter().map(|origin| row.get((*origin)?).cloned().flatten()).collect()
 }

@@ -1,10 +1,11 @@
-//! The work that no record causes: noticing a lost state, hiding excluded columns, and requesting reads.
+//! The work that no record causes: noticing a lost state or copy, retrying stopped tables, hiding excluded
+//! columns, and requesting reads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_cdc::schema::internal::is_excluded;
-use highwater_connector::schema_topic;
+use highwater_connector::{TableDescription, schema_topic};
 use highwater_destination::Traffic;
 use tokio::time::Instant;
 
@@ -46,41 +47,68 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Err(S::ERRORS.interrupted(what));
         }
 
-        // Unread records can still have an excluded column.
-        let has_dropped = traffic == Traffic::CaughtUp && self.drop_excluded_columns().await?;
-        Ok(self.request_reads().await? || has_dropped)
-    }
-
-    /// Drops the columns that were excluded without a record for their table. Returns true if any was.
-    async fn drop_excluded_columns(&mut self) -> Result<bool> {
-        let mut all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
-        all.sort_by_key(|description| description.identity.revision);
-        let newest: BTreeMap<_, _> = all.iter().map(|it| (&it.identity.id, it)).collect();
-
-        let mut narrowed = Vec::new();
-        for (name, table) in self.state.tables.iter().filter(|(_, it)| it.id.is_some()) {
-            let Some(newest) = newest.get(&table.id) else { continue };
-            if table.copy.columns.iter().any(|column| is_excluded(&newest.identity, column)) {
-                let mut description = table.description();
-                description.columns.retain(|column| !is_excluded(&newest.identity, column));
-                narrowed.push((name.clone(), description));
+        let names: Vec<_> = self.state.tables.keys().cloned().collect();
+        for name in &names {
+            if !self.has_same_instance(name).await? {
+                self.reopen(name).await?;
             }
         }
+        // The next row of a stopped table retries it.
+        let tables = &self.state.tables;
+        self.layouts.retain(|_, it| tables.get(&it.name).is_some_and(|it| it.stop.is_none()));
 
-        for (name, description) in &narrowed {
-            self.follow(name, description).await?;
+        // Unread records can still have earlier columns.
+        if traffic == Traffic::CaughtUp {
+            self.follow_newest_versions(&names).await?;
         }
-        Ok(!narrowed.is_empty())
+        self.request_reads().await?;
+        Ok(self.state.to_json() != self.saved.to_json())
     }
 
-    /// Requests the reads that repair copies. Returns true if a table turns out not to be captured.
-    async fn request_reads(&mut self) -> Result<bool> {
+    /// Drops the columns that were excluded without a record for their table, and retries stopped tables.
+    async fn follow_newest_versions(&mut self, names: &[String]) -> Result<()> {
+        let mut all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        all.sort_by_key(|description| description.identity.revision);
+        let newest: BTreeMap<_, _> =
+            all.iter().filter_map(|it| Some((it.identity.id.as_ref()?, it))).collect();
+
+        for name in names {
+            let id = self.state.tables.get(name).and_then(|table| table.id.as_ref());
+            if let Some(description) = id.and_then(|id| newest.get(id)).copied() {
+                self.follow_newest(name, description).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow_newest(&mut self, name: &str, newest: &TableDescription) -> Result<()> {
+        let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        let is_retried = table.stop.is_some()
+            && table.source == newest.table
+            && !newest.identity.is_dropped
+            && !newest.columns.is_empty()
+            && !self.reporter.departed_tables().contains(&table.source);
+
+        if let Some(rewrite) = table.hide(|column| is_excluded(&newest.identity, column)) {
+            self.layouts.retain(|_, layout| layout.name != name);
+            self.rewrite(name, &rewrite).await?;
+        }
+        if is_retried {
+            let layout = self.layout_of(newest.clone());
+            self.follow(&layout).await?;
+        }
+        Ok(())
+    }
+
+    /// Requests the reads that repair copies.
+    async fn request_reads(&mut self) -> Result<()> {
         let departed = self.reporter.departed_tables();
         let mut wanted = BTreeMap::new();
         for table in self.saved.tables.values() {
             // A skipped change needs an operator, because a read would meet the same cause.
             if let Some(defect) = table.state.defect()
                 && defect != Defect::SkippedChange
+                && table.stop.is_none()
                 && !table.is_uncaptured
                 && !departed.contains(&table.source)
             {
@@ -97,6 +125,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
         // The table's next row must end that again.
         self.layouts.retain(|source, _| !uncaptured.contains(source));
-        Ok(!uncaptured.is_empty())
+        Ok(())
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_cdc::apply::Descriptions;
+use highwater_cdc::apply::{Cell, Descriptions};
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::remedy::Action;
@@ -16,15 +16,15 @@ use highwater_destination::internal::rebuilds_of;
 use highwater_destination::selection::Selection;
 use highwater_destination::{Destination, Entry, Reporter, Round, Traffic, Written};
 
+use super::document::key_label;
 use super::layout::{ChangedRows, Layout};
 use super::pending::{PendingRow, PendingWrites};
 use super::saved::SavedState;
 use super::upkeep::Upkeep;
-use super::{KeyedStore, Space};
+use super::{KeyedStore, Space, Table, Write};
 use crate::Result;
 use crate::event::{Gap, TableEvent, decode_entry};
 use crate::state::{CopyEvent, Defect};
-use crate::status::CopyStatus;
 
 /// The reason why a record was not applied.
 enum ApplyError {
@@ -55,13 +55,14 @@ pub struct KeyedWriter<S> {
     pub(super) layouts: HashMap<String, Arc<Layout>>,
     pub(super) upkeep: Upkeep,
     pub(super) swept_rows: u64,
+    pub(super) accepts_keyless_tables: bool,
     /// The generation to which the cached descriptions belong.
     generation: Option<Generation>,
     /// The changes that the store does not have yet, by the name of their copy.
     pending: BTreeMap<String, PendingWrites>,
     /// The id of the trail's topic, which tells its offsets from those of an earlier one.
     topic_id: String,
-    rows: u64,
+    pub(super) rows: u64,
 }
 
 impl<S: KeyedStore> KeyedWriter<S> {
@@ -86,6 +87,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             layouts: HashMap::new(),
             upkeep: Upkeep::default(),
             swept_rows: 0,
+            accepts_keyless_tables: false,
             generation: None,
             pending: BTreeMap::new(),
             rows: 0,
@@ -159,7 +161,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             }
         }
 
-        if is_cascade_only(record) {
+        let Some(table) = self.state.tables.get(&layout.name) else { return Ok(()) };
+        if is_cascade_only(record) || table.stop.is_some() {
             return Ok(());
         }
 
@@ -167,21 +170,26 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if !layout.has_key() && (before.is_some() || event.operation == Operation::Update) {
             return Err("only inserts can be applied, because it has no key".to_owned());
         }
-        let old_key = before.map(|row| layout.key_of(&row)).transpose()?;
-        let pending = self.pending.entry(layout.copy.name.clone()).or_default();
+        let ids = &table.copy.address.ids;
+        let old_id = before.map(|row| layout.key_of(&row)).transpose()?.map(|key| ids.id(&key));
+        let pending = self.pending.entry(layout.name.clone()).or_default();
 
         if let Some(after) = after {
-            let key = match layout.has_key() {
-                true => layout.key_of(&after)?,
-                false => vec![format!("{}:{}", self.topic_id, record.offset)],
+            let id = match layout.has_key() {
+                true => ids.id(&layout.key_of(&after)?),
+                false => ids.id(&[format!("{}-{}", self.topic_id, record.offset)]),
             };
-            let row = PendingRow::new(&after);
-            let checked = self.store.check_row(&layout.copy, &row.values);
-            checked
-                .map_err(|reason| format!("{} is rejected: {reason}", layout.subject(&after)))?;
-            pending.put(old_key.filter(|old| *old != key), key, row);
+            let document = layout.document(&after);
+            let row = match after.iter().any(Cell::is_missing) {
+                true => pending.patched(&layout.fields, old_id.as_ref().unwrap_or(&id), document),
+                false => PendingRow::Whole(document),
+            };
+            if let Some(old_id) = old_id {
+                pending.delete(old_id);
+            }
+            pending.put(id, row);
         } else {
-            pending.delete(old_key.ok_or("it has no row")?);
+            pending.delete(old_id.ok_or("it has no row")?);
         }
         self.rows += 1;
         Ok(())
@@ -216,20 +224,71 @@ impl<S: KeyedStore> KeyedWriter<S> {
             let origins = pending.origins();
             let mut stored = HashMap::new();
             if !origins.is_empty() {
-                let rows = self.store.get(&table.copy, &origins).await?;
-                stored
-                    .extend(origins.into_iter().zip(rows).filter_map(|(it, row)| Some((it, row?))));
+                let documents = self.store.get(&table.copy, &origins).await?;
+                let pairs = origins.into_iter().zip(documents);
+                stored.extend(pairs.filter_map(|(id, document)| Some((id, document?))));
             }
-            let (writes, events) = pending.finish(&stored);
-            events.into_iter().for_each(|event| table.state.apply(event));
+            let (writes, events) = pending.finish(&table.copy.fields, &stored);
+            // The row may have expired. It is deleted now, which is no defect either.
+            if !self.store.expires() {
+                events.into_iter().for_each(|event| table.state.apply(event));
+            }
 
+            let copy = table.copy.clone();
             if table.has_unconfirmed_keys() {
-                let confirmed = writes.iter().map(|(key, _)| (key.clone(), None)).collect();
-                self.store.write(&table.copy, Space::Unconfirmed, confirmed).await?;
+                let confirmed: Vec<_> = writes.iter().map(|(id, _)| (id.clone(), None)).collect();
+                self.write_ids(&copy, Space::Unconfirmed, &confirmed).await?;
             }
-            self.store.write(&table.copy, Space::Rows, writes).await?;
+            self.write_documents(&copy, Space::Rows, &writes).await?;
         }
         Ok(())
+    }
+
+    /// Writes rows. A rejected one is deleted and reported, so that no reader gets its earlier version.
+    pub(super) async fn write_documents(
+        &mut self,
+        copy: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<()> {
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let rejections = self.store.write(copy, space, writes).await?;
+        let Some(table) = self.state.tables.get_mut(&copy.name) else { return Ok(()) };
+        if !table.rejected.is_empty() {
+            writes.iter().for_each(|(id, _)| table.rejected.forget(id));
+        }
+
+        let mut deletes = Vec::new();
+        for rejection in rejections {
+            let Some((id, Some(document))) = writes.get(rejection.index) else {
+                return Err(Self::rejected_id(copy, &rejection.reason));
+            };
+            table.rejected.add(id, key_label(&copy.fields, document), &rejection.reason);
+            deletes.push((id.clone(), None));
+        }
+        self.write_ids(copy, space, &deletes).await
+    }
+
+    /// Writes deletes or empty documents, which a store has no reason to reject.
+    pub(super) async fn write_ids(
+        &mut self,
+        copy: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<()> {
+        if writes.is_empty() {
+            return Ok(());
+        }
+        match self.store.write(copy, space, writes).await?.first() {
+            Some(rejection) => Err(Self::rejected_id(copy, &rejection.reason)),
+            None => Ok(()),
+        }
+    }
+
+    fn rejected_id(copy: &Table, reason: &str) -> ConnectorError {
+        S::ERRORS.interrupted(format!("the target has rejected an id of {}: {reason}", copy.name))
     }
 
     /// Precedes a write after which the records since the checkpoint must not be applied again. If the
@@ -253,18 +312,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
         self.publish_status();
         Ok(())
     }
-
-    pub(super) fn publish_status(&self) {
-        let departed = self.reporter.departed_tables();
-        let mut status = CopyStatus::default();
-        for (name, table) in &self.saved.tables {
-            if !table.is_uncaptured && !departed.contains(&table.source) {
-                status.add_defect(&format!("copy {name}"), &table.source, &table.state);
-                status.add_kept_rows(&table.source, &table.state);
-            }
-        }
-        self.reporter.publish(self.rows, status.into_facts(self.swept_rows));
-    }
 }
 
 #[async_trait]
@@ -272,9 +319,12 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
     type Item = bool;
 
     async fn recover(&mut self) -> Result<()> {
-        // The departed tables are known only after the claim.
-        self.publish_status();
-        Ok(())
+        let names: Vec<_> = self.state.tables.keys().cloned().collect();
+        for name in names {
+            self.reopen(&name).await?;
+        }
+        // This also publishes the status. The departed tables are known only after the claim.
+        self.save().await
     }
 
     async fn write(&mut self, batch: &mut Vec<Entry<bool>>, _round: &mut Round) -> Result<Written> {

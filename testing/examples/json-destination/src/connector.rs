@@ -66,7 +66,7 @@ impl SinkConnector for JsonSink {
         if !path.parent().is_some_and(Path::is_dir) {
             return Err(unusable("the folder does not exist"));
         }
-        let sink = KeyedSink::new(config.connector(), JsonStore::new(path));
+        let sink = KeyedSink::new(config.connector(), JsonStore::new(path)).with_keyless_tables();
         Ok(Box::new(ApplyTask::new(sink)))
     }
 }

@@ -5,13 +5,10 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Result, Write as _};
 use std::path::Path;
 
-use highwater_table_sink::keyed::{Row, Table};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 pub(crate) const FILE_NAME: &str = "tables.json";
-
-/// The source's text for each column, by name.
-pub(crate) type Document = BTreeMap<String, Option<String>>;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Contents {
@@ -21,19 +18,11 @@ pub(crate) struct Contents {
     pub(crate) tables: BTreeMap<String, StoredTable>,
 }
 
-/// A table's two sets of keys. A key is stored as a JSON array.
+/// A table's two sets of ids.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct StoredTable {
-    pub(crate) rows: BTreeMap<String, Document>,
+    pub(crate) rows: BTreeMap<String, Box<RawValue>>,
     pub(crate) unconfirmed: BTreeSet<String>,
-}
-
-pub(crate) fn document_of(table: &Table, row: Row) -> Document {
-    table.columns.iter().map(|column| column.name.clone()).zip(row).collect()
-}
-
-pub(crate) fn row_of(table: &Table, document: &Document) -> Row {
-    table.columns.iter().map(|column| document.get(&column.name).cloned().flatten()).collect()
 }
 
 pub(crate) fn read(path: &Path) -> Result<Contents> {

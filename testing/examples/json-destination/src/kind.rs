@@ -10,7 +10,7 @@ use highwater_control::kind::{
     Field, Form, Location, Place, Settings, Target, TargetKind, Verifier, literal_setting, setting,
 };
 use highwater_control::operator::Operator;
-use highwater_table_sink::keyed::{KeyedCopies, KeyedReader, Row, Table};
+use highwater_table_sink::keyed::{KeyedCopies, KeyedReader, Table};
 
 use crate::connector::{CLASS, FOLDER, JsonSink};
 use crate::file::{self, FILE_NAME};
@@ -81,10 +81,12 @@ impl KeyedReader for CommittedFile {
         Ok(file::read(&self.0).map_err(|error| error.to_string())?.state)
     }
 
-    fn scan(&self, table: &Table, take: &mut dyn FnMut(Row)) -> Result<(), String> {
+    fn scan(&self, table: &Table, take: &mut dyn FnMut(&str)) -> Result<(), String> {
         let mut contents = file::read(&self.0).map_err(|error| error.to_string())?;
-        for document in contents.tables.remove(&table.name).unwrap_or_default().rows.values() {
-            take(file::row_of(table, document));
+        for document in
+            contents.tables.remove(&table.address.container).unwrap_or_default().rows.values()
+        {
+            take(document.get());
         }
         Ok(())
     }

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use highwater_connector::ConnectorError;
 use highwater_destination::ErrorCodes;
-use highwater_table_sink::keyed::{Key, KeyPage, KeyedStore, Row, Space, Table, Write};
-use serde_json::Value;
+use highwater_table_sink::keyed::{
+    Address, Field, IdFormat, IdPage, KeyedStore, Rejection, Space, Table, Write,
+};
+use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use crate::file::{self, Contents, StoredTable};
@@ -16,10 +18,6 @@ pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
 fn retry(cause: impl ToString) -> ConnectorError {
     JsonStore::ERRORS.interrupted(cause.to_string())
-}
-
-fn key_text(key: &[String]) -> String {
-    Value::from(key).to_string()
 }
 
 /// The target of one connector.
@@ -36,7 +34,7 @@ impl JsonStore {
     }
 
     fn stored(&mut self, table: &Table) -> &mut StoredTable {
-        self.contents.tables.entry(table.name.clone()).or_default()
+        self.contents.tables.entry(table.address.container.clone()).or_default()
     }
 
     /// Works on the file without blocking the runtime.
@@ -55,6 +53,10 @@ impl KeyedStore for JsonStore {
     const REJECTED: &'static str = "JSON_REJECTED";
     const IS_ATOMIC: bool = true;
 
+    fn locate(&self, name: &str, _: &[Field]) -> Result<Address, String> {
+        Ok(Address::new(name.to_owned(), IdFormat::default()))
+    }
+
     async fn state(&mut self) -> Result<Option<String>> {
         Ok(self.with_file(file::read).await?.state)
     }
@@ -66,35 +68,39 @@ impl KeyedStore for JsonStore {
         Ok(())
     }
 
-    async fn get(&mut self, table: &Table, keys: &[Key]) -> Result<Vec<Option<Row>>> {
+    async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>> {
         let rows = &self.stored(table).rows;
-        let documents = keys.iter().map(|key| rows.get(&key_text(key)));
-        Ok(documents.map(|document| Some(file::row_of(table, document?))).collect())
+        Ok(ids.iter().map(|id| rows.get(id).map(ToString::to_string)).collect())
     }
 
-    async fn write(&mut self, table: &Table, space: Space, writes: Vec<Write>) -> Result<()> {
+    async fn write(
+        &mut self,
+        table: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<Vec<Rejection>> {
         let StoredTable { rows, unconfirmed } = self.stored(table);
-        for (key, row) in writes {
-            let key = key_text(&key);
-            match (space, row) {
-                (Space::Rows, Some(row)) => drop(rows.insert(key, file::document_of(table, row))),
-                (Space::Rows, None) => drop(rows.remove(&key)),
-                (Space::Unconfirmed, Some(_)) => drop(unconfirmed.insert(key)),
-                (Space::Unconfirmed, None) => drop(unconfirmed.remove(&key)),
+        for (id, document) in writes.iter().cloned() {
+            match (space, document) {
+                (Space::Unconfirmed, Some(_)) => drop(unconfirmed.insert(id)),
+                (Space::Unconfirmed, None) => drop(unconfirmed.remove(&id)),
+                (_, Some(json)) => {
+                    drop(rows.insert(id, RawValue::from_string(json).map_err(retry)?))
+                }
+                (_, None) => drop(rows.remove(&id)),
             }
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
-    async fn list(&mut self, table: &Table, space: Space, _: Option<&str>) -> Result<KeyPage> {
+    async fn list(&mut self, table: &Table, space: Space, _: Option<&str>) -> Result<IdPage> {
         let stored = self.stored(table);
-        let texts: Vec<_> = match space {
-            Space::Rows => stored.rows.keys().collect(),
-            Space::Unconfirmed => stored.unconfirmed.iter().collect(),
+        let ids = match space {
+            Space::Unconfirmed => stored.unconfirmed.iter().cloned().collect(),
+            _ => stored.rows.keys().cloned().collect(),
         };
-        // All keys are in memory anyway, so one page has them all.
-        let keys = texts.into_iter().map(|text| serde_json::from_str(text));
-        Ok(KeyPage::new(keys.collect::<Result<_, _>>().map_err(retry)?, None))
+        // All ids are in memory anyway, so one page has them all.
+        Ok(IdPage::new(ids, None))
     }
 
     async fn commit(&mut self, state: &str) -> Result<()> {
@@ -102,15 +108,5 @@ impl KeyedStore for JsonStore {
         let if_owner = move |stored: Contents| (stored.claim == next.claim).then_some(next);
         let stored = self.with_file(move |path| file::update(path, if_owner)).await?;
         stored.map(drop).ok_or_else(|| retry("another task has claimed the file, or it is gone"))
-    }
-
-    fn check_row(&self, table: &Table, row: &[Option<String>]) -> Result<(), String> {
-        for (column, value) in table.columns.iter().zip(row) {
-            let is_invalid = value.as_ref().is_some_and(|text| text.parse::<i64>().is_err());
-            if column.source_type == "integer" && is_invalid {
-                return Err(format!("column {} is not an integer", column.name));
-            }
-        }
-        Ok(())
     }
 }

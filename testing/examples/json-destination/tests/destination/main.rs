@@ -29,7 +29,7 @@ impl Subject for Folder {
     }
 
     fn store(&self) -> impl Store {
-        KeyedSink::new("copy", JsonStore::new(self.file()))
+        KeyedSink::new("copy", JsonStore::new(self.file())).with_keyless_tables()
     }
 
     async fn notes(&mut self, table: &str) -> Vec<String> {

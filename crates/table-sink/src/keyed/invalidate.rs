@@ -1,0 +1,325 @@
+//! A destination that only deletes the keys of changed rows from an application's cache.
+//!
+//! Deleting a key again is harmless, so the offset stays in the consumer group, and no task is fenced.
+//! Where rows may have changed without a record for each, all keys of the table's template are deleted.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_cdc::apply::{Applied, Descriptions};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::rules::shape::is_cascade_only;
+use highwater_connector::internal::{RebuildLedger, RebuildStore};
+use highwater_connector::{
+    Generation, LogRecord, NO_CASCADE_HEADER, SinkContext, TableDescription, TopicPartition,
+    schema_topic,
+};
+use highwater_destination::selection::Selection;
+use highwater_destination::{
+    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic, Written,
+};
+
+use super::layout::Layout;
+use super::placement::NO_KEY;
+use super::report::facts_with_stops;
+use super::upkeep::Upkeep;
+use super::{BATCH_RECORDS, Cache, IdFormat, IdPage, RecordMarker, one_trail};
+use crate::Result;
+use crate::event::{TableEvent, decode_entry, describe};
+use crate::status::CopyStatus;
+
+/// The [`Store`] of one connector. It reads original records, so the connector must reject transforms.
+#[non_exhaustive]
+pub struct InvalidatingSink<C> {
+    cache: C,
+    selection: Selection,
+}
+
+impl<C: Cache> InvalidatingSink<C> {
+    /// Creates a sink of all tables, without connecting.
+    pub fn new(_connector: &str, cache: C) -> Self {
+        Self { cache, selection: Selection::default() }
+    }
+
+    /// Applies the sink's lists of tables and columns, and its shaping rules.
+    #[must_use]
+    pub fn with_selection(self, selection: Selection) -> Self {
+        Self { selection, ..self }
+    }
+}
+
+#[async_trait]
+impl<C: Cache> Store for InvalidatingSink<C> {
+    type Reader = RecordMarker;
+    type Destination = Invalidator<C>;
+
+    const ERRORS: ErrorCodes = C::ERRORS;
+
+    fn policy(&self) -> CommitPolicy {
+        CommitPolicy::EachBatch { records: BATCH_RECORDS }
+    }
+
+    fn trusts_group(&self) -> bool {
+        true
+    }
+
+    fn selection(&self) -> Selection {
+        self.selection.clone()
+    }
+
+    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<RecordMarker> {
+        self.cache.clone().server_id().await.map(|_| RecordMarker)
+    }
+
+    async fn claim(
+        &mut self,
+        context: &Arc<dyn SinkContext>,
+        partitions: &[TopicPartition],
+        reporter: Reporter,
+    ) -> Result<Claim<Invalidator<C>>> {
+        let trail = one_trail(partitions, C::REJECTED)?;
+        let invalidator = Invalidator {
+            cache: self.cache.clone(),
+            trail: trail.clone(),
+            context: Arc::clone(context),
+            reporter,
+            selection: self.selection.clone(),
+            descriptions: Descriptions::default(),
+            generation: None,
+            tables: HashMap::new(),
+            stops: BTreeMap::new(),
+            server: None,
+            upkeep: Upkeep::default(),
+            rows: 0,
+        };
+        Ok(Claim::new(invalidator, [(trail.clone(), Applied::default())].into()))
+    }
+}
+
+/// One version of a table. It has no `ids` if the cache has no valid template for it.
+struct CachedTable {
+    layout: Layout,
+    ids: Option<IdFormat>,
+}
+
+/// The keys that a batch has outdated.
+#[derive(Default)]
+struct Outdated {
+    ids: HashSet<String>,
+    /// The source's names of the tables of which any key may be outdated.
+    tables: HashSet<String>,
+    has_all_tables: bool,
+}
+
+/// The writer of an [`InvalidatingSink`].
+pub struct Invalidator<C> {
+    cache: C,
+    trail: TopicPartition,
+    context: Arc<dyn SinkContext>,
+    reporter: Reporter,
+    selection: Selection,
+    descriptions: Descriptions,
+    /// The generation to which the cached descriptions belong.
+    generation: Option<Generation>,
+    /// The version of each table's last row, by its name in the source.
+    tables: HashMap<String, CachedTable>,
+    /// The reason for each table whose keys cannot be deleted.
+    stops: BTreeMap<String, String>,
+    /// The id of the server that has received the deletes.
+    server: Option<String>,
+    upkeep: Upkeep,
+    rows: u64,
+}
+
+impl<C: Cache> Invalidator<C> {
+    /// Returns a table's layout and the form of its keys, which is `None` if the sink ignores it.
+    fn locate(&self, description: TableDescription) -> (Layout, Result<Option<IdFormat>, String>) {
+        let name = self.selection.copy_name(&description.table);
+        let layout = Layout::new(name.unwrap_or_else(|| description.table.clone()), description);
+        let ids = match self.cache.ids(&layout.name, &layout.fields) {
+            Err(_) if !layout.has_key() => Err(NO_KEY.to_owned()),
+            ids => ids,
+        };
+        (layout, ids)
+    }
+
+    /// Continues with another version of a table.
+    fn follow(&mut self, description: TableDescription, outdated: &mut Outdated) {
+        let source = description.table.clone();
+        let (layout, ids) = self.locate(description);
+        match &ids {
+            Err(reason) => {
+                self.stops.insert(source.clone(), reason.clone());
+            }
+            // The changes since the stop have deleted nothing.
+            Ok(_) => outdated.tables.extend(self.stops.remove_entry(&source).map(|(name, _)| name)),
+        }
+        self.tables.insert(source, CachedTable { layout, ids: ids.ok().flatten() });
+    }
+
+    async fn read(&mut self, entry: &Entry<bool>, outdated: &mut Outdated) -> Result<()> {
+        let Ok(event) = decode_entry(entry) else {
+            outdated.has_all_tables = true;
+            return Ok(());
+        };
+        if self.generation.replace(event.hw.generation) != Some(event.hw.generation) {
+            self.descriptions = Descriptions::default();
+            self.tables.clear();
+        }
+
+        let is_accounted_for = match TableEvent::of(&event) {
+            // The end of a snapshot covers the rows that it lacks.
+            TableEvent::SnapshotBegin => true,
+            TableEvent::Row => self.read_row(&entry.record, &event, outdated).await?,
+            _ => false,
+        };
+        match event.qualified_table() {
+            _ if is_accounted_for => {}
+            Some(table) => {
+                outdated.tables.insert(table.to_owned());
+            }
+            None => outdated.has_all_tables = true,
+        }
+        Ok(())
+    }
+
+    /// Adds the old and the new key of a change. Returns false if they are unknown.
+    async fn read_row(
+        &mut self,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        outdated: &mut Outdated,
+    ) -> Result<bool> {
+        let Some((source, version)) = event.table_key() else { return Ok(false) };
+        if self.tables.get(source).is_none_or(|it| it.layout.description.version != version) {
+            let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
+            let Some(description) = Box::pin(found).await? else { return Ok(false) };
+            self.follow(description, outdated);
+        }
+        let Some(CachedTable { layout, ids }) = self.tables.get(source) else { return Ok(false) };
+        let Ok(rows) = layout.rows(event) else { return Ok(false) };
+
+        if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
+            outdated.tables.extend(layout.cascades(&rows).into_iter().map(str::to_owned));
+        }
+        let Some(ids) = ids else { return Ok(true) };
+        if is_cascade_only(record) {
+            return Ok(true);
+        }
+
+        for row in rows.before.iter().chain(&rows.after) {
+            let Ok(key) = layout.key_of(row) else { return Ok(false) };
+            outdated.ids.extend([ids.id(&key), ids.unescaped_id(&key)]);
+        }
+        self.rows += u64::from(event.operation != Operation::SnapshotRow);
+        Ok(true)
+    }
+
+    async fn delete(&mut self, outdated: Outdated) -> Result<()> {
+        let ids = Vec::from_iter(outdated.ids);
+        for chunk in ids.chunks(BATCH_RECORDS) {
+            self.cache.delete(chunk).await?;
+        }
+        if !outdated.has_all_tables && outdated.tables.is_empty() {
+            return Ok(());
+        }
+
+        // Keys can stem from any version of a table, also from one before a rename or a drop.
+        let mut formats = Vec::new();
+        let topic = schema_topic(&self.trail.topic);
+        for description in self.context.table_descriptions(&topic).await? {
+            if (outdated.has_all_tables || outdated.tables.contains(&description.table))
+                && let (_, Ok(Some(ids))) = self.locate(description)
+                && !formats.contains(&ids)
+            {
+                formats.push(ids);
+            }
+        }
+        for format in &formats {
+            self.sweep(format).await?;
+        }
+        Ok(())
+    }
+
+    async fn sweep(&mut self, format: &IdFormat) -> Result<()> {
+        let mut cursor = None;
+        loop {
+            self.reporter.step()?;
+            let IdPage { mut ids, next } =
+                self.cache.list(format.prefix(), cursor.as_deref()).await?;
+            ids.retain(|id| format.matches(id));
+            if !ids.is_empty() {
+                self.cache.delete(&ids).await?;
+            }
+
+            cursor = next;
+            if cursor.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Deletes all keys if the server has changed. It may have restored keys that were deleted.
+    async fn follow_server(&mut self) -> Result<()> {
+        let server = self.cache.server_id().await?;
+        if self.server.as_ref() != Some(&server) {
+            self.delete(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
+            self.save_server(self.stops.is_empty().then(|| server.clone())).await?;
+            self.server = Some(server);
+        }
+        Ok(())
+    }
+
+    async fn save_server(&self, server: Option<String>) -> Result<()> {
+        let Some(ledger) = ledger_of(&*self.context) else { return Ok(()) };
+        ledger
+            .edit_rebuilds(&|it: &mut RebuildLedger| it.target_server.clone_from(&server))
+            .await?;
+        Ok(())
+    }
+}
+
+/// Returns the worker's record of the sink, which outlives its tasks.
+fn ledger_of(context: &dyn SinkContext) -> Option<&dyn RebuildStore> {
+    context.removal_evidence()?.rebuild_store()
+}
+
+#[async_trait]
+impl<C: Cache> Destination for Invalidator<C> {
+    type Item = bool;
+
+    async fn recover(&mut self) -> Result<()> {
+        if let Some(ledger) = ledger_of(&*self.context) {
+            self.server = ledger.edit_rebuilds(&|_: &mut RebuildLedger| {}).await?.target_server;
+        }
+        self.follow_server().await
+    }
+
+    async fn write(&mut self, batch: &mut Vec<Entry<bool>>, _round: &mut Round) -> Result<Written> {
+        let had_stops = !self.stops.is_empty();
+        let mut outdated = Outdated::default();
+        for entry in batch.iter() {
+            outdated.has_all_tables |= entry.follows_skip;
+            if entry.item {
+                self.read(entry, &mut outdated).await?;
+            }
+        }
+
+        // This server now lacks deletes, so a later task must begin by deleting all keys.
+        if !had_stops && !self.stops.is_empty() {
+            self.save_server(None).await?;
+        }
+        self.delete(outdated).await.map(|()| Written::All)
+    }
+
+    async fn commit(&mut self, _round: &Round) -> Result<()> {
+        let stops = self.stops.iter().map(|(table, why)| (table.as_str(), why.as_str())).collect();
+        self.reporter.publish(self.rows, facts_with_stops(CopyStatus::default(), &stops, 0));
+        Ok(())
+    }
+
+    async fn check(&mut self, _round: &mut Round, _traffic: Traffic) -> Result<()> {
+        if self.upkeep.is_due() { self.follow_server().await } else { Ok(()) }
+    }
+}

@@ -1,0 +1,196 @@
+//! A template that is bound to one table's key: it builds ids, and recognises them. No I/O.
+//!
+//! A value never contains `:` or the character that follows it, because both are escaped. An id
+//! therefore has only one reading.
+
+use serde::{Deserialize, Serialize};
+
+use super::FieldType;
+use super::ids::push_escaped;
+
+/// Precedes a value that lacks the usual shape of its type, such as the date `infinity`. The pattern then
+/// matches every id that it builds, and still not an application's `day:latest`.
+const UNUSUAL_MARK: &str = "%!";
+
+/// The usual text of a key column's values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Shape {
+    Integer,
+    Number,
+    Time,
+    Uuid,
+    Boolean,
+    Text,
+}
+
+impl Shape {
+    pub(super) const fn of(kind: FieldType) -> Self {
+        match kind {
+            FieldType::Integer | FieldType::BigInteger => Self::Integer,
+            FieldType::Float | FieldType::Decimal => Self::Number,
+            FieldType::Date | FieldType::Timestamp => Self::Time,
+            FieldType::Uuid => Self::Uuid,
+            FieldType::Boolean => Self::Boolean,
+            FieldType::Binary | FieldType::Json | FieldType::Text => Self::Text,
+        }
+    }
+
+    fn fits(self, value: &str) -> bool {
+        let digits = value.strip_prefix('-').unwrap_or(value);
+        let starts_with_digit = digits.starts_with(|it: char| it.is_ascii_digit());
+        match self {
+            Self::Integer => {
+                value == "0"
+                    || starts_with_digit && !digits.starts_with('0') && has_digits_or(digits, "")
+            }
+            Self::Number => starts_with_digit && value.parse::<f64>().is_ok(),
+            Self::Time => starts_with_digit && value.len() >= 10 && has_digits_or(value, "-+:.TZ"),
+            Self::Uuid => {
+                value.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+                    && has_digits_or(value, "-abcdefABCDEF")
+            }
+            Self::Boolean => matches!(value, "true" | "false"),
+            Self::Text => true,
+        }
+    }
+
+    /// Returns false if no escaped value starts with `text`.
+    fn may_start_with(self, text: &str) -> bool {
+        let Some(first) = text.chars().next() else { return true };
+        match self {
+            _ if first == '%' => true,
+            Self::Integer | Self::Number | Self::Time => first.is_ascii_digit() || first == '-',
+            Self::Uuid => first.is_ascii_hexdigit(),
+            Self::Boolean | Self::Text => true,
+        }
+    }
+}
+
+fn has_digits_or(text: &str, others: &str) -> bool {
+    text.chars().all(|letter| letter.is_ascii_digit() || others.contains(letter))
+}
+
+/// The place of one key column in a pattern.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Slot {
+    /// The column's position in the key.
+    pub(super) column: usize,
+    pub(super) shape: Shape,
+    /// The text up to the next slot. It starts with punctuation, unless it ends the pattern and is empty.
+    pub(super) suffix: String,
+}
+
+impl Slot {
+    fn separator(&self) -> Option<char> {
+        self.suffix.chars().next()
+    }
+
+    fn value<'a>(&self, key: &'a [impl AsRef<str>]) -> &'a str {
+        key.get(self.column).map_or("", AsRef::as_ref)
+    }
+}
+
+/// The text between two colons of a pattern, up to its first slot.
+struct Segment<'a> {
+    head: &'a str,
+    slot: Option<Shape>,
+}
+
+impl Segment<'_> {
+    /// Returns false if this segment's slot cannot supply the rest of another one's head.
+    fn may_cover(&self, other: &Self) -> bool {
+        let rest = other.head.strip_prefix(self.head);
+        self.slot.zip(rest).is_some_and(|(shape, rest)| shape.may_start_with(rest))
+    }
+}
+
+/// A prefix, and one slot for each key column. Its JSON is a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct KeyPattern {
+    pub(super) prefix: String,
+    pub(super) slots: Vec<Slot>,
+}
+
+impl KeyPattern {
+    /// Appends literal text.
+    pub(super) fn push_text(&mut self, text: &str) {
+        self.slots.last_mut().map_or(&mut self.prefix, |slot| &mut slot.suffix).push_str(text);
+    }
+
+    pub(super) fn id(&self, key: &[impl AsRef<str>]) -> String {
+        let mut id = String::with_capacity(self.prefix.len() + 24);
+        id.push_str(&self.prefix);
+        for slot in &self.slots {
+            let value = slot.value(key);
+            if !slot.shape.fits(value) {
+                id.push_str(UNUSUAL_MARK);
+            }
+            let separator = slot.separator();
+            push_escaped(value, '%', |it| it == ':' || Some(it) == separator, &mut id);
+            id.push_str(&slot.suffix);
+        }
+        id
+    }
+
+    pub(super) fn unescaped_id(&self, key: &[impl AsRef<str>]) -> String {
+        let mut id = self.prefix.clone();
+        for slot in &self.slots {
+            id.extend([slot.value(key), slot.suffix.as_str()]);
+        }
+        id
+    }
+
+    pub(super) fn matches(&self, id: &str) -> bool {
+        self.key_of(id).is_some_and(|key| self.id(&key) == id)
+    }
+
+    /// Returns the only key that can have this id.
+    fn key_of(&self, id: &str) -> Option<Vec<String>> {
+        let mut key = vec![String::new(); self.slots.len()];
+        let mut rest = id.strip_prefix(&self.prefix)?;
+        for slot in &self.slots {
+            rest = rest.strip_prefix(UNUSUAL_MARK).unwrap_or(rest);
+            let end = slot.separator().map_or(Some(rest.len()), |it| rest.find(it))?;
+            *key.get_mut(slot.column)? = unescape(&rest[..end])?;
+            rest = rest[end..].strip_prefix(&slot.suffix)?;
+        }
+        Some(key)
+    }
+
+    /// Compares the patterns colon by colon. In doubt they overlap.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let own = self.segments();
+        let others = other.segments();
+        own.len() == others.len()
+            && own
+                .iter()
+                .zip(&others)
+                .all(|(a, b)| a.head == b.head || a.may_cover(b) || b.may_cover(a))
+    }
+
+    fn segments(&self) -> Vec<Segment<'_>> {
+        let mut segments =
+            Vec::from_iter(self.prefix.split(':').map(|head| Segment { head, slot: None }));
+        for slot in &self.slots {
+            if let Some(last) = segments.last_mut() {
+                last.slot.get_or_insert(slot.shape);
+            }
+            segments
+                .extend(slot.suffix.split(':').skip(1).map(|head| Segment { head, slot: None }));
+        }
+        segments
+    }
+}
+
+/// Reverses the escaping of a pattern, which affects only ASCII characters.
+fn unescape(text: &str) -> Option<String> {
+    let mut pieces = text.split('%');
+    let mut value = pieces.next()?.to_owned();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        value.push(char::from(u8::from_str_radix(digits, 16).ok()?));
+        value.push_str(rest);
+    }
+    Some(value)
+}

@@ -1,0 +1,172 @@
+//! Gives each table its place in the store, stops a table that has none, and notices a lost container.
+
+use super::layout::Layout;
+use super::writer::KeyedWriter;
+use super::{Address, Field, FieldType, KeyedStore, Opened, Table};
+use crate::Result;
+use crate::event::Gap;
+use crate::state::CopyEvent;
+
+pub(super) const NO_KEY: &str = "it has no key; give it a primary key";
+
+/// The copy lacks rows, and so does any snapshot that is running.
+const LACKS_ROWS: CopyEvent = CopyEvent::Gap(Gap::NeedsSnapshot);
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    /// Makes a copy's address and documents match a layout, or stops its table.
+    pub(super) async fn place(&mut self, next: &Layout) -> Result<()> {
+        let name = &next.name;
+        let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        table.identify_as(&next.description);
+
+        let address = match self.free_address(next).await? {
+            Ok(address) => address,
+            Err(reason) => {
+                self.stop_table(name, reason);
+                return Ok(());
+            }
+        };
+        let wanted = Table::new(name.clone(), next.fields.clone(), address);
+
+        let is_running = self.state.tables.get(name).is_some_and(|it| it.stop.is_none());
+        if !is_running || self.placed_copy(name).as_ref() != Some(&wanted) {
+            self.leave_other_place(&wanted).await?;
+            if let Opened::Refused(reason) = self.store.open(&wanted).await? {
+                self.stop_table(name, reason);
+                return Ok(());
+            }
+        }
+
+        let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        if table.stop.take().is_some() {
+            table.state.apply(LACKS_ROWS);
+        }
+        let was_placed = table.is_placed();
+        match table.follow(next, wanted.address.clone()) {
+            Some(rewrite) => self.rewrite(name, &rewrite).await,
+            None if was_placed => Ok(()),
+            None => self.note_instance(&wanted).await,
+        }
+    }
+
+    /// Returns a table's address, or the reason why it cannot have one.
+    async fn free_address(&mut self, next: &Layout) -> Result<Result<Address, String>> {
+        let address = match self.address_of(next) {
+            Ok(address) => address,
+            Err(reason) => return Ok(Err(reason)),
+        };
+
+        // A table that has moved to another schema can have the address of its former copy.
+        self.remove_where(|it| {
+            it.occupies(&address, &next.name) && it.has_id_of(&next.description)
+        })
+        .await?;
+
+        let other = self.state.tables.values().find(|it| it.occupies(&address, &next.name));
+        Ok(match other {
+            Some(other) => Err(format!(
+                "its rows would mix with those of {}; give it another name with `rename`",
+                other.source
+            )),
+            None => Ok(address),
+        })
+    }
+
+    fn address_of(&self, next: &Layout) -> Result<Address, String> {
+        if !next.has_key() {
+            if !self.accepts_keyless_tables {
+                return Err(NO_KEY.to_owned());
+            }
+            let place_in_trail = Field { is_key: true, ..Field::new("key", FieldType::Text) };
+            return self
+                .store
+                .locate(&next.name, &[next.fields.as_slice(), &[place_in_trail]].concat());
+        }
+
+        self.store.locate(&next.name, &next.fields).or_else(|reason| {
+            // A template still has the former name of a renamed key column. The ids stay the same.
+            let table = self.state.tables.get(&next.name);
+            let same = table.filter(|it| it.is_placed() && it.has_key_of(&next.description));
+            same.map(|it| it.copy.address.clone()).ok_or(reason)
+        })
+    }
+
+    /// Gives up a copy that is at another address than `wanted`.
+    async fn leave_other_place(&mut self, wanted: &Table) -> Result<()> {
+        let name = &wanted.name;
+        let Some(present) = self.placed_copy(name) else { return Ok(()) };
+        if present.address != wanted.address {
+            // A replay would expect the documents at the earlier address.
+            self.distrust_replay(name).await?;
+            self.remove_documents(name).await?;
+            self.note_missing_rows(name);
+        }
+        Ok(())
+    }
+
+    /// Returns false if the store has lost a copy's container, or has another one in its place.
+    pub(super) async fn has_same_instance(&mut self, name: &str) -> Result<bool> {
+        match self.state.tables.get(name) {
+            Some(table) if table.is_placed() => {
+                Ok(self.store.instance(&table.copy).await? == table.instance)
+            }
+            _ => Ok(true),
+        }
+    }
+
+    /// Opens a copy that the state lists. If its container was lost, the table is read again.
+    ///
+    /// The new instance is saved only together with that defect, so a crash cannot hide the loss.
+    pub(super) async fn reopen(&mut self, name: &str) -> Result<()> {
+        let Some(copy) = self.placed_copy(name) else { return Ok(()) };
+        let is_lost = !self.has_same_instance(name).await?;
+        if is_lost {
+            self.note_missing_rows(name);
+        }
+
+        match self.store.open(&copy).await? {
+            Opened::Ready if is_lost => self.note_instance(&copy).await?,
+            Opened::Ready => {}
+            Opened::Refused(reason) => {
+                self.stop_table(name, reason);
+                if is_lost && let Some(table) = self.state.tables.get_mut(name) {
+                    table.instance = None;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Shows a filled replacement to the readers. The changed instance is then no loss.
+    pub(super) async fn end_replacement(&mut self, copy: &Table) -> Result<()> {
+        self.store.end_replacement(copy).await?;
+        if let Opened::Refused(reason) = self.store.open(copy).await? {
+            self.stop_table(&copy.name, reason);
+        }
+        self.note_instance(copy).await
+    }
+
+    async fn note_instance(&mut self, copy: &Table) -> Result<()> {
+        let Some(instance) = self.store.instance(copy).await? else {
+            return Err(S::ERRORS.interrupted(format!("the copy of {} has vanished", copy.name)));
+        };
+        if let Some(table) = self.state.tables.get_mut(&copy.name) {
+            table.instance = Some(instance);
+        }
+        Ok(())
+    }
+
+    fn note_missing_rows(&mut self, name: &str) {
+        if let Some(table) = self.state.tables.get_mut(name) {
+            table.state.apply(LACKS_ROWS);
+        }
+    }
+
+    /// Leaves out a table's records until [`Self::place`] succeeds. It is then read again.
+    fn stop_table(&mut self, name: &str, reason: String) {
+        if let Some(table) = self.state.tables.get_mut(name) {
+            table.state.apply(LACKS_ROWS);
+            table.stop = Some(reason);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The rows of one table that the store has rejected, and that its copy therefore lacks. No I/O.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// Limits the size of the saved state.
+const MAX_ROWS: usize = 100;
+const MAX_REASON_CHARACTERS: usize = 300;
+
+#[derive(Clone, Serialize, Deserialize)]
+struct RejectedRow {
+    /// The key for a warning, marked as row data.
+    key: String,
+    reason: String,
+}
+
+/// The rejected rows by id. Its JSON is a stored format.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct RejectedRows {
+    /// The rows that were rejected since the last snapshot began.
+    recent: BTreeMap<String, RejectedRow>,
+    /// The rows that were rejected before it, and that it has not delivered.
+    earlier: BTreeMap<String, RejectedRow>,
+    /// Whether `recent` had no room for a row.
+    has_recent_overflow: bool,
+    has_earlier_overflow: bool,
+    /// The reason of the last row without room.
+    overflow_reason: String,
+}
+
+impl RejectedRows {
+    pub(super) fn is_empty(&self) -> bool {
+        self.recent.is_empty() && self.earlier.is_empty() && !self.has_overflow()
+    }
+
+    /// Returns true if rows are missing whose ids are unknown, so that only a snapshot ends the warning.
+    const fn has_overflow(&self) -> bool {
+        self.has_recent_overflow || self.has_earlier_overflow
+    }
+
+    pub(super) fn add(&mut self, id: &str, key: String, reason: &str) {
+        let reason = format!("{reason:.MAX_REASON_CHARACTERS$}").replace(['\n', '\t'], " ");
+        if self.recent.len() + self.earlier.len() < MAX_ROWS {
+            self.recent.insert(id.to_owned(), RejectedRow { key, reason });
+        } else {
+            self.has_recent_overflow = true;
+            self.overflow_reason = reason;
+        }
+    }
+
+    /// Notes that a row was written again, or deleted.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.recent.remove(id);
+        self.earlier.remove(id);
+    }
+
+    pub(super) fn begin_snapshot(&mut self) {
+        self.earlier.append(&mut self.recent);
+        self.has_earlier_overflow |= std::mem::take(&mut self.has_recent_overflow);
+    }
+
+    /// Forgets the rows that a whole snapshot has not had rejected again.
+    pub(super) fn end_snapshot(&mut self) {
+        self.earlier.clear();
+        self.has_earlier_overflow = false;
+    }
+
+    /// Returns the warning, unless there is no row. `snapshot` is the command that reads the table again.
+    pub(super) fn warning(&self, table: &str, snapshot: &str) -> Option<String> {
+        let first = self.recent.values().chain(self.earlier.values()).next();
+        let example = match first {
+            Some(RejectedRow { key, reason }) => format!("the row with key {key}: {reason}"),
+            None if self.has_overflow() => format!("rows: {}", self.overflow_reason),
+            None => return None,
+        };
+
+        let count = self.recent.len() + self.earlier.len();
+        let remedy = match self.has_overflow() {
+            true => {
+                format!("more than {MAX_ROWS} rows were rejected; correct them or the target, and")
+            }
+            false => format!(
+                "rejected rows: {count}; correct each in the source, or correct the target and"
+            ),
+        };
+        Some(format!(
+            "the copy of {table} is incomplete, because the target has rejected {example}; {remedy} \
+             read the table again, {snapshot}"
+        ))
+    }
+}

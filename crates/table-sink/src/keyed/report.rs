@@ -1,0 +1,85 @@
+//! Publishes the warnings that follow from the saved state.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::source::internal::warning_code;
+use highwater_connector::Fact;
+use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
+use highwater_destination::internal::rebuilds_of;
+use serde_json::json;
+
+use super::KeyedStore;
+use super::writer::KeyedWriter;
+use crate::status::CopyStatus;
+
+const STOP_REMEDY: &str =
+    "once the cause is fixed, the table resumes by itself; or leave it out with `exclude_tables`";
+
+/// The reason of each stopped table, by its name in the source.
+pub(super) type Stops<'a> = BTreeMap<&'a str, &'a str>;
+
+fn stop_text(table: &str, reason: &str) -> String {
+    format!("table {table} is stopped: {reason}")
+}
+
+/// Returns the facts of a status, with those of the stopped tables.
+pub(super) fn facts_with_stops<'a>(
+    mut status: CopyStatus<'a>,
+    stops: &Stops<'a>,
+    swept_rows: u64,
+) -> Vec<Fact> {
+    for (table, reason) in stops {
+        let warning = format!("{}; {STOP_REMEDY}", stop_text(table, reason));
+        status.warn(warning_code::TABLE_STOPPED, table, warning);
+        status.add_incomplete(table);
+    }
+
+    let mut facts = status.into_facts(swept_rows);
+    if let Some((table, reason)) = stops.first_key_value() {
+        facts.extend([
+            ("tables_stopped", Vec::from_iter(stops.keys().copied()).join(", ")),
+            ("stop_causes", json!(stops).to_string()),
+            // A command that waits for the sink fails with these.
+            ("table_failure", stop_text(table, reason)),
+            ("table_remedy", STOP_REMEDY.to_owned()),
+        ]);
+    }
+    facts
+}
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    pub(super) fn publish_status(&self) {
+        let departed = self.reporter.departed_tables();
+        let mut status = CopyStatus::default();
+        let mut stops = Stops::new();
+        for (name, table) in &self.saved.tables {
+            let source = table.source.as_str();
+            if table.is_uncaptured || departed.contains(source) {
+                continue;
+            }
+            if let Some(reason) = &table.stop {
+                stops.insert(source, reason.as_str());
+                continue;
+            }
+
+            status.add_defect(&format!("copy {name}"), source, &table.state);
+            status.add_kept_rows(source, &table.state);
+            if !table.rejected.is_empty()
+                && let Some(warning) = table.rejected.warning(source, &self.snapshot_step(source))
+            {
+                status.warn(warning_code::COPY_INCOMPLETE, source, warning);
+                status.add_incomplete(source);
+            }
+        }
+        self.reporter.publish(self.rows, facts_with_stops(status, &stops, self.swept_rows));
+    }
+
+    /// Returns the end of a remedy that reads a table again.
+    fn snapshot_step(&self, table: &str) -> String {
+        match rebuilds_of(&self.reporter).pipeline() {
+            Some(pipeline) => format!("{DISCARDS}: {}", Action::snapshot(table).of(pipeline)),
+            None => format!("{DISCARDS}: highwater snapshot"),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Writes a copy's documents again after a change of its columns, without reading the source.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::hash::BuildHasher as _;
+
+use super::document::{Members, NULL, document_of, retyped};
+use super::writer::KeyedWriter;
+use super::{Field, FieldType, IdPage, KeyedStore, Space, Table};
+use crate::Result;
+
+/// A change of a copy's fields.
+pub(super) struct Rewrite {
+    from: Table,
+    to: Vec<Field>,
+    /// The earlier position of each field that has values.
+    origins: Vec<Option<usize>>,
+}
+
+impl Rewrite {
+    /// Returns `None` if the documents stay as they are.
+    pub(super) fn between(from: Table, to: &[Field], origins: Vec<Option<usize>>) -> Option<Self> {
+        let rewrite = Self { from, to: to.to_vec(), origins };
+        let is_same = rewrite.only_adds() && rewrite.from.fields.len() == to.len();
+        (!is_same).then_some(rewrite)
+    }
+
+    fn origin(&self, at: usize) -> Option<&Field> {
+        self.from.fields.get((*self.origins.get(at)?)?)
+    }
+
+    /// Returns the old and the new form of each field that stays.
+    fn kept(&self) -> impl Iterator<Item = (&Field, &Field)> {
+        self.to.iter().enumerate().filter_map(|(at, new)| Some((self.origin(at)?, new)))
+    }
+
+    /// Returns true if every field keeps its name and type. Such a rewrite can be repeated, and needs no
+    /// new container.
+    fn only_adds(&self) -> bool {
+        let unchanged =
+            self.kept().filter(|(old, new)| old.name == new.name && old.has_type_of(new));
+        unchanged.count() == self.from.fields.len()
+    }
+
+    /// Returns true if only the source knows the values of a retyped field.
+    pub(super) fn loses_values(&self) -> bool {
+        self.kept().any(|(old, new)| !old.has_type_of(new) && !is_widened_integer(old, new))
+    }
+
+    /// Returns `None` unless the document is an object.
+    fn apply(&self, document: &str) -> Option<String> {
+        let members = Members::parse(document)?;
+        let values = self.to.iter().enumerate().map(|(at, new)| {
+            let old = self.origin(at);
+            let json = old.and_then(|old| Some(retyped(members.get(&old.name)?, old, new)));
+            Some(json.unwrap_or(Cow::Borrowed(NULL)))
+        });
+        Some(document_of(&self.to, values))
+    }
+}
+
+fn is_widened_integer(old: &Field, new: &Field) -> bool {
+    old.kind == FieldType::Integer
+        && new.kind == FieldType::BigInteger
+        && !old.is_array
+        && !new.is_array
+}
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    /// Gives each stored document the copy's present fields. Readers keep the earlier container until the
+    /// new one is full.
+    pub(super) async fn rewrite(&mut self, name: &str, rewrite: &Rewrite) -> Result<()> {
+        // The replacement would hide a loss that the sink has not noticed yet.
+        if !self.has_same_instance(name).await? {
+            self.reopen(name).await?;
+        }
+        let Some(copy) = self.placed_copy(name) else { return Ok(()) };
+        let mut space = Space::Rows;
+        if !rewrite.only_adds() {
+            self.distrust_replay(name).await?;
+            space = self.store.begin_replacement(&copy).await?;
+        }
+
+        // A list may repeat an id, and renaming the fields of a document twice would lose their values.
+        let renames_in_place = space == Space::Rows && !rewrite.only_adds();
+        let mut seen = HashSet::<u64>::new();
+        let mut cursor = None;
+        loop {
+            let IdPage { mut ids, next } =
+                self.own_ids(&rewrite.from, Space::Rows, cursor.as_deref()).await?;
+            if renames_in_place {
+                let hasher = seen.hasher().clone();
+                ids.retain(|id| seen.insert(hasher.hash_one(id)));
+            }
+
+            if !ids.is_empty() {
+                let documents = self.store.get(&rewrite.from, &ids).await?;
+                let found = ids.into_iter().zip(documents);
+                let writes: Vec<_> =
+                    found.filter_map(|(id, it)| Some((id, rewrite.apply(&it?)))).collect();
+                self.write_documents(&copy, space, &writes).await?;
+            }
+
+            cursor = next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+
+        if space == Space::Rows { Ok(()) } else { self.end_replacement(&copy).await }
+    }
+}
