@@ -3,8 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod histories;
+mod ids;
+mod invalidation;
 mod memory;
+mod migrations;
 mod pipeline;
+mod problems;
 
 use highwater_connector::{Config, HiddenColumn};
 use highwater_destination::selection::Selection;
@@ -17,12 +21,12 @@ async fn a_store_that_rolls_back_or_vanishes_is_filled_again() {
     let mut pipeline = Pipeline::new();
     pipeline.snapshot(&[json!({ "id": "1", "a": "old" })]);
     pipeline.settle().await;
-    let earlier = pipeline.store.contents();
+    let earlier = pipeline.store.server().contents.clone();
 
     pipeline.append("u", &Value::Null, &json!({ "id": "1", "b": "new" }));
     pipeline.settle().await;
     for contents in [earlier, Default::default()] {
-        pipeline.store.restore(contents);
+        pipeline.store.server().contents = contents;
         pipeline.idle().await;
         assert_eq!(pipeline.rows("s.t"), [json!({ "id": "1", "a": "old", "b": "new" })]);
     }

@@ -1,4 +1,4 @@
-//! A store that is not atomic, has short pages, and can fail between any two keys.
+//! A store that is not atomic, has short pages that repeat ids, and can fail between any two documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,66 +6,112 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::ConnectorError;
 use highwater_destination::ErrorCodes;
-use highwater_table_sink::keyed::{Key, KeyPage, KeyedStore, Row, Space, Table, Write};
-use parking_lot::Mutex;
-use serde_json::Value;
+use highwater_table_sink::keyed::{
+    Address, Cache, Field, IdFormat, IdPage, KeyedStore, Opened, Rejection, Space, Table, Template,
+    Write,
+};
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) type Result<T> = std::result::Result<T, ConnectorError>;
 
-const PAGE_KEYS: usize = 2;
+/// The store rejects a document that has this text.
+pub(crate) const UNFIT: &str = "unfit";
+
+const PAGE_IDS: usize = 2;
+const ERRORS: ErrorCodes = ErrorCodes::new("INTERRUPTED", "LOST", "the rows");
+
+/// The two ways to arrange tables.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Model {
+    /// All tables share the container "", under this template.
+    Keys(&'static str),
+    /// Each table has a container, which a rebuild replaces.
+    Indexes,
+}
 
 #[derive(Clone, Default)]
 pub(crate) struct Contents {
-    state: Option<String>,
-    pub(crate) spaces: BTreeMap<(String, Space), BTreeMap<Key, Value>>,
+    pub(crate) state: Option<String>,
+    pub(crate) spaces: BTreeMap<(String, Space), BTreeMap<String, String>>,
+    pub(crate) instances: BTreeMap<String, usize>,
 }
 
 #[derive(Default)]
-struct Server {
-    contents: Contents,
-    /// The number of writes of a key, and of commits.
+pub(crate) struct Server {
+    pub(crate) contents: Contents,
+    /// The steps that fail.
+    pub(crate) failures: BTreeSet<usize>,
+    pub(crate) refusal: Option<String>,
+    pub(crate) expires: bool,
+    pub(crate) restarts: usize,
+    /// The number of writes of a document, and of other changes.
     steps: usize,
-    failures: BTreeSet<usize>,
 }
 
 impl Server {
     fn step(&mut self) -> Result<()> {
         self.steps += 1;
         match self.failures.contains(&self.steps) {
-            true => Err(Memory::ERRORS.interrupted("the test injected a failure")),
+            true => Err(ERRORS.interrupted("the test injected a failure")),
             false => Ok(()),
         }
     }
 
-    fn space(&mut self, table: &Table, space: Space) -> &mut BTreeMap<Key, Value> {
-        self.contents.spaces.entry((table.name.clone(), space)).or_default()
+    pub(crate) fn space(&mut self, container: &str, space: Space) -> &mut BTreeMap<String, String> {
+        self.contents.spaces.entry((container.to_owned(), space)).or_default()
+    }
+
+    fn page(&mut self, container: &str, space: Space, cursor: Option<&str>) -> IdPage {
+        let all = self.space(container, space);
+        let later = all.keys().filter(|id| Some(id.as_str()) > cursor);
+        let mut ids: Vec<_> = later.take(PAGE_IDS).cloned().collect();
+        let next = ids.last().cloned();
+        ids.extend(cursor.filter(|id| all.contains_key(*id)).map(str::to_owned));
+        IdPage::new(ids, next)
+    }
+
+    pub(crate) fn drop_container(&mut self, container: &str) {
+        self.contents.spaces.retain(|(name, _), _| name != container);
+        self.contents.instances.remove(container);
     }
 }
 
-#[derive(Clone, Default)]
-pub(crate) struct Memory(Arc<Mutex<Server>>);
+#[derive(Clone)]
+pub(crate) struct Memory {
+    pub(crate) model: Model,
+    server: Arc<Mutex<Server>>,
+}
 
 impl Memory {
-    pub(crate) fn contents(&self) -> Contents {
-        self.0.lock().contents.clone()
+    pub(crate) fn new(model: Model) -> Self {
+        Self { model, server: Arc::default() }
     }
 
-    pub(crate) fn restore(&self, contents: Contents) {
-        self.0.lock().contents = contents;
-    }
-
-    pub(crate) fn fail_at(&self, steps: BTreeSet<usize>) {
-        self.0.lock().failures = steps;
+    pub(crate) fn server(&self) -> MutexGuard<'_, Server> {
+        self.server.lock()
     }
 }
 
 #[async_trait]
 impl KeyedStore for Memory {
-    const ERRORS: ErrorCodes = ErrorCodes::new("INTERRUPTED", "LOST", "the rows");
+    const ERRORS: ErrorCodes = ERRORS;
     const REJECTED: &'static str = "REJECTED";
 
+    fn locate(&self, name: &str, fields: &[Field]) -> std::result::Result<Address, String> {
+        Ok(match self.model {
+            Model::Keys(text) => {
+                Address::new(String::new(), Template::parse(text)?.ids(name, fields)?)
+            }
+            Model::Indexes => Address::new(name.to_owned(), IdFormat::default()),
+        })
+    }
+
+    fn expires(&self) -> bool {
+        self.server().expires
+    }
+
     async fn state(&mut self) -> Result<Option<String>> {
-        Ok(self.0.lock().contents.state.clone())
+        Ok(self.server().contents.state.clone())
     }
 
     // The tests run one task at a time.
@@ -73,43 +119,107 @@ impl KeyedStore for Memory {
         Ok(())
     }
 
-    async fn get(&mut self, table: &Table, keys: &[Key]) -> Result<Vec<Option<Row>>> {
-        let mut server = self.0.lock();
-        let rows = server.space(table, Space::Rows);
-        let row_of = |row: &Value| -> Row {
-            table.columns.iter().map(|it| row[&it.name].as_str().map(str::to_owned)).collect()
-        };
-        Ok(keys.iter().map(|key| rows.get(key).map(row_of)).collect())
-    }
-
-    async fn write(&mut self, table: &Table, space: Space, mut writes: Vec<Write>) -> Result<()> {
-        let mut server = self.0.lock();
-        // A seed must reproduce the key at which a write fails.
-        writes.sort();
-        for (key, row) in writes {
-            server.step()?;
-            let rows = server.space(table, space);
-            let names = table.columns.iter().map(|column| column.name.clone());
-            match row {
-                Some(row) => rows.insert(key, names.zip(row).collect()),
-                None => rows.remove(&key),
-            };
-        }
-        Ok(())
-    }
-
-    async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<KeyPage> {
-        let mut server = self.0.lock();
-        let later = server.space(table, space).keys().filter(|key| Some(&*key[0]) > cursor);
-        let keys: Vec<_> = later.take(PAGE_KEYS).cloned().collect();
-        let next = keys.last().map(|key| key[0].clone());
-        Ok(KeyPage::new(keys, next))
-    }
-
     async fn commit(&mut self, state: &str) -> Result<()> {
-        let mut server = self.0.lock();
+        let mut server = self.server();
         server.step()?;
         server.contents.state = Some(state.to_owned());
         Ok(())
+    }
+
+    async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>> {
+        let mut server = self.server();
+        let rows = server.space(&table.address.container, Space::Rows);
+        Ok(ids.iter().map(|id| rows.get(id).cloned()).collect())
+    }
+
+    async fn write(
+        &mut self,
+        table: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<Vec<Rejection>> {
+        let mut server = self.server();
+        // A seed must reproduce the id at which a write fails.
+        let mut sorted = Vec::from_iter(writes.iter().zip(0_usize..));
+        sorted.sort();
+
+        let mut rejections = Vec::new();
+        for ((id, document), index) in sorted {
+            server.step()?;
+            let rows = server.space(&table.address.container, space);
+            match document {
+                Some(json) if json.contains(UNFIT) => {
+                    rejections.push(Rejection::new(index, "a value does not fit".to_owned()));
+                }
+                Some(json) => drop(rows.insert(id.clone(), json.clone())),
+                None => drop(rows.remove(id)),
+            }
+        }
+        Ok(rejections)
+    }
+
+    async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
+        Ok(self.server().page(&table.address.container, space, cursor))
+    }
+
+    async fn open(&mut self, table: &Table) -> Result<Opened> {
+        let mut server = self.server();
+        if let Some(reason) = &server.refusal {
+            return Ok(Opened::Refused(reason.clone()));
+        }
+        server.step()?;
+        let instance = server.steps;
+        server.contents.instances.entry(table.address.container.clone()).or_insert(instance);
+        Ok(Opened::Ready)
+    }
+
+    async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
+        Ok(self.server().contents.instances.get(&table.address.container).map(usize::to_string))
+    }
+
+    async fn begin_replacement(&mut self, table: &Table) -> Result<Space> {
+        let Model::Indexes = self.model else { return Ok(Space::Rows) };
+        self.server().space(&table.address.container, Space::Replacement).clear();
+        Ok(Space::Replacement)
+    }
+
+    async fn end_replacement(&mut self, table: &Table) -> Result<()> {
+        let container = &table.address.container;
+        let mut server = self.server();
+        server.step()?;
+        let rows = std::mem::take(server.space(container, Space::Replacement));
+        *server.space(container, Space::Rows) = rows;
+        let instance = server.steps;
+        server.contents.instances.insert(container.clone(), instance);
+        Ok(())
+    }
+
+    async fn remove(&mut self, table: &Table) -> Result<bool> {
+        let Model::Indexes = self.model else { return Ok(false) };
+        self.server().drop_container(&table.address.container);
+        Ok(true)
+    }
+}
+
+#[async_trait]
+impl Cache for Memory {
+    const ERRORS: ErrorCodes = ERRORS;
+    const REJECTED: &'static str = "REJECTED";
+
+    fn ids(&self, name: &str, fields: &[Field]) -> std::result::Result<Option<IdFormat>, String> {
+        Ok(Some(self.locate(name, fields)?.ids))
+    }
+
+    async fn server_id(&mut self) -> Result<String> {
+        Ok(self.server().restarts.to_string())
+    }
+
+    async fn delete(&mut self, ids: &[String]) -> Result<()> {
+        self.server().space("", Space::Rows).retain(|id, _| !ids.contains(id));
+        Ok(())
+    }
+
+    async fn list(&mut self, _prefix: &str, cursor: Option<&str>) -> Result<IdPage> {
+        Ok(self.server().page("", Space::Rows, cursor))
     }
 }

@@ -8,17 +8,17 @@ use highwater_cdc::schema::SchemaChange;
 use highwater_connector::internal::{RebuildEdit, RebuildLedger, RebuildStore, SourceReads};
 use highwater_connector::{
     Column, ConnectorError, Generation, HW_HEADER, Hw, LogRecord, Receipt, RemovalEvidence,
-    RestartHistory, Retry, SinkContext, SinkFailure, SinkRecord, SinkTask as _, TableDescription,
+    RestartHistory, Retry, SinkContext, SinkFailure, SinkRecord, SinkTask, TableDescription,
     TableIdentity, TopicPartition,
 };
 use highwater_destination::ApplyTask;
 use highwater_destination::selection::Selection;
-use highwater_table_sink::keyed::{KeyedSink, Space};
+use highwater_table_sink::keyed::{InvalidatingSink, KeyedSink, Space};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::memory::{Memory, Result};
+use crate::memory::{Memory, Model, Result};
 
 const TOPIC: &str = "shop";
 
@@ -29,6 +29,9 @@ fn partition() -> TopicPartition {
 #[derive(Default)]
 pub(crate) struct Worker {
     position: Mutex<i64>,
+    /// The first offset that retention has left.
+    pub(crate) first_offset: Mutex<i64>,
+    ledger: Mutex<RebuildLedger>,
     descriptions: Mutex<Vec<TableDescription>>,
     pub(crate) repairs: Mutex<Vec<String>>,
     pub(crate) has_extra_rows: Mutex<bool>,
@@ -37,7 +40,7 @@ pub(crate) struct Worker {
 #[async_trait]
 impl SinkContext for Worker {
     fn rewind(&self, _: &TopicPartition, offset: i64) {
-        *self.position.lock() = offset;
+        *self.position.lock() = offset.max(*self.first_offset.lock());
     }
 
     fn request_commit(&self) {}
@@ -56,6 +59,11 @@ impl SinkContext for Worker {
 
     async fn table_descriptions(&self, _: &str) -> Result<Vec<TableDescription>> {
         Ok(self.descriptions.lock().clone())
+    }
+
+    // A record's timestamp is its offset.
+    async fn record_time(&self, _: &TopicPartition, from: i64) -> Result<Option<i64>> {
+        Ok(Some(from.max(*self.first_offset.lock())))
     }
 
     fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {
@@ -97,8 +105,10 @@ impl RebuildStore for Worker {
         None
     }
 
-    async fn edit_rebuilds(&self, _: RebuildEdit<'_>) -> Result<RebuildLedger> {
-        Ok(RebuildLedger::default())
+    async fn edit_rebuilds(&self, edit: RebuildEdit<'_>) -> Result<RebuildLedger> {
+        let mut ledger = self.ledger.lock();
+        edit(&mut ledger);
+        Ok(ledger.clone())
     }
 
     async fn source_reads(&self, _: &str) -> Result<Option<SourceReads>> {
@@ -117,12 +127,19 @@ pub(crate) struct Pipeline {
     pub(crate) selection: Selection,
     /// The table of the following records. At first it is `s.t (id PRIMARY KEY, a, b)`.
     pub(crate) table: TableDescription,
-    trail: Vec<LogRecord>,
-    task: Option<ApplyTask<KeyedSink<Memory>>>,
+    pub(crate) only_invalidates: bool,
+    pub(crate) trail: Vec<LogRecord>,
+    pub(crate) task: Option<Box<dyn SinkTask>>,
+    /// The consumer group's offset.
+    confirmed: i64,
 }
 
 impl Pipeline {
     pub(crate) fn new() -> Self {
+        Self::of(Model::Indexes)
+    }
+
+    pub(crate) fn of(model: Model) -> Self {
         let columns = ["id", "a", "b"].map(|name| Column {
             name: name.to_owned(),
             id: Some(name.to_owned()),
@@ -138,12 +155,14 @@ impl Pipeline {
         };
 
         let mut pipeline = Self {
-            store: Memory::default(),
+            store: Memory::new(model),
             worker: Arc::default(),
             selection: Selection::default(),
             table,
             trail: Vec::new(),
             task: None,
+            only_invalidates: false,
+            confirmed: 0,
         };
         pipeline.describe(|_| {});
         pipeline
@@ -207,7 +226,10 @@ impl Pipeline {
     pub(crate) async fn settle(&mut self) {
         for _ in 0..1_000 {
             match self.deliver().await {
-                Ok(true) => return,
+                Ok(true) => {
+                    self.confirmed = self.trail.len() as i64;
+                    return;
+                }
                 Ok(false) => {}
                 Err(error) => {
                     assert_eq!(error.retry, Retry::Backoff, "{error}");
@@ -225,13 +247,22 @@ impl Pipeline {
         self.settle().await;
     }
 
+    fn new_task(&self) -> Box<dyn SinkTask> {
+        let store = self.store.clone();
+        if self.only_invalidates {
+            return Box::new(ApplyTask::new(InvalidatingSink::new("cache", store)));
+        }
+        Box::new(ApplyTask::new(
+            KeyedSink::new("copy", store).with_selection(self.selection.clone()),
+        ))
+    }
+
     /// Offers the unread records. Returns true if all are committed.
     async fn deliver(&mut self) -> Result<bool> {
         if self.task.is_none() {
-            let sink = KeyedSink::new("copy", self.store.clone());
-            let mut task = ApplyTask::new(sink.with_selection(self.selection.clone()));
+            let mut task = self.new_task();
             task.start(Arc::clone(&self.worker) as _).await?;
-            task.open(&[(partition(), 0)].into()).await?;
+            task.open(&[(partition(), self.confirmed)].into()).await?;
             self.task = Some(task);
         }
 
@@ -252,8 +283,24 @@ impl Pipeline {
     }
 
     pub(crate) fn rows(&self, copy: &str) -> Vec<Value> {
-        let rows = self.store.contents().spaces.remove(&(copy.to_owned(), Space::Rows));
-        rows.unwrap_or_default().into_values().collect()
+        let container = if let Model::Indexes = self.store.model { copy } else { "" };
+        let mut server = self.store.server();
+        server.space(container, Space::Rows).values().map(|it| it.parse().unwrap()).collect()
+    }
+
+    /// Adds keys as an application does, in a store without containers.
+    pub(crate) fn plant(&self, ids: &[&str]) {
+        let keys = ids.iter().map(|id| ((*id).to_owned(), "{}".to_owned()));
+        self.store.server().space("", Space::Rows).extend(keys);
+    }
+
+    pub(crate) fn ids(&self) -> Vec<String> {
+        self.store.server().space("", Space::Rows).keys().cloned().collect()
+    }
+
+    /// Gives a column another type, without a record.
+    pub(crate) fn declare(&mut self, column: usize, source_type: &str) {
+        self.describe(|table| source_type.clone_into(&mut table.columns[column].source_type));
     }
 
     pub(crate) fn fact(&self, name: &str) -> Option<String> {

@@ -1,0 +1,65 @@
+//! The sink that only deletes an application's keys.
+
+use serde_json::Value::Null;
+use serde_json::json;
+
+use crate::memory::Model;
+use crate::pipeline::Pipeline;
+
+/// Returns a running sink whose cache has these keys.
+async fn cache(ids: &[&str]) -> Pipeline {
+    let mut pipeline = Pipeline::of(Model::Keys("t:{id}"));
+    pipeline.only_invalidates = true;
+    pipeline.settle().await;
+    pipeline.plant(ids);
+    pipeline
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_deletes_its_old_and_its_new_key() {
+    let mut pipeline = cache(&["t:1", "t:2", "t:a:b"]).await;
+    pipeline.append("u", &json!({ "id": "1" }), &json!({ "id": "a:b" }));
+    pipeline.settle().await;
+
+    assert_eq!(pipeline.ids(), ["t:2"]);
+    assert_eq!(pipeline.store.server().contents.state, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncate_or_a_gap_deletes_the_keys_of_the_whole_template() {
+    for operation in ["t", "gap", "snapshot_end"] {
+        let mut pipeline = cache(&["t:1", "t:1:lock", "t:2", "t:3", "u:1"]).await;
+        pipeline.append(operation, &Null, &Null);
+        pipeline.settle().await;
+        assert_eq!(pipeline.ids(), ["t:1:lock", "u:1"], "{operation}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_server_loses_its_keys_but_a_new_task_leaves_them() {
+    let mut pipeline = cache(&["t:1"]).await;
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert_eq!(pipeline.ids(), ["t:1"]);
+
+    pipeline.store.server().restarts += 1;
+    pipeline.idle().await;
+    assert!(pipeline.ids().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrected_template_deletes_the_keys_that_a_stop_has_left() {
+    let mut pipeline = cache(&["t:1"]).await;
+    pipeline.migrate(|table| "number".clone_into(&mut table.columns[0].name));
+    pipeline.settle().await;
+    pipeline.plant(&["t:1"]);
+    pipeline.append("d", &json!({ "number": "1" }), &Null);
+    pipeline.settle().await;
+    assert_eq!(pipeline.fact("tables_stopped").as_deref(), Some("s.t"));
+
+    pipeline.store.model = Model::Keys("t:{number}");
+    pipeline.task = None;
+    pipeline.append("c", &Null, &json!({ "number": "2" }));
+    pipeline.settle().await;
+    assert!(pipeline.ids().is_empty());
+}

@@ -1,0 +1,133 @@
+//! Rows and tables that the store cannot hold, and data that it loses.
+
+use serde_json::Value::Null;
+use serde_json::json;
+
+use crate::memory::{Model, UNFIT};
+use crate::pipeline::Pipeline;
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_row_is_removed_and_named_until_it_is_corrected() {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "4711", "a": "old" })]);
+    pipeline.settle().await;
+    pipeline.append("u", &Null, &json!({ "id": "4711", "a": UNFIT, "b": null }));
+    pipeline.append("c", &Null, &json!({ "id": "2" }));
+    pipeline.settle().await;
+
+    pipeline.task = None;
+    pipeline.settle().await;
+    let warning = pipeline.fact("warnings").unwrap();
+    assert!(warning.contains("s.t") && warning.contains("4711"), "{warning}");
+    assert_eq!(pipeline.rows("s.t"), [json!({ "id": "2", "a": null, "b": null })]);
+
+    pipeline.append("u", &Null, &json!({ "id": "4711", "a": "new", "b": null }));
+    pipeline.settle().await;
+    assert_eq!(pipeline.rows("s.t").len(), 2);
+    assert_eq!(pipeline.fact("warnings"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_snapshot_ends_the_warning_about_many_rejected_rows() {
+    let mut pipeline = Pipeline::new();
+    let rows: Vec<_> = (0..101).map(|id| json!({ "id": id.to_string(), "a": UNFIT })).collect();
+    pipeline.snapshot(&rows);
+    pipeline.settle().await;
+    rows.iter().for_each(|row| pipeline.append("d", row, &Null));
+    pipeline.settle().await;
+    assert!(pipeline.fact("warnings").unwrap().contains("more than 100 rows"));
+
+    pipeline.snapshot(&[]);
+    pipeline.settle().await;
+    assert_eq!(pipeline.fact("warnings"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_stops_without_its_key_and_is_read_again_with_it() {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.migrate(|table| table.columns[0].key = false);
+    pipeline.append("c", &Null, &json!({ "id": "2" }));
+    pipeline.idle().await;
+    assert!(pipeline.fact("warnings").unwrap().contains("table s.t is stopped: it has no key"));
+    assert_eq!(pipeline.rows("s.t").len(), 1);
+    assert!(pipeline.worker.repairs.lock().is_empty());
+
+    pipeline.migrate(|table| table.columns[0].key = true);
+    pipeline.idle().await;
+    assert_eq!(pipeline.fact("tables_stopped"), None);
+    assert_eq!(*pipeline.worker.repairs.lock(), ["s.t"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_table_resumes_without_a_record() {
+    let mut pipeline = Pipeline::new();
+    pipeline.store.server().refusal = Some("the index is foreign".to_owned());
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.idle().await;
+    assert!(pipeline.fact("table_failure").unwrap().contains("the index is foreign"));
+    assert!(pipeline.rows("s.t").is_empty());
+
+    pipeline.store.server().refusal = None;
+    pipeline.idle().await;
+    assert_eq!(*pipeline.worker.repairs.lock(), ["s.t"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_table_with_the_same_keys_stops_alone() {
+    let mut pipeline = Pipeline::of(Model::Keys("t:{id}"));
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.describe(|table| {
+        "s.u".clone_into(&mut table.table);
+        table.identity.id = Some("u".to_owned());
+    });
+    pipeline.snapshot(&[json!({ "id": "2" })]);
+    pipeline.settle().await;
+
+    assert_eq!(pipeline.ids(), ["t:1"]);
+    assert_eq!(pipeline.fact("tables_stopped").as_deref(), Some("s.u"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_index_is_read_again() {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.settle().await;
+    pipeline.store.server().drop_container("s.t");
+    pipeline.idle().await;
+
+    assert_eq!(pipeline.fact("tables_incomplete").as_deref(), Some("s.t"));
+    assert_eq!(*pipeline.worker.repairs.lock(), ["s.t"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_beyond_the_retention_starts_from_a_snapshot() {
+    let mut pipeline = Pipeline::new();
+    pipeline.snapshot(&[json!({ "id": "1" })]);
+    pipeline.settle().await;
+    let earlier = pipeline.store.server().contents.clone();
+    pipeline.append("d", &json!({ "id": "1" }), &Null);
+    pipeline.append("c", &Null, &json!({ "id": "2" }));
+    pipeline.settle().await;
+
+    *pipeline.worker.first_offset.lock() = pipeline.trail.len() as i64 - 1;
+    pipeline.store.server().contents = earlier;
+    pipeline.idle().await;
+    assert_eq!(pipeline.fact("tables_incomplete").as_deref(), Some("s.t"));
+
+    pipeline.snapshot(&[json!({ "id": "2" })]);
+    pipeline.settle().await;
+    assert_eq!(pipeline.rows("s.t"), [json!({ "id": "2", "a": null, "b": null })]);
+    assert_eq!(pipeline.fact("warnings"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_row_is_no_defect() {
+    let mut pipeline = Pipeline::new();
+    pipeline.store.server().expires = true;
+    pipeline.append("u", &Null, &json!({ "id": "1", "b": "new" }));
+    pipeline.idle().await;
+
+    assert!(pipeline.rows("s.t").is_empty());
+    assert_eq!(pipeline.fact("warnings"), None);
+}
