@@ -8,6 +8,7 @@
 //! - `status` derives the warnings from that state.
 //! - `reread` asks the source for the snapshots that repair a copy.
 //! - [`keyed`] is a whole destination for a store of keys and values.
+//! - [`kind`] makes such a store a kind of destination, with its URLs, its plan and `verify`.
 //!
 //! ```
 //! use highwater_connector::SinkTask;
@@ -22,6 +23,7 @@
 
 mod event;
 pub mod keyed;
+pub mod kind;
 mod reread;
 mod state;
 mod status;

@@ -55,7 +55,7 @@ MAY_USE = {
     "kafka-sink": {"cdc", "connector", "control", "data", "database", "destination", "kafka", "table-sink", "verify"},
     "documents": {"cdc", "connector", "control", "destination", "table-sink", "verify"},
     **{store: {"cdc", "connector", "control", "destination", "net", "table-sink"} for store in KEYED_STORES},
-    "table-sink": {"cdc", "connector", "control", "destination", "verify"},
+    "table-sink": {"cdc", "connector", "control", "destination", "net", "verify"},
     "verify": {"cdc", "connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Defect, Inventory};
 use highwater_control::selection::qualified;
-use highwater_verify::{Cause, Error, StreamedColumn, StreamedTarget, TableName};
+use highwater_verify::{Cause, Error, Listed, StreamedColumn, StreamedTarget, TableName};
 
 use super::Table;
 use super::compared::{compared_row, compared_type};
@@ -42,6 +42,22 @@ impl<R: KeyedReader> KeyedCopies<R> {
     /// Wraps a reader, without calling it.
     pub const fn new(reader: R) -> Self {
         Self { reader }
+    }
+
+    /// Returns the fields of the copies of `tables` whose values a comparison cannot read.
+    pub(crate) fn incomparable_fields<'a>(
+        &self,
+        tables: &'a [Listed],
+    ) -> Result<Vec<(&'a TableName, String)>, Error> {
+        let names: BTreeMap<_, _> =
+            tables.iter().map(|it| (qualified(&it.name), &it.name)).collect();
+        let mut found = Vec::new();
+        for CopiedTable { source, copy, .. } in self.state()?.tables.into_values() {
+            let Some(table) = names.get(&source) else { continue };
+            let fields = copy.fields.into_iter().filter(|field| compared_type(field).is_none());
+            found.extend(fields.map(|field| (*table, field.name)));
+        }
+        Ok(found)
     }
 
     fn unreadable(what: String) -> Error {

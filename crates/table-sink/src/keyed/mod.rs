@@ -15,6 +15,7 @@
 //! | Removal of rows | `snapshots` |
 //! | Work that no record causes | `upkeep` |
 //! | `verify` | `inspection`, `compared` |
+//! | Plans and moved offsets | `maintenance` |
 //! | The stored state, and its warnings | `saved`, `rejected`, `report` |
 
 mod compared;
@@ -23,6 +24,7 @@ mod ids;
 mod inspection;
 mod invalidate;
 mod layout;
+mod maintenance;
 mod pattern;
 mod pending;
 mod placement;
@@ -52,6 +54,7 @@ pub use self::document::fields_of;
 pub use self::ids::{Alphabet, IdFormat};
 pub use self::inspection::{KeyedCopies, KeyedReader};
 pub use self::invalidate::InvalidatingSink;
+pub(crate) use self::maintenance::{OwnPlaces, move_checkpoint};
 use self::saved::SavedState;
 pub use self::store::{
     Address, Cache, Field, FieldType, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,

@@ -1,0 +1,162 @@
+//! Lists the tables of a plan, in the form in which its sink will receive them.
+
+use std::collections::BTreeSet;
+
+use highwater_cdc::columns::ColumnRules;
+use highwater_cdc::rules::shape::ShapedColumn;
+use highwater_cdc::schema::described_types::DescribedTypes;
+use highwater_connector::{Column, Config, Dialect, TableDescription, qualified_name};
+use highwater_control::connector::is_set;
+use highwater_control::kind::Draft;
+use highwater_control::kind::internal::{ReceivedTable, ReceivedTables};
+use highwater_control::selection::Narrowing;
+use highwater_control::server::Server;
+use highwater_verify::{Database, Engine};
+use serde_json::Value;
+
+use super::CommandResult;
+use crate::keyed::{Field, fields_of};
+
+const KEY_COLUMNS: &str = "message.key.columns";
+
+/// The columns of the indexes that PostgreSQL's tables use as their replica identity.
+const IDENTITY_COLUMNS: &str = "
+    SELECT nspname::text, relname::text, attname::text
+    FROM pg_index JOIN pg_class c ON c.oid = indrelid JOIN pg_namespace n ON n.oid = relnamespace
+    JOIN pg_attribute ON attrelid = c.oid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+    WHERE indisreplident";
+
+/// A table that the sink will receive.
+pub(super) struct PlannedTable {
+    /// The qualified name in the source.
+    pub(super) source: String,
+    /// The qualified name after the destination's renames.
+    pub(super) name: String,
+    pub(super) fields: Vec<Field>,
+    /// A column of the key that the destination masks.
+    pub(super) masked_key: Option<String>,
+}
+
+/// Reads the source's catalog. Returns `None` if only the running connector can read it. `sink` is the
+/// configuration that the sink will have.
+pub(super) async fn planned_tables(
+    api: &dyn Server,
+    draft: &mut Draft,
+    sink: &Value,
+) -> CommandResult<Option<Vec<PlannedTable>>> {
+    let mut source = draft.select_tables(api).await?;
+    let Some(received) = ReceivedTables::read(api, draft, source.as_mut()).await? else {
+        return Ok(None);
+    };
+
+    let keys = KeyChoice::read(draft, source.as_mut()).await?;
+    let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
+    let published = received.tables.iter().filter(|(_, table)| match has_roots {
+        true => !table.parents.iter().any(|parent| received.tables.contains_key(parent)),
+        false => !table.is_partitioned,
+    });
+    let descriptions: Vec<_> =
+        published.map(|(name, table)| describe(name, table, &keys, received.dialect)).collect();
+
+    // Only the source's own descriptions follow renames, but it has none of a new table.
+    let described = draft.narrowing(api).await?;
+    let undescribed = Narrowing::new(sink, &descriptions)?;
+    let planned = descriptions.into_iter().map(|description| {
+        let table = &description.table;
+        let name = described.copy_name(table).unwrap_or_else(|| table.clone());
+        // Other checks report a rule that cannot be applied.
+        let shape = described.shape_of(table).or_else(|| undescribed.shape_of(table));
+        let rules = shape.and_then(|it| it.as_ref().ok()).map(|it| it.columns());
+        apply_rules(description, name, rules.unwrap_or_default())
+    });
+    Ok(Some(planned.collect()))
+}
+
+/// The facts from which the source chooses the key of a table's records.
+struct KeyChoice {
+    /// The source's `message.key.columns`.
+    configured: ColumnRules,
+    /// The qualified table and the name of each column that is in a replica identity's index.
+    identities: BTreeSet<(String, String)>,
+}
+
+impl KeyChoice {
+    async fn read(draft: &Draft, source: Option<&mut Database>) -> CommandResult<Self> {
+        let mut identities = BTreeSet::new();
+        if let Some(source) = source
+            && source.engine == Engine::Postgres
+        {
+            let rows = source.rows(IDENTITY_COLUMNS).await?;
+            for [schema, table, column] in rows.into_iter().flat_map(<[String; 3]>::try_from) {
+                identities.insert((qualified_name(&schema, &table), column));
+            }
+        }
+
+        // The source's own validation reports an invalid setting.
+        let text = draft.source_config[KEY_COLUMNS].as_str().unwrap_or_default();
+        let configured = ColumnRules::read(&Config::default().with(KEY_COLUMNS, text));
+        Ok(Self { configured: configured.unwrap_or_default(), identities })
+    }
+
+    /// Returns the positions of a table's key columns.
+    fn of(&self, name: &str, table: &ReceivedTable) -> Vec<usize> {
+        let columns = &table.columns;
+        let names = columns.iter().map(|column| column.name.as_str());
+        if let Some(configured) = self.configured.key(&table.name.to_string(), names) {
+            return configured;
+        }
+
+        let mut key: Vec<_> = (0..columns.len()).filter(|at| columns[*at].is_key).collect();
+        if key.is_empty() {
+            key.extend((0..columns.len()).filter(|at| {
+                self.identities.contains(&(name.to_owned(), columns[*at].name.clone()))
+            }));
+        }
+        key
+    }
+}
+
+fn describe(
+    name: &str,
+    table: &ReceivedTable,
+    keys: &KeyChoice,
+    dialect: Dialect,
+) -> TableDescription {
+    let key = keys.of(name, table);
+    let columns = table.columns.iter().enumerate().map(|(at, column)| Column {
+        name: column.name.clone(),
+        source_type: column.declared.clone(),
+        key: key.contains(&at),
+        nullable: !key.contains(&at),
+        ..Column::default()
+    });
+
+    let mut description = TableDescription {
+        table: name.to_owned(),
+        version: 1,
+        columns: columns.collect(),
+        ..TableDescription::default()
+    };
+    DescribedTypes::new(dialect).store_in(&mut description);
+    description
+}
+
+/// Renames and removes columns as the destination's `rules` do.
+fn apply_rules(
+    mut description: TableDescription,
+    name: String,
+    rules: &[ShapedColumn],
+) -> PlannedTable {
+    let mut masked_key = None;
+    description.columns.retain_mut(|column| {
+        let Some(rule) = rules.iter().find(|rule| rule.source == column.name) else { return true };
+        if column.key && rule.mask.is_some() {
+            masked_key = Some(column.name.clone());
+        }
+
+        let Some(target) = &rule.target else { return false };
+        column.name.clone_from(target);
+        true
+    });
+    PlannedTable { fields: fields_of(&description), source: description.table, name, masked_key }
+}

@@ -1,0 +1,102 @@
+//! The sink of a store, as the worker sees it.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
+    TopicPartition, WorkerOptions,
+};
+use highwater_control::host::Host;
+use highwater_control::kind::Settings;
+use highwater_destination::selection::Selection;
+
+use super::settings::{StoreSettings, definition};
+use super::{Contents, StoreKind};
+use crate::Result;
+use crate::keyed::{KeyedStore, move_checkpoint};
+
+pub(super) struct KeyedConnector<K> {
+    server: Host,
+    definition: ConfigDef,
+    kind: PhantomData<K>,
+}
+
+impl<K: StoreKind> KeyedConnector<K> {
+    pub(super) fn new(server: Host) -> Self {
+        Self { server, definition: definition::<K>(), kind: PhantomData }
+    }
+
+    fn open(&self, config: &Config) -> Result<K::Store, Problem> {
+        StoreSettings::<K>::read(config.clone(), Some(&self.server))?.open()
+    }
+
+    fn keeps_rows(config: &Config) -> bool {
+        let settings: Settings =
+            config.keys().map(|key| (key.to_owned(), config.text(key).to_owned())).collect();
+        K::contents(&settings) != Contents::Nothing
+    }
+
+    fn invalid(Problem { key, message }: Problem) -> ConnectorError {
+        let what = format!("{key} {message}");
+        ConnectorError::stop(
+            K::Store::REJECTED,
+            ErrorKind::Configuration,
+            what,
+            "correct the setting",
+        )
+    }
+}
+
+#[async_trait]
+impl<K: StoreKind> SinkConnector for KeyedConnector<K> {
+    fn classes(&self) -> &'static [&'static str] {
+        K::PROFILE.classes
+    }
+
+    fn version(&self) -> &'static str {
+        env!("CARGO_PKG_VERSION")
+    }
+
+    fn config(&self) -> &ConfigDef {
+        &self.definition
+    }
+
+    fn problems(&self, config: &Config) -> Vec<Problem> {
+        self.open(config).err().into_iter().chain(Selection::read(config).err()).collect()
+    }
+
+    fn conflicts(&self, _config: &Config, worker: WorkerOptions) -> Vec<Problem> {
+        // The sink decodes the original record, so a transform's mask would have no effect.
+        let problem = Problem::new("transforms", "are not supported by this sink");
+        Vec::from_iter(worker.has_transforms.then_some(problem))
+    }
+
+    fn replay(&self, config: &Config) -> Replay {
+        Replay::Reread { removes_rows: Self::keeps_rows(config) }
+    }
+
+    fn starts_read_only(&self) -> bool {
+        true
+    }
+
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        wanted: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> Result<()> {
+        // Otherwise the only position is the offset that the worker changes.
+        if Self::keeps_rows(config) {
+            for offset in wanted.values() {
+                move_checkpoint(self.open(config).map_err(Self::invalid)?, *offset).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>> {
+        let store = self.open(config).map_err(Self::invalid)?;
+        Ok(K::task(config, store, Selection::read(config).map_err(Self::invalid)?))
+    }
+}

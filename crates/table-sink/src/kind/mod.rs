@@ -1,0 +1,171 @@
+//! The control side of a [keyed store](crate::keyed): its connector, its URLs, the plan's checks and
+//! `verify`.
+//!
+//! A store implements [`StoreKind`], and a program registers [`KeyedKind`] of it as a destination.
+//!
+//! `store_kind` is that trait. `url` and `settings` turn a URL and a configuration into a store, which
+//! `connector` runs. `target` has the steps of a plan: `catalog` lists the tables, `layout` places them,
+//! and `occupancy` protects existing data. `verifier` compares the tables that `reader` reads.
+
+mod catalog;
+mod connector;
+mod layout;
+mod occupancy;
+mod reader;
+mod settings;
+mod store_kind;
+mod table_map;
+mod target;
+#[cfg(test)]
+mod tests;
+mod url;
+mod verifier;
+
+use std::marker::PhantomData;
+use std::sync::{Arc, OnceLock};
+
+use highwater_connector::{AllowedPaths, SinkConnector};
+use highwater_control::endpoint::TARGET_PASSWORD;
+use highwater_control::error::CommandError;
+use highwater_control::host::Host;
+use highwater_control::kind::{
+    DestinationRequest, Draft, Form, Naming, Needs, Place, Settings, SinkUrl, Target, TargetKind,
+    Verifier, setting,
+};
+use highwater_control::login::Login;
+use highwater_control::operator::Operator;
+use highwater_control::selection::Narrowing;
+
+use self::connector::KeyedConnector;
+pub use self::settings::definition;
+use self::settings::{URL, open_offline};
+pub use self::store_kind::{Access, Contents, Profile, Scheme, StoreKind, copy_task};
+pub use self::table_map::TableMap;
+use self::target::StoreTarget;
+use self::url::StoreUrl;
+use self::verifier::StoreVerifier;
+
+type CommandResult<T> = Result<T, CommandError>;
+
+/// The reason why a sink with [`Contents::Nothing`] cannot be verified.
+const KEEPS_NO_ROWS: &str = "mode invalidate only deletes keys, so it has no rows to compare";
+
+/// The kind of destination that the store `K` is.
+pub struct KeyedKind<K> {
+    /// The server in this process, whose allow-list also applies to the checks of a plan.
+    server: OnceLock<Host>,
+    kind: PhantomData<K>,
+}
+
+impl<K> Default for KeyedKind<K> {
+    fn default() -> Self {
+        Self { server: OnceLock::new(), kind: PhantomData }
+    }
+}
+
+impl<K: StoreKind> KeyedKind<K> {
+    fn parse_url(text: &str) -> CommandResult<StoreUrl> {
+        // The URL is not quoted, because it may have a password.
+        StoreUrl::parse(K::PROFILE.schemes, text).map_err(|cause| {
+            CommandError::usage(format!("the {} URL {cause}", K::PROFILE.product))
+                .remedy(format!("write it as {}", K::form().example))
+        })
+    }
+
+    fn stored_url(shown: &Settings) -> Option<StoreUrl> {
+        StoreUrl::parse(K::PROFILE.schemes, setting(shown, URL)).ok()
+    }
+}
+
+impl<K: StoreKind> TargetKind for KeyedKind<K> {
+    fn name(&self) -> &'static str {
+        K::PROFILE.name
+    }
+
+    fn scheme(&self) -> &'static str {
+        K::PROFILE.schemes.first().map_or(K::PROFILE.name, Scheme::prefix)
+    }
+
+    fn schemes(&self) -> Vec<&'static str> {
+        let mut prefixes: Vec<_> = K::PROFILE.schemes.iter().map(Scheme::prefix).collect();
+        prefixes.dedup();
+        prefixes
+    }
+
+    fn form(&self) -> Form {
+        let mut form = K::form();
+        form.has_overwrite = true;
+        form.has_audit = true;
+        form
+    }
+
+    fn has_class(&self, class: &str) -> bool {
+        K::PROFILE.classes.contains(&class)
+    }
+
+    fn connector(&self, host: &Host) -> Option<Arc<dyn SinkConnector>> {
+        self.server.get_or_init(|| host.clone());
+        Some(Arc::new(KeyedConnector::<K>::new(host.clone())))
+    }
+
+    fn target(&self, url: &str, operator: &dyn Operator) -> CommandResult<Box<dyn Target>> {
+        let mut url = Self::parse_url(url)?;
+        if url.password.is_none() {
+            url.password = operator.variable(TARGET_PASSWORD).filter(|it| !it.is_empty());
+        }
+        Ok(Box::new(StoreTarget::<K>::new(url, self.server.get().cloned())))
+    }
+
+    fn needs(&self, settings: &Settings) -> Needs {
+        let mut needs = Needs::of_copy(settings);
+        // A row that has expired cannot supply the values that an update lacks.
+        needs.unchanged_values |= K::contents(settings) == Contents::ExpiringRows;
+        needs
+    }
+
+    fn comparison_obstacle(&self, settings: &Settings) -> Option<&'static str> {
+        (K::contents(settings) == Contents::Nothing).then_some(KEEPS_NO_ROWS)
+    }
+
+    fn stored_target(&self, _draft: &mut Draft) -> CommandResult<Option<Box<dyn Target>>> {
+        Ok(None)
+    }
+
+    fn stored_verifier(
+        &self,
+        _sink: &str,
+        _resolved: &Settings,
+        host: &Host,
+    ) -> CommandResult<Box<dyn Verifier>> {
+        Ok(Box::new(StoreVerifier::<K>::new(Some(host.clone()), Settings::new())))
+    }
+
+    fn place(&self, shown: &Settings) -> Place {
+        Place::new(K::PROFILE.product, Self::stored_url(shown).map(|url| url.contacted()))
+    }
+
+    fn url_of(&self, shown: &Settings) -> Option<SinkUrl> {
+        Some(SinkUrl::new(Self::stored_url(shown)?.shown(), [URL]))
+    }
+
+    fn copy_name(&self, naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {
+        let store = open_offline::<K>(naming.shown)?;
+        K::location(&store, &Narrowing::renamed_table(naming.shown, table))
+    }
+
+    fn admit(&self, request: &DestinationRequest, _: &AllowedPaths) -> CommandResult<Login> {
+        // In the console, the choice of the form already names the product.
+        let text = request.url.trim();
+        let url = match self.schemes().iter().any(|prefix| text.starts_with(prefix)) {
+            true => Self::parse_url(text)?,
+            false => Self::parse_url(&format!("{}{text}", self.scheme()))?,
+        };
+
+        let mut login = Login::default();
+        login.url = url.shown();
+        login.shown = url.shown();
+        let password = url.password.unwrap_or_else(|| request.secret.clone());
+        login.variables.insert(TARGET_PASSWORD.to_owned(), password);
+        Ok(login)
+    }
+}

@@ -1,0 +1,177 @@
+//! What a store tells about itself.
+
+use async_trait::async_trait;
+use highwater_connector::{Config, ConfigKey, Problem, SinkTask};
+use highwater_control::kind::{Form, Settings};
+use highwater_destination::ApplyTask;
+use highwater_destination::selection::Selection;
+use highwater_net::tls::ClientTls;
+
+use crate::Result;
+use crate::keyed::{KeyedSink, KeyedStore, Space, Table};
+
+/// One product that keeps documents by id. Only the `async` methods contact it.
+#[async_trait]
+pub trait StoreKind: Send + Sync + 'static {
+    /// The store. `verify` and the plan read it without a claim.
+    type Store: KeyedStore;
+
+    /// Its names and settings.
+    const PROFILE: Profile;
+
+    /// Returns its form in the console, with the keys that it has in a pipeline file.
+    fn form() -> Form;
+
+    /// Reads its own settings. The allow-list has accepted `access`.
+    ///
+    /// # Errors
+    /// If a setting, or the path of the URL, is invalid.
+    fn open(config: &Config, access: Access) -> Result<Self::Store, Problem>;
+
+    /// Returns what a sink keeps in the store. The `settings` are not validated, and lack their defaults.
+    fn contents(_settings: &Settings) -> Contents {
+        Contents::Rows
+    }
+
+    /// Names the place of a table for people, as by its index or its key template. `table` is
+    /// [`Table::name`].
+    fn location(store: &Self::Store, table: &str) -> Option<String>;
+
+    /// Checks the settings against all tables of a plan, each of which has a valid address.
+    ///
+    /// # Errors
+    /// If a setting does not fit the tables.
+    fn check_tables(_store: &Self::Store, _tables: &[Table]) -> Result<(), Problem> {
+        Ok(())
+    }
+
+    /// Checks the login and the server's configuration for a plan, and writes nothing. Returns warnings.
+    async fn check_server(store: &mut Self::Store) -> Result<Vec<String>>;
+
+    /// Names some data at a table's address that a first copy would replace or remove, as in "key
+    /// order:17". The default looks for a document whose id has the table's form.
+    async fn existing_data(store: &mut Self::Store, table: &Table) -> Result<Option<String>> {
+        let mut cursor = None;
+        loop {
+            let page = store.list(table, Space::Rows, cursor.as_deref()).await?;
+            if let Some(id) = page.ids.iter().find(|id| table.address.ids.matches(id)) {
+                return Ok(Some(format!("key {id:.100}")));
+            }
+            cursor = page.next;
+            if cursor.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Takes over a table's existing data before the sink runs, with the operator's consent (rule R15).
+    async fn adopt(_store: &mut Self::Store, _table: &Table) -> Result<()> {
+        Ok(())
+    }
+
+    /// Creates the sink's task.
+    fn task(config: &Config, store: Self::Store, selection: Selection) -> Box<dyn SinkTask> {
+        copy_task(config, store, selection)
+    }
+}
+
+/// Creates the task that keeps a copy of each selected table in a store.
+pub fn copy_task(
+    config: &Config,
+    store: impl KeyedStore,
+    selection: Selection,
+) -> Box<dyn SinkTask> {
+    Box::new(ApplyTask::new(KeyedSink::new(config.connector(), store).with_selection(selection)))
+}
+
+/// The names and settings of a [`StoreKind`].
+pub struct Profile {
+    /// The `kind` that the REST API reports.
+    pub name: &'static str,
+    /// The product's name in messages.
+    pub product: &'static str,
+    /// The accepted values of `connector.class`, the canonical name first.
+    pub classes: &'static [&'static str],
+    /// The forms of its URLs, the usual one first.
+    pub schemes: &'static [Scheme],
+    /// Its own settings, without the URL, the login and the selection.
+    pub keys: &'static [ConfigKey],
+}
+
+/// One form of a store's URLs.
+#[derive(Clone, Copy, Debug)]
+pub struct Scheme {
+    /// The text before the login or host, such as `redis://` or `opensearch:https://`.
+    pub start: &'static str,
+    /// The port of a URL that names none.
+    pub default_port: u16,
+    /// Whether connections are encrypted.
+    pub is_tls: bool,
+}
+
+impl Scheme {
+    /// Describes URLs without TLS.
+    pub const fn plain(start: &'static str, default_port: u16) -> Self {
+        Self { start, default_port, is_tls: false }
+    }
+
+    /// Describes URLs with TLS.
+    pub const fn tls(start: &'static str, default_port: u16) -> Self {
+        Self { start, default_port, is_tls: true }
+    }
+
+    /// Returns the start up to its first colon, such as `opensearch:`.
+    pub(super) fn prefix(&self) -> &'static str {
+        self.start.split_inclusive(':').next().unwrap_or_default()
+    }
+
+    /// Returns the scheme of the connection itself, such as `https`.
+    pub(super) fn protocol(&self) -> &'static str {
+        self.start.rsplit(':').nth(1).unwrap_or_default()
+    }
+}
+
+/// The address and login of a store. It has no `Debug`, because of the password.
+#[derive(Clone)]
+pub struct Access {
+    /// The host name or IP address, without brackets.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+    /// The URL's path, without a trailing slash. It may be empty.
+    pub path: String,
+    /// The URL's user.
+    pub user: Option<String>,
+    /// The password or API key.
+    pub password: Option<String>,
+    /// The TLS settings, if the URL's scheme has TLS.
+    pub tls: Option<ClientTls>,
+}
+
+impl Access {
+    /// Returns `HOST:PORT`.
+    pub fn authority(&self) -> String {
+        authority(&self.host, self.port)
+    }
+
+    /// Returns the URL of a store that speaks HTTP, without the login.
+    pub fn http_url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.authority(), self.path)
+    }
+}
+
+pub(super) fn authority(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// What a sink keeps in its store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Contents {
+    /// An exact copy of each table.
+    Rows,
+    /// A copy from which rows expire. Those that it has are exact.
+    ExpiringRows,
+    /// No rows and no state. The sink only deletes an application's keys.
+    Nothing,
+}

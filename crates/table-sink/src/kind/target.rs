@@ -1,0 +1,225 @@
+//! The steps of a plan, or of `highwater replicate`, for one store.
+
+use async_trait::async_trait;
+use highwater_control::endpoint::{Endpoint, TARGET_PASSWORD};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::host::{Host, Permission};
+use highwater_control::internal::Client;
+use highwater_control::kind::internal::{SettingChanges, copied_tables};
+use highwater_control::kind::{
+    Draft, ReplicateOptions, Settings, SinkMatch, Target, Verifier, VerifyOptions, rejected,
+};
+use highwater_control::operator::Operator;
+use highwater_control::server::Server;
+use highwater_control::text::safe;
+use serde_json::Value;
+
+use super::catalog::{PlannedTable, planned_tables};
+use super::layout::place_tables;
+use super::occupancy::occupied_tables;
+use super::settings::{
+    PASSWORD, StoreSettings, URL, concealed_key, definition, invalid, settings_of, unusable,
+};
+use super::url::StoreUrl;
+use super::verifier::StoreVerifier;
+use super::{CommandResult, Contents, StoreKind};
+use crate::keyed::{KeyedStore as _, Table};
+
+pub(super) struct StoreTarget<K: StoreKind> {
+    url: StoreUrl,
+    server: Option<Host>,
+    /// The tables that the sink receives, if [`Target::examine`] could list them.
+    planned: Option<Vec<PlannedTable>>,
+    /// The store, with the tables whose existing data the operator has agreed to replace.
+    adoption: Option<(K::Store, Vec<Table>)>,
+}
+
+impl<K: StoreKind> StoreTarget<K> {
+    pub(super) const fn new(url: StoreUrl, server: Option<Host>) -> Self {
+        Self { url, server, planned: None, adoption: None }
+    }
+
+    /// Returns the settings that the URL and its password stand for.
+    fn login_settings(&self) -> Settings {
+        let mut settings = self.address_settings();
+        settings.extend(self.url.password.clone().map(|password| (PASSWORD.to_owned(), password)));
+        settings
+    }
+
+    fn open(&self, values: &Settings) -> CommandResult<K::Store> {
+        let settings = StoreSettings::<K>::of_sink(values, self.server.as_ref())?;
+        settings.open().map_err(|problem| invalid(&[problem]))
+    }
+
+    /// Rejects the edits with which a stored sink cannot continue, and plans what the others need.
+    async fn review_edit(api: &dyn Server, draft: &mut Draft, after: &Value) -> CommandResult<()> {
+        let Some(before) = Client::new(api).config(&draft.sink).await? else { return Ok(()) };
+        check_contents::<K>(&settings_of(&before), &settings_of(after))?;
+
+        let operator = api.operator();
+        let changes =
+            SettingChanges { operator, definition: definition::<K>(), before: &before, after };
+        changes.refuse_other_start()?;
+        // The stored rows have the earlier expiry, and some may be gone.
+        if let Some(key) = setting_of::<K>("expire").filter(|key| changes.of(key).is_some()) {
+            let tables = copied_tables(api, draft).await?;
+            changes.rebuild(draft, key, tables);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the setting that a key of a pipeline file stands for.
+fn setting_of<K: StoreKind>(member: &str) -> Option<&'static str> {
+    K::form().file_keys.iter().find(|(own, _)| *own == member).map(|(_, key)| *key)
+}
+
+/// Rejects a change between keeping rows and only deleting keys.
+pub(super) fn check_contents<K: StoreKind>(
+    before: &Settings,
+    after: &Settings,
+) -> CommandResult<()> {
+    let reason = match [before, after].map(K::contents) {
+        [Contents::Nothing, Contents::Nothing] => return Ok(()),
+        [Contents::Nothing, _] => "the keys that exist are the application's",
+        [_, Contents::Nothing] => "the rows that it has stored would stay without being updated",
+        _ => return Ok(()),
+    };
+
+    let what = format!("the mode of an existing destination cannot be changed, because {reason}");
+    Err(CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what)
+        .about_keys(setting_of::<K>("mode"))
+        .remedy("restore the earlier mode, or give the destination another name"))
+}
+
+#[async_trait(?Send)]
+impl<K: StoreKind> Target for StoreTarget<K> {
+    fn url(&self) -> String {
+        self.url.shown()
+    }
+
+    fn password_key(&self) -> Option<&'static str> {
+        Some(PASSWORD)
+    }
+
+    fn permissions(&self) -> Vec<Permission> {
+        vec![Permission::Url(self.url.contacted())]
+    }
+
+    fn sink_match(&self, sink: &Value) -> SinkMatch {
+        let stored = StoreUrl::parse(K::PROFILE.schemes, sink[URL].as_str().unwrap_or_default());
+        stored.is_ok_and(|stored| stored.is_same_store(&self.url)).into()
+    }
+
+    fn address_settings(&self) -> Settings {
+        Settings::from([(URL.to_owned(), self.url.shown())])
+    }
+
+    async fn has_checkpoint(
+        &mut self,
+        _: &dyn Operator,
+        sink: &str,
+    ) -> CommandResult<Option<bool>> {
+        let mut values = self.login_settings();
+        values.insert("name".to_owned(), sink.to_owned());
+        let state = self.open(&values)?.state().await.map_err(unusable)?;
+        Ok(Some(state.is_some()))
+    }
+
+    fn verifier(&self, _: &Endpoint, options: &VerifyOptions) -> CommandResult<Box<dyn Verifier>> {
+        self.row_verifier(options)
+    }
+
+    fn row_verifier(&self, options: &VerifyOptions) -> CommandResult<Box<dyn Verifier>> {
+        if options.copy.base.table_format.is_some() {
+            let what = format!("--table-format does not apply to {}", K::PROFILE.product);
+            return Err(CommandError::usage(what).remedy("omit it"));
+        }
+
+        let mut given = self.login_settings();
+        given.extend(settings_of(&options.sink_settings.clone().into()));
+        Ok(Box::new(StoreVerifier::<K>::new(self.server.clone(), given)))
+    }
+
+    fn accept(&self, options: &ReplicateOptions) -> CommandResult<()> {
+        match options.sink_settings.get(URL) {
+            Some(given) if *given != self.url.shown() => {
+                Err(CommandError::usage(format!("{URL} cannot be set")).remedy("put it in the URL"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> CommandResult<()> {
+        let sink = self.sink_config(api.operator(), draft)?;
+        if draft.stored_sink.is_some() {
+            Self::review_edit(api, draft, &sink).await?;
+        }
+        self.planned = planned_tables(api, draft, &sink).await?;
+        Ok(())
+    }
+
+    fn sink_config(&self, _operator: &dyn Operator, draft: &Draft) -> CommandResult<Value> {
+        let class = K::PROFILE.classes.first().copied().unwrap_or_default();
+        draft.sink_config_for(self, class, self.login_settings()).map(Value::from)
+    }
+
+    async fn check_sink(&mut self, api: &dyn Server, draft: &Draft) -> CommandResult<()> {
+        draft.validate_sink(api).await?;
+
+        let operator = api.operator();
+        let mut values = settings_of(&draft.sink_config);
+        values.extend(self.login_settings());
+        let contents = K::contents(&values);
+        if let Some(key) = concealed_key(&values) {
+            // The server's validation has logged in, and a command cannot change a stored sink's places.
+            if draft.stored_sink.is_some() && self.planned.is_none() {
+                return Ok(());
+            }
+            let what = format!("the target cannot be checked, because only the server knows {key}");
+            let remedy = format!(
+                "use a pipeline file, or give the value itself; {TARGET_PASSWORD} can have the password"
+            );
+            return Err(rejected(&what, remedy));
+        }
+
+        let mut store = self.open(&values)?;
+        let tables = self.planned.as_deref().map(|it| place_tables::<K>(&store, it, contents));
+        let tables = tables.transpose()?;
+        for warning in K::check_server(&mut store).await.map_err(unusable)? {
+            operator.warn(&warning);
+        }
+
+        let Some(tables) = tables else {
+            if draft.stored_sink.is_none() && contents != Contents::Nothing {
+                operator.warn(
+                    "the source's tables are not known yet, so their keys and the target's existing \
+                     data are not checked",
+                );
+            }
+            return Ok(());
+        };
+        for Table { name, .. } in &tables {
+            let location = K::location(&store, name).unwrap_or_default();
+            operator.detail(&safe(format!("{} has {name} in {location}", K::PROFILE.product)));
+        }
+
+        if contents != Contents::Nothing {
+            let occupied = occupied_tables::<K>(&mut store, tables, &draft.options).await?;
+            self.adoption = Some((store, occupied));
+        }
+        Ok(())
+    }
+
+    async fn use_consent(&mut self) -> CommandResult<()> {
+        let Some((mut store, tables)) = self.adoption.take() else { return Ok(()) };
+        for table in &tables {
+            K::adopt(&mut store, table).await.map_err(unusable)?;
+        }
+        Ok(())
+    }
+
+    fn verify_flags(&self, sink: &Value) -> Option<String> {
+        (K::contents(&settings_of(sink)) != Contents::Nothing).then(String::new)
+    }
+}

@@ -1,0 +1,126 @@
+//! Compares a source's tables with their documents.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_control::connector::Connector;
+use highwater_control::endpoint::TARGET_PASSWORD;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::host::Host;
+use highwater_control::kind::{
+    Comparison, INCOMPLETE, Settings, SourceRows, SourceTables, Verifier,
+};
+use highwater_control::operator::Operator;
+use highwater_verify::{CopyOptions, Listed, RowTarget};
+
+use super::reader::BlockingReader;
+use super::settings::{StoreSettings, concealed_key, settings_of};
+use super::{CommandResult, Contents, KEEPS_NO_ROWS, StoreKind};
+use crate::keyed::KeyedCopies;
+
+const IGNORES_EXPIRED: &str = "The target's rows expire, so a missing row is not a difference.";
+
+pub(super) struct StoreVerifier<K> {
+    server: Option<Host>,
+    /// The operator's settings, which replace the sink's.
+    given: Settings,
+    kind: PhantomData<K>,
+}
+
+/// The copies of one sink, and what their comparison leaves out.
+struct ComparedCopies<K> {
+    copies: KeyedCopies<BlockingReader<K>>,
+    unchecked: Vec<String>,
+    remarks: Vec<String>,
+}
+
+impl<K: StoreKind> StoreVerifier<K> {
+    pub(super) const fn new(server: Option<Host>, given: Settings) -> Self {
+        Self { server, given, kind: PhantomData }
+    }
+
+    /// Opens the copies of `tables`, and adds what cannot be compared to `options`.
+    fn open(
+        &self,
+        sink: Option<&Connector>,
+        tables: &[Listed],
+        options: &mut CopyOptions,
+    ) -> CommandResult<ComparedCopies<K>> {
+        let values = self.sink_settings(sink)?;
+        let settings = StoreSettings::<K>::of_sink(&values, self.server.as_ref())?;
+        let copies = KeyedCopies::new(BlockingReader(settings));
+
+        let mut unchecked = Vec::new();
+        for (table, field) in copies.incomparable_fields(tables)? {
+            let column = format!("{table}.{}", options.shapes.source_column(table, &field));
+            unchecked.push(format!("{column}: the JSON form of its type cannot be compared"));
+            options.base.ignored_columns.push(column);
+        }
+
+        options.allows_missing_rows = K::contents(&values) == Contents::ExpiringRows;
+        let remarks =
+            Vec::from_iter(options.allows_missing_rows.then(|| IGNORES_EXPIRED.to_owned()));
+        Ok(ComparedCopies { copies, unchecked, remarks })
+    }
+
+    fn sink_settings(&self, sink: Option<&Connector>) -> CommandResult<Settings> {
+        // The store has the sink's state under the sink's name.
+        let sink = sink.ok_or_else(|| {
+            let what = "no running server has a sink for this target";
+            CommandError::unchanged(Exit::NotFound, INCOMPLETE, what)
+                .remedy("start the pipeline, and run highwater pipeline verify with its name")
+        })?;
+
+        let mut values = settings_of(&sink.config);
+        values.extend(self.given.clone());
+        values.insert("name".to_owned(), sink.name.clone());
+        if K::contents(&values) == Contents::Nothing {
+            return Err(CommandError::unchanged(Exit::Refused, INCOMPLETE, KEEPS_NO_ROWS)
+                .remedy("verify the other destinations"));
+        }
+        if let Some(key) = concealed_key(&values) {
+            let what = format!("only the server knows the sink's {key}");
+            return Err(CommandError::unchanged(Exit::Refused, INCOMPLETE, what).remedy(format!(
+                "run highwater pipeline verify, or set {TARGET_PASSWORD} for a password"
+            )));
+        }
+        Ok(values)
+    }
+}
+
+impl<K> ComparedCopies<K> {
+    fn annotate(self, mut comparison: Comparison) -> Comparison {
+        // The sink commits each batch at once.
+        comparison.commit_interval = None;
+        comparison.unchecked.extend(self.unchecked);
+        comparison.remarks.extend(self.remarks);
+        comparison
+    }
+}
+
+#[async_trait(?Send)]
+impl<K: StoreKind> Verifier for StoreVerifier<K> {
+    async fn compare(
+        &mut self,
+        operator: &dyn Operator,
+        mut source: SourceTables<'_>,
+        sink: Option<&Connector>,
+    ) -> CommandResult<Comparison> {
+        let target = self.open(sink, source.tables, &mut source.options)?;
+        let comparison = source.compare_streamed(operator, &target.copies, Duration::ZERO).await?;
+        Ok(target.annotate(comparison))
+    }
+
+    async fn compare_rows(
+        &mut self,
+        operator: &dyn Operator,
+        mut source: SourceRows<'_>,
+        sink: Option<&Connector>,
+    ) -> CommandResult<Comparison> {
+        let target = self.open(sink, source.tables, &mut source.options)?;
+        let comparison =
+            source.compare(operator, RowTarget::Streamed(&target.copies), None).await?;
+        Ok(target.annotate(comparison))
+    }
+}
