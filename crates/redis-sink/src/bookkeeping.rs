@@ -1,0 +1,150 @@
+//! The sink's own keys, and the transactions that fence an earlier task.
+//!
+//! One hash has the state and the *fence*, a value that every transaction replaces. A task writes only
+//! while the fence is the one that it wrote last. That fails after another task's claim, and after the
+//! server has lost or rolled back any of the task's transactions.
+
+use highwater_connector::ConnectorError;
+use redis::{Cmd, Pipeline};
+
+use crate::connection::Connection;
+use crate::error::{CODES, Result};
+
+/// The start of all keys that are not rows.
+pub(crate) const NAMESPACE: &str = "__highwater:";
+
+// The fields of the hash.
+const STATE: &str = "state";
+const FENCE: &str = "fence";
+const EVICTION_PERIODS: &str = "eviction_periods";
+const RESERVATION: &str = "reserved:";
+
+/// The keys of one connector.
+#[derive(Clone)]
+pub(crate) struct Bookkeeping {
+    hash: String,
+    /// The fence that this task wrote last. `None` before its claim.
+    fence: Option<u128>,
+}
+
+impl Bookkeeping {
+    pub(crate) fn new(connector: &str) -> Self {
+        Self { hash: format!("{NAMESPACE}sink:{connector}"), fence: None }
+    }
+
+    /// Returns the key of the set that has a table's unconfirmed ids.
+    pub(crate) fn unconfirmed_key(&self, table: &str) -> String {
+        format!("{}/unconfirmed:{table}", self.hash)
+    }
+
+    pub(crate) async fn state(&self, connection: &mut Connection) -> Result<Option<String>> {
+        connection.query(&self.get(STATE)).await
+    }
+
+    /// Returns the command that replaces the state.
+    pub(crate) fn set_state(&self, state: &str) -> Cmd {
+        self.set(STATE, state)
+    }
+
+    /// Returns true if the keys that start with `prefix` were free when the table first used them, or the
+    /// user has agreed to overwrite them.
+    pub(crate) async fn is_reserved(
+        &self,
+        connection: &mut Connection,
+        prefix: &str,
+    ) -> Result<bool> {
+        let mark: Option<String> =
+            connection.query(&self.get(&format!("{RESERVATION}{prefix}"))).await?;
+        Ok(mark.is_some())
+    }
+
+    /// Returns the command that makes [`Self::is_reserved`] true.
+    pub(crate) fn reserve(&self, prefix: &str) -> Cmd {
+        self.set(&format!("{RESERVATION}{prefix}"), "")
+    }
+
+    /// Returns a number that has risen whenever the server may have evicted rows.
+    pub(crate) async fn eviction_periods(&self, connection: &mut Connection) -> Result<u64> {
+        let count: Option<u64> = connection.query(&self.get(EVICTION_PERIODS)).await?;
+        Ok(count.unwrap_or_default())
+    }
+
+    /// Records that the server may have evicted rows.
+    pub(crate) async fn count_eviction_period(&self, connection: &mut Connection) -> Result<()> {
+        let count = self.eviction_periods(connection).await? + 1;
+        connection.query(&self.set(EVICTION_PERIODS, &count.to_string())).await
+    }
+
+    /// Makes all later transactions of earlier tasks fail.
+    pub(crate) async fn claim(&mut self, connection: &mut Connection) -> Result<()> {
+        let fence = rand::random();
+        connection.query::<()>(&self.set_fence(fence)).await?;
+        self.fence = Some(fence);
+        Ok(())
+    }
+
+    /// Runs all of these commands, or none if the fence has changed.
+    pub(crate) async fn transact(
+        &mut self,
+        connection: &mut Connection,
+        mut commands: Pipeline,
+    ) -> Result<()> {
+        // MULTI must have succeeded before the commands are sent, or they would take effect one by one.
+        let mut begin = redis::pipe();
+        begin.cmd("WATCH").arg(&self.hash).add_command(self.get(FENCE)).cmd("MULTI");
+        let ((), stored, ()): ((), Option<String>, ()) = connection.query_all(&begin).await?;
+        if self.fence.is_none() || stored != self.fence.map(|fence| fence.to_string()) {
+            return Err(fenced());
+        }
+
+        // WATCH aborts the transaction if the hash has changed since it was read.
+        let fence = rand::random();
+        commands.add_command(self.set_fence(fence)).cmd("EXEC");
+        let replies: Vec<Option<()>> = connection.query_all(&commands).await?;
+        if replies.last() != Some(&Some(())) {
+            return Err(fenced());
+        }
+        self.fence = Some(fence);
+        Ok(())
+    }
+
+    /// Checks that the user may run the commands on these keys, without changing any.
+    pub(crate) async fn check_permissions(&self, connection: &mut Connection) -> Result<()> {
+        let mut reads = redis::pipe();
+        reads.cmd("WATCH").arg(&self.hash).add_command(self.get(STATE));
+        reads
+            .cmd("MULTI")
+            .cmd("EXEC")
+            .cmd("MULTI")
+            .cmd("DISCARD")
+            .cmd("SCAN")
+            .arg(0)
+            .arg("COUNT")
+            .arg(1);
+        connection.query_all::<()>(&reads).await?;
+
+        let set = self.unconfirmed_key("");
+        let mut writes = redis::pipe();
+        writes.add_command(self.set_state(""));
+        for command in ["SADD", "SREM", "SSCAN"] {
+            writes.cmd(command).arg(&set).arg(0);
+        }
+        connection.rehearse(writes).await
+    }
+
+    fn get(&self, field: &str) -> Cmd {
+        redis::cmd("HGET").arg(&self.hash).arg(field).take()
+    }
+
+    fn set(&self, field: &str, value: &str) -> Cmd {
+        redis::cmd("HSET").arg(&self.hash).arg(field).arg(value).take()
+    }
+
+    fn set_fence(&self, fence: u128) -> Cmd {
+        self.set(FENCE, &fence.to_string())
+    }
+}
+
+fn fenced() -> ConnectorError {
+    CODES.interrupted("another task has taken over the copy, or Redis has lost recent writes")
+}

@@ -1,0 +1,167 @@
+//! The URL schemes, the console's form and the plan's checks.
+
+use async_trait::async_trait;
+use highwater_connector::{Config, ConnectorError, Problem, SinkTask};
+use highwater_control::kind::{Field, Form, Settings, setting};
+use highwater_destination::ApplyTask;
+use highwater_destination::selection::Selection;
+use highwater_table_sink::keyed::{IdFormat, InvalidatingSink};
+use highwater_table_sink::kind::{
+    Access, Contents, PlannedTable, Profile, Scheme, StoreKind, copy_task,
+};
+
+use crate::bookkeeping::NAMESPACE;
+use crate::cache::RedisCache;
+use crate::error::{self, CODES};
+use crate::scan;
+use crate::server::{self, Eviction};
+use crate::settings::{DEFINITION, EXPIRE, KEYS, MODE, Mode, RedisSettings};
+use crate::store::RedisStore;
+
+const DEFAULT_PORT: u16 = 6379;
+
+const UNKNOWN_POLICY: &str = "the Redis user may run neither INFO nor CONFIG GET, so the eviction \
+    policy cannot be checked. Under an allkeys policy, the copy loses rows until the audit reports them";
+const UNKNOWN_RESTARTS: &str = "the Redis user may not run INFO, so a restart of Redis cannot be \
+    recognised. Every start of the sink therefore deletes all keys that match the templates";
+
+/// Redis and Valkey as a kind of destination.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RedisKind;
+
+#[async_trait]
+impl StoreKind for RedisKind {
+    type Store = RedisStore;
+
+    const PROFILE: Profile = Profile {
+        name: "redis",
+        product: "Redis",
+        classes: &["io.highwater.redis.RedisSinkConnector", "RedisSink"],
+        schemes: &[
+            Scheme::plain("redis://", DEFAULT_PORT),
+            Scheme::tls("rediss://", DEFAULT_PORT),
+            Scheme::plain("valkey://", DEFAULT_PORT),
+            Scheme::tls("valkeys://", DEFAULT_PORT),
+        ],
+        keys: DEFINITION,
+    };
+
+    fn form() -> Form {
+        let choice = Field::new(
+            "Redis or Valkey",
+            "Each row is stored as JSON, under a key such as `orders:17`.",
+        );
+        let url = Field::new(
+            "Redis URL",
+            "The server's `worker.allowed_urls` must list it. For other keys, an expiry or invalidation, use a pipeline file.",
+        );
+        let mut form = Form::new(Self::PROFILE.name, choice).with_url(url, "redis://cache:6379/0");
+        form.secret = Some(Field::new("Redis password", "Leave it empty if the server has none."));
+        form.file_keys = &[("mode", MODE), ("keys", KEYS), ("expire", EXPIRE)];
+        form.passed = "The database passed the checks, and Redis accepts the keys.";
+        form
+    }
+
+    fn open(config: &Config, access: Access) -> Result<RedisStore, Problem> {
+        Ok(RedisStore::new(config.connector(), RedisSettings::read(config, access)?))
+    }
+
+    fn contents(settings: &Settings) -> Contents {
+        match Mode::parse(setting(settings, MODE)) {
+            Mode::Invalidate => Contents::Nothing,
+            Mode::Copy if setting(settings, EXPIRE).is_empty() => Contents::Rows,
+            Mode::Copy => Contents::ExpiringRows,
+        }
+    }
+
+    fn location(store: &RedisStore, table: &PlannedTable) -> Result<Option<String>, Problem> {
+        let settings = &store.settings;
+        if settings.mode == Mode::Invalidate && !settings.has_template(&table.name) {
+            return Ok(None);
+        }
+
+        ids_of(settings, table)?;
+        let (schema, name) = table.name.rsplit_once('.').unwrap_or(("", &table.name));
+        let template = settings.template(&table.name);
+        Ok(Some(template.replace("{schema}", schema).replace("{table}", name)))
+    }
+
+    fn check_tables(store: &RedisStore, tables: &[PlannedTable]) -> Result<(), Problem> {
+        store.settings.templates.check(tables)?;
+        if store.settings.mode == Mode::Invalidate {
+            return Ok(());
+        }
+
+        let mut earlier: Vec<(&str, IdFormat)> = Vec::new();
+        for table in tables {
+            let ids = ids_of(&store.settings, table)?;
+            if let Some((other, _)) = earlier.iter().find(|(_, other)| other.overlaps(&ids)) {
+                let message = format!(
+                    "must give {other} and {} different prefixes, because their keys can be equal",
+                    table.name
+                );
+                return Err(Problem::new(KEYS, message));
+            }
+            earlier.push((&table.name, ids));
+        }
+        Ok(())
+    }
+
+    async fn check_server(store: &mut RedisStore) -> Result<Vec<String>, ConnectorError> {
+        let connection = store.connection.get().await?;
+        if store.settings.mode == Mode::Invalidate {
+            scan::keys(connection, NAMESPACE, None).await?;
+            return Ok(match server::run_id(connection).await? {
+                Some(_) => Vec::new(),
+                None => vec![UNKNOWN_RESTARTS.to_owned()],
+            });
+        }
+
+        store.bookkeeping.check_permissions(connection).await?;
+        match server::eviction(connection).await? {
+            Eviction::OnlyExpiring => Ok(Vec::new()),
+            Eviction::Unknown => Ok(vec![UNKNOWN_POLICY.to_owned()]),
+            Eviction::AllKeys(policy) => Err(error::evicts_all_keys(&policy)),
+        }
+    }
+
+    async fn existing_data(
+        store: &mut RedisStore,
+        table: &PlannedTable,
+    ) -> Result<Option<String>, ConnectorError> {
+        let ids = checked_ids_of(&store.settings, table)?;
+        store.check_permissions(&ids, &table.fields).await?;
+        let key = scan::first_match(store.connection.get().await?, &ids).await?;
+        Ok(key.map(|key| format!("key {}", key.escape_debug())))
+    }
+
+    async fn adopt(store: &mut RedisStore, table: &PlannedTable) -> Result<(), ConnectorError> {
+        let reserve = store.bookkeeping.reserve(checked_ids_of(&store.settings, table)?.prefix());
+        store.connection.get().await?.query(&reserve).await
+    }
+
+    fn task(config: &Config, store: RedisStore, selection: Selection) -> Box<dyn SinkTask> {
+        match store.settings.mode {
+            Mode::Copy => copy_task(config, store, selection),
+            Mode::Invalidate => {
+                let sink =
+                    InvalidatingSink::new(config.connector(), RedisCache::new(store.settings));
+                Box::new(ApplyTask::new(sink.with_selection(selection)))
+            }
+        }
+    }
+}
+
+fn ids_of(settings: &RedisSettings, table: &PlannedTable) -> Result<IdFormat, Problem> {
+    settings
+        .ids(&table.name, &table.fields)
+        .map_err(|reason| Problem::new(KEYS, format!("is invalid for {}: {reason}", table.name)))
+}
+
+/// Returns the form of the keys of a table that [`RedisKind::location`] has accepted.
+fn checked_ids_of(
+    settings: &RedisSettings,
+    table: &PlannedTable,
+) -> Result<IdFormat, ConnectorError> {
+    settings.ids(&table.name, &table.fields).map_err(|reason| CODES.interrupted(reason))
+}
