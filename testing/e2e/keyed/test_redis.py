@@ -1,0 +1,24 @@
+"""The shared scenarios on Redis and Valkey."""
+
+# suite: only=MainPath part=keyed/redis
+# suite: part=keyed/redis full
+# suite: repeat part=keyed/redis-valkey full needs=micromamba env=VALKEY_RELEASE=9.1
+
+from testing.e2e.keyed import scenarios
+from testing.e2e.keyed.redis_store import RedisStore
+
+
+class MainPath(scenarios.MainPath):
+    start_store = RedisStore
+
+
+class Changes(scenarios.Changes):
+    start_store = RedisStore
+
+
+class Faults(scenarios.Faults):
+    start_store = RedisStore
+
+
+class Operations(scenarios.Operations):
+    start_store = RedisStore
