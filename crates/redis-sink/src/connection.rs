@@ -144,7 +144,11 @@ impl Connection {
     /// when it queues a transaction's commands. The connection stays usable after a rejection.
     pub(crate) async fn rehearse(&mut self, mut commands: Pipeline) -> Result<()> {
         self.query::<()>(&redis::cmd("MULTI")).await?;
-        self.query_all(commands.cmd("DISCARD")).await
+        match self.query_all(commands.cmd("DISCARD")).await {
+            // Full memory passes, and must not prevent an edit of the pipeline.
+            Err(full) if full.code == error::MEMORY_FULL => Ok(()),
+            result => result,
+        }
     }
 
     async fn send(&mut self, command: &Cmd) -> Result<Value> {

@@ -13,7 +13,7 @@ pub(crate) const CODES: ErrorCodes =
     ErrorCodes::new("REDIS_INTERRUPTED", "REDIS_POSITION_LOST", KEPT);
 pub(crate) const REJECTED: &str = "REDIS_REJECTED";
 pub(crate) const ACCESS_DENIED: &str = "REDIS_ACCESS_DENIED";
-const MEMORY_FULL: &str = "REDIS_MEMORY_FULL";
+pub(crate) const MEMORY_FULL: &str = "REDIS_MEMORY_FULL";
 const SERVER_UNSUITABLE: &str = "REDIS_SERVER_UNSUITABLE";
 
 fn retried(code: &'static str, what: impl Into<String>, remedy: &str) -> ConnectorError {

@@ -1,18 +1,16 @@
 //! The URL schemes, the console's form and the plan's checks.
 
 use async_trait::async_trait;
-use highwater_connector::{Config, ConnectorError, Problem, SinkTask};
+use highwater_connector::{Config, Problem, SinkTask};
 use highwater_control::kind::{Field, Form, Settings, setting};
 use highwater_destination::ApplyTask;
 use highwater_destination::selection::Selection;
-use highwater_table_sink::keyed::{IdFormat, InvalidatingSink};
-use highwater_table_sink::kind::{
-    Access, Contents, PlannedTable, Profile, Scheme, StoreKind, copy_task,
-};
+use highwater_table_sink::keyed::{InvalidatingSink, Table};
+use highwater_table_sink::kind::{Access, Contents, Profile, Scheme, StoreKind, copy_task};
 
 use crate::bookkeeping::NAMESPACE;
 use crate::cache::RedisCache;
-use crate::error::{self, CODES};
+use crate::error::{self, Result};
 use crate::scan;
 use crate::server::{self, Eviction};
 use crate::settings::{DEFINITION, EXPIRE, KEYS, MODE, Mode, RedisSettings};
@@ -74,40 +72,16 @@ impl StoreKind for RedisKind {
         }
     }
 
-    fn location(store: &RedisStore, table: &PlannedTable) -> Result<Option<String>, Problem> {
-        let settings = &store.settings;
-        if settings.mode == Mode::Invalidate && !settings.has_template(&table.name) {
-            return Ok(None);
-        }
-
-        ids_of(settings, table)?;
-        let (schema, name) = table.name.rsplit_once('.').unwrap_or(("", &table.name));
-        let template = settings.template(&table.name);
-        Ok(Some(template.replace("{schema}", schema).replace("{table}", name)))
+    fn location(store: &RedisStore, table: &str) -> Option<String> {
+        let (schema, name) = table.rsplit_once('.').unwrap_or(("", table));
+        Some(store.settings.template(table)?.replace("{schema}", schema).replace("{table}", name))
     }
 
-    fn check_tables(store: &RedisStore, tables: &[PlannedTable]) -> Result<(), Problem> {
-        store.settings.templates.check(tables)?;
-        if store.settings.mode == Mode::Invalidate {
-            return Ok(());
-        }
-
-        let mut earlier: Vec<(&str, IdFormat)> = Vec::new();
-        for table in tables {
-            let ids = ids_of(&store.settings, table)?;
-            if let Some((other, _)) = earlier.iter().find(|(_, other)| other.overlaps(&ids)) {
-                let message = format!(
-                    "must give {other} and {} different prefixes, because their keys can be equal",
-                    table.name
-                );
-                return Err(Problem::new(KEYS, message));
-            }
-            earlier.push((&table.name, ids));
-        }
-        Ok(())
+    fn check_tables(store: &RedisStore, tables: &[Table]) -> Result<(), Problem> {
+        store.settings.templates.check(tables)
     }
 
-    async fn check_server(store: &mut RedisStore) -> Result<Vec<String>, ConnectorError> {
+    async fn check_server(store: &mut RedisStore) -> Result<Vec<String>> {
         let connection = store.connection.get().await?;
         if store.settings.mode == Mode::Invalidate {
             scan::keys(connection, NAMESPACE, None).await?;
@@ -125,18 +99,14 @@ impl StoreKind for RedisKind {
         }
     }
 
-    async fn existing_data(
-        store: &mut RedisStore,
-        table: &PlannedTable,
-    ) -> Result<Option<String>, ConnectorError> {
-        let ids = checked_ids_of(&store.settings, table)?;
-        store.check_permissions(&ids, &table.fields).await?;
-        let key = scan::first_match(store.connection.get().await?, &ids).await?;
+    async fn existing_data(store: &mut RedisStore, table: &Table) -> Result<Option<String>> {
+        store.check_permissions(table).await?;
+        let key = scan::first_match(store.connection.get().await?, &table.address.ids).await?;
         Ok(key.map(|key| format!("key {}", key.escape_debug())))
     }
 
-    async fn adopt(store: &mut RedisStore, table: &PlannedTable) -> Result<(), ConnectorError> {
-        let reserve = store.bookkeeping.reserve(checked_ids_of(&store.settings, table)?.prefix());
+    async fn adopt(store: &mut RedisStore, table: &Table) -> Result<()> {
+        let reserve = store.bookkeeping.reserve(table.address.ids.prefix());
         store.connection.get().await?.query(&reserve).await
     }
 
@@ -150,18 +120,4 @@ impl StoreKind for RedisKind {
             }
         }
     }
-}
-
-fn ids_of(settings: &RedisSettings, table: &PlannedTable) -> Result<IdFormat, Problem> {
-    settings
-        .ids(&table.name, &table.fields)
-        .map_err(|reason| Problem::new(KEYS, format!("is invalid for {}: {reason}", table.name)))
-}
-
-/// Returns the form of the keys of a table that [`RedisKind::location`] has accepted.
-fn checked_ids_of(
-    settings: &RedisSettings,
-    table: &PlannedTable,
-) -> Result<IdFormat, ConnectorError> {
-    settings.ids(&table.name, &table.fields).map_err(|reason| CODES.interrupted(reason))
 }

@@ -97,14 +97,18 @@ impl RedisSettings {
         self.templates.get(table).is_some()
     }
 
-    /// Returns the table's template, or the default.
-    pub(crate) fn template(&self, table: &str) -> &str {
-        self.templates.get(table).unwrap_or(DEFAULT_TEMPLATE)
+    /// Returns the table's template. Only a copy has a default.
+    pub(crate) fn template(&self, table: &str) -> Option<&str> {
+        match self.mode {
+            Mode::Copy => self.templates.get(table).or(Some(DEFAULT_TEMPLATE)),
+            Mode::Invalidate => self.templates.get(table),
+        }
     }
 
     /// Returns the form of a table's keys, or the reason why its template does not fit.
     pub(crate) fn ids(&self, table: &str, fields: &[Field]) -> Result<IdFormat, String> {
-        let template = self.template(table);
+        let template =
+            self.template(table).ok_or("it has no template in the destination's keys")?;
         let ids = Template::parse(template)?.ids(table, fields)?;
         if ids.prefix().starts_with(NAMESPACE) || NAMESPACE.starts_with(ids.prefix()) {
             return Err(format!("{template} can match the reserved keys {NAMESPACE}*"));

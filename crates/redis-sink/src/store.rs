@@ -1,13 +1,13 @@
 //! `mode: copy`, which keeps each row as a JSON string.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_connector::text::row_data;
 use highwater_destination::ErrorCodes;
 use highwater_table_sink::keyed::{
-    Address, Field, IdFormat, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
+    Address, Field, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
 };
 use redis::{Cmd, Pipeline};
 
@@ -25,6 +25,9 @@ const TRANSACTION_BYTES: usize = 1 << 20;
 /// The most keys that one command reads, which limits the size of its reply.
 const KEYS_PER_READ: usize = 500;
 
+/// The sink asks for each table's instance in turn. One check of the eviction policy answers them all.
+const EVICTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The copies of one connector in a Redis or Valkey database.
 #[derive(Clone)]
 pub struct RedisStore {
@@ -35,6 +38,8 @@ pub struct RedisStore {
     waiting: Pipeline,
     waiting_bytes: usize,
     value_limit: usize,
+    eviction_periods: u64,
+    eviction_checked_at: Instant,
 }
 
 impl RedisStore {
@@ -47,16 +52,15 @@ impl RedisStore {
             waiting: Pipeline::new(),
             waiting_bytes: 0,
             value_limit: usize::MAX,
+            eviction_periods: 0,
+            eviction_checked_at: Instant::now(),
         }
     }
 
-    /// Checks that the user may read, write and delete keys of this form.
-    pub(crate) async fn check_permissions(
-        &mut self,
-        ids: &IdFormat,
-        fields: &[Field],
-    ) -> Result<()> {
-        let key = ids.id(&vec!["0"; fields.iter().filter(|field| field.is_key).count()]);
+    /// Checks that the user may read, write and delete a table's keys.
+    pub(crate) async fn check_permissions(&mut self, table: &Table) -> Result<()> {
+        let key_columns = table.fields.iter().filter(|field| field.is_key).count();
+        let key = table.address.ids.id(&vec!["0"; key_columns]);
         let mut commands = redis::pipe();
         commands.cmd("MGET").arg(&key);
         add_rows(&mut commands, &[(key.as_str(), "{}")], self.settings.expire);
@@ -82,6 +86,9 @@ impl RedisStore {
             self.bookkeeping.count_eviction_period(connection).await?;
             return Err(error::evicts_all_keys(&policy));
         }
+
+        self.eviction_periods = self.bookkeeping.eviction_periods(connection).await?;
+        self.eviction_checked_at = Instant::now();
         Ok(())
     }
 
@@ -241,7 +248,7 @@ impl KeyedStore for RedisStore {
     }
 
     async fn open(&mut self, table: &Table) -> Result<Opened> {
-        match self.check_permissions(&table.address.ids, &table.fields).await {
+        match self.check_permissions(table).await {
             Err(denied) if denied.code == error::ACCESS_DENIED => {
                 Ok(Opened::Refused(format!("{}; {}", denied.what, denied.remedy)))
             }
@@ -253,8 +260,9 @@ impl KeyedStore for RedisStore {
     }
 
     async fn instance(&mut self, _table: &Table) -> Result<Option<String>> {
-        self.require_safe_eviction().await?;
-        let periods = self.bookkeeping.eviction_periods(self.connection.get().await?).await?;
-        Ok(Some(periods.to_string()))
+        if self.eviction_checked_at.elapsed() >= EVICTION_CHECK_INTERVAL {
+            self.require_safe_eviction().await?;
+        }
+        Ok(Some(self.eviction_periods.to_string()))
     }
 }
