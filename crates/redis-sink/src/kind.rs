@@ -1,7 +1,7 @@
 //! The URL schemes, the console's form and the plan's checks.
 
 use async_trait::async_trait;
-use highwater_connector::{Config, Problem, SinkTask};
+use highwater_connector::{Config, Problem, SinkTask, name_parts};
 use highwater_control::kind::{Field, Form, Settings, setting};
 use highwater_destination::ApplyTask;
 use highwater_destination::selection::Selection;
@@ -73,8 +73,10 @@ impl StoreKind for RedisKind {
     }
 
     fn location(store: &RedisStore, table: &str) -> Option<String> {
-        let (schema, name) = table.rsplit_once('.').unwrap_or(("", table));
-        Some(store.settings.template(table)?.replace("{schema}", schema).replace("{table}", name))
+        let mut parts = name_parts(table);
+        let name = parts.pop().unwrap_or_default();
+        let schema = parts.pop().unwrap_or_default();
+        Some(store.settings.template(table)?.replace("{schema}", &schema).replace("{table}", &name))
     }
 
     fn check_tables(store: &RedisStore, tables: &[Table]) -> Result<(), Problem> {
@@ -102,7 +104,7 @@ impl StoreKind for RedisKind {
     async fn existing_data(store: &mut RedisStore, table: &Table) -> Result<Option<String>> {
         store.check_permissions(table).await?;
         let key = scan::first_match(store.connection.get().await?, &table.address.ids).await?;
-        Ok(key.map(|key| format!("key {}", key.escape_debug())))
+        Ok(key.map(|key| format!("key {key:.100}")))
     }
 
     async fn adopt(store: &mut RedisStore, table: &Table) -> Result<()> {
