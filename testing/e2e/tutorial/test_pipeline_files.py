@@ -26,6 +26,7 @@ SOURCES_AND_DESTINATIONS = [
     "copies/iceberg.md",
     "copies/iceberg-production.md",
     "copies/kafka.md",
+    "copies/redis.md",
     "connectors/files.md",
     "applications/kafka-client.md",
     "applications/webhooks.md",
