@@ -9,6 +9,7 @@
 //! - `reread` asks the source for the snapshots that repair a copy.
 //! - [`keyed`] is a whole destination for a store of keys and values.
 //! - [`kind`] makes such a store a kind of destination, with its URLs, its plan and `verify`.
+//! - [`search`] has the parts that the stores on search servers share.
 //!
 //! ```
 //! use highwater_connector::SinkTask;
@@ -25,6 +26,7 @@ mod event;
 pub mod keyed;
 pub mod kind;
 mod reread;
+pub mod search;
 mod state;
 mod status;
 

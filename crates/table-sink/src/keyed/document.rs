@@ -41,7 +41,14 @@ fn field_of(described: &DescribedType, column: Column) -> Field {
     };
     let is_array = matches!(simple, SimpleType::Array(_));
     let is_reversible = is_reversible(described, &simple);
-    Field { name: column.name, kind, is_array, is_key: column.key, is_reversible }
+    Field {
+        name: column.name,
+        kind,
+        is_array,
+        is_key: column.key,
+        members: Vec::new(),
+        is_reversible,
+    }
 }
 
 /// Returns false for offsets other than UTC, of which the sources have several spellings.

@@ -76,7 +76,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
         let Some(copy) = self.placed_copy(name) else { return Ok(()) };
         let mut space = Space::Rows;
-        if !rewrite.only_adds() {
+        if !rewrite.only_adds() || S::REORDERS_ON_WRITE {
             self.distrust_replay(name).await?;
             space = self.store.begin_replacement(&copy).await?;
         }

@@ -49,6 +49,9 @@ pub struct Field {
     pub is_array: bool,
     /// Whether the column is part of the key.
     pub is_key: bool,
+    /// The members of a [`FieldType::Json`] object, or of an array's objects, if all have the same.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<Self>,
     /// Whether the source's text can be recovered from a value.
     pub(super) is_reversible: bool,
 }
@@ -56,11 +59,18 @@ pub struct Field {
 impl Field {
     /// Creates a field that is neither an array nor part of the key.
     pub fn new(name: &str, kind: FieldType) -> Self {
-        Self { name: name.to_owned(), kind, is_array: false, is_key: false, is_reversible: true }
+        Self {
+            name: name.to_owned(),
+            kind,
+            is_array: false,
+            is_key: false,
+            members: Vec::new(),
+            is_reversible: true,
+        }
     }
 
     pub(super) fn has_type_of(&self, other: &Self) -> bool {
-        self.kind == other.kind && self.is_array == other.is_array
+        self.kind == other.kind && self.is_array == other.is_array && self.members == other.members
     }
 }
 
@@ -181,6 +191,10 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// Whether writes take effect only with the next [`Self::commit`]. Otherwise a crash during a few
     /// operations that cannot be repeated, such as renaming a column, has the table read again.
     const IS_ATOMIC: bool = false;
+
+    /// Whether replacing a document can move others in [`Self::list`]. A new column then also needs
+    /// [`Self::begin_replacement`].
+    const REORDERS_ON_WRITE: bool = false;
 
     /// Chooses the place of a table, without I/O. `name` is [`Table::name`].
     ///

@@ -37,6 +37,7 @@ use highwater_control::operator::Operator;
 use highwater_control::selection::Narrowing;
 
 use self::connector::KeyedConnector;
+pub(crate) use self::settings::PASSWORD;
 pub use self::settings::definition;
 use self::settings::{URL, open_offline};
 pub use self::store_kind::{Access, Contents, Profile, Scheme, StoreKind, copy_task};

@@ -21,7 +21,7 @@ use super::{Access, CommandResult, StoreKind};
 use crate::keyed::WRITE_MODE;
 
 pub(super) const URL: &str = "store.url";
-pub(super) const PASSWORD: &str = "store.password";
+pub(crate) const PASSWORD: &str = "store.password";
 const TLS_CA: &str = "store.tls.ca";
 const TLS_CERTIFICATE: &str = "store.tls.certificate";
 const TLS_KEY: &str = "store.tls.key";
