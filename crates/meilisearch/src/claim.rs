@@ -1,0 +1,183 @@
+//! The state document, and the check that a task still owns its sink.
+//!
+//! Meilisearch has no conditional write, so it cannot reject a change of an earlier task. A task
+//! therefore reads its claim before and after it enqueues each change. If the claim is still its own
+//! afterwards, the change is in the queue, for which any later claim waits. Otherwise it can have
+//! overwritten newer data, and the task records a disturbance, which has all tables read again.
+//! `late_writes` covers a task that dies before it can do so.
+
+use highwater_connector::ConnectorError;
+use highwater_table_sink::search::{ERRORS, Method, STATE_INDEX, digest, new_token};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::document::PRIMARY_KEY;
+use crate::late_writes::WriteLog;
+use crate::tasks::{self, Change, Outcome, Submission};
+use crate::{MeilisearchStore, Result};
+
+/// A task's right to write.
+#[derive(Clone)]
+pub(crate) struct Claim {
+    token: String,
+    /// The commit that the state document must have.
+    commit: Option<Commit>,
+    /// The uid of the last task that this one has enqueued.
+    last_task: u64,
+    pub(crate) writes: WriteLog,
+}
+
+/// A stored format.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+struct Commit {
+    token: String,
+    number: u64,
+}
+
+/// A stored format. Its members are written separately, so that a late commit cannot undo a claim.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StateDocument {
+    token: Option<String>,
+    commit: Option<Commit>,
+    state: Option<String>,
+    disturbance: String,
+}
+
+pub(crate) fn superseded() -> ConnectorError {
+    ERRORS.interrupted("another task has taken over, or the server has lost data of the sink")
+}
+
+/// Returns the change that sets some members of a document in the state index.
+pub(crate) fn merge_record(id: &str, mut members: Value) -> Change {
+    members[PRIMARY_KEY] = id.into();
+    let path = format!("/indexes/{STATE_INDEX}/documents?primaryKey={PRIMARY_KEY}");
+    Change::new(Method::PUT, path, json!([members]))
+}
+
+impl MeilisearchStore {
+    /// Returns some members of a document in the state index, or their defaults if it is missing.
+    pub(crate) async fn record<T>(&self, id: &str, members: &str) -> Result<T>
+    where
+        T: DeserializeOwned + Default,
+    {
+        let path = format!("/indexes/{STATE_INDEX}/documents/{id}?fields={members}");
+        Ok(self.api.get(&path).await?.parse_if_found()?.unwrap_or_default())
+    }
+
+    pub(crate) async fn read_state(&self) -> Result<Option<String>> {
+        let document = self.state_document("token,commit,state").await?;
+        if self.claim.is_some() {
+            self.check_claim(&document).await?;
+        }
+        Ok(document.state)
+    }
+
+    /// Returns a text that changes whenever an earlier task may have written too late.
+    pub(crate) async fn disturbance(&self) -> Result<String> {
+        Ok(self.state_document("disturbance").await?.disturbance)
+    }
+
+    /// Creates the state index if it is missing. A search of it shows no state and no id.
+    pub(crate) async fn prepare_state_index(&self) -> Result<()> {
+        let settings = json!({
+            "displayedAttributes": ["set"],
+            "searchableAttributes": ["set"],
+            "filterableAttributes": ["set"],
+        });
+        let path = format!("/indexes/{STATE_INDEX}/settings");
+        tasks::run(&self.api, Change::new(Method::PATCH, path, settings)).await
+    }
+
+    pub(crate) async fn take_over(&mut self) -> Result<()> {
+        let has_predecessor = self.state_document("token").await?.token.is_some();
+        self.prepare_state_index().await?;
+
+        let token = new_token();
+        let claim = json!({ "connector": self.connector, "token": token });
+        tasks::run(&self.api, merge_record(&self.state_id(), claim)).await?;
+        let newest = tasks::drain(&self.api).await?;
+
+        self.claim = Some(Claim {
+            token,
+            commit: self.state_document("commit").await?.commit,
+            last_task: newest.uid,
+            writes: WriteLog::new(newest.enqueued_at, has_predecessor),
+        });
+        Ok(())
+    }
+
+    pub(crate) async fn write_state(&mut self, state: &str) -> Result<()> {
+        let claim = self.claimed()?;
+        let number = claim.commit.as_ref().map_or(0, |commit| commit.number + 1);
+        let token = claim.token.clone();
+
+        let members = json!({ "state": state, "commit": { "token": token, "number": number } });
+        self.apply(merge_record(&self.state_id(), members)).await?;
+        self.claimed()?.commit = Some(Commit { token, number });
+        Ok(())
+    }
+
+    /// Applies a change under the claim. It must succeed.
+    pub(crate) async fn apply(&mut self, change: Change) -> Result<()> {
+        self.attempt(change).await?.into_result()
+    }
+
+    /// Applies a change under the claim.
+    pub(crate) async fn attempt(&mut self, change: Change) -> Result<Outcome> {
+        self.check_claim(&self.state_document("token,commit").await?).await?;
+        let uid = match tasks::submit(&self.api, change).await? {
+            Submission::Enqueued(uid) => uid,
+            Submission::Rejected(cause) => return Ok(Outcome::Failed(cause)),
+        };
+
+        let Some(owner) = self.state_document("token").await?.token else {
+            return Err(superseded());
+        };
+        if owner != self.claimed()?.token {
+            self.record_disturbance().await?;
+            return Err(superseded());
+        }
+
+        let claim = self.claimed()?;
+        // A server that was restored from a backup uses the uids again.
+        if uid <= claim.last_task {
+            return Err(superseded());
+        }
+        claim.last_task = uid;
+        claim.writes.add_own(uid);
+        tasks::outcome(&self.api, uid).await
+    }
+
+    fn claimed(&mut self) -> Result<&mut Claim> {
+        self.claim.as_mut().ok_or_else(superseded)
+    }
+
+    fn state_id(&self) -> String {
+        format!("sink-{}", digest(&[&self.connector]))
+    }
+
+    async fn state_document(&self, members: &str) -> Result<StateDocument> {
+        self.record(&self.state_id(), members).await
+    }
+
+    async fn check_claim(&self, document: &StateDocument) -> Result<()> {
+        let claim = self.claim.as_ref().filter(|it| document.token.as_ref() == Some(&it.token));
+        let claim = claim.ok_or_else(superseded)?;
+        if document.commit == claim.commit {
+            return Ok(());
+        }
+
+        // An earlier task's commit has arrived late, so the checkpoint no longer describes the indexes.
+        if document.commit.as_ref().is_some_and(|commit| commit.token != claim.token) {
+            self.record_disturbance().await?;
+        }
+        Err(superseded())
+    }
+
+    async fn record_disturbance(&self) -> Result<()> {
+        let members = json!({ "disturbance": new_token() });
+        tasks::run(&self.api, merge_record(&self.state_id(), members)).await
+    }
+}

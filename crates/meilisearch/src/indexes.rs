@@ -1,0 +1,202 @@
+//! Creates, replaces and removes indexes.
+//!
+//! An index has no place for metadata. It belongs to a sink if it has Highwater's primary key, and the
+//! state index has a record that names the sink.
+
+use highwater_table_sink::keyed::{Opened, Space};
+use highwater_table_sink::search::{
+    Body, Method, OWN_PREFIX, Ownership, Tenant, digest, new_token,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::claim::{merge_record, superseded};
+use crate::document::PRIMARY_KEY;
+use crate::read::{self, Listing};
+use crate::tasks::{self, Change};
+use crate::{MeilisearchStore, Result};
+
+/// An index, as the server describes it.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Index {
+    pub(crate) uid: String,
+    created_at: String,
+    primary_key: Option<String>,
+}
+
+impl Index {
+    fn has_own_key(&self) -> bool {
+        self.primary_key.as_deref() == Some(PRIMARY_KEY)
+    }
+}
+
+/// A stored format.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct IndexRecord {
+    owner: Option<Ownership>,
+    /// Changes whenever someone else has damaged the documents.
+    disturbance: String,
+}
+
+impl MeilisearchStore {
+    pub(crate) async fn index(&self, name: &str) -> Result<Option<Index>> {
+        self.api.get(&format!("/indexes/{name}")).await?.parse_if_found()
+    }
+
+    /// Returns a text that changes whenever the documents can no longer be trusted.
+    pub(crate) async fn identity(&self, name: &str) -> Result<Option<String>> {
+        let Some(index) = self.index(name).await? else { return Ok(None) };
+        let IndexRecord { owner, disturbance } = self.index_record(name).await?;
+        let owner = owner.map(|it| it.connector).unwrap_or_default();
+        Ok(Some(digest(&[&index.created_at, &owner, &disturbance, &self.disturbance().await?])))
+    }
+
+    pub(crate) async fn record_index_disturbance(&mut self, name: &str) -> Result<()> {
+        self.apply(merge_record(&record_id(name), json!({ "disturbance": new_token() }))).await
+    }
+
+    pub(crate) async fn tenant(&self, index: &Index) -> Result<Tenant> {
+        let name = &index.uid;
+        if index.has_own_key() {
+            // The key proves that Highwater wrote the documents, even if the state index was lost.
+            return Ok(match self.index_record(name).await?.owner {
+                Some(record) => Tenant::of_record(record, &self.connector, name),
+                None => Tenant::Nobody,
+            });
+        }
+        let is_empty = read::count(&self.api, &Listing::Index(name)).await? == 0;
+        Ok(if is_empty { Tenant::Nobody } else { Tenant::Unknown })
+    }
+
+    /// Makes an index this sink's, with the user's consent.
+    pub(crate) async fn adopt(&self, name: &str) -> Result<()> {
+        let Some(index) = self.index(name).await? else { return Ok(()) };
+        self.prepare_state_index().await?;
+        tasks::run(&self.api, store_owner(&Ownership::adopted(&self.connector, name))).await?;
+        // Only an empty index can get another primary key.
+        if !index.has_own_key() {
+            tasks::run(&self.api, delete_documents(name)).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn open_index(&mut self, name: &str) -> Result<Opened> {
+        self.remove_replacement(name).await?;
+        let Some(index) = self.index(name).await? else {
+            self.apply(store_owner(&Ownership::created(&self.connector, name))).await?;
+            self.apply(create_index(name)).await?;
+            return Ok(Opened::Ready);
+        };
+
+        let tenant = self.tenant(&index).await?;
+        if matches!(tenant, Tenant::ThisSink(_)) {
+            return Ok(Opened::Ready);
+        }
+        match tenant.admit(&self.connector, name) {
+            Ok(owner) => self.apply(store_owner(&owner)).await?,
+            Err(reason) => return Ok(Opened::Refused(reason)),
+        }
+        if !index.has_own_key() {
+            let key = json!({ "primaryKey": PRIMARY_KEY });
+            self.apply(Change::new(Method::PATCH, format!("/indexes/{name}"), key)).await?;
+        }
+        Ok(Opened::Ready)
+    }
+
+    pub(crate) async fn create_replacement(&mut self, name: &str) -> Result<Space> {
+        self.remove_replacement(name).await?;
+        let settings = self.settings(name).await?;
+        // The server hides the API keys of embedders, so their settings cannot be copied.
+        if settings["embedders"].as_object().is_some_and(|embedders| !embedders.is_empty()) {
+            return Ok(Space::Rows);
+        }
+
+        let replacement = self.replacement_name(name);
+        self.apply(create_index(&replacement)).await?;
+        self.apply(store_settings(&replacement, settings)).await?;
+        self.replacement = Some(self.index(&replacement).await?.ok_or_else(superseded)?);
+        Ok(Space::Replacement)
+    }
+
+    pub(crate) async fn publish_replacement(&mut self, name: &str) -> Result<()> {
+        let Some(replacement) = self.replacement.take() else { return Ok(()) };
+        // The user may have changed the settings while the replacement was filled.
+        let settings = self.settings(name).await?;
+        if self.settings(&replacement.uid).await? != settings {
+            self.apply(store_settings(&replacement.uid, settings)).await?;
+        }
+
+        // A write recreates a deleted index, which then lacks the earlier documents.
+        let is_whole = self.index(&replacement.uid).await?.as_ref() == Some(&replacement);
+        if !is_whole || self.owner_record(name).await?.is_none() {
+            return Err(superseded());
+        }
+        let swap = json!([{ "indexes": [name, replacement.uid] }]);
+        self.apply(Change::new(Method::POST, "/swap-indexes".to_owned(), swap)).await?;
+        self.remove_replacement(name).await
+    }
+
+    /// Deletes an index that the sink has created, and empties one that it has adopted.
+    pub(crate) async fn remove_index(&mut self, name: &str) -> Result<()> {
+        self.remove_replacement(name).await?;
+        match self.owner_record(name).await? {
+            Some(record) if record.is_adopted => self.apply(delete_documents(name)).await,
+            Some(_) => self.apply(delete_index(name)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the record of an index, if it exists and is this sink's.
+    async fn owner_record(&self, name: &str) -> Result<Option<Ownership>> {
+        let Some(index) = self.index(name).await? else { return Ok(None) };
+        let Tenant::ThisSink(record) = self.tenant(&index).await? else { return Ok(None) };
+        Ok(Some(record))
+    }
+
+    async fn index_record(&self, name: &str) -> Result<IndexRecord> {
+        self.record(&record_id(name), "owner,disturbance").await
+    }
+
+    async fn settings(&self, name: &str) -> Result<Value> {
+        self.api.get(&format!("/indexes/{name}/settings")).await?.parse()
+    }
+
+    fn replacement_name(&self, name: &str) -> String {
+        format!("{OWN_PREFIX}{name}-{}", digest(&[&self.connector]))
+    }
+
+    /// Deletes a half-filled replacement, or the earlier documents after a swap.
+    async fn remove_replacement(&mut self, name: &str) -> Result<()> {
+        match self.index(&self.replacement_name(name)).await? {
+            Some(index) if index.has_own_key() => self.apply(delete_index(&index.uid)).await,
+            _ => Ok(()),
+        }
+    }
+}
+
+fn record_id(index: &str) -> String {
+    format!("index-{index}")
+}
+
+fn store_owner(owner: &Ownership) -> Change {
+    merge_record(&record_id(&owner.index), json!({ "owner": owner }))
+}
+
+fn store_settings(index: &str, settings: Value) -> Change {
+    Change::new(Method::PATCH, format!("/indexes/{index}/settings"), settings)
+}
+
+fn create_index(index: &str) -> Change {
+    let definition = json!({ "uid": index, "primaryKey": PRIMARY_KEY });
+    Change::new(Method::POST, "/indexes".to_owned(), definition)
+}
+
+fn delete_index(index: &str) -> Change {
+    Change::new(Method::DELETE, format!("/indexes/{index}"), Body::Empty)
+}
+
+fn delete_documents(index: &str) -> Change {
+    Change::new(Method::DELETE, format!("/indexes/{index}/documents"), Body::Empty)
+}

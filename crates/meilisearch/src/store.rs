@@ -1,0 +1,121 @@
+//! The operations of a keyed store.
+
+use async_trait::async_trait;
+use highwater_destination::ErrorCodes;
+use highwater_table_sink::keyed::{
+    Address, Alphabet, Field, IdFormat, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
+};
+use highwater_table_sink::search::{self, Api, ERRORS, IndexNames, STATE_INDEX, UnconfirmedSet};
+
+use crate::claim::{Claim, superseded};
+use crate::indexes::Index;
+use crate::read::{ListedPage, Listing};
+use crate::{Result, document, read};
+
+const MAX_ID_BYTES: usize = 511;
+
+/// The indexes of one sink.
+#[derive(Clone)]
+pub struct MeilisearchStore {
+    pub(crate) api: Api,
+    pub(crate) connector: String,
+    pub(crate) names: IndexNames,
+    pub(crate) claim: Option<Claim>,
+    /// The index that is being filled to replace another.
+    pub(crate) replacement: Option<Index>,
+    last_page: ListedPage,
+}
+
+impl MeilisearchStore {
+    pub(crate) fn new(api: Api, connector: &str, names: IndexNames) -> Self {
+        Self {
+            api,
+            connector: connector.to_owned(),
+            names,
+            claim: None,
+            replacement: None,
+            last_page: ListedPage::default(),
+        }
+    }
+
+    fn unconfirmed(&self, table: &Table) -> UnconfirmedSet {
+        UnconfirmedSet::of(&self.connector, &table.address.container)
+    }
+}
+
+#[async_trait]
+impl KeyedStore for MeilisearchStore {
+    const ERRORS: ErrorCodes = ERRORS;
+    const REJECTED: &'static str = search::REJECTED;
+    const REORDERS_ON_WRITE: bool = true;
+
+    fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String> {
+        document::check_names(fields)?;
+        Ok(Address::new(self.names.of(name)?, IdFormat::plain(Alphabet::Word, MAX_ID_BYTES)))
+    }
+
+    async fn state(&mut self) -> Result<Option<String>> {
+        self.read_state().await
+    }
+
+    async fn claim(&mut self) -> Result<()> {
+        self.take_over().await
+    }
+
+    async fn commit(&mut self, state: &str) -> Result<()> {
+        self.write_state(state).await
+    }
+
+    async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>> {
+        read::documents(&self.api, &table.address.container, ids, &self.last_page).await
+    }
+
+    async fn write(
+        &mut self,
+        table: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<Vec<Rejection>> {
+        match space {
+            Space::Rows => self.write_documents(&table.address.container, writes).await,
+            Space::Replacement => {
+                let replacement = self.replacement.clone().ok_or_else(superseded)?;
+                self.write_documents(&replacement.uid, writes).await
+            }
+            Space::Unconfirmed => {
+                let entries = self.unconfirmed(table).stored_writes(writes);
+                self.write_documents(STATE_INDEX, &entries).await
+            }
+        }
+    }
+
+    async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
+        let listing = match space {
+            Space::Unconfirmed => Listing::Set(self.unconfirmed(table)),
+            Space::Rows | Space::Replacement => Listing::Index(&table.address.container),
+        };
+        self.last_page = read::ids(&self.api, &listing, cursor).await?;
+        Ok(self.last_page.to_id_page())
+    }
+
+    async fn open(&mut self, table: &Table) -> Result<Opened> {
+        self.open_index(&table.address.container).await
+    }
+
+    async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
+        self.note_foreign_writes(&table.address.container).await?;
+        self.identity(&table.address.container).await
+    }
+
+    async fn begin_replacement(&mut self, table: &Table) -> Result<Space> {
+        self.create_replacement(&table.address.container).await
+    }
+
+    async fn end_replacement(&mut self, table: &Table) -> Result<()> {
+        self.publish_replacement(&table.address.container).await
+    }
+
+    async fn remove(&mut self, table: &Table) -> Result<bool> {
+        self.remove_index(&table.address.container).await.map(|()| true)
+    }
+}

@@ -1,0 +1,240 @@
+//! Creates, replaces and removes indexes.
+//!
+//! A table's first index has the name that readers use, so that the user's templates apply to it. A
+//! replacement copies its definition, and takes that name as an alias.
+
+use std::collections::BTreeMap;
+
+use highwater_table_sink::keyed::{Field, Opened};
+use highwater_table_sink::search::{
+    Body, Method, OWN_PREFIX, Ownership, Reply, Tenant, new_token, path_segment,
+};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use crate::claim::superseded;
+use crate::definition::Index;
+use crate::mapping::Mapping;
+use crate::{OpenSearchStore, Result, read};
+
+/// An index to which this task can write.
+#[derive(Clone)]
+pub(crate) struct WritableIndex {
+    name: String,
+    /// The task's write alias.
+    pub(crate) alias: String,
+    pub(crate) has_delayed_durability: bool,
+}
+
+impl OpenSearchStore {
+    /// Returns the index of a name, or the indexes behind an alias.
+    pub(crate) async fn indexes(&self, name: &str) -> Result<Vec<Index>> {
+        self.find(&path_segment(name)).await
+    }
+
+    pub(crate) async fn identity(&self, name: &str) -> Result<Option<String>> {
+        let path = format!("{}/_settings/index.uuid,index.history.uuid", path_segment(name));
+        Ok(self.find(&path).await?.iter().map(Index::identity).reduce(|all, next| all + &next))
+    }
+
+    pub(crate) async fn tenant(&self, name: &str, index: &Index) -> Result<Tenant> {
+        if let Some(record) = index.mappings.owner() {
+            return Ok(Tenant::of_record(record.clone(), &self.connector, name));
+        }
+        let is_empty = read::count(&self.api, &index.name).await? == 0;
+        Ok(if is_empty { Tenant::Nobody } else { Tenant::Unknown })
+    }
+
+    /// Makes an index this sink's, with the user's consent.
+    pub(crate) async fn adopt(&self, name: &str) -> Result<()> {
+        let Ok([mut index]) = <[Index; 1]>::try_from(self.indexes(name).await?) else {
+            return Ok(());
+        };
+        index.mappings.set_owner(Ownership::adopted(&self.connector, name));
+        self.put_mapping(&index.name, &index.mappings).await?.parse::<IgnoredAny>()?;
+        self.change_aliases(index.write_alias_removals()).await
+    }
+
+    pub(crate) async fn open_index(&mut self, name: &str, fields: &[Field]) -> Result<Opened> {
+        self.remove_unfinished_replacements(name).await?;
+        let mut indexes = self.indexes(name).await?;
+        if indexes.is_empty() {
+            // A field in this request would replace a template's field of that name.
+            let mut mappings = Mapping::default();
+            mappings.set_owner(Ownership::created(&self.connector, name));
+            let body = json!({ "mappings": mappings }).into();
+            let reply = self.api.send(Method::PUT, &path_of(name), body).await?;
+            if let Some(reason) = definition_error(&reply)? {
+                return Ok(Opened::Refused(format!("index {name} cannot be created: {reason}")));
+            }
+            indexes = self.indexes(name).await?;
+        }
+
+        let index = match &indexes[..] {
+            [] => return Err(superseded()),
+            [index] => index,
+            _ => {
+                return Ok(Opened::Refused(format!(
+                    "{name} is an alias of several indexes; remove that alias"
+                )));
+            }
+        };
+        if let Some(reason) = self.prepare_mapping(name, index, fields).await? {
+            return Ok(Opened::Refused(reason));
+        }
+
+        if self.opened.get(name).is_none_or(|opened| !index.has_alias(&opened.alias)) {
+            let writable = self.make_writable(&index.name, index).await?;
+            self.opened.insert(name.to_owned(), writable);
+        }
+        Ok(Opened::Ready)
+    }
+
+    pub(crate) async fn create_replacement(&mut self, name: &str, fields: &[Field]) -> Result<()> {
+        self.remove_unfinished_replacements(name).await?;
+        let current = self.opened_index(name).await?;
+
+        // The prefix keeps the half-filled index from the readers of a pattern such as `shop_*`.
+        let replacement = format!("{OWN_PREFIX}{name}-{}", new_token());
+        let definition = current.replacement(fields).into();
+        self.api.call::<IgnoredAny>(Method::PUT, &path_of(&replacement), definition).await?;
+        self.replacement = Some(self.make_writable(&replacement, &current).await?);
+        Ok(())
+    }
+
+    pub(crate) async fn publish_replacement(&mut self, name: &str) -> Result<()> {
+        let replacement = self.replacement.take().ok_or_else(superseded)?;
+        if replacement.has_delayed_durability {
+            read::on_all_shards(&self.api, &replacement.alias, "_flush").await?;
+        }
+        read::on_all_shards(&self.api, &replacement.alias, "_refresh").await?;
+
+        // The request exchanges the write alias, so it fails as a whole after a later claim.
+        let index = &replacement.name;
+        let alias = format!("{}-published", replacement.alias);
+        let mut actions = vec![
+            json!({ "remove": { "index": index, "alias": replacement.alias, "must_exist": true } }),
+            json!({ "add": { "index": index, "alias": alias } }),
+        ];
+        actions.extend(self.opened_index(name).await?.handover(name, index));
+        self.change_aliases(actions).await?;
+        // A claim that has listed the aliases just before this request does not know the new one.
+        self.check_claim().await?;
+
+        self.opened.insert(name.to_owned(), WritableIndex { alias, ..replacement });
+        Ok(())
+    }
+
+    /// Deletes an index that the sink has created. Returns false if it has to be emptied instead.
+    pub(crate) async fn remove_index(&mut self, name: &str) -> Result<bool> {
+        self.remove_unfinished_replacements(name).await?;
+        let indexes = self.indexes(name).await?;
+        let [index] = &indexes[..] else { return Ok(true) };
+        let Tenant::ThisSink(record) = self.tenant(name, index).await? else { return Ok(true) };
+
+        if record.is_adopted {
+            let writable = self.make_writable(&index.name, index).await?;
+            self.opened.insert(name.to_owned(), writable);
+            return Ok(false);
+        }
+        self.delete(index).await.map(|()| true)
+    }
+
+    async fn find(&self, path: &str) -> Result<Vec<Index>> {
+        let reply = self.api.get(&format!("/{path}?flat_settings=true")).await?;
+        let found: BTreeMap<String, Index> = reply.parse_if_found()?.unwrap_or_default();
+        Ok(found.into_iter().map(|(name, index)| index.named(name)).collect())
+    }
+
+    /// Returns the index of a name, which must still be the one that this task has opened.
+    async fn opened_index(&self, name: &str) -> Result<Index> {
+        let opened = self.opened.get(name).ok_or_else(superseded)?;
+        let mut indexes = self.indexes(name).await?.into_iter();
+        indexes.find(|index| index.has_alias(&opened.alias)).ok_or_else(superseded)
+    }
+
+    /// Gives the index `name`, whose settings are those of `like`, a write alias.
+    async fn make_writable(&self, name: &str, like: &Index) -> Result<WritableIndex> {
+        Ok(WritableIndex {
+            name: name.to_owned(),
+            alias: self.add_write_alias(name).await?,
+            has_delayed_durability: like.has_delayed_durability(),
+        })
+    }
+
+    /// Records the owner and adds the missing fields. Returns the reason if the index cannot be used.
+    async fn prepare_mapping(
+        &self,
+        name: &str,
+        index: &Index,
+        fields: &[Field],
+    ) -> Result<Option<String>> {
+        let mut mappings = index.mappings.clone();
+        match self.tenant(name, index).await?.admit(&self.connector, name) {
+            Ok(owner) => mappings.set_owner(owner),
+            Err(reason) => return Ok(Some(reason)),
+        }
+        if let Some(obstacle) = mappings.obstacle() {
+            return Ok(Some(format!(
+                "index {name} {obstacle}; remove that from its template, and delete the index"
+            )));
+        }
+
+        mappings.add_missing_fields(fields);
+        if mappings == index.mappings {
+            return Ok(None);
+        }
+        let reply = self.put_mapping(&index.name, &mappings).await?;
+        Ok(definition_error(&reply)?.map(|reason| {
+            format!(
+                "index {name} rejects the table's columns: {reason}; `rename` the column, or leave it \
+                 out of `columns`"
+            )
+        }))
+    }
+
+    async fn put_mapping(&self, index: &str, mappings: &Mapping) -> Result<Reply> {
+        let path = format!("{}/_mapping", path_of(index));
+        self.api.send(Method::PUT, &path, mappings.update().into()).await
+    }
+
+    /// Deletes the replacements that a task has left half-filled.
+    async fn remove_unfinished_replacements(&self, name: &str) -> Result<()> {
+        for index in self.find(&format!("{OWN_PREFIX}{}-*", path_segment(name))).await? {
+            let owner = index.mappings.owner();
+            if owner.is_some_and(|it| it.connector == self.connector && it.index == name)
+                && index.read_aliases().count() == 0
+            {
+                self.delete(&index).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, index: &Index) -> Result<()> {
+        // The index was found before this check, so a later task has not created it.
+        self.check_claim().await?;
+        let reply = self.api.send(Method::DELETE, &path_of(&index.name), Body::Empty).await?;
+        reply.parse_if_found::<IgnoredAny>().map(drop)
+    }
+}
+
+fn path_of(index: &str) -> String {
+    format!("/{}", path_segment(index))
+}
+
+/// Returns the server's reason if it will never accept a definition. Such a reason quotes no document.
+fn definition_error(reply: &Reply) -> Result<Option<String>> {
+    if reply.is_success() {
+        return Ok(None);
+    }
+    let cause = reply.cause();
+    // A `validation_exception` reports the cluster's limit of shards, which an operator can raise.
+    let is_temporary =
+        matches!(&*cause.code, "resource_already_exists_exception" | "validation_exception");
+    if reply.is_bad_request() && !is_temporary {
+        Ok(Some(cause.message))
+    } else {
+        Err(reply.failure())
+    }
+}
