@@ -116,3 +116,16 @@ class OnPostgres(TwoDatabasesTest):
         cluster.run("GRANT REFERENCES ON users TO admin", "moved")
         self.cut_over("--check")
         self.assertEqual(cluster.run("SELECT count(*) FROM pg_constraint WHERE contype = 'f'", "moved"), "0")
+
+    def test_large_objects_that_the_user_may_not_read(self) -> None:
+        cluster = self.postgres("CREATE ROLE clerk")
+        cluster.run(
+            """SET ROLE app; CREATE TABLE sale (id int PRIMARY KEY);
+            RESET ROLE; SET ROLE clerk; SELECT lo_from_bytea(7, 'scan')""",
+            "shop",
+        )
+        self.replicate()
+        self.assertIn("permission denied for large object 7", self.cut_over("--check", 3))
+        cluster.run("GRANT clerk TO admin")
+        self.cut_over("--check")
+        self.cut_over()

@@ -1,12 +1,14 @@
 //! Copies PostgreSQL large objects from the source database to the target database, preserving
 //! their OIDs.
 
-use highwater_control::error::CommandError;
+use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::refused;
+use highwater_control::remedy::RETRY;
 use highwater_control::text::hex;
 use highwater_database::WritableSession;
 use highwater_verify::{
-    Database, Engine, LargeObject, LargeObjectPage, LargeObjectSelection, TableName,
+    CopyOptions, Database, Engine, LargeObject, LargeObjectPage, LargeObjectSelection, Scope,
+    TableName,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -52,6 +54,30 @@ pub(super) async fn fingerprint(source: &mut Database) -> Result<String, Command
         page = source.large_objects(Some(last)).await?;
     }
     Ok(hash.text())
+}
+
+/// Adds the remedy to an error about a large object that the user may not access.
+pub(super) fn with_access_remedy(error: CommandError) -> CommandError {
+    if error.exit != Exit::Denied {
+        return error;
+    }
+    error.remedy(format!(
+        "use the owner of the large objects in the URLs, GRANT that role to the user, or GRANT SELECT ON \
+         LARGE OBJECT for each; then {RETRY}"
+    ))
+}
+
+/// Fails if the cut-over would have to copy large objects, and the source's user may not read all.
+pub(super) async fn check_access(
+    source: &mut Database,
+    scope: Scope<'_>,
+    options: &CopyOptions,
+) -> Result<(), CommandError> {
+    let is_hidden = |table: &TableName, column: &str| options.ignores(table, column);
+    if scope.is_whole || source.select_large_objects(scope, is_hidden).await?.count > 0 {
+        fingerprint(source).await.map_err(with_access_remedy)?;
+    }
+    Ok(())
 }
 
 /// Copies the selected large objects that are missing or different in the target database. Calling

@@ -16,7 +16,7 @@ use highwater_verify::{
 };
 
 use super::steps::{CutoverSessions, check_foreign_keys, refresh_statistics};
-use super::{SqlCutover, extension_rows, marker};
+use super::{SqlCutover, extension_rows, large_objects, marker};
 use crate::kind::access::record_privileges;
 use crate::kind::config::configure_comparison;
 use crate::kind::obstacles::listed;
@@ -118,7 +118,17 @@ impl RehearsalTarget for SqlCutover<'_> {
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
 
         let unchecked = Unchecked::of(&mut sessions.target, &copies, scope, options).await?;
+        // The second pass is timed, and the estimate has another entry for large objects.
+        let mut large_object_access = Ok(());
+        if [self.source.engine, self.target.engine] == [Engine::Postgres; 2]
+            && options.changes.is_none()
+        {
+            large_object_access =
+                large_objects::check_access(&mut sessions.source, scope, options).await;
+        }
+
         let results = [
+            large_object_access,
             self.log.settle(&differences),
             self.set_counters(&mut sessions, scope).await,
             check_foreign_keys(self.log, &mut sessions.target, &unchecked.foreign_keys, false)

@@ -223,16 +223,8 @@ impl SqlCutover<'_> {
             return Ok(());
         }
 
-        let copied = match large_objects::copy(source, target, writer, &selection, may_replace)
-            .await
-        {
-            Err(error) if error.exit == Exit::Denied => {
-                return Err(error.remedy(format!(
-                    "use the owner of the large objects in the URLs, or GRANT SELECT ON LARGE OBJECT for each; then {RETRY}"
-                )));
-            }
-            copied => copied?,
-        };
+        let copied = large_objects::copy(source, target, writer, &selection, may_replace).await;
+        let copied = copied.map_err(large_objects::with_access_remedy)?;
         marker.large_objects = Some(copied.fingerprint);
         self.log.say("large objects", &format!("{} of {total} copied", copied.written));
         Ok(())
