@@ -1,0 +1,75 @@
+"""A move in which the first user runs only the statements that Highwater prints."""
+
+import re
+import tempfile
+import unittest
+from pathlib import Path
+
+from testing.e2e.managed.services import MySqlStandIn, StandIn, passwords
+from testing.support.server import Server, build
+from testing.support.waiting import wait_until
+
+STATEMENT = re.compile(r"(?m)^ {4,}((?:[A-Z]{2,} .*;|-- ).*)$")
+PARAMETER = re.compile(r"-- set (?:the server parameter )?(\w+) to (\w+)")
+# The heading of the SQL in a completed cut-over's report.
+GUARD = "To keep them from writing"
+
+
+class MoveTest(unittest.TestCase):
+    def start(self, old: StandIn, new: StandIn) -> None:
+        self.old = old
+        self.new = new
+        self.addCleanup(old.stop)
+        self.addCleanup(new.stop)
+
+        self.server = Server(build(), Path(self.enterContext(tempfile.TemporaryDirectory(prefix="hw-managed."))))
+        self.addCleanup(self.server.stop)
+        self.server.configure("worker.offset_flush_interval_ms = 100")
+        self.server.start()
+
+    def attempt(self, command: str, source: StandIn, target: StandIn, *flags: str) -> tuple[int, str]:
+        arguments = [command, source.url(), target.url(), *flags]
+        done = self.server.run(arguments, env=self.server.environment() | passwords())
+        return done.returncode, done.stderr + done.stdout
+
+    def succeed(self, command: str, source: StandIn, target: StandIn, *flags: str) -> str:
+        """Runs a command, after at most one round of its printed statements. Returns its output."""
+        code, first = self.attempt(command, source, target, *flags)
+        if code == 0:
+            return first
+
+        # With --reverse, the checks of the way back call the new database its source.
+        error = first[first.rindex("error") :]
+        is_source = "source is not ready" in first or "SQL in the source" in error
+        is_of_way_back = "--reverse" in flags and "is not ready" in first
+        self.assertRegex(error, STATEMENT, first)
+        self.paste(source if is_source != is_of_way_back else target, error)
+
+        code, second = self.attempt(command, source, target, *flags)
+        self.assertEqual(code, 0, f"{first}\nand then:\n{second}")
+        return second
+
+    def paste(self, database: StandIn, printed: str) -> None:
+        """Runs the statements in a text as the first user, and those that they return."""
+        script = "\n".join(STATEMENT.findall(printed))
+        returned = database.run(script)
+        database.run("\n".join(re.findall(r"(?m)^CALL .*", returned)))
+        for name, value in PARAMETER.findall(script):
+            assert isinstance(database, MySqlStandIn)
+            database.set_parameter(name, value)
+
+    def guard(self, database: StandIn, report: str, write: str) -> None:
+        """Runs a report's last SQL, which must stop both open and new sessions of the application."""
+        session = database.session("app")
+        self.paste(database, report[report.index(GUARD) :])
+        with self.assertRaises(RuntimeError):
+            session.run(write)
+        session.close()
+        self.assertNotEqual(database.attempt(write, "app").returncode, 0)
+
+    def expect(self, database: StandIn, sql: str, wanted: str) -> None:
+        wait_until(
+            f"{sql} gives {wanted}",
+            lambda: database.run(sql) == wanted,
+            details=lambda: database.run(sql) + self.server.run(["status"]).stdout,
+        )
