@@ -234,6 +234,7 @@ fn configuration_reference_matches_the_code() {
     let fresh = with_section(&fresh, "iceberg sink keys", &table(iceberg.config().keys()));
     let kafka = highwater_kafka_sink::definition();
     let fresh = with_section(&fresh, "kafka sink keys", &table(kafka.keys()));
+    let fresh = with_store_keys(&fresh);
     let sink = highwater_file::FileSinkConnector::new(allowed);
     let fresh = with_section(&fresh, "file source keys", &table(source.config().keys()));
     let fresh = with_section(&fresh, "file sink keys", &table(sink.config().keys()));
@@ -241,4 +242,21 @@ fn configuration_reference_matches_the_code() {
     let fresh = with_section(&fresh, "http sink keys", &table(http.config().keys()));
     let fresh = with_section(&fresh, "topic keys", &topic_table());
     holds(&page(), &fresh);
+}
+
+/// Lists the own keys of each cache and search store, and then those that they share.
+fn with_store_keys(page: &str) -> String {
+    use highwater_redis_sink::RedisKind;
+    use highwater_table_sink::kind::{StoreKind as _, definition};
+
+    let own = [
+        RedisKind::PROFILE.keys,
+        highwater_opensearch::OpenSearchKind::PROFILE.keys,
+        highwater_meilisearch::MeilisearchKind::PROFILE.keys,
+    ];
+    let mut keys = own.concat();
+    let all = definition::<RedisKind>();
+    let shared = all.keys().iter().filter(|key| own[0].iter().all(|it| it.name != key.name));
+    keys.extend(shared.cloned());
+    with_section(page, "store keys", &table(&keys))
 }

@@ -29,6 +29,14 @@ const KAFKA: Feature = Feature {
     target_schemes: &["kafka:"],
 };
 
+const MEILISEARCH: Feature = Feature {
+    name: "meilisearch",
+    sources: &[],
+    sinks: &[&["io.highwater.meilisearch.MeilisearchSinkConnector", "MeilisearchSink"]],
+    source_schemes: &[],
+    target_schemes: &["meilisearch:"],
+};
+
 const MYSQL: Feature = Feature {
     name: "mysql",
     sources: &[&[
@@ -45,6 +53,14 @@ const MYSQL: Feature = Feature {
     target_schemes: &[],
 };
 
+const OPENSEARCH: Feature = Feature {
+    name: "opensearch",
+    sources: &[],
+    sinks: &[&["io.highwater.opensearch.OpenSearchSinkConnector", "OpenSearchSink"]],
+    source_schemes: &[],
+    target_schemes: &["opensearch:", "elasticsearch:"],
+};
+
 pub(crate) const ORACLE: Feature = Feature {
     name: "oracle",
     sources: &[&[
@@ -56,6 +72,14 @@ pub(crate) const ORACLE: Feature = Feature {
     sinks: &[],
     source_schemes: &["oracle"],
     target_schemes: &[],
+};
+
+const REDIS: Feature = Feature {
+    name: "redis",
+    sources: &[],
+    sinks: &[&["io.highwater.redis.RedisSinkConnector", "RedisSink"]],
+    source_schemes: &[],
+    target_schemes: &["redis:", "rediss:", "valkey:", "valkeys:"],
 };
 
 pub(crate) const SERVICENOW: Feature = Feature {
@@ -93,13 +117,16 @@ const SQLSERVER: Feature = Feature {
 };
 
 /// Each feature, and whether it is enabled.
-type Build = [(Feature, bool); 6];
+type Build = [(Feature, bool); 9];
 
 const THIS_BUILD: Build = [
     (ICEBERG, cfg!(feature = "iceberg")),
     (KAFKA, cfg!(feature = "kafka")),
+    (MEILISEARCH, cfg!(feature = "meilisearch")),
     (MYSQL, cfg!(feature = "mysql")),
+    (OPENSEARCH, cfg!(feature = "opensearch")),
     (ORACLE, cfg!(feature = "oracle")),
+    (REDIS, cfg!(feature = "redis")),
     (SERVICENOW, cfg!(feature = "servicenow")),
     (SQLSERVER, cfg!(feature = "sqlserver")),
 ];

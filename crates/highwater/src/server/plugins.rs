@@ -12,6 +12,8 @@ use highwater_http_sink::HttpSink;
 use highwater_kafka::Bootstrap;
 use highwater_postgres::PostgresConnector;
 use highwater_sql_sink::{SqlKind, SqlSinkConnector};
+#[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
+use highwater_table_sink::kind::KeyedKind;
 use highwater_worker::Plugin;
 
 use super::features::missing_features;
@@ -70,6 +72,12 @@ impl Registry {
         kinds.add_target(highwater_iceberg::IcebergKind::default());
         #[cfg(feature = "kafka")]
         kinds.add_target(highwater_kafka_sink::KafkaKind::default());
+        #[cfg(feature = "redis")]
+        kinds.add_target(KeyedKind::<highwater_redis_sink::RedisKind>::default());
+        #[cfg(feature = "opensearch")]
+        kinds.add_target(KeyedKind::<highwater_opensearch::OpenSearchKind>::default());
+        #[cfg(feature = "meilisearch")]
+        kinds.add_target(KeyedKind::<highwater_meilisearch::MeilisearchKind>::default());
 
         set_missing_features(&mut kinds, missing_features());
         Self { plugins, kinds }

@@ -102,8 +102,11 @@ fn remedy_keeps_the_enabled_features() {
     let missing = missing_in(&build_with(&["kafka", "sqlserver"]));
     let names: Vec<_> = missing.iter().map(|it| it.feature.name).collect();
 
-    assert_eq!(names, ["iceberg", "mysql", "oracle", "servicenow"]);
-    assert!(missing[1].remedy.ends_with(" --features kafka,mysql,sqlserver"));
+    assert_eq!(
+        names,
+        ["iceberg", "meilisearch", "mysql", "opensearch", "oracle", "redis", "servicenow"]
+    );
+    assert!(missing[2].remedy.ends_with(" --features kafka,mysql,sqlserver"));
 }
 
 #[test]
@@ -115,6 +118,8 @@ fn urls_and_classes_name_their_feature() {
         (kinds.source_database("mysql://app:hush@db/shop", &()).err(), "mysql"),
         (kinds.target("iceberg:./lake").err(), "iceberg"),
         (kinds.target("kafka://app:hush@broker").err(), "kafka"),
+        (kinds.target("valkeys://app:hush@cache").err(), "redis"),
+        (kinds.target("elasticsearch:https://app:hush@search").err(), "opensearch"),
         (require_class(&kinds, "shop", " ORACLE ").err(), "oracle"),
         (require_class(&kinds, "shop", "servicenow-sink").err(), "servicenow"),
     ] {
