@@ -224,10 +224,7 @@ impl Login {
         let mut opened =
             tokio::time::timeout(self.connect_timeout, self.open()).await.map_err(timed_out)??;
         // An expired password is reported only now.
-        session_settings::apply(&mut opened).await.map_err(|error| match error {
-            ClientError::Broken(error) => error,
-            ClientError::Server(..) => self.rejected(error),
-        })?;
+        session_settings::apply(&mut opened).await.map_err(|error| self.rejected(error))?;
         let identity = match opened.flavor {
             Flavor::MySql => "SELECT @@server_uuid",
             Flavor::MariaDb => "SELECT CONCAT('server-', @@GLOBAL.server_id)",

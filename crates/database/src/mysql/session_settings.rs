@@ -3,13 +3,7 @@
 //! Each kind of session then changes a few, such as its own lock timeout. `transaction_read_only` is
 //! not listed, because it can freeze a server for a cut-over.
 
-use highwater_connector::remedy::RESTART;
-use highwater_connector::{ConnectorError, ErrorKind};
-
-use super::{ClientError, Connection, Flavor, code};
-
-/// The largest value of `sql_select_limit`, which means no limit.
-const ALL_ROWS: &str = "18446744073709551615";
+use super::{ClientError, Connection, Flavor};
 
 /// The settings without which results would be wrong. Values arrive in their column's character set,
 /// as in the binary log. `sql_big_selects` lifts `max_join_size`.
@@ -70,26 +64,8 @@ pub(super) async fn apply(connection: &mut Connection) -> Result<(), ClientError
         }
     }
 
-    let sql = "SELECT @@sql_select_limit, @@explicit_defaults_for_timestamp + 0 LIMIT 1";
-    let actual = connection.row(sql).await?;
-    if actual.text(1) == "0" {
+    if connection.row("SELECT @@explicit_defaults_for_timestamp + 0").await?.text(0) == "0" {
         connection.optional(EXPLICIT_TIMESTAMPS).await?;
     }
-    match actual.text(0) {
-        ALL_ROWS => Ok(()),
-        limit => Err(row_limit_error(limit).into()),
-    }
-}
-
-/// The server's option `--maximum-sql-select-limit` lowers the setting without an error, and a result
-/// then ends early without one.
-fn row_limit_error(limit: &str) -> ConnectorError {
-    ConnectorError::stop(
-        code::STATEMENT,
-        ErrorKind::Source,
-        format!(
-            "the server keeps sql_select_limit at {limit}, which would leave rows out of a copy"
-        ),
-        format!("start the server without the option maximum-sql-select-limit; {RESTART}"),
-    )
+    Ok(())
 }
