@@ -50,7 +50,8 @@ run_opensearch() {
     export OPENSEARCH_JAVA_OPTS='-Xms512m -Xmx512m -XX:TieredStopAtLevel=1'
     exec "${as_user[@]}" "$prefix/libexec/opensearch/bin/opensearch" -Ediscovery.type=single-node \
         -Enetwork.host=127.0.0.1 "-Ehttp.port=$port" "-Etransport.port=$((port + 1))" "-Epath.data=$dir/data" \
-        "-Epath.logs=$dir/logs" -Ecluster.routing.allocation.disk.threshold_enabled=false "$@"
+        "-Epath.logs=$dir/logs" "-Epath.repo=$dir/snapshots" \
+        -Ecluster.routing.allocation.disk.threshold_enabled=false "$@"
 }
 
 is_free() {

@@ -1,0 +1,98 @@
+"""The shared scenarios on Meilisearch, and its settings and keys."""
+
+# suite: only=MainPath part=keyed/meilisearch
+# suite: part=keyed/meilisearch full
+
+from testing.e2e.keyed import scenarios, search_scenarios
+from testing.e2e.keyed.meilisearch_store import MeilisearchStore
+
+
+class MainPath(scenarios.MainPath):
+    start_store = MeilisearchStore
+
+
+class Changes(scenarios.Changes):
+    start_store = MeilisearchStore
+
+
+class Faults(scenarios.Faults):
+    start_store = MeilisearchStore
+
+
+class Operations(scenarios.Operations):
+    start_store = MeilisearchStore
+
+
+class Indexes(search_scenarios.Indexes):
+    start_store = MeilisearchStore
+    page = "meilisearch.md"
+
+    def search(self, index, **query):
+        return self.store.server.request("POST", f"/indexes/{index}/search", query)[1]
+
+    def find(self, index, words):
+        return [hit["id"] for hit in self.search(index, q=words).get("hits", [])]
+
+    def count(self, index):
+        return self.store.server.request("GET", f"/indexes/{index}/documents?limit=0")[1].get("total", 0)
+
+    def delete_index(self, index):
+        self.store.server.task("DELETE", f"/indexes/{index}")
+
+    def stored(self, index, key):
+        return self.store.server.call("GET", f"/indexes/{index}/documents/{key}")
+
+    def test_the_user_s_settings_outlive_rebuilds_and_the_table(self):
+        path = "/indexes/shop_orders/settings"
+        self.store.server.task("POST", "/indexes", {"uid": "shop_orders", "primaryKey": "id"})
+        self.store.server.task("PATCH", path, {"synonyms": {"ancient": ["old"]}, "sortableAttributes": ["id"]})
+        settings = self.store.server.call("GET", path)
+        self.deliver()
+        self.mirrors("orders")
+
+        for change in "ALTER TABLE orders RENAME note TO remark", "TRUNCATE orders":
+            self.sql(f"{change}; INSERT INTO orders VALUES (2, 'old one')")
+            self.mirrors("orders")
+            self.assertEqual(self.store.server.call("GET", path), settings)
+        self.assertEqual(self.find("shop_orders", "ancient"), [2])
+
+        self.sql("DROP TABLE orders")
+        self.has("orders", [])
+        self.assertEqual(self.store.server.call("GET", path), settings)
+
+    def test_nested_json_is_searchable(self):
+        self.sql("""ALTER TABLE orders ADD lines jsonb; UPDATE orders SET lines = '[{"product": {"name": "lamp"}}]'""")
+        self.deliver()
+        self.eventually("the search finds the order", lambda: self.find("shop_orders", "lamp") == [1])
+        self.assertEqual({name for hit in self.search("highwater-state")["hits"] for name in hit}, set())
+
+    def test_one_bad_document_does_not_fail_its_batch(self):
+        self.sql("""
+            ALTER TABLE orders ADD _vectors jsonb;
+            INSERT INTO orders SELECT id, 'fine' FROM generate_series(2, 50) id;
+            INSERT INTO orders VALUES (4711, 'bad', '"SECRET"'); UPDATE orders SET _vectors = '[]' WHERE id < 99""")
+        self.deliver()
+        self.reports("invalid_vectors_type")
+        self.assertEqual(len(self.store.rows("orders")), 50)
+        self.assertNotIn("SECRET", self.status())
+
+    def test_an_emptied_index_is_filled_again(self):
+        self.deliver()
+        self.mirrors("orders")
+        self.store.server.task("DELETE", "/indexes/shop_orders/documents")
+        self.mirrors("orders")
+
+    def test_the_page_s_key_suffices(self):
+        actions = ["documents.*", "indexes.*", "settings.*", "tasks.get"]
+        scope = {"actions": actions, "indexes": ["shop_*", "highwater-*"], "expiresAt": None}
+        key = self.store.server.call("POST", "/keys", scope)["key"]
+        self.write({"store": self.destination(password="wrong-s3cret")})
+        done = self.server.run(["pipeline", "apply", self.file, "--yes"])
+        self.assertIn("API key", done.stdout + done.stderr)
+        self.assertNotIn("wrong-s3cret", done.stdout + done.stderr)
+
+        self.deliver(password=key)
+        self.mirrors("orders")
+        self.sql("ALTER TABLE orders RENAME note TO remark; INSERT INTO orders VALUES (2, 'new')")
+        self.mirrors("orders")
+        self.verify()
