@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_net::Backoff;
-use highwater_table_sink::keyed::{Field, Rejection, Write};
+use highwater_table_sink::keyed::{Rejection, Write};
 use highwater_table_sink::search::{Api, Batches, Body, Cause, ERRORS, Method, access_denied};
 use serde::Deserialize;
 use serde_json::Value;
@@ -63,12 +63,7 @@ impl Item {
 }
 
 /// Applies writes through a write alias, and returns the rejected ones.
-pub(crate) async fn write(
-    api: &Api,
-    alias: &str,
-    fields: &[Field],
-    writes: &[Write],
-) -> Result<Vec<Rejection>> {
+pub(crate) async fn write(api: &Api, alias: &str, writes: &[Write]) -> Result<Vec<Rejection>> {
     let path =
         format!("/{alias}/_bulk?require_alias=true&filter_path=items.*.status,items.*.error");
     let mut batches = Batches::new(writes.iter().map(size).enumerate());
@@ -89,7 +84,10 @@ pub(crate) async fn write(
         for (item, position) in items.iter().zip(batch) {
             match item.outcome() {
                 Outcome::Done => {}
-                Outcome::Reject(cause) => batches.reject(position, reason(&cause, fields)),
+                // The server's message quotes the value.
+                Outcome::Reject(Cause { code, .. }) => {
+                    batches.reject(position, format!("the index's mapping rejects it ({code})"))
+                }
                 Outcome::Retry(_) if backoff.attempts() < MAX_RETRIES => postponed.push(position),
                 Outcome::Retry(cause) => {
                     let what = format!("the server does not accept writes: {}", cause.summary());
@@ -136,21 +134,8 @@ fn lines(writes: &[Write], batch: &[usize]) -> String {
     body
 }
 
-/// Describes a rejection without the server's message, which quotes the value.
-fn reason(cause: &Cause, fields: &[Field]) -> String {
-    let quoted = cause.message.split_once("field [").and_then(|(_, rest)| rest.split_once(']'));
-    let path = quoted.map_or("", |(path, _)| path);
-    // The rest of a path can be a key within a JSON value.
-    let column = path.split('.').next().unwrap_or(path);
-    match fields.iter().find(|field| field.name == path || field.name == column) {
-        Some(field) => format!("the mapping of field {} rejects it ({})", field.name, cause.code),
-        None => format!("the server rejects it ({})", cause.code),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use highwater_table_sink::keyed::FieldType;
     use serde_json::json;
 
     use super::*;
@@ -176,15 +161,5 @@ mod tests {
         let writes = [("a\n\"".to_owned(), Some("{\n}".to_owned())), ("b".to_owned(), None)];
         let expected = "{\"index\":{\"_id\":\"a\\n\\\"\"}}\n{}\n{\"delete\":{\"_id\":\"b\"}}\n";
         assert_eq!(lines(&writes, &[0, 1]), expected);
-    }
-
-    #[test]
-    fn a_reason_names_the_column_but_no_value() {
-        let message = "failed to parse field [tags.secret] of type [long]. Preview: 'secret'";
-        let cause = Cause::of(&json!({ "type": "mapper_parsing_exception", "reason": message }));
-        assert_eq!(
-            reason(&cause, &[Field::new("tags", FieldType::Json)]),
-            "the mapping of field tags rejects it (mapper_parsing_exception)"
-        );
     }
 }

@@ -97,7 +97,7 @@ impl KeyedStore for OpenSearchStore {
             Space::Replacement => self.replacement.as_ref(),
             Space::Unconfirmed => {
                 let entries = self.unconfirmed(table).stored_writes(writes);
-                return bulk::write(&self.api, &self.claimed()?.state_alias, &[], &entries).await;
+                return bulk::write(&self.api, &self.claimed()?.state_alias, &entries).await;
             }
         };
         let index = index.ok_or_else(|| ERRORS.interrupted(format!("index {name} is not open")))?;
@@ -105,7 +105,7 @@ impl KeyedStore for OpenSearchStore {
         if space == Space::Rows && index.has_delayed_durability {
             self.unflushed.insert(index.alias.clone());
         }
-        bulk::write(&self.api, &index.alias, &table.fields, writes).await
+        bulk::write(&self.api, &index.alias, writes).await
     }
 
     async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
