@@ -53,7 +53,7 @@ pub struct Field {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Self>,
     /// Whether the source's text can be recovered from a value.
-    pub(super) is_reversible: bool,
+    pub(crate) is_reversible: bool,
 }
 
 impl Field {
