@@ -152,7 +152,7 @@ class Shapes(ShopTest):
         self.start("copy", **{"http.max.concurrent.requests": "1"})
         wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent())
         self.sql("ALTER TABLE people RENAME TO persons; UPDATE persons SET card = 'SECRET-2'")
-        wait_until("the table is read again", lambda: self.sent().count("snapshot_end") == 3, 60, 0.2, self.sent)
+        wait_until("the table is read again", lambda: self.sent().count("snapshot_end") == 2, 60, 0.2, self.sent)
 
         logins: set[str] = set()
         for value in (it.records[0]["value"] for it in self.receiver.requests):
@@ -163,6 +163,21 @@ class Shapes(ShopTest):
                 logins.add(value["after"]["login"])
         self.assertEqual(logins, {hashed("SECRET-a")})
         self.assertNotIn("SECRET", self.sent())
+
+    def test_a_reread_row_that_only_a_rule_excludes_does_not_stop_its_table(self) -> None:
+        rules = [{"action": "include", "filter": {"where": {"story": {"eq": "wanted"}}}}]
+        hook = {"url": self.receiver.origin, "mode": "copy", "settings": {"http.rules": json.dumps(rules)}}
+        self.sql(PEOPLE)
+        self.serve()
+        self.write({"hook": hook | {"where": {"people": "region = 'eu'"}}}, tables=["people"])
+        self.apply("--yes")
+        wait_until("the snapshot ends", lambda: "snapshot_end" in self.sent())
+        self.highwater("snapshot", "shop", "public.people", "--wait")
+        self.sql("INSERT INTO people VALUES ('SECRET-d', 'eu', 'wanted', '', '')")
+        wait_until("the later row arrives", lambda: "wanted" in self.sent(), 60, 0.2, self.sent)
+
+        self.assertIn("SECRET-a", self.sent())
+        self.assertNotIn("SECRET-b", self.sent())
 
     def replays_a_letter(self, mode: str) -> None:
         self.receiver.respond = lambda request: 400 if b"rejected" in request.body else 200

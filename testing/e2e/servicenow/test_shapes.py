@@ -37,7 +37,9 @@ def replayed(changes: Iterable[dict[str, Any]]) -> list[str]:
     """Returns the rows that remain after changes with `before` and `after`."""
     rows = {}
     for change in changes:
-        if after := change.get("after"):
+        if change.get("op") == "snapshot_begin":
+            rows.clear()
+        elif after := change.get("after"):
             rows[after["sys_id"]] = line(dict(after))
         elif before := change.get("before"):
             rows.pop(before["sys_id"], None)

@@ -116,7 +116,7 @@ class Definitions(PipelineTest):
 
         promoted = self.command("pipeline", "promote", "shop", "--destination", "copy", "--yes")
         self.assertIn("does not get the source's triggers", promoted)
-        self.assertEqual(target.run('SELECT DISTINCT "CUSTOMER" FROM "SHOP"."ORDERS" WHERE "CUSTOMER" > \'\''), "nobody")
+        self.assertEqual(target.run('SELECT min("CUSTOMER"), max("CUSTOMER") FROM "SHOP"."ORDERS"'), "nobody|nobody")
         insert = """INSERT INTO "SHOP"."ORDERS" ("CUSTOMER") VALUES ('new')"""
         target.run(insert)
         self.assertEqual(target.run("""SELECT "ID" FROM "SHOP"."ORDERS" WHERE "CUSTOMER" = 'new'"""), "900000")
