@@ -1,8 +1,10 @@
 """A move in which the first user runs only the statements that Highwater prints."""
 
+import contextlib
 import re
 import tempfile
 import unittest
+from collections.abc import Iterator
 from pathlib import Path
 
 from testing.e2e.managed.services import MySqlStandIn, StandIn, passwords
@@ -11,8 +13,6 @@ from testing.support.waiting import wait_until
 
 STATEMENT = re.compile(r"(?m)^ {4,}((?:[A-Z]{2,} .*;|-- ).*)$")
 PARAMETER = re.compile(r"-- set (?:the server parameter )?(\w+) to (\w+)")
-# The heading of the SQL in a completed cut-over's report.
-GUARD = "To keep them from writing"
 
 
 class MoveTest(unittest.TestCase):
@@ -38,12 +38,12 @@ class MoveTest(unittest.TestCase):
         if code == 0:
             return first
 
-        # With --reverse, the checks of the way back call the new database its source.
-        error = first[first.rindex("error") :]
-        is_source = "source is not ready" in first or "SQL in the source" in error
-        is_of_way_back = "--reverse" in flags and "is not ready" in first
-        self.assertRegex(error, STATEMENT, first)
-        self.paste(source if is_source != is_of_way_back else target, error)
+        self.assertRegex(first, STATEMENT)
+        # A warning about the source can precede the error. The checks of the way back exchange the roles.
+        for message in re.split(r"(?m)^(?=error )", first):
+            is_source = "source is not ready" in message or "SQL in the source" in message
+            is_of_way_back = "--reverse" in flags and "for --reverse" in message
+            self.paste(source if is_source != is_of_way_back else target, message)
 
         code, second = self.attempt(command, source, target, *flags)
         self.assertEqual(code, 0, f"{first}\nand then:\n{second}")
@@ -52,16 +52,20 @@ class MoveTest(unittest.TestCase):
     def paste(self, database: StandIn, printed: str) -> None:
         """Runs the statements in a text as the first user, and those that they return."""
         script = "\n".join(STATEMENT.findall(printed))
+        if not script:
+            return
+
         returned = database.run(script)
         database.run("\n".join(re.findall(r"(?m)^CALL .*", returned)))
         for name, value in PARAMETER.findall(script):
             assert isinstance(database, MySqlStandIn)
             database.set_parameter(name, value)
 
-    def guard(self, database: StandIn, report: str, write: str) -> None:
-        """Runs a report's last SQL, which must stop both open and new sessions of the application."""
+    @contextlib.contextmanager
+    def stopping(self, database: StandIn, write: str) -> Iterator[None]:
+        """Expects that after the block, the application cannot write in an open session or in a new one."""
         session = database.session("app")
-        self.paste(database, report[report.index(GUARD) :])
+        yield
         with self.assertRaises(RuntimeError):
             session.run(write)
         session.close()

@@ -190,7 +190,7 @@ class MySqlStandIn(StandIn):
         self.server = Database(*service.options)
         self.server.start()
         self.port = self.server.port
-        more = "SET USER" if self.server.is_mariadb else service.privileges
+        more = "SET USER, DELETE HISTORY" if self.server.is_mariadb else service.privileges
         self.server.run(f"""
             DROP USER highwater; CREATE DATABASE {DATABASE};
             CREATE USER {service.vendor}@localhost ACCOUNT LOCK; GRANT ALL ON *.* TO {service.vendor}@localhost;

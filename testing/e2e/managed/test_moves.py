@@ -5,7 +5,9 @@
 # suite: part=managed/mysql only=.MySql. full mysql=8.4
 # suite: part=managed/mariadb only=.MariaDb. full
 
-from testing.e2e.managed.move import GUARD, MoveTest
+import json
+
+from testing.e2e.managed.move import MoveTest
 from testing.e2e.managed.services import (
     AZURE_MYSQL,
     NEON,
@@ -46,12 +48,14 @@ SUPABASE_ADDITIONS = """
     CREATE TRIGGER welcome AFTER INSERT ON auth.users FOR EACH ROW EXECUTE FUNCTION welcome();
 """
 
+# The heading of the last SQL in a completed cut-over's report.
+GUARD = "To keep them from writing"
 SELL = "INSERT INTO sales (customer) VALUES (1);"
 COUNTS = "SELECT CONCAT(count(*), ' ', (SELECT count(*) FROM entries)) FROM sales"
 
 
 class RoundTrip(MoveTest):
-    def move(self):
+    def move(self, freezes=False):
         """Moves the database and keeps a way back, which delivers a third sale."""
         old, new = self.old, self.new
         old.run(SELL, "app")
@@ -59,16 +63,23 @@ class RoundTrip(MoveTest):
         old.run(SELL, "app")
         self.succeed("cutover", old, new, "--check")
         self.succeed("cutover", old, new, "--check", "--reverse")
-        self.guard(old, self.succeed("cutover", old, new, "--reverse"), SELL)
+
+        with self.stopping(old, SELL):
+            if freezes:
+                rehearsal = self.succeed("cutover", old, new, "--check", "--output", "json")
+                with self.stopping(old, SELL):
+                    old.run("\n".join(json.loads(rehearsal[rehearsal.index("{") :])["read_only_sql"]))
+            self.paste(old, self.succeed("cutover", old, new, "--reverse").partition(GUARD)[2])
 
         self.set_password()
         new.run(SELL, "app")
         self.expect(old, COUNTS, "3 3")
 
     def go_back(self):
-        report = self.succeed("cutover", self.new, self.old)
-        self.guard(self.new, report, SELL)
-        self.resume(report[: report.index(GUARD)])
+        release, _, guard = self.succeed("cutover", self.new, self.old).partition(GUARD)
+        with self.stopping(self.new, SELL):
+            self.paste(self.new, guard)
+        self.resume(release)
 
     def resume(self, report):
         self.paste(self.old, report[report.index("still read-only") :])
@@ -90,12 +101,13 @@ class Postgres(RoundTrip):
 
     def test_rds_to_rds(self):
         self.prepare(RDS_POSTGRES, RDS_POSTGRES)
-        self.move()
+        self.old.run("ALTER ROLE app SET default_transaction_read_only = off")
+        self.move(freezes=True)
         self.go_back()
 
     def test_neon_to_neon(self):
         self.prepare(NEON, NEON)
-        self.move()
+        self.move(freezes=True)
         self.go_back()
 
     def test_neon_gets_its_triggers_back_when_the_new_database_is_lost(self):
@@ -120,6 +132,7 @@ class Postgres(RoundTrip):
         self.assertEqual(self.new.run("INSERT INTO auth.tokens (user_id) VALUES (2) RETURNING id"), "2")
         self.go_back()
         self.assertEqual(self.old.run("SELECT count(*) FROM auth.users JOIN profiles USING (id)"), "2")
+        self.assertEqual(self.old.run("SELECT has_table_privilege('anon', 'profiles', 'SELECT')"), "t")
 
     def test_rds_to_supabase(self):
         self.prepare(RDS_POSTGRES, SUPABASE)
@@ -161,7 +174,7 @@ class MySqlRoundTrip(RoundTrip):
 class MySql(MySqlRoundTrip):
     def test_rds(self):
         self.prepare(RDS_MYSQL, "app")
-        self.move()
+        self.move(freezes=True)
         self.go_back()
 
     def test_azure(self):
@@ -175,4 +188,4 @@ class MariaDb(MySqlRoundTrip):
     def test_rds(self):
         self.prepare(RDS_MYSQL, "app")
         self.move()
-        self.resume(self.succeed("cutover", self.new, self.old).partition(GUARD)[0])
+        self.go_back()

@@ -1,5 +1,7 @@
 //! Turns the findings about a connector that does not exist yet into an error. No I/O.
 
+use std::collections::BTreeSet;
+
 use highwater_connector::remedy::{
     AS_ADMINISTRATOR, NEXT_STEP, RESTART_TASK, Subcommand, TASK_RETRIES, steps,
 };
@@ -114,7 +116,10 @@ fn refuse_errors(
     }
 
     let sql = errors.iter().chain(warnings).filter_map(|it| it.sql.as_deref()).flat_map(str::lines);
-    let sql: Vec<_> = sql.map(str::to_owned).collect();
+    let mut sql: Vec<_> = sql.map(str::to_owned).collect();
+    // One grant can fix several problems.
+    let mut seen = BTreeSet::new();
+    sql.retain(|line| !line.starts_with("GRANT ") || seen.insert(line.clone()));
     let fix = match sql.is_empty() {
         true => "fix the problems",
         false => "run this SQL in the database as an administrator, fix any other problems",

@@ -154,7 +154,7 @@ fn warning(settings: &Settings, obstacle: PublishObstacle, tables: &[&Table]) ->
                 "is not in publication {name}, and user {user} does not own both the table and the \
                  publication"
             ),
-            format!("as the owner: {add}"),
+            format!("as the owner: {add}; or make {user} a member of the owners' roles"),
         ),
         PublishObstacle::Unreadable => (
             format!("cannot be read in full by user {user}"),

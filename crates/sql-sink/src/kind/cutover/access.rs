@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_control::connector::{Pipeline, is_set};
+use highwater_control::endpoint::READ_WRITE_OPTION;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Difference, Impact};
 use highwater_control::text::safe;
@@ -24,6 +25,7 @@ impl SqlCutover<'_> {
         let mut sides = AccessSides::connect(addresses, self.timeout).await?;
         sides.select_pipeline(pipeline, &self.narrowing).await?;
         sides.scope.has_large_objects = true;
+        sides.scope.is_way_back = self.target.part("options").contains(READ_WRITE_OPTION);
         Ok(sides)
     }
 

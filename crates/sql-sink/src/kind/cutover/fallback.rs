@@ -13,7 +13,7 @@ use highwater_control::text::indented;
 use highwater_verify::{Cause, CounterGap, Database, Engine, TableName};
 
 use super::SqlCutover;
-use super::privileges::grantee;
+use super::privileges::counter_grants;
 use super::saved_triggers::{self, SavedTrigger};
 use super::standby::{LOST_VALUES, StandbyRecord};
 use crate::evolve::TableMapping;
@@ -209,13 +209,11 @@ async fn refuse_denied_sequences(old: &mut Database, names: &[String]) -> Result
         return Ok(());
     }
 
-    let user = grantee(old).await?;
     let privileges = match old.engine {
         Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
         Engine::MySql => "SELECT, INSERT, ALTER ON",
     };
-    let grants: Vec<_> =
-        names.iter().map(|name| format!("GRANT {privileges} {name} TO {user};")).collect();
+    let grants = counter_grants(old, privileges, names).await?;
 
     let what = "the user may not read or set some sequences";
     Err(CommandError::new(Exit::Denied, CUTOVER_REFUSED, what).remedy(format!(

@@ -48,7 +48,12 @@ impl SqlCutover<'_> {
         let is_shared = source.server == self.connect_target().await?.server;
         let hosting = MySqlHosting::of(&mut source).await?;
         let is_whole_server = !is_shared && hosting == MySqlHosting::Own;
-        Ok(vec![match (is_mariadb(&mut source).await?, is_whole_server) {
+        let is_mariadb = is_mariadb(&mut source).await?;
+        if is_mariadb && !is_shared && hosting != MySqlHosting::Own {
+            return account_locks(&mut source, hosting).await;
+        }
+
+        Ok(vec![match (is_mariadb, is_whole_server) {
             (false, true) => {
                 "SET GLOBAL super_read_only = ON; -- applies to the whole server".to_owned()
             }

@@ -4,7 +4,7 @@ use highwater_control::error::CommandError;
 use highwater_verify::{Database, Engine};
 
 use super::SqlCutover;
-use crate::kind::administration::MySqlHosting;
+use crate::kind::administration::{MySqlHosting, owner_grants};
 
 impl SqlCutover<'_> {
     /// Returns the statements that let the user of a MySQL target create all kinds of object.
@@ -24,6 +24,30 @@ impl SqlCutover<'_> {
         }
         Ok(statements)
     }
+}
+
+/// Returns the statements that give the connection's user `privileges` on sequences or tables, whose
+/// `names` are quoted. They begin with the grants through which that user can run them.
+pub(super) async fn counter_grants(
+    database: &mut Database,
+    privileges: &str,
+    names: &[String],
+) -> Result<Vec<String>, CommandError> {
+    let mut statements = Vec::new();
+    if database.engine == Engine::Postgres {
+        let literals: Vec<_> = names.iter().map(|name| Engine::Postgres.literal(name)).collect();
+        // Unlike a cast to regclass, this needs no privilege on the schema.
+        let owners = format!(
+            "SELECT relowner FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
+             WHERE ARRAY[nspname, relname]::text[] IN (SELECT parse_ident(unnest(ARRAY[{}])))",
+            literals.join(", ")
+        );
+        statements = owner_grants(database, &owners).await?;
+    }
+
+    let user = grantee(database).await?;
+    statements.extend(names.iter().map(|name| format!("GRANT {privileges} {name} TO {user}")));
+    Ok(statements.into_iter().map(|statement| statement + ";").collect())
 }
 
 /// Returns the connection's current user, in the syntax of a `GRANT` statement.

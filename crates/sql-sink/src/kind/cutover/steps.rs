@@ -18,7 +18,7 @@ use highwater_verify::{
     TargetNames, counter_gaps,
 };
 
-use super::privileges::grantee;
+use super::privileges::counter_grants;
 use super::rehearsal::{Unchecked, publication};
 use super::{SqlCutover, large_objects};
 use crate::kind::config::configure_comparison;
@@ -178,9 +178,7 @@ impl SqlCutover<'_> {
             ("target", target, write_privileges, target_grants),
         ] {
             if !objects.is_empty() {
-                let user = grantee(database).await?;
-                let grant = |object| format!("GRANT {privileges} {object} TO {user};");
-                let grants: Vec<_> = objects.iter().map(grant).collect();
+                let grants = counter_grants(database, privileges, &objects).await?;
                 remedy += &format!("\n    -- in the {role}\n{}", indented(&grants));
             }
         }

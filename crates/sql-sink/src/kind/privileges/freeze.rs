@@ -246,8 +246,10 @@ pub(crate) async fn read(
     match source.engine {
         Engine::MySql => mysql::holdings(source, scope).await,
         Engine::Postgres => {
-            let holdings = catalog::read(source, false, false).await?.holdings(scope);
-            Ok(Some(Holdings { local_users: source.rows(LOCAL_USERS).await?.concat(), ..holdings }))
+            let catalog = catalog::read(source, false, false).await?;
+            let mut local_users = source.rows(LOCAL_USERS).await?.concat();
+            local_users.retain(|user| !catalog.is_vendors(user));
+            Ok(Some(Holdings { local_users, ..catalog.holdings(scope) }))
         }
     }
 }

@@ -45,6 +45,8 @@ pub(crate) struct PrivilegeScope {
     pub(crate) has_own_path: bool,
     /// Whether large objects are compared. There can be millions, so only a cut-over does that.
     pub(crate) has_large_objects: bool,
+    /// Whether the target is the database that an earlier move has left.
+    pub(crate) is_way_back: bool,
     /// The privileges that count as the source's, because they were revoked only to freeze it.
     pub(crate) restored: Vec<freeze::HeldPrivileges>,
 }
@@ -112,11 +114,11 @@ pub(crate) async fn plan(
     let mut source = catalog::read(source, false, scope.has_large_objects).await?;
     source.restore(&scope.restored);
     let has_built_in = source.objects.iter().any(|object| object.is_built_in);
-    Ok(compare(
-        &source,
-        &catalog::read(target, has_built_in, scope.has_large_objects).await?,
-        scope,
-    ))
+    let mut target = catalog::read(target, has_built_in, scope.has_large_objects).await?;
+    if scope.is_way_back {
+        target.ignore_roles_missing_from(&source);
+    }
+    Ok(compare(&source, &target, scope))
 }
 
 fn compare(

@@ -53,6 +53,23 @@ fn a_missing_group_is_listed_with_its_members_and_never_created() {
 }
 
 #[test]
+fn a_vendors_roles_and_default_privileges_are_no_differences() {
+    let grant = json!({ "grantee": "neon_superuser", "privilege": "SELECT" });
+    let neon = json!({
+        "roles": { "cloud_admin": {}, "neon_superuser": { "groups": ["pg_read_all_data"] } },
+        "objects": [view("admin", &["neon_superuser"])],
+        "defaults": [{ "owner": "cloud_admin", "kind": "TABLES", "grants": [grant] }],
+    });
+    let plain = database(json!({ "objects": [view("admin", &[])] }));
+    let scope = PrivilegeScope::default();
+    assert!(!compare(&plain, &database(neon.clone()), &scope).fixes.is_empty());
+
+    let neon = database(neon).without_vendor();
+    assert_eq!(compare(&plain, &neon, &scope).fixes, []);
+    assert_eq!(compare(&neon, &plain, &scope).fixes, []);
+}
+
+#[test]
 fn a_copy_without_row_security_gets_no_grants() {
     let mut protected = view("admin", &[""]);
     protected["has_row_security"] = true.into();

@@ -25,6 +25,18 @@ impl PrivilegeCatalog {
         self.service.is_some_and(|service| service.application_roles().contains(&role))
     }
 
+    /// Removes the grants to the service's application roles that `new` lacks. The move to `new` could
+    /// not copy them, and the applications need them again when they come back.
+    pub(super) fn ignore_roles_missing_from(&mut self, new: &Self) {
+        let mut missing = self.service.map_or(&[][..], Service::application_roles).to_vec();
+        missing.retain(|role| !new.roles.contains_key(*role));
+
+        let of_objects = self.objects.iter_mut().map(|object| &mut object.grants);
+        for grants in of_objects.chain(self.defaults.iter_mut().map(|it| &mut it.grants)) {
+            grants.retain(|grant| !missing.contains(&grant.grantee.as_str()));
+        }
+    }
+
     /// Recognizes the service, and removes its objects, grants, default privileges and settings.
     pub(super) fn without_vendor(mut self) -> Self {
         self.service = Service::of_postgres(&Vec::from_iter(self.roles.keys().cloned()));
