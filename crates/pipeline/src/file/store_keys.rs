@@ -15,6 +15,11 @@ pub(crate) const INVALIDATE: &str = "invalidate";
 type Result<T> = std::result::Result<T, Mistake>;
 
 impl DestinationSpec {
+    /// Returns true if the destination only deletes a cache's keys.
+    pub(crate) fn invalidates(&self) -> bool {
+        self.mode.as_ref().is_some_and(|mode| mode.value == INVALIDATE)
+    }
+
     /// Reads the members. The destination's `mode` and `tables` must have been read.
     pub(super) fn read_store_keys(&mut self, members: &mut UnreadMembers) -> Result<()> {
         for key in ["expire", "indexes"] {
@@ -26,10 +31,9 @@ impl DestinationSpec {
         let templates = read_templates(node)?;
 
         // An application's key has no default form, so only the tables with a template are of use.
-        let is_invalidating = self.mode.as_ref().is_some_and(|mode| mode.value == INVALIDATE);
-        let tables = &mut self.part.selection.tables;
-        if is_invalidating && tables.is_empty() {
-            tables.extend(templates.keys().map(|table| Text { value: table.clone(), line }));
+        if self.invalidates() && self.part.selection.tables.is_empty() {
+            let tables = templates.keys().map(|table| Text { value: table.clone(), line });
+            self.part.selection.tables.extend(tables);
         }
 
         self.of_kind.insert(KEYS, Text { value: Value::Object(templates).to_string(), line });
@@ -68,7 +72,7 @@ mod tests {
         let spec = read(r#"keys: {s.b: "b:{id}", a: "a:{x}"}, expire: 1h"#).unwrap();
         let text = spec.to_yaml();
 
-        assert!(text.contains(r#"keys: {a: "a:{x}", s.b: "b:{id}"}"#), "{text}");
+        assert!(text.contains("keys: {a: 'a:{x}', s.b: 'b:{id}'}"), "{text}");
         assert_eq!(PipelineSpec::read(&text, "p.yaml").unwrap().to_yaml(), text);
     }
 

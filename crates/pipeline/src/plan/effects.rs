@@ -669,6 +669,12 @@ impl EffectPlanner<'_> {
             wanted.spec.describe_outbox().unwrap_or_else(|| format!("the changes of {content}"));
         let receiver = origin(&wanted.url).unwrap_or_default();
         let sentence = match wanted.kind {
+            Kind::Copy if wanted.spec.invalidates() => {
+                format!(
+                    "Add destination {key}, which deletes the keys of changed rows of {content} from {}.",
+                    wanted.url
+                )
+            }
             Kind::Copy if !keeps_rows(destination) => {
                 format!("Add destination {key}, which sends {events} to {}.", wanted.url)
             }

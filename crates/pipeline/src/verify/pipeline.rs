@@ -333,7 +333,11 @@ impl Verified {
                     "destination {name} was not compared: {}",
                     reason_not_compared(status)
                 ));
+                let has_obstacle = status.obstacle.clone().flatten().is_some();
                 let remedy = match stage {
+                    _ if has_obstacle && self.0.len() > 1 => {
+                        Some("to compare only another copy, name it with --destination".to_owned())
+                    }
                     VerifyStage::Unfinished(it) => {
                         it.error.as_ref().and_then(|it| it.details().remedy)
                     }

@@ -137,6 +137,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
+    /// Has a table read again if the settings now give it another address. Only a record moves a copy,
+    /// and a quiet table would otherwise stay at its earlier address.
+    pub(super) fn note_changed_address(&mut self, name: &str) {
+        let Some(copy) = self.placed_copy(name) else { return };
+        let has_key = copy.fields.iter().any(|field| field.is_key);
+        if has_key && self.store.locate(name, &copy.fields).is_ok_and(|it| it != copy.address) {
+            self.note_missing_rows(name);
+        }
+    }
+
     /// Shows a filled replacement to the readers. The changed instance is then no loss.
     pub(super) async fn end_replacement(&mut self, copy: &Table) -> Result<()> {
         self.store.end_replacement(copy).await?;

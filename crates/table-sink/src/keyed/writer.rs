@@ -322,6 +322,7 @@ impl<S: KeyedStore> Destination for KeyedWriter<S> {
         let names: Vec<_> = self.state.tables.keys().cloned().collect();
         for name in names {
             self.reopen(&name).await?;
+            self.note_changed_address(&name);
         }
         // This also publishes the status. The departed tables are known only after the claim.
         self.save().await
