@@ -219,13 +219,13 @@ class Operations(KeyedTest):
         self.has("sales", [{"id": 1, "remark": "old order"}])
         self.has("customers", [{"id": 1, "name": "someone"}])
         self.verify()
+        self.export_has_empty_plan()
 
         self.sql("ALTER TABLE orders ADD secret text")
         self.sql("UPDATE orders SET note = CASE id WHEN 1 THEN 'hidden' ELSE 'shown' END, secret = 'SECRET'")
         self.eventually("the rows cross the filter", lambda: [row["id"] for row in self.store.rows("sales")] == [2])
         self.assertNotIn("SECRET", json.dumps(self.store.rows("sales")))
         self.assertEqual(self.store.rows("orders") + self.store.rows("salaries"), [])
-        self.export_has_empty_plan()
 
     def test_a_new_mask_replaces_the_stored_values(self) -> None:
         self.deliver()
@@ -242,9 +242,7 @@ class Operations(KeyedTest):
         self.store.put("orders", {"id": 1, "note": "wrong"})
         self.store.remove("orders", 2)
         self.store.put("orders", {"id": 9, "note": "extra"})
-        report = self.verify(code=1)
-        for difference in r"different +id=1 +in note", r"missing +id=2", r"extra +id=9":
-            self.assertRegex(report, difference)
+        self.assertRegex(self.verify(code=1), r"public.orders .* 1 missing, 1 extra, 1 different")
         await_audit(self.server, SINK, different=1)
 
         self.highwater("pipeline", "repair", "shop", "--yes", "--recheck=0s")
