@@ -111,7 +111,7 @@ class Copies(RedisTest):
         for keys, reason in [
             ({"keys": {"orders": "order:{note}"}}, "note"),
             ({"keys": {"orders": "order"}}, "id"),
-            ({"keys": {"orders": "{id}"}}, "prefix"),
+            ({"keys": {"orders": "{id}"}}, "must start with"),
             ({"keys": {"orders": "order:{id"}}, "orders"),
             ({"keys": {"ordres": "order:{id}"}}, "ordres"),
             ({"keys": {"orders": "customers:{id}"}}, "public.customers"),
@@ -134,10 +134,10 @@ class Invalidation(RedisTest):
         self.deliver(mode="invalidate", keys=KEYS)
         self.settle()
 
-    def settle(self):
+    def settle(self, table="orders"):
         """Waits until the sink has passed all earlier changes."""
         self.fill("order:1000")
-        self.sql("INSERT INTO orders VALUES (1000); DELETE FROM orders WHERE id = 1000")
+        self.sql(f"INSERT INTO {table} VALUES (1000); DELETE FROM {table} WHERE id = 1000")
         self.has_keys("order:1000")
 
     def test_only_the_keys_of_changed_rows_are_deleted(self):
@@ -171,5 +171,13 @@ class Invalidation(RedisTest):
     def test_a_renamed_table_keeps_its_template(self):
         self.start()
         self.fill("order:1")
-        self.sql("ALTER TABLE orders RENAME TO sales; UPDATE sales SET note = 'changed'")
+        self.sql("ALTER TABLE orders RENAME TO sales")
+        self.has_keys("*")
+        self.restart()
+        self.settle("sales")
+
+        self.fill("order:1", "order:2")
+        self.sql("UPDATE sales SET note = 'changed'")
+        self.has_keys("*", "order:2")
+        self.sql("TRUNCATE sales")
         self.has_keys("*")

@@ -133,21 +133,43 @@ pub struct Invalidator<C> {
 }
 
 impl<C: Cache> Invalidator<C> {
-    /// Returns a table's layout and the form of its keys, which is `None` if the sink ignores it.
-    fn locate(&self, description: TableDescription) -> (Layout, Result<Option<IdFormat>, String>) {
-        let name = self.selection.copy_name(&description.table);
-        let layout = Layout::new(name.unwrap_or_else(|| description.table.clone()), description);
-        let ids = match self.cache.ids(&layout.name, &layout.fields) {
+    fn copy_name(&self, source: &str) -> String {
+        self.selection.copy_name(source).unwrap_or_else(|| source.to_owned())
+    }
+
+    /// Returns the form of a table's keys, which is `None` if the sink ignores it.
+    ///
+    /// A migration does not rename the application's keys, so a table keeps the template of a former name.
+    fn ids_of(
+        &self,
+        layout: &Layout,
+        all: &[TableDescription],
+    ) -> Result<Option<IdFormat>, String> {
+        let id = &layout.description.identity.id;
+        let versions = all.iter().filter(|it| id.is_some() && it.identity.id == *id);
+        let former_names = versions.map(|version| self.copy_name(&version.table));
+        let ids = std::iter::once(layout.name.clone())
+            .chain(former_names)
+            .find_map(|name| self.cache.ids(&name, &layout.fields).transpose());
+        match ids.transpose() {
             Err(_) if !layout.has_key() => Err(NO_KEY.to_owned()),
             ids => ids,
-        };
-        (layout, ids)
+        }
     }
 
     /// Continues with another version of a table.
-    fn follow(&mut self, description: TableDescription, outdated: &mut Outdated) {
+    async fn follow(
+        &mut self,
+        description: TableDescription,
+        outdated: &mut Outdated,
+    ) -> Result<()> {
         let source = description.table.clone();
-        let (layout, ids) = self.locate(description);
+        let layout = Layout::new(self.copy_name(&source), description);
+        let mut ids = self.ids_of(&layout, &[]);
+        if ids == Ok(None) {
+            let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+            ids = self.ids_of(&layout, &all);
+        }
         match &ids {
             Err(reason) => {
                 self.stops.insert(source.clone(), reason.clone());
@@ -156,6 +178,7 @@ impl<C: Cache> Invalidator<C> {
             Ok(_) => outdated.tables.extend(self.stops.remove_entry(&source).map(|(name, _)| name)),
         }
         self.tables.insert(source, CachedTable { layout, ids: ids.ok().flatten() });
+        Ok(())
     }
 
     async fn read(&mut self, entry: &Entry<bool>, outdated: &mut Outdated) -> Result<()> {
@@ -195,7 +218,7 @@ impl<C: Cache> Invalidator<C> {
         if self.tables.get(source).is_none_or(|it| it.layout.description.version != version) {
             let found = describe(&mut self.descriptions, &*self.context, &self.trail.topic, event);
             let Some(description) = Box::pin(found).await? else { return Ok(false) };
-            self.follow(description, outdated);
+            Box::pin(self.follow(description, outdated)).await?;
         }
         let Some(CachedTable { layout, ids }) = self.tables.get(source) else { return Ok(false) };
         let Ok(rows) = layout.rows(event) else { return Ok(false) };
@@ -227,10 +250,11 @@ impl<C: Cache> Invalidator<C> {
 
         // Keys can stem from any version of a table, also from one before a rename or a drop.
         let mut formats = Vec::new();
-        let topic = schema_topic(&self.trail.topic);
-        for description in self.context.table_descriptions(&topic).await? {
+        let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
+        for description in &all {
             if (outdated.has_all_tables || outdated.tables.contains(&description.table))
-                && let (_, Ok(Some(ids))) = self.locate(description)
+                && let layout = Layout::new(self.copy_name(&description.table), description.clone())
+                && let Ok(Some(ids)) = self.ids_of(&layout, &all)
                 && !formats.contains(&ids)
             {
                 formats.push(ids);
