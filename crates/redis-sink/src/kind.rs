@@ -116,8 +116,7 @@ impl StoreKind for RedisKind {
         match store.settings.mode {
             Mode::Copy => copy_task(config, store, selection),
             Mode::Invalidate => {
-                let sink =
-                    InvalidatingSink::new(config.connector(), RedisCache::new(store.settings));
+                let sink = InvalidatingSink::new(RedisCache::new(store.settings));
                 Box::new(ApplyTask::new(sink.with_selection(selection)))
             }
         }

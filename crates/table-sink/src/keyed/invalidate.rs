@@ -38,7 +38,7 @@ pub struct InvalidatingSink<C> {
 
 impl<C: Cache> InvalidatingSink<C> {
     /// Creates a sink of all tables, without connecting.
-    pub fn new(_connector: &str, cache: C) -> Self {
+    pub fn new(cache: C) -> Self {
         Self { cache, selection: Selection::default() }
     }
 

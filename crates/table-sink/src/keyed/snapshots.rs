@@ -132,7 +132,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(page)
     }
 
-    /// Applies an action to each key of a space, and returns their number.
+    /// Applies an action to each key of a space, and returns their number. A key that the store lists on
+    /// two pages counts twice.
     async fn for_keys(&mut self, copy: &Table, space: Space, action: KeyAction) -> Result<u64> {
         let (targets, document): (&[Space], _) = match action {
             KeyAction::Count => (&[], None),

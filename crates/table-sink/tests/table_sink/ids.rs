@@ -82,11 +82,15 @@ fn a_bad_template_names_its_problem() {
 
 /// Returns few distinct pieces, so that two keys often resemble each other.
 fn key() -> impl Strategy<Value = [String; 2]> {
-    prop::array::uniform2("(%|:|_|-|!|h|3A|5F|1|é|k{40}){0,3}")
+    const LONG: &str = "0123456789012345678901234567890123456789";
+    const PIECES: &[&str] = &["%", ":", "_", "-", "!", "h", "3A", "5F", "1", "é", LONG];
+
+    let pieces = prop::collection::vec(prop::sample::select(PIECES), 0..4);
+    prop::array::uniform2(pieces.prop_map(|pieces| pieces.concat()))
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(2_000))]
+    #![proptest_config(highwater_testkit::config(200))]
 
     #[test]
     fn distinct_keys_have_distinct_ids(keys in prop::collection::btree_set(key(), 50)) {

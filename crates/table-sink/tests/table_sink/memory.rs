@@ -1,4 +1,4 @@
-//! A store that is not atomic, has short pages that repeat ids, and can fail between any two documents.
+//! A store that is not atomic, has short pages, and can fail between any two documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,7 +66,10 @@ impl Server {
         let later = all.keys().filter(|id| Some(id.as_str()) > cursor);
         let mut ids: Vec<_> = later.take(PAGE_IDS).cloned().collect();
         let next = ids.last().cloned();
-        ids.extend(cursor.filter(|id| all.contains_key(*id)).map(str::to_owned));
+        // A scan of shared keys can repeat one, as in Redis.
+        if container.is_empty() {
+            ids.extend(cursor.filter(|id| all.contains_key(*id)).map(str::to_owned));
+        }
         IdPage::new(ids, next)
     }
 

@@ -250,7 +250,7 @@ impl Pipeline {
     fn new_task(&self) -> Box<dyn SinkTask> {
         let store = self.store.clone();
         if self.only_invalidates {
-            return Box::new(ApplyTask::new(InvalidatingSink::new("cache", store)));
+            return Box::new(ApplyTask::new(InvalidatingSink::new(store)));
         }
         Box::new(ApplyTask::new(
             KeyedSink::new("copy", store).with_selection(self.selection.clone()),
