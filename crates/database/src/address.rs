@@ -53,9 +53,11 @@ impl Address {
     /// Returns everything that a server must allow for the IAM login, if there is one.
     #[doc(hidden)]
     pub fn iam_needs(&self) -> IamNeeds {
-        let servers = match self {
-            Self::Postgres(login) => login.hosts.all().to_vec(),
-            Self::MySql(login, _) => login.servers().iter().map(mysql::Login::server).collect(),
+        let servers: Vec<_> = match self {
+            Self::Postgres(login) => {
+                login.hosts.all().iter().map(postgres::Host::recipient).collect()
+            }
+            Self::MySql(login, _) => login.servers().iter().map(mysql::Login::recipient).collect(),
         };
         self.iam().map(|iam| iam.needs(&servers)).unwrap_or_default()
     }

@@ -12,7 +12,6 @@ use highwater_net::tls::ClientTls;
 
 use super::settings::NAMES;
 use super::{IamLogin, policy};
-use crate::postgres::Host;
 
 /// The advice for a token that a database has rejected.
 pub const IAM_REMEDY: &str = "enable IAM authentication on the instance, and allow rds-db:connect \
@@ -36,10 +35,12 @@ pub struct IamNeeds {
     pub token_file: Option<String>,
 }
 
-/// The database and the user for which a token is signed.
-pub(crate) struct Recipient<'a> {
-    pub(crate) server: Host,
-    pub(crate) user: &'a str,
+/// The database server that gets a token.
+pub(crate) struct Recipient {
+    pub(crate) host: String,
+    /// The IP address to connect to. If it is empty, the host name is resolved.
+    pub(crate) address: String,
+    pub(crate) port: u16,
 }
 
 /// The reason that there is no token. The text has no secret.
@@ -77,14 +78,13 @@ impl From<SigningError> for TokenError {
 
 impl IamLogin {
     /// Returns what a login to these servers uses.
-    pub(crate) fn needs(&self, servers: &[Host]) -> IamNeeds {
+    pub(crate) fn needs(&self, servers: &[Recipient]) -> IamNeeds {
         let mut needs = IamNeeds::default();
         for server in servers {
-            needs.urls.push(format!("rds://{}", server.with_port()));
+            needs.urls.push(format!("rds://{}", with_port(&server.host, server.port)));
             // With `hostaddr`, the token goes to another address than the name's.
             if !server.address.is_empty() {
-                let address = Host { name: server.address.clone(), ..server.clone() };
-                needs.urls.push(format!("rds://{}", address.with_port()));
+                needs.urls.push(format!("rds://{}", with_port(&server.address, server.port)));
             }
         }
 
@@ -99,12 +99,12 @@ impl IamLogin {
     /// Returns a new token. The caller must send it only over TLS with a verified host name.
     pub(crate) async fn token(
         &self,
-        recipient: Recipient<'_>,
+        server: Recipient,
+        user: &str,
         password: &str,
     ) -> Result<String, TokenError> {
-        let Recipient { server, user } = recipient;
         // A URL parser would find another host in such a name than the resolver does.
-        let mut letters = server.name.chars().chain(server.address.chars());
+        let mut letters = server.host.chars().chain(server.address.chars());
         if !letters.all(|letter| letter.is_ascii_alphanumeric() || "-._:".contains(letter)) {
             return Err(TokenError::Refused("the host is not a valid name".to_owned()));
         }
@@ -112,12 +112,17 @@ impl IamLogin {
             .map_err(TokenError::Refused)?;
 
         let signer = signer_of(self.credentials(password).map_err(TokenError::Refused)?)?;
-        let host = server.with_port().to_ascii_lowercase();
+        let host = with_port(&server.host, server.port).to_ascii_lowercase();
         let query = [("Action", "connect"), ("DBUser", user)];
         let request =
             Presigning { host: &host, service: "rds-db", region: self.region(), query: &query };
         Ok(signer.presign(&request).await?)
     }
+}
+
+/// Returns `HOST:PORT`, with an IPv6 address in brackets.
+fn with_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Returns the signers of this process. They keep their credentials until those expire, so a

@@ -5,7 +5,6 @@ use highwater_net::tls::Password;
 use super::error::{Result, code};
 use super::{Login, SslMode};
 use crate::iam::{IamLogin, Recipient, TokenError};
-use crate::postgres::Host;
 
 impl Login {
     /// Adds the IAM login that the settings ask for, if any. `text` returns the value of a key such
@@ -39,17 +38,16 @@ impl Login {
         Ok(())
     }
 
-    pub(crate) fn server(&self) -> Host {
-        Host { name: self.host.clone(), address: String::new(), port: self.port }
+    pub(crate) fn recipient(&self) -> Recipient {
+        Recipient { host: self.host.clone(), address: String::new(), port: self.port }
     }
 
     /// Returns the password for a new connection to `host`.
     pub(super) async fn password_or_token(&self) -> Result<Password> {
         let Some(iam) = self.iam() else { return Ok(self.password.clone()) };
-        let recipient = Recipient { server: self.server(), user: &self.user };
         // The fields are public, so the mode may have changed since the login was built.
         let token = match self.check_iam_tls() {
-            Ok(()) => iam.token(recipient, self.password.reveal()).await,
+            Ok(()) => iam.token(self.recipient(), &self.user, self.password.reveal()).await,
             Err(why) => Err(TokenError::Refused(why)),
         };
         token.map(Password::from).map_err(|error| error.coded(code::LOGIN, code::CONNECTION))

@@ -2,8 +2,14 @@
 
 use highwater_connector::ConnectorError;
 
-use super::{Login, LoginError, SslMode, code};
+use super::{Host, Login, LoginError, SslMode, code};
 use crate::iam::{IamLogin, Recipient, TokenError};
+
+impl Host {
+    pub(crate) fn recipient(&self) -> Recipient {
+        Recipient { host: self.name.clone(), address: self.address.clone(), port: self.port }
+    }
+}
 
 impl Login {
     /// Returns the IAM login, if tokens replace the password.
@@ -26,10 +32,9 @@ impl Login {
     /// Returns a new token for `host`, or `None` if the login uses its password.
     pub(super) async fn token(&self) -> Result<Option<String>, ConnectorError> {
         let Some(iam) = self.iam() else { return Ok(None) };
-        let recipient = Recipient { server: self.server(), user: &self.user };
         // The fields are public, so the mode may have changed since the login was built.
         let token = match self.check_iam_tls("") {
-            Ok(()) => iam.token(recipient, &self.password).await,
+            Ok(()) => iam.token(self.server().recipient(), &self.user, &self.password).await,
             Err(why) => Err(TokenError::Refused(why)),
         };
         token.map(Some).map_err(|error| error.coded(code::LOGIN, code::CONNECTION))

@@ -187,6 +187,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn pieces_are_literals_of_the_whole_text(text in "['\\\\a?`é😀]{1,200}", limit in 8..40_usize) {
             let escaped = text.replace('\'', "''");
