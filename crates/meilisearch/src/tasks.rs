@@ -9,6 +9,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::Result;
 
+/// The code of a request that exceeds the server's limit.
+pub(crate) const TOO_LARGE: &str = "payload_too_large";
+
 const TASK_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// A request that changes the server.
@@ -89,7 +92,7 @@ pub(crate) async fn submit(api: &Api, change: Change) -> Result<Submission> {
     let reply = api.send(change.method, &change.path, change.body).await?;
     if reply.is_too_large() {
         // A proxy's answer has no code.
-        let cause = Cause { code: "payload_too_large".to_owned(), ..reply.cause() };
+        let cause = Cause { code: TOO_LARGE.to_owned(), ..reply.cause() };
         return Ok(Submission::Rejected(cause));
     }
     if reply.is_bad_request() {

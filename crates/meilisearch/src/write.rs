@@ -5,7 +5,7 @@ use highwater_table_sink::search::{Batches, Body, Cause, Method};
 use serde_json::json;
 
 use crate::document::{self, PRIMARY_KEY};
-use crate::tasks::{Change, Outcome};
+use crate::tasks::{Change, Outcome, TOO_LARGE};
 use crate::{MeilisearchStore, Result};
 
 /// The starts of the error codes that a document causes. Any other failure is the server's.
@@ -15,7 +15,7 @@ const DOCUMENT_ERRORS: &[&str] = &[
     "invalid_vector",
     "malformed_payload",
     "max_fields_limit_exceeded",
-    "payload_too_large",
+    TOO_LARGE,
 ];
 
 impl MeilisearchStore {
@@ -25,12 +25,7 @@ impl MeilisearchStore {
         index: &str,
         writes: &[Write],
     ) -> Result<Vec<Rejection>> {
-        let deleted: Vec<_> =
-            writes.iter().filter(|(_, it)| it.is_none()).map(|it| &it.0).collect();
-        if !deleted.is_empty() {
-            let path = format!("/indexes/{index}/documents/delete-batch");
-            self.apply(Change::new(Method::POST, path, json!(deleted))).await?;
-        }
+        self.delete_documents(index, writes).await?;
 
         let (stored, mut batches) = encode(writes);
         // If the index has just been deleted, this recreates it with the key that marks it as Highwater's.
@@ -47,6 +42,24 @@ impl MeilisearchStore {
             }
         }
         Ok(batches.into_rejections())
+    }
+
+    async fn delete_documents(&mut self, index: &str, writes: &[Write]) -> Result<()> {
+        let deletions = writes.iter().enumerate().filter(|(_, (_, document))| document.is_none());
+        let mut batches = Batches::new(deletions.map(|(position, (id, _))| (position, id.len())));
+
+        let path = format!("/indexes/{index}/documents/delete-batch");
+        while let Some(batch) = batches.pop() {
+            let ids: Vec<_> = batch.iter().map(|at| &writes[*at].0).collect();
+            let change = Change::new(Method::POST, path.clone(), json!(ids));
+            match self.attempt(change).await? {
+                Outcome::Failed(cause) if cause.code == TOO_LARGE && batch.len() > 1 => {
+                    batches.split(batch, TOO_LARGE);
+                }
+                outcome => outcome.into_result()?,
+            }
+        }
+        Ok(())
     }
 }
 

@@ -202,7 +202,9 @@ impl OpenSearchStore {
     async fn remove_unfinished_replacements(&self, name: &str) -> Result<()> {
         for index in self.find(&format!("{OWN_PREFIX}{}-*", path_segment(name))).await? {
             let owner = index.mappings.owner();
+            // The pattern can also match an alias of the first index.
             if owner.is_some_and(|it| it.connector == self.connector && it.index == name)
+                && index.name != name
                 && index.read_aliases().count() == 0
             {
                 self.delete(&index).await?;

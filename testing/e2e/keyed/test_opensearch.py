@@ -52,7 +52,11 @@ class Indexes(search_scenarios.Indexes):
 
     def count(self, index):
         # The pattern would also count a replacement with a similar name.
-        return self.call("GET", f"/{index}*/_count")["count"]
+        path = f"/{index}*/_count"
+        status, found = self.store.server.request("GET", path)
+        # A search fails if its index is deleted while it runs.
+        is_complete = status == 200 and not found["_shards"]["failed"]
+        return (found if is_complete else self.call("GET", path))["count"]
 
     def delete_index(self, index):
         for name in self.call("GET", f"/{index}"):
