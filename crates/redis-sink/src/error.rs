@@ -62,8 +62,7 @@ pub(crate) fn evicts_all_keys(policy: &str) -> ConnectorError {
 
 /// Converts an error reply, such as `OOM command not allowed`, from its first word and the rest.
 pub(crate) fn from_reply(code: &str, details: &str) -> ConnectorError {
-    // The reply to an unknown command repeats its arguments. Others can name a row's key.
-    let details = details.split(", with args").next().unwrap_or_default();
+    // The reply to an unknown command repeats its arguments, and others can name a row's key.
     let reply = format!("{code} {}", row_data(details));
     match code {
         "NOAUTH" | "WRONGPASS" => login_rejected(),
@@ -85,11 +84,14 @@ pub(crate) fn from_reply(code: &str, details: &str) -> ConnectorError {
 
 #[cfg(test)]
 mod tests {
+    use highwater_connector::text::hide_row_data;
+
     use super::*;
 
     #[test]
-    fn the_arguments_of_an_unknown_command_are_not_repeated() {
+    fn the_arguments_of_an_unknown_command_are_row_data() {
         let error = from_reply("ERR", "unknown command 'MSET', with args beginning with: 'secret'");
-        assert!(error.what.contains("MSET") && !error.what.contains("secret"), "{error}");
+        assert!(error.what.contains("secret"), "{error}");
+        assert!(!hide_row_data(&error.what).contains("secret"), "{error}");
     }
 }

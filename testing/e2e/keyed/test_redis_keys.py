@@ -91,8 +91,7 @@ class Copies(RedisTest):
         self.has_keys("order:*", "order:1", "order:9:lock")
 
     def test_rows_expire(self):
-        self.assertIn("REPLICA IDENTITY FULL", self.refusal(tables=["orders"], expire="1h"))
-        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL; ALTER TABLE orders ADD body text")
+        self.sql("ALTER TABLE orders ADD body text")
         self.sql("ALTER TABLE orders ALTER body SET STORAGE EXTERNAL; UPDATE orders SET body = repeat('x', 3000)")
         self.deliver(tables=["orders"], expire="1h")
         self.mirrors("orders")

@@ -72,6 +72,13 @@ class Servers(KeyedTest):
         self.redis.call("ACL", "SETUSER", "feed", "~orders:*")
         self.mirrors("orders")
 
+    def test_a_service_with_one_password_and_without_config(self):
+        redis = self.other_server("--rename-command", "CONFIG", "")
+        redis.call("ACL", "SETUSER", "default", f">{PASSWORD}")
+        self.assertIn("rejected the login", self.refusal())
+        self.assertNotIn("cannot be checked", self.deliver(**LOGIN))
+        self.assertRegex(self.verify(), r"public.orders +1 +equal")
+
     def test_invalidation_without_info(self):
         keys = {"mode": "invalidate", "keys": {"orders": "order:{id}"}}
         self.assertIn("may not run INFO", self.deliver(url=self.add_user("~order:*"), **keys, **LOGIN))
