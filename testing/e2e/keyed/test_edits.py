@@ -1,0 +1,37 @@
+"""Edits of a stored cache destination, which all keyed stores plan alike."""
+
+# suite: part=keyed/edits full
+
+from testing.e2e.keyed.harness import KeyedTest
+from testing.e2e.keyed.redis_store import RedisStore
+
+KEYS = {"orders": "order:{id}"}
+
+
+class Edits(KeyedTest):
+    start_store = RedisStore
+
+    def await_ttl(self, key, condition):
+        self.eventually(f"{key} has the expected lifetime", lambda: condition(self.store.redis.call("TTL", key)))
+
+    def test_a_quiet_table_moves_to_its_new_keys_if_they_are_free(self):
+        self.deliver()
+        self.mirrors("orders")
+
+        self.store.redis.call("SET", "order:9", "theirs")
+        self.assertIn("already has key order:9", self.deliver(keys=KEYS, code=3))
+
+        self.store.redis.call("DEL", "order:9")
+        self.deliver(keys=KEYS)
+        self.await_ttl("order:1", lambda ttl: ttl == -1)
+        self.has("orders", [])
+
+    def test_a_changed_expiry_reaches_the_stored_rows_and_the_mode_stays(self):
+        self.deliver(keys=KEYS, expire="1h")
+        self.await_ttl("order:1", lambda ttl: ttl > 0)
+        self.export_has_empty_plan()
+
+        self.deliver(keys=KEYS)
+        self.await_ttl("order:1", lambda ttl: ttl == -1)
+
+        self.assertIn("mode of an existing destination", self.deliver(keys=KEYS, mode="invalidate", code=3))
