@@ -72,7 +72,7 @@ class Redis:
         """Returns the keys that match a glob pattern and hold strings, with their values."""
         keys = self.call("KEYS", pattern, database=database)
         values = self.call("MGET", *keys, database=database) if keys else []
-        return {key: value for key, value in zip(keys, values) if value is not None}
+        return {key: value for key, value in zip(keys, values, strict=True) if value is not None}
 
     def kill(self) -> None:
         """Sends SIGKILL. Only what `SAVE` has stored survives."""

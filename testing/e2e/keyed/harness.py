@@ -92,7 +92,8 @@ class KeyedTest(ShopTest):
             missing, extra = sorted(set(expected) - found), sorted(found - set(expected))
             return f"missing: {str(missing)[:1000]}\nextra: {str(extra)[:1000]}\n{self.status()}"
 
-        wait_until(f"{table} is equal", lambda: canonical(self.store.rows(table)) == expected, every=0.2, details=details)
+        what = f"the copy of {table} is equal"
+        wait_until(what, lambda: canonical(self.store.rows(table)) == expected, every=0.2, details=details)
 
     def mirrors(self, *tables: str) -> None:
         """Waits until the copies equal PostgreSQL's own JSON of the tables."""
