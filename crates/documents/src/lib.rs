@@ -1,1 +1,7 @@
-//! Joins the rows of several tables into documents, for a store of keys and values.
+//! Documents that join the rows of several tables, kept current in a keyed store.
+
+mod specification;
+
+pub use self::specification::{
+    Cardinality, KEY, MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_MEMBERS, Member, SETTING, Specification,
+};
