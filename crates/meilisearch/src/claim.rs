@@ -126,10 +126,18 @@ impl MeilisearchStore {
 
     /// Applies a change under the claim.
     pub(crate) async fn attempt(&mut self, change: Change) -> Result<Outcome> {
+        match self.submit(change).await? {
+            Submission::Enqueued(uid) => tasks::outcome(&self.api, uid).await,
+            Submission::Rejected(cause) => Ok(Outcome::Failed(cause)),
+        }
+    }
+
+    /// Enqueues a change under the claim, without waiting for it.
+    pub(crate) async fn submit(&mut self, change: Change) -> Result<Submission> {
         self.check_claim(&self.state_document("token,commit").await?).await?;
         let uid = match tasks::submit(&self.api, change).await? {
             Submission::Enqueued(uid) => uid,
-            Submission::Rejected(cause) => return Ok(Outcome::Failed(cause)),
+            rejected @ Submission::Rejected(_) => return Ok(rejected),
         };
 
         let Some(owner) = self.state_document("token").await?.token else {
@@ -147,7 +155,7 @@ impl MeilisearchStore {
         }
         claim.last_task = uid;
         claim.writes.add_own(uid);
-        tasks::outcome(&self.api, uid).await
+        Ok(Submission::Enqueued(uid))
     }
 
     fn claimed(&mut self) -> Result<&mut Claim> {

@@ -5,7 +5,7 @@
 
 use highwater_table_sink::keyed::{Opened, Space};
 use highwater_table_sink::search::{
-    Body, Method, OWN_PREFIX, Ownership, Tenant, digest, new_token,
+    Body, ERRORS, Method, OWN_PREFIX, Ownership, Tenant, digest, new_token,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -133,9 +133,16 @@ impl MeilisearchStore {
         if !is_whole || self.owner_record(name).await?.is_none() {
             return Err(superseded());
         }
+
+        // An API key for some indexes cannot read the task of a swap. The deletion runs after it.
+        let replaced = self.index(name).await?;
         let swap = json!([{ "indexes": [name, replacement.uid] }]);
-        self.apply(Change::new(Method::POST, "/swap-indexes".to_owned(), swap)).await?;
-        self.remove_replacement(name).await
+        self.submit(Change::new(Method::POST, "/swap-indexes".to_owned(), swap)).await?;
+        self.apply(delete_index(&replacement.uid)).await?;
+        if self.index(name).await? == replaced {
+            return Err(ERRORS.interrupted(format!("Meilisearch has not swapped index {name}")));
+        }
+        Ok(())
     }
 
     /// Deletes an index that the sink has created, and empties one that it has adopted.
