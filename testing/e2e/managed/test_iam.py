@@ -43,7 +43,9 @@ class Logins:
         self.identity.write_text("identity")
 
         self.database = self.start_database()
-        self.database.run("CREATE TABLE orders(id int PRIMARY KEY, note text); INSERT INTO orders VALUES (1, 'a')", "old")
+        self.database.run(
+            "CREATE TABLE orders(id int PRIMARY KEY, note text); INSERT INTO orders VALUES (1, 'a')", "old"
+        )
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(self.certificate("rds"), self.files / "rds.key")
         self.gateway = self.serve(aws.Gateway(self.handler, self.database.port, tls))
@@ -187,7 +189,9 @@ class Postgres(Logins, unittest.TestCase):
 class Mysql(Logins, unittest.TestCase):
     scheme, user, handler = "mysql", "app", aws.MysqlLogin
     ca_parameter, weak_mode = "ssl-ca", "ssl-mode=verify_ca"
-    count_orders_tables = "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'new' AND table_name = 'orders'"
+    count_orders_tables = (
+        "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'new' AND table_name = 'orders'"
+    )
 
     def start_database(self):
         database = mysql.Database()

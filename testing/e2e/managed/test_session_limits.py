@@ -58,7 +58,8 @@ class Postgres(Copies, unittest.TestCase):
 
     def test_formats_change_no_value_and_no_definition(self):
         table = r"""CREATE TABLE things(id int PRIMARY KEY, page xml, tags text[], body bytea DEFAULT '\x00ff',
-            path text DEFAULT 'a\b' CHECK (path <> 'c\d'), day date DEFAULT '2020-03-04', span interval, ratio float8)"""
+            path text DEFAULT 'a\b' CHECK (path <> 'c\d'), day date DEFAULT '2020-03-04',
+            span interval, ratio float8)"""
         row = r"""INSERT INTO things(id, page, tags, span, ratio)
             VALUES ({}, 'text <b/> <b/>', '{{a,NULL}}', '-1 day 2 hours', 0.1::float8 + 0.2)"""
         self.database.run(f"{table}; {row.format(1)}", "old")
@@ -106,7 +107,9 @@ class Mysql(Copies, unittest.TestCase):
         values = ["repeat(unhex('00ff275c'), 240000), 'small'", "x'00', repeat('''', 960000)"]
         values += [r"x'', repeat('\\é''?', 190000)", "repeat('a', 470000), repeat('''', 470000)"]
         columns = "body longblob, note longtext COLLATE utf8mb4_unicode_ci"
-        self.database.run(f"CREATE TABLE files(id int PRIMARY KEY, {columns}); CREATE TABLE log(id int, {columns})", "old")
+        self.database.run(
+            f"CREATE TABLE files(id int PRIMARY KEY, {columns}); CREATE TABLE log(id int, {columns})", "old"
+        )
 
         def insert(first):
             for table in "files", "log":
@@ -117,7 +120,9 @@ class Mysql(Copies, unittest.TestCase):
         self.highwater("replicate", "--copy", "direct", "--detach")
         insert(10)
         for table in "files", "log":
-            self.database.run(f"UPDATE {table} SET id = id + 100 WHERE id < 10; DELETE FROM {table} WHERE id = 11", "old")
+            self.database.run(
+                f"UPDATE {table} SET id = id + 100 WHERE id < 10; DELETE FROM {table} WHERE id = 11", "old"
+            )
             self.wait_for_equal(f"SELECT id, sha2(body, 256), sha2(note, 256) FROM {table} ORDER BY id")
         self.highwater("verify")
 
