@@ -113,7 +113,7 @@ class Indexes(KeyedTest):
             ALTER TABLE odd ALTER data SET STORAGE EXTERNAL;
             INSERT INTO odd VALUES
                 (1, 'NaN', 'NaN', 'infinity', '0044-03-15 BC', '5', '{{1,2},{3,NULL}}', repeat('x', 40000)),
-                (2, 0.1::float8 + 0.2, 1e400, '1969-01-01', '-infinity', '{"a": {"b": [{"c": "deep"}]}}', '[0:0]={7}', ''),
+                (2, 0.1::float8 + 0.2, 1e400, '1969-1-1', '-infinity', '{"a": {"b": [{"c": 1}]}}', '[0:0]={7}', ''),
                 (3, 2.2250738585072011e-308, 0.10, NULL, NULL, '{"a": 1.10, "": [1, {"x.y": null}]}', '{}', NULL),
                 (4, '-Infinity', 0, NULL, NULL, jsonb_build_array(1e400, 123456789012345678901234567890,
                                                                   repeat('y', 4000)), NULL, NULL)""")

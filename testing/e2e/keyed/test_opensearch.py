@@ -91,7 +91,9 @@ class Indexes(search_scenarios.Indexes):
         self.assertEqual(self.matches("first_order", None), [1])
         found = self.definition("shop_orders")
         self.assertEqual(found["mappings"]["_meta"]["team"], "web")
-        self.assertEqual([found["settings"][f"index.{it}"] for it in ("number_of_shards", "refresh_interval")], ["2", "7s"])
+        self.assertEqual(
+            [found["settings"][f"index.{it}"] for it in ("number_of_shards", "refresh_interval")], ["2", "7s"]
+        )
         self.verify()
 
     def test_json_is_searchable_where_the_user_maps_it(self):
@@ -111,14 +113,19 @@ class Indexes(search_scenarios.Indexes):
         self.deliver()
         self.reports("does not keep whole documents")
         self.mirrors("salaries")
-        self.sql("ALTER TABLE salaries ADD _id text; INSERT INTO salaries VALUES (2); UPDATE customers SET name = 'Grace'")
+        self.sql(
+            "ALTER TABLE salaries ADD _id text; INSERT INTO salaries VALUES (2); UPDATE customers SET name = 'Grace'"
+        )
         self.reports("_id")
         self.mirrors("customers")
 
         self.delete_index("shop_orders")
         self.deliver(rename={"salaries._id": "code"})
         self.mirrors("orders")
-        self.eventually("the renamed column arrives", lambda: [*map(list, self.store.rows("salaries"))] == [["id", "amount", "code"]] * 2)
+        self.eventually(
+            "the renamed column arrives",
+            lambda: [*map(list, self.store.rows("salaries"))] == [["id", "amount", "code"]] * 2,
+        )
 
     def test_blocked_writes_are_retried(self):
         self.deliver()
@@ -141,7 +148,10 @@ class Indexes(search_scenarios.Indexes):
         self.addCleanup(gateway.server_close)
         self.addCleanup(gateway.shutdown)
         self.allow(f"http://127.0.0.1:{gateway.server_port}", self.store.allowed_url(self.port))
-        for user, header in ("", "ApiKey s3cret:ü"), ("feed@", f"Basic {base64.b64encode('feed:s3cret:ü'.encode()).decode()}"):
+        for user, header in (
+            ("", "ApiKey s3cret:ü"),
+            ("feed@", f"Basic {base64.b64encode('feed:s3cret:ü'.encode()).decode()}"),
+        ):
             url = f"elasticsearch:http://{user}127.0.0.1:{gateway.server_port}"
             self.write({"other": self.destination(url=url, password="s3cret:ü")})
             done = self.server.run(["pipeline", "plan", self.file])

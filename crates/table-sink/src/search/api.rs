@@ -1,6 +1,6 @@
 //! Sends JSON to a search server, and classifies its responses.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -139,7 +139,7 @@ pub struct Api {
     product: &'static str,
     access: Access,
     authorization: Option<HeaderValue>,
-    client: OnceLock<reqwest::Client>,
+    client: Mutex<Option<reqwest::Client>>,
 }
 
 impl Clone for Api {
@@ -149,7 +149,7 @@ impl Clone for Api {
             product: self.product,
             access: self.access.clone(),
             authorization: self.authorization.clone(),
-            client: OnceLock::new(),
+            client: Mutex::default(),
         }
     }
 }
@@ -171,7 +171,7 @@ impl Api {
         if let Some(value) = &mut authorization {
             value.set_sensitive(true);
         }
-        Ok(Self { product, access, authorization, client: OnceLock::new() })
+        Ok(Self { product, access, authorization, client: Mutex::default() })
     }
 
     /// Sends a GET request.
@@ -235,6 +235,7 @@ impl Api {
         if let Some(value) = &self.authorization {
             request = request.header(AUTHORIZATION, value.clone());
         }
+        let has_body = body.is_some();
         if let Some((content_type, bytes)) = body {
             request = request.header(CONTENT_TYPE, content_type).body(bytes);
         }
@@ -245,13 +246,23 @@ impl Api {
             Some(response) => (response.status(), response.into_body()),
             None => (StatusCode::PAYLOAD_TOO_LARGE, Bytes::new()),
         };
+        // Meilisearch can reject a request before it has read the body. It then keeps the connection
+        // open, but answers no further request on it.
+        if has_body && !status.is_success() {
+            *self.pool() = None;
+        }
+
         let subject = format!("{} at {url} answered {method} {}", self.product, route(path));
         Ok(Reply { status, body, subject })
     }
 
-    fn client(&self) -> Result<&reqwest::Client> {
-        if let Some(client) = self.client.get() {
-            return Ok(client);
+    fn pool(&self) -> MutexGuard<'_, Option<reqwest::Client>> {
+        self.client.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn client(&self) -> Result<reqwest::Client> {
+        if let Some(client) = &*self.pool() {
+            return Ok(client.clone());
         }
 
         let tls = match self.access.tls.as_ref().map(ClientTls::config) {
@@ -265,7 +276,7 @@ impl Api {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()
             .map_err(|error| self.transport_error(error))?;
-        Ok(self.client.get_or_init(|| client))
+        Ok(self.pool().insert(client).clone())
     }
 
     fn transport_error(&self, error: reqwest::Error) -> ConnectorError {
