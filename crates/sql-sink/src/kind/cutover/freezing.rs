@@ -172,7 +172,7 @@ async fn database_release(database: &mut Database) -> Result<Option<String>, Com
     let name = Engine::MySql.quoted(&database.name);
     let definition =
         database.rows(&format!("SHOW CREATE DATABASE {name}")).await?.concat().concat();
-    let is_read_only = definition.contains("READ ONLY=1");
+    let is_read_only = definition.contains("READ ONLY = 1");
     Ok(is_read_only.then(|| format!("ALTER DATABASE {name} READ ONLY = 0;")))
 }
 
