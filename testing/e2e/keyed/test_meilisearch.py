@@ -18,6 +18,10 @@ class Changes(scenarios.Changes):
 class Faults(scenarios.Faults):
     start_store = MeilisearchStore
 
+    def destination(self, settings=None, **keys):
+        # A row that a stalled write restores is kept for `repair` if the audit sees it before the sink does.
+        return super().destination({"audit.enabled": False} | (settings or {}), **keys)
+
 
 class Operations(scenarios.Operations):
     start_store = MeilisearchStore
