@@ -1,6 +1,6 @@
 """The shared scenarios on Redis and Valkey."""
 
-# suite: only=MainPath part=keyed/redis
+# suite: only=MainPath part=keyed/redis test
 # suite: part=keyed/redis full
 # suite: repeat part=keyed/redis-valkey full needs=micromamba env=VALKEY_RELEASE=9.1
 

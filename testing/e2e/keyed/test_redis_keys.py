@@ -99,8 +99,10 @@ class Copies(RedisTest):
         self.assertEqual(self.redis.call("TTL", "__highwater:sink:shop-store"), -1)
 
         self.redis.call("EXPIRE", "orders:1", 0)
+        self.sql("UPDATE orders SET note = 'partial'; INSERT INTO orders VALUES (2, 'marker')")
+        self.has_keys("orders:*", "orders:2")
         self.verify()
-        self.sql("UPDATE orders SET note = 'changed'")
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL; UPDATE orders SET note = 'whole'")
         self.mirrors("orders")
 
         self.deliver(tables=["orders"])
