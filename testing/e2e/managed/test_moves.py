@@ -145,7 +145,9 @@ class Postgres(RoundTrip):
         self.old.run(SUPABASE_ADDITIONS + "DROP TABLE profiles")
         self.succeed("replicate", self.old, self.new, "--schema", "full", "--tables", "public.*", "--until-caught-up")
         self.succeed("cutover", self.old, self.new, "--check")
-        self.assertEqual(self.new.run("SELECT tgrelid::regclass FROM pg_trigger WHERE tgname = 'welcome'"), "auth.users")
+        self.assertEqual(
+            self.new.run("SELECT tgrelid::regclass FROM pg_trigger WHERE tgname = 'welcome'"), "auth.users"
+        )
 
     def test_prepared_tables_of_another_owner_on_neon(self):
         self.prepare(RDS_POSTGRES, NEON)
