@@ -1,6 +1,7 @@
 //! An index as the server describes it, and the parts of it that a replacement keeps. No I/O.
 
 use highwater_table_sink::keyed::Field;
+use highwater_table_sink::search::OWN_PREFIX;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -74,13 +75,24 @@ impl Index {
         json!({ "settings": settings, "mappings": mappings })
     }
 
-    /// Returns the actions that give this index's readers to `successor`, and delete this index.
+    /// Returns the actions that give this index's readers to `successor`.
+    ///
+    /// Searches fail for as long as the server takes to delete their index, so one with Highwater's
+    /// name only loses its aliases here. Any other is deleted, because it can have the public name.
     pub(crate) fn handover(&self, public_name: &str, successor: &str) -> Vec<Value> {
         let mut aliases: Map<_, _> =
             self.read_aliases().map(|(alias, it)| (alias.clone(), it.clone())).collect();
         aliases.entry(public_name).or_insert_with(|| json!({}));
 
-        let mut actions = vec![json!({ "remove_index": { "index": self.name } })];
+        let mut actions = Vec::new();
+        if self.name.starts_with(OWN_PREFIX) {
+            for alias in self.aliases.keys() {
+                actions.push(json!({ "remove": { "index": self.name, "alias": alias } }));
+            }
+        } else {
+            actions.push(json!({ "remove_index": { "index": self.name } }));
+        }
+
         for (alias, options) in aliases {
             let mut add = options.as_object().cloned().unwrap_or_default();
             add.insert("index".to_owned(), successor.into());

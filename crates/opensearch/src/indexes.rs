@@ -1,7 +1,8 @@
 //! Creates, replaces and removes indexes.
 //!
-//! A table's first index has the name that readers use, so that the user's templates apply to it. A
-//! replacement copies its definition, and takes that name as an alias.
+//! A table's index is created under the name that readers use, so that the user's templates apply to it.
+//! A replacement copies its definition, and takes that name as an alias. The first one does so at once,
+//! so that later ones need only move the alias.
 
 use std::collections::BTreeMap;
 
@@ -56,9 +57,10 @@ impl OpenSearchStore {
     }
 
     pub(crate) async fn open_index(&mut self, name: &str, fields: &[Field]) -> Result<Opened> {
-        self.remove_unfinished_replacements(name).await?;
+        self.remove_unused_replacements(name).await?;
         let mut indexes = self.indexes(name).await?;
-        if indexes.is_empty() {
+        let is_new = indexes.is_empty();
+        if is_new {
             // A field in this request would replace a template's field of that name.
             let mut mappings = Mapping::default();
             mappings.set_owner(Ownership::created(&self.connector, name));
@@ -87,11 +89,15 @@ impl OpenSearchStore {
             let writable = self.make_writable(&index.name, index).await?;
             self.opened.insert(name.to_owned(), writable);
         }
+        if is_new {
+            self.create_replacement(name, fields).await?;
+            self.publish_replacement(name).await?;
+        }
         Ok(Opened::Ready)
     }
 
     pub(crate) async fn create_replacement(&mut self, name: &str, fields: &[Field]) -> Result<()> {
-        self.remove_unfinished_replacements(name).await?;
+        self.remove_unused_replacements(name).await?;
         let current = self.opened_index(name).await?;
 
         // The prefix keeps the half-filled index from the readers of a pattern such as `shop_*`.
@@ -122,12 +128,12 @@ impl OpenSearchStore {
         self.check_claim().await?;
 
         self.opened.insert(name.to_owned(), WritableIndex { alias, ..replacement });
-        Ok(())
+        self.remove_unused_replacements(name).await
     }
 
     /// Deletes an index that the sink has created. Returns false if it has to be emptied instead.
     pub(crate) async fn remove_index(&mut self, name: &str) -> Result<bool> {
-        self.remove_unfinished_replacements(name).await?;
+        self.remove_unused_replacements(name).await?;
         let indexes = self.indexes(name).await?;
         let [index] = &indexes[..] else { return Ok(true) };
         let Tenant::ThisSink(record) = self.tenant(name, index).await? else { return Ok(true) };
@@ -198,8 +204,8 @@ impl OpenSearchStore {
         self.api.send(Method::PUT, &path, mappings.update().into()).await
     }
 
-    /// Deletes the replacements that a task has left half-filled.
-    async fn remove_unfinished_replacements(&self, name: &str) -> Result<()> {
+    /// Deletes the replacements that a task has left half-filled, and those that were replaced in turn.
+    async fn remove_unused_replacements(&self, name: &str) -> Result<()> {
         for index in self.find(&format!("{OWN_PREFIX}{}-*", path_segment(name))).await? {
             let owner = index.mappings.owner();
             // The pattern can also match an alias of the first index.

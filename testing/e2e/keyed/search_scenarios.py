@@ -91,7 +91,7 @@ class Indexes(KeyedTest):
         self.delete_index("shop_later")
         self.mirrors("later")
         self.sql("DROP TABLE later")
-        self.eventually("the sink's own index is removed", lambda: "shop_later" not in self.store.index_names())
+        self.eventually("the sink's own index is removed", lambda: "shop_later" not in str(self.store.index_names()))
 
     def test_another_pipeline_cannot_take_an_index(self) -> None:
         self.deliver()

@@ -54,7 +54,7 @@ class Indexes(search_scenarios.Indexes):
         # The pattern would also count a replacement with a similar name.
         path = f"/{index}*/_count"
         status, found = self.store.server.request("GET", path)
-        # A search fails if its index is deleted while it runs.
+        # A search that outlasts the moved alias can lose its index.
         is_complete = status == 200 and not found["_shards"]["failed"]
         return (found if is_complete else self.call("GET", path))["count"]
 
