@@ -97,7 +97,7 @@ fn text_type(described: &DescribedType, column: &Column) -> FieldType {
 }
 
 /// Returns the content of a JSON string, or the text of another JSON value.
-pub(super) fn text_of(json: &str) -> Option<Cow<'_, str>> {
+pub fn text_of(json: &str) -> Option<Cow<'_, str>> {
     match json.strip_prefix('"') {
         Some(rest) if !rest.contains('\\') => rest.strip_suffix('"').map(Cow::Borrowed),
         Some(_) => serde_json::from_str::<String>(json).ok().map(Cow::Owned),
@@ -106,15 +106,16 @@ pub(super) fn text_of(json: &str) -> Option<Cow<'_, str>> {
 }
 
 /// The members of a document. Their text is never converted, so no digit changes.
-pub(super) struct Members<'a>(HashMap<String, &'a RawValue>);
+pub struct Members<'a>(HashMap<String, &'a RawValue>);
 
 impl<'a> Members<'a> {
     /// Returns `None` unless the text is a JSON object.
-    pub(super) fn parse(document: &'a str) -> Option<Self> {
+    pub fn parse(document: &'a str) -> Option<Self> {
         serde_json::from_str(document).ok().map(Self)
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&'a str> {
+    /// Returns a member's JSON.
+    pub fn get(&self, name: &str) -> Option<&'a str> {
         self.0.get(name).copied().map(RawValue::get)
     }
 }
@@ -134,7 +135,7 @@ pub(super) fn document_of(
 }
 
 /// Returns a document's key as `id=7`, marked as row data.
-pub(super) fn key_label(fields: &[Field], document: &str) -> String {
+pub fn key_label(fields: &[Field], document: &str) -> String {
     let members = Members::parse(document);
     let mut pairs = Vec::new();
     for Field { name, .. } in fields.iter().filter(|field| field.is_key) {

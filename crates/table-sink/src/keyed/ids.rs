@@ -125,6 +125,15 @@ impl IdFormat {
         }
     }
 
+    /// Returns the key of a template's id. A plain id can be a hash, and has none.
+    #[doc(hidden)]
+    pub fn key_of(&self, id: &str) -> Option<Vec<String>> {
+        match &self.0 {
+            Form::Pattern(pattern) => pattern.key_of(id),
+            Form::Plain { .. } => None,
+        }
+    }
+
     /// Returns the text with which every id starts.
     pub fn prefix(&self) -> &str {
         match &self.0 {

@@ -3,7 +3,6 @@
 use super::saved::SavedState;
 use super::{Address, KeyedStore, Table, unusable};
 use crate::Result;
-use crate::state::{CopyEvent, Defect};
 
 /// The addresses at which a sink has its own documents.
 pub(crate) struct OwnPlaces(Vec<Address>);
@@ -42,11 +41,6 @@ pub(crate) async fn move_checkpoint<S: KeyedStore>(
     let Some(text) = store.state().await? else { return Ok(()) };
     let mut state = SavedState::parse(&text).map_err(|what| unusable(S::REJECTED, what))?;
 
-    let applied = state.checkpoint.restore();
-    state.note(None, &CopyEvent::PositionChanged);
-    if offset > applied.next_offset {
-        state.note(None, &CopyEvent::Damaged(Defect::SkippedChange));
-    }
-    state.checkpoint = (&applied.moved_to(offset)).into();
+    state.move_checkpoint(offset);
     store.commit(&state.to_json()).await
 }

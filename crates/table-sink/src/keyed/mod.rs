@@ -15,6 +15,7 @@
 //! | Removal of rows | `snapshots` |
 //! | Work that no record causes | `upkeep` |
 //! | `verify` | `inspection`, `compared` |
+//! | Stores in front of another store | `layer` |
 //! | Plans and moved offsets | `maintenance` |
 //! | The stored state, and its warnings | `saved`, `rejected`, `report` |
 
@@ -23,6 +24,8 @@ mod document;
 mod ids;
 mod inspection;
 mod invalidate;
+#[doc(hidden)]
+pub mod layer;
 mod layout;
 mod maintenance;
 mod pattern;
@@ -54,6 +57,7 @@ pub use self::document::fields_of;
 pub use self::ids::{Alphabet, IdFormat};
 pub use self::inspection::{KeyedCopies, KeyedReader};
 pub use self::invalidate::InvalidatingSink;
+use self::layer::Claimant;
 pub(crate) use self::maintenance::{OwnPlaces, move_checkpoint};
 use self::saved::SavedState;
 pub use self::store::{
@@ -160,8 +164,17 @@ impl<S: KeyedStore> Store for KeyedSink<S> {
         // The first read keeps this task from fencing another sink.
         let mut store = self.store.clone();
         Self::own_state(store.state().await?.as_deref(), &owner)?;
+        if let Some(layer) = store.layer() {
+            layer.attach(Claimant {
+                owner: owner.clone(),
+                trail: trail.topic.to_string(),
+                context: Arc::clone(context),
+                reporter: reporter.clone(),
+            });
+        }
         store.claim().await?;
         let mut state = Self::own_state(store.state().await?.as_deref(), &owner)?;
+        state.leave_layer();
 
         let mut applied = state.checkpoint.restore();
         if applied.identify_topic(&**context, trail).await? {

@@ -146,7 +146,7 @@ impl KeyPattern {
     }
 
     /// Returns the only key that can have this id.
-    fn key_of(&self, id: &str) -> Option<Vec<String>> {
+    pub(super) fn key_of(&self, id: &str) -> Option<Vec<String>> {
         let mut key = vec![String::new(); self.slots.len()];
         let mut rest = id.strip_prefix(&self.prefix)?;
         for slot in &self.slots {

@@ -18,7 +18,7 @@ struct RejectedRow {
 /// The rejected rows by id. Its JSON is a stored format.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct RejectedRows {
+pub struct RejectedRows {
     /// The rows that were rejected since the last snapshot began.
     recent: BTreeMap<String, RejectedRow>,
     /// The rows that were rejected before it, and that it has not delivered.
@@ -30,8 +30,9 @@ pub(super) struct RejectedRows {
     overflow_reason: String,
 }
 
+#[doc(hidden)]
 impl RejectedRows {
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.recent.is_empty() && self.earlier.is_empty() && !self.has_overflow()
     }
 
@@ -40,7 +41,7 @@ impl RejectedRows {
         self.has_recent_overflow || self.has_earlier_overflow
     }
 
-    pub(super) fn add(&mut self, id: &str, key: String, reason: &str) {
+    pub fn add(&mut self, id: &str, key: String, reason: &str) {
         let reason = format!("{reason:.MAX_REASON_CHARACTERS$}").replace(['\n', '\t'], " ");
         if self.recent.len() + self.earlier.len() < MAX_ROWS {
             self.recent.insert(id.to_owned(), RejectedRow { key, reason });
@@ -51,18 +52,18 @@ impl RejectedRows {
     }
 
     /// Notes that a row was written again, or deleted.
-    pub(super) fn forget(&mut self, id: &str) {
+    pub fn forget(&mut self, id: &str) {
         self.recent.remove(id);
         self.earlier.remove(id);
     }
 
-    pub(super) fn begin_snapshot(&mut self) {
+    pub fn begin_snapshot(&mut self) {
         self.earlier.append(&mut self.recent);
         self.has_earlier_overflow |= std::mem::take(&mut self.has_recent_overflow);
     }
 
     /// Forgets the rows that a whole snapshot has not had rejected again.
-    pub(super) fn end_snapshot(&mut self) {
+    pub fn end_snapshot(&mut self) {
         self.earlier.clear();
         self.has_earlier_overflow = false;
     }

@@ -10,6 +10,7 @@ use highwater_destination::internal::rebuilds_of;
 use serde_json::json;
 
 use super::KeyedStore;
+use super::saved::CopiedTable;
 use super::writer::KeyedWriter;
 use crate::status::CopyStatus;
 
@@ -49,7 +50,8 @@ pub(super) fn facts_with_stops<'a>(
 }
 
 impl<S: KeyedStore> KeyedWriter<S> {
-    pub(super) fn publish_status(&self) {
+    pub(super) fn publish_status(&mut self) {
+        let layer = self.store.layer().map(|layer| layer.status()).unwrap_or_default();
         let departed = self.reporter.departed_tables();
         let mut status = CopyStatus::default();
         let mut stops = Stops::new();
@@ -64,15 +66,29 @@ impl<S: KeyedStore> KeyedWriter<S> {
             }
 
             status.add_defect(&format!("copy {name}"), source, &table.state);
-            status.add_kept_rows(source, &table.state);
-            if !table.rejected.is_empty()
-                && let Some(warning) = table.rejected.warning(source, &self.snapshot_step(source))
-            {
-                status.warn(warning_code::COPY_INCOMPLETE, source, warning);
-                status.add_incomplete(source);
-            }
+            self.add_differing_rows(table, &mut status);
         }
-        self.reporter.publish(self.rows, facts_with_stops(status, &stops, self.swept_rows));
+
+        layer.copies.iter().for_each(|copy| self.add_differing_rows(copy, &mut status));
+        layer.waiting.iter().for_each(|table| status.add_incomplete(table));
+        for (table, reason) in &layer.stops {
+            stops.entry(table).or_insert(reason);
+        }
+        let mut facts = facts_with_stops(status, &stops, self.swept_rows);
+        facts.extend(layer.facts);
+        self.reporter.publish(self.rows, facts);
+    }
+
+    /// Reports the rows that a copy has kept, and those that the store has rejected.
+    fn add_differing_rows<'a>(&self, table: &'a CopiedTable, status: &mut CopyStatus<'a>) {
+        let source = table.source.as_str();
+        status.add_kept_rows(source, &table.state);
+        if !table.rejected.is_empty()
+            && let Some(warning) = table.rejected.warning(source, &self.snapshot_step(source))
+        {
+            status.warn(warning_code::COPY_INCOMPLETE, source, warning);
+            status.add_incomplete(source);
+        }
     }
 
     /// Returns the end of a remedy that reads a table again.

@@ -10,35 +10,60 @@ use super::layout::Layout;
 use super::rejected::RejectedRows;
 use super::rewrite::Rewrite;
 use super::{Address, Table};
+use crate::event::Gap;
 use crate::state::{CopyEvent, CopyState, Defect};
 
 const VERSION: u32 = 1;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct SavedState {
+#[doc(hidden)]
+pub struct SavedState {
     version: u32,
     /// The connector and its trail.
-    pub(super) owner: String,
-    pub(super) checkpoint: StoredCheckpoint,
+    pub owner: String,
+    pub checkpoint: StoredCheckpoint,
     /// The data that the sink's selection has left out, by table id.
-    pub(super) omissions: BTreeMap<String, String>,
+    pub omissions: BTreeMap<String, String>,
     /// The copies, by their own names.
-    pub(super) tables: BTreeMap<String, CopiedTable>,
+    pub tables: BTreeMap<String, CopiedTable>,
+    /// The own state of the [layer](super::layer) that has written the documents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layer: Option<serde_json::Value>,
 }
 
+#[doc(hidden)]
 impl SavedState {
-    pub(super) fn new(owner: &str) -> Self {
+    pub fn new(owner: &str) -> Self {
         Self { version: VERSION, owner: owner.to_owned(), ..Self::default() }
     }
 
-    pub(super) fn parse(json: &str) -> Result<Self, String> {
+    pub fn parse(json: &str) -> Result<Self, String> {
         let state = serde_json::from_str::<Self>(json).ok().filter(|it| it.version == VERSION);
         state.ok_or_else(|| "the target has a state that this release cannot read".to_owned())
     }
 
-    pub(super) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         // Strings and numbers always serialise.
         serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Sets or, with `None`, removes the checkpoint.
+    pub fn move_checkpoint(&mut self, offset: Option<i64>) {
+        let applied = self.checkpoint.restore();
+        self.note(None, &CopyEvent::PositionChanged);
+        if offset > applied.next_offset {
+            self.note(None, &CopyEvent::Damaged(Defect::SkippedChange));
+        }
+        self.checkpoint = (&applied.moved_to(offset)).into();
+    }
+
+    /// Starts again from snapshots if a layer has written the documents, which then are no plain rows.
+    pub(super) fn leave_layer(&mut self) {
+        if self.layer.take().is_some() {
+            self.tables.retain(|_, table| table.is_placed());
+            self.checkpoint = StoredCheckpoint::default();
+            self.note(None, &CopyEvent::Gap(Gap::NeedsSnapshot));
+        }
     }
 
     /// Applies an event to the copy of the table `source`, or else to all copies.
@@ -52,24 +77,25 @@ impl SavedState {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct CopiedTable {
-    pub(super) copy: Table,
+#[doc(hidden)]
+pub struct CopiedTable {
+    pub copy: Table,
     /// The source's column for each of the copy's fields.
-    pub(super) columns: Vec<Column>,
+    pub columns: Vec<Column>,
     /// The table's qualified name in the source.
-    pub(super) source: String,
-    pub(super) id: Option<String>,
-    pub(super) revision: u32,
-    pub(super) state: CopyState,
+    pub source: String,
+    pub id: Option<String>,
+    pub revision: u32,
+    pub state: CopyState,
     /// The store's instance of the copy. `None` until the store has accepted the table.
-    pub(super) instance: Option<String>,
+    pub instance: Option<String>,
     /// The reason why the table's records are left out. The copy keeps its last working form.
-    pub(super) stop: Option<String>,
-    pub(super) rejected: RejectedRows,
+    pub stop: Option<String>,
+    pub rejected: RejectedRows,
     /// Whether the copy had rows when the last snapshot began.
-    pub(super) had_rows: bool,
+    pub had_rows: bool,
     /// Whether the source no longer captures the table, so that its defects cannot be repaired.
-    pub(super) is_uncaptured: bool,
+    pub is_uncaptured: bool,
 }
 
 impl CopiedTable {
@@ -85,12 +111,12 @@ impl CopiedTable {
     }
 
     /// Returns true if the copy exists in the store.
-    pub(super) const fn is_placed(&self) -> bool {
+    pub const fn is_placed(&self) -> bool {
         self.instance.is_some()
     }
 
     /// Returns true if this copy can have documents at the address that the copy `name` wants.
-    pub(super) fn occupies(&self, address: &Address, name: &str) -> bool {
+    pub fn occupies(&self, address: &Address, name: &str) -> bool {
         self.copy.name != name && self.is_placed() && self.copy.address.overlaps(address)
     }
 

@@ -82,6 +82,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let Some(table) = self.state.tables.get(name).cloned() else { return Ok(()) };
         if table.state.is_reading() {
             self.upkeep.rereads.note_read(&table.source);
+            if let Some(layer) = self.store.layer() {
+                layer.note_read(&table, mark);
+            }
         }
 
         let mut kept = None;

@@ -5,6 +5,7 @@ use highwater_destination::ErrorCodes;
 use serde::{Deserialize, Serialize};
 
 use super::IdFormat;
+use super::layer::Layer;
 use crate::Result;
 
 /// The JSON form of a field's values. Any value can be null. A value that the form cannot express, such
@@ -260,6 +261,12 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// the sink deletes each document.
     async fn remove(&mut self, _table: &Table) -> Result<bool> {
         Ok(false)
+    }
+
+    /// Returns the store's further hooks, if it is a layer in front of another store.
+    #[doc(hidden)]
+    fn layer(&mut self) -> Option<&mut dyn Layer> {
+        None
     }
 }
 

@@ -62,7 +62,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.follow_newest_versions(&names).await?;
         }
         self.request_reads().await?;
-        Ok(self.state.to_json() != self.saved.to_json())
+        let has_work = self.store.layer().is_some_and(|layer| layer.needs_commit());
+        Ok(has_work || self.state.to_json() != self.saved.to_json())
     }
 
     /// Drops the columns that were excluded without a record for their table, and retries stopped tables.
@@ -115,6 +116,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 wanted.insert(table.source.clone(), defect);
             }
         }
+        for table in self.store.layer().map(|layer| layer.awaited_tables()).unwrap_or_default() {
+            wanted.entry(table).or_insert(Defect::Replaced);
+        }
 
         let next_offset = self.saved.checkpoint.next_offset.unwrap_or(0);
         let rereads = &mut self.upkeep.rereads;
@@ -122,6 +126,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
             rereads.request(&*self.context, &self.trail.topic, next_offset, &wanted).await?;
         for table in self.state.tables.values_mut() {
             table.is_uncaptured |= uncaptured.contains(&table.source);
+        }
+        if let Some(layer) = self.store.layer() {
+            layer.note_uncaptured(&uncaptured);
         }
         // The table's next row must end that again.
         self.layouts.retain(|source, _| !uncaptured.contains(source));

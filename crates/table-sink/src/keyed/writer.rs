@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_cdc::apply::{Cell, Descriptions};
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::repair;
 use highwater_cdc::rules::shape::is_cascade_only;
 use highwater_connector::remedy::Action;
 use highwater_connector::{
@@ -107,6 +108,11 @@ impl<S: KeyedStore> KeyedWriter<S> {
             return Box::pin(self.apply_mark(kind, record, &event)).await;
         }
 
+        if let Some(layer) = self.store.layer()
+            && record.headers.iter().any(|(name, _)| name == repair::HEADER)
+        {
+            layer.note_repair();
+        }
         let Some(layout) = self.layout_of_row(&event).await? else {
             return Err(ApplyError::BadRecord("it has no row of a described table".to_owned()));
         };

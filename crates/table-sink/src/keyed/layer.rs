@@ -1,0 +1,63 @@
+//! What a store needs from the sink if it keeps the rows itself, and derives another store's documents.
+//!
+//! These items are for Highwater's other crates. They can change in any release.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_connector::{Fact, LogRecord, SinkContext};
+use highwater_destination::Reporter;
+
+pub use super::document::{Members, key_label, text_of};
+pub use super::rejected::RejectedRows;
+pub use super::saved::{CopiedTable, SavedState};
+
+/// The task that claims a store.
+#[derive(Clone)]
+pub struct Claimant {
+    /// The value of [`SavedState::owner`].
+    pub owner: String,
+    /// The trail's topic.
+    pub trail: String,
+    /// The worker's services.
+    pub context: Arc<dyn SinkContext>,
+    /// The task's status.
+    pub reporter: Reporter,
+}
+
+/// A layer's part of the sink's status. Tables have their names in the source.
+#[derive(Default)]
+pub struct LayerStatus {
+    /// The reason of each table whose documents are stopped.
+    pub stops: BTreeMap<String, String>,
+    /// The tables whose documents are not sent yet.
+    pub waiting: Vec<String>,
+    /// The copies in the other store, with their kept and rejected rows.
+    pub copies: Vec<CopiedTable>,
+    /// The layer's own facts.
+    pub facts: Vec<Fact>,
+}
+
+/// The result of [`KeyedStore::layer`](super::KeyedStore::layer).
+pub trait Layer {
+    /// Precedes the claim.
+    fn attach(&mut self, claimant: Claimant);
+
+    /// Notes that the writes before the next commit include a repair.
+    fn note_repair(&mut self);
+
+    /// Notes the end of a snapshot that the table has received whole. Its state is still the earlier one.
+    fn note_read(&mut self, table: &CopiedTable, mark: &LogRecord);
+
+    /// Returns the tables that the source must read, although their copies have no defect.
+    fn awaited_tables(&self) -> Vec<String>;
+
+    /// Notes tables that the source will not read, because it does not capture them.
+    fn note_uncaptured(&mut self, tables: &[String]);
+
+    /// Returns true if a commit has work to do, even with an unchanged state.
+    fn needs_commit(&self) -> bool;
+
+    /// Returns the status as of the last commit.
+    fn status(&self) -> LayerStatus;
+}
