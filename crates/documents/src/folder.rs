@@ -1,0 +1,103 @@
+//! The folder with the files of a server's document destinations.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use highwater_control::host::Host;
+use sha2::{Digest as _, Sha256};
+
+/// The part of a connector's name that a file name repeats, for an operator who looks at the folder.
+const READABLE_CHARACTERS: usize = 64;
+
+#[derive(Clone)]
+enum Place {
+    Fixed(PathBuf),
+    /// In the system's temporary folder, which the servers of several clusters may share.
+    Temporary(Host),
+}
+
+/// The place of the files. Each connector has one.
+#[derive(Clone)]
+pub struct Folder(Place);
+
+impl Folder {
+    /// Returns a server's folder. It is in the data folder, or else in the temporary folder.
+    pub fn of(host: &Host) -> Self {
+        match &host.cache {
+            Some(data) => Self::at(data.join("documents")),
+            None => Self(Place::Temporary(host.clone())),
+        }
+    }
+
+    /// Returns the folder with this path. It is created with its first file.
+    pub const fn at(path: PathBuf) -> Self {
+        Self(Place::Fixed(path))
+    }
+
+    async fn path(&self) -> Result<PathBuf, String> {
+        match &self.0 {
+            Place::Fixed(path) => Ok(path.clone()),
+            Place::Temporary(host) => {
+                let cluster = stem(&host.cluster_id().await?);
+                Ok(std::env::temp_dir().join(format!("highwater-documents-{cluster}")))
+            }
+        }
+    }
+
+    pub(crate) async fn file_of(&self, connector: &str) -> Result<PathBuf, String> {
+        Ok(self.path().await?.join(format!("{}.redb", stem(connector))))
+    }
+
+    /// Lists the files. Call it before listing the connectors, so that a new one cannot lose its file.
+    ///
+    /// # Errors
+    /// If the folder's name is not known yet.
+    pub async fn files(&self) -> Result<Files, String> {
+        let path = self.path().await?;
+        let listed = tokio::task::spawn_blocking(move || list(&path)).await;
+        listed.map(Files).map_err(|error| error.to_string())
+    }
+}
+
+/// The files of a folder, with their sizes.
+pub struct Files(Vec<(PathBuf, u64)>);
+
+impl Files {
+    /// Returns true if there is no file.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns their total size.
+    pub fn bytes(&self) -> u64 {
+        self.0.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Deletes the files of all but these connectors. A file that cannot be deleted is listed again.
+    pub async fn keep_only(self, connectors: &[String]) {
+        let stems: BTreeSet<_> = connectors.iter().map(|name| stem(name)).collect();
+        for (path, _) in self.0 {
+            if !path.file_stem().is_some_and(|own| stems.contains(&*own.to_string_lossy())) {
+                let _ = tokio::task::spawn_blocking(move || fs::remove_file(path)).await;
+            }
+        }
+    }
+}
+
+fn list(folder: &Path) -> Vec<(PathBuf, u64)> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?.len()))).collect()
+}
+
+/// Returns a file name for any text. Distinct texts have distinct names, even if case is ignored.
+fn stem(name: &str) -> String {
+    let letters = name.chars().filter(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '_'));
+    let readable: String = letters.take(READABLE_CHARACTERS).collect();
+    format!("{readable}-{:.16}", digest(name))
+}
+
+/// Returns the SHA-256 of a text, in hexadecimal.
+pub(crate) fn digest(text: &str) -> String {
+    base16ct::lower::encode_string(&Sha256::digest(text.as_bytes()))
+}

@@ -1,0 +1,160 @@
+//! Turns a root of the specification into a join, or finds the reason why it has no documents now. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_table_sink::internal::Defect;
+use highwater_table_sink::keyed::Field;
+use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
+
+use super::values::{Comparison, JoinColumn};
+use super::{Edge, Join, Node, ROOT};
+use crate::file::StoredTable;
+use crate::specification::{Cardinality, Member};
+
+/// The reason why a root's documents are held back.
+pub(crate) enum Obstacle {
+    /// The file lacks rows or values of a table, until a snapshot ends.
+    Incomplete,
+    /// A person must act, for this reason.
+    Stopped(String),
+}
+
+/// The tables that a file has at a commit.
+pub(crate) struct Binder<'a> {
+    pub(crate) state: &'a SavedState,
+    pub(crate) stored: &'a BTreeMap<String, StoredTable>,
+    /// The tables that the source will not read.
+    pub(crate) uncaptured: &'a BTreeSet<String>,
+}
+
+impl<'a> Binder<'a> {
+    /// Returns the table with this name in the source.
+    pub(crate) fn table(&self, source: &str) -> Option<&'a CopiedTable> {
+        self.state.tables.values().find(|table| table.source == source)
+    }
+
+    /// Returns the table's entry in the catalog, unless it has never had all its rows.
+    pub(crate) fn filled(&self, source: &str) -> Option<&'a StoredTable> {
+        self.stored.get(&self.table(source)?.copy.name).filter(|stored| stored.was_filled)
+    }
+
+    pub(crate) fn bind(&self, root: &str, members: &[Member]) -> Result<Join, Obstacle> {
+        // A table that waits must not hide another one that has stopped.
+        let nested = crate::specification::descendants(members);
+        let mut tables = nested.iter().map(|member| member.table.as_str()).chain([root]);
+        if let Some(reason) = tables.find_map(|table| self.stop_reason(table)) {
+            return Err(Obstacle::Stopped(reason));
+        }
+
+        let mut join = Join { nodes: vec![self.node(root)?] };
+        self.add_members(&mut join, ROOT, root, members)?;
+        Ok(join)
+    }
+
+    fn stop_reason(&self, source: &str) -> Option<String> {
+        let table = self.table(source);
+        if let Some(reason) = table.and_then(|table| table.stop.as_ref()) {
+            return Some(format!("its documents need table {source}, which is stopped: {reason}"));
+        }
+        let is_uncaptured = table.map_or(self.uncaptured.contains(source), |it| it.is_uncaptured);
+        is_uncaptured.then(|| {
+            format!(
+                "its documents need table {source}, which the source does not capture; capture it, \
+                 or remove it from `documents`"
+            )
+        })
+    }
+
+    fn node(&self, source: &str) -> Result<Node, Obstacle> {
+        let (Some(table), Some(stored)) = (self.table(source), self.filled(source)) else {
+            return Err(Obstacle::Incomplete);
+        };
+        // After the other defects, rows can be outdated but none is missing. They need not ever end.
+        if matches!(table.state.defect(), Some(Defect::Replaced | Defect::PartialRow)) {
+            return Err(Obstacle::Incomplete);
+        }
+        Ok(Node {
+            table: stored.number,
+            fields: table.copy.fields.clone(),
+            ids: table.copy.address.ids.clone(),
+            edge: None,
+        })
+    }
+
+    fn add_members(
+        &self,
+        join: &mut Join,
+        outer_node: usize,
+        outer_table: &str,
+        members: &[Member],
+    ) -> Result<(), Obstacle> {
+        for member in members {
+            let mut node = self.node(&member.table)?;
+            let outer = (outer_table, join.nodes[outer_node].fields.as_slice());
+            let inner = (member.table.as_str(), node.fields.as_slice());
+            node.edge = Some(edge(member, outer_node, outer, inner).map_err(|cause| {
+                Obstacle::Stopped(format!("the member {} of its documents {cause}", member.name))
+            })?);
+
+            let position = join.nodes.len();
+            join.nodes.push(node);
+            self.add_members(join, position, &member.table, &member.members)?;
+        }
+        Ok(())
+    }
+}
+
+/// A table's name in the source, and its fields.
+type NamedFields<'a> = (&'a str, &'a [Field]);
+
+fn edge(
+    member: &Member,
+    outer_node: usize,
+    outer: NamedFields<'_>,
+    inner: NamedFields<'_>,
+) -> Result<Edge, String> {
+    let (outer_table, outer_fields) = outer;
+    if outer_fields.iter().any(|field| field.name == member.name) {
+        return Err(format!("has the name of a column of {outer_table}; rename one of them"));
+    }
+
+    let Member { name, cardinality, by, .. } = member;
+    let [outer_columns, inner_columns] = match cardinality {
+        Cardinality::One => join_columns(by, outer, inner)?,
+        Cardinality::Many => {
+            let [referring, key] = join_columns(by, inner, outer)?;
+            [key, referring]
+        }
+    };
+    let name = name.clone();
+    Ok(Edge { name, cardinality: *cardinality, outer_node, outer_columns, inner_columns })
+}
+
+/// Returns the referring columns, and those of the key to which they refer.
+fn join_columns(
+    by: &[String],
+    (table, fields): NamedFields<'_>,
+    (key_table, key_fields): NamedFields<'_>,
+) -> Result<[Vec<JoinColumn>; 2], String> {
+    let key: Vec<_> = key_fields.iter().filter(|field| field.is_key).collect();
+    if key.len() != by.len() {
+        return Err(format!("needs one column in `by` for each column of the key of {key_table}"));
+    }
+
+    let mut referring = Vec::new();
+    let mut referred = Vec::new();
+    for (name, key_field) in by.iter().zip(key) {
+        let Some(field) = fields.iter().find(|field| field.name == *name) else {
+            return Err(format!("needs column {name}, which {table} lacks; correct `by`"));
+        };
+        let Some(comparison) = Comparison::between(field, key_field) else {
+            return Err(format!(
+                "cannot join {table}.{name} with {key_table}.{}; give them the same type",
+                key_field.name
+            ));
+        };
+        referring.push(JoinColumn { name: name.clone(), comparison });
+        referred.push(JoinColumn { name: key_field.name.clone(), comparison });
+    }
+    Ok([referring, referred])
+}

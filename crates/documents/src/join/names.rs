@@ -1,0 +1,82 @@
+//! Follows the tables and join columns of a specification through renames in the source. No I/O.
+//!
+//! A name means whatever has it now, so a replacement that a migration swaps in takes over. If nothing
+//! has it, the name means the table or column that had it last.
+
+use std::collections::BTreeMap;
+
+use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
+use serde::{Deserialize, Serialize};
+
+use crate::specification::{Cardinality, Member, Specification};
+
+/// The source's ids, by the names in the specification. Its JSON is a stored format.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct KnownIds(BTreeMap<String, KnownTable>);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct KnownTable {
+    id: Option<String>,
+    columns: BTreeMap<String, String>,
+}
+
+impl KnownIds {
+    /// Returns the specification with today's names, and remembers their ids.
+    pub(crate) fn follow(&mut self, written: &Specification, state: &SavedState) -> Specification {
+        let mut roots = BTreeMap::new();
+        for (root, members) in &written.roots {
+            roots.insert(self.table_name(root, state), self.follow_members(root, members, state));
+        }
+        Specification { roots }
+    }
+
+    fn follow_members(
+        &mut self,
+        outer: &str,
+        written: &[Member],
+        state: &SavedState,
+    ) -> Vec<Member> {
+        let mut members = Vec::new();
+        for member in written {
+            let referring = match member.cardinality {
+                Cardinality::One => outer,
+                Cardinality::Many => &member.table,
+            };
+            members.push(Member {
+                name: member.name.clone(),
+                cardinality: member.cardinality,
+                table: self.table_name(&member.table, state),
+                by: member.by.iter().map(|it| self.column_name(referring, it, state)).collect(),
+                members: self.follow_members(&member.table, &member.members, state),
+            });
+        }
+        members
+    }
+
+    fn find<'a>(&mut self, name: &str, state: &'a SavedState) -> Option<&'a CopiedTable> {
+        let known = self.0.entry(name.to_owned()).or_default();
+        let Some(table) = state.tables.values().find(|table| table.source == name) else {
+            return state.tables.values().find(|table| table.id.is_some() && table.id == known.id);
+        };
+        if table.id.is_some() && table.id != known.id {
+            *known = KnownTable { id: table.id.clone(), columns: BTreeMap::new() };
+        }
+        Some(table)
+    }
+
+    fn table_name(&mut self, name: &str, state: &SavedState) -> String {
+        self.find(name, state).map_or(name, |table| table.source.as_str()).to_owned()
+    }
+
+    fn column_name(&mut self, table: &str, name: &str, state: &SavedState) -> String {
+        let columns = self.find(table, state).map_or(&[][..], |found| found.columns.as_slice());
+        let ids = &mut self.0.entry(table.to_owned()).or_default().columns;
+        if let Some(column) = columns.iter().find(|column| column.name == name) {
+            ids.extend(column.id.clone().map(|id| (name.to_owned(), id)));
+            return name.to_owned();
+        }
+
+        let renamed = columns.iter().find(|it| it.id.is_some() && it.id.as_ref() == ids.get(name));
+        renamed.map_or(name, |column| column.name.as_str()).to_owned()
+    }
+}

@@ -1,0 +1,259 @@
+//! The steps of a commit, whose order makes it safe.
+//!
+//! 1. The file durably stores rows, links, marks and the checkpoint, and reserves two counters.
+//! 2. The target receives the first counter, so that an older copy of the file will not trust it.
+//! 3. The target receives the marked documents, and then the checkpoint with the second counter.
+//! 4. The file forgets the marks. If a crash undoes that, the documents are only sent again.
+
+use std::sync::Arc;
+
+use highwater_destination::internal::ReplacingRead;
+use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
+use highwater_table_sink::keyed::{KeyedStore, Opened, Space};
+use redb::Durability;
+
+use super::delivery::{Delivery, Output};
+use super::outputs::Outputs;
+use super::placement::Placed;
+use super::session::{Session, progress_of};
+use crate::Result;
+use crate::file::Area;
+use crate::join::{Binder, Join, Obstacle};
+
+impl<S: KeyedStore> Session<S> {
+    pub(super) async fn commit(&mut self, state: &str) -> Result<()> {
+        let rows = SavedState::parse(state).map_err(|cause| S::ERRORS.interrupted(cause))?;
+        // The claim commits before the task runs. The writer's own first commit follows at once.
+        let Some(earlier) = self.committed.replace(rows.clone()) else {
+            self.catalog.state = Some(state.to_owned());
+            return Ok(());
+        };
+        self.is_repairing = false;
+        self.needs_commit = false;
+        self.catalog.state = Some(state.to_owned());
+        self.catalog.needs_scrub |= has_lost_columns(&earlier, &rows);
+
+        self.decide_outputs(&rows);
+        self.forget_tables(&rows).await?;
+        self.update_links().await?;
+        self.catalog.reserved += 2;
+        self.save(Durability::Immediate).await?;
+
+        if progress_of(&rows) >= self.catch_up {
+            self.catch_up = None;
+            self.deliver(&rows).await?;
+        } else {
+            let ready = self.outputs.ready.keys().filter_map(|name| rows.tables.get(name));
+            self.outputs.held.extend(ready.map(|it| (it.source.clone(), Obstacle::Incomplete)));
+        }
+
+        if std::mem::take(&mut self.catalog.needs_scrub) {
+            self.file.with_file(|file| file.scrub()).await?;
+            self.save(Durability::Immediate).await?;
+        }
+        Ok(())
+    }
+
+    async fn save(&mut self, durability: Durability) -> Result<()> {
+        let catalog = self.catalog.to_json();
+        self.file_bytes = self
+            .file
+            .with_file(move |file| file.commit(&catalog, durability).and_then(|()| file.bytes()))
+            .await?;
+        Ok(())
+    }
+
+    fn decide_outputs(&mut self, rows: &SavedState) {
+        let specification = self.catalog.known_ids.follow(&self.specification, rows);
+
+        // A plain table that is new to the target needs no snapshot: it was created after the first copy.
+        let joined = specification.tables();
+        for (name, table) in &rows.tables {
+            if table.is_placed()
+                && table.state.is_complete()
+                && !joined.contains(table.source.as_str())
+                && !self.target.copies.contains_key(name)
+            {
+                self.catalog.table(name).was_filled = true;
+            }
+        }
+
+        let binder =
+            Binder { state: rows, stored: &self.catalog.tables, uncaptured: &self.uncaptured };
+        self.outputs = Outputs::decide(specification, &binder);
+    }
+
+    /// Removes the links and marks of the tables that are gone, or are only nested now.
+    async fn forget_tables(&mut self, rows: &SavedState) -> Result<()> {
+        for (name, stored) in &mut self.catalog.tables {
+            let table = rows.tables.get(name);
+            if table.is_none_or(|it| self.outputs.specification.is_only_nested(&it.source))
+                && let Some(join) = stored.join.take()
+            {
+                self.file
+                    .with_entries(move |entries| {
+                        join.unlink_all(entries)?;
+                        entries.clear(Area::Marks(join.root()))
+                    })
+                    .await?;
+            }
+        }
+        self.catalog.tables.retain(|name, _| rows.tables.contains_key(name));
+        Ok(())
+    }
+
+    /// Marks the documents of the changed rows, or indexes all rows if a join is new or has changed.
+    async fn update_links(&mut self) -> Result<()> {
+        for (name, join) in &self.outputs.ready {
+            let stored = self.catalog.table(name);
+            let join = join.clone();
+            if stored.join.as_ref() == Some(&join) {
+                self.file.with_entries(move |entries| join.mark_documents(entries)).await?;
+                continue;
+            }
+
+            stored.needs_resend = true;
+            let earlier = stored.join.replace(join.clone());
+            self.file
+                .with_entries(move |entries| {
+                    earlier.map_or(Ok(()), |earlier| earlier.unlink_all(entries))?;
+                    join.link_all(entries)
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn deliver(&mut self, rows: &SavedState) -> Result<()> {
+        let ready = std::mem::take(&mut self.outputs.ready);
+        let has_resend = ready
+            .keys()
+            .any(|name| self.catalog.tables.get(name).is_some_and(|it| it.needs_resend));
+        let obsolete = self.obsolete_copies(rows);
+        if has_resend || !obsolete.is_empty() || self.has_marks(ready.values()).await? {
+            self.commit_target(self.target.state.clone(), self.catalog.reserved - 1).await?;
+        }
+
+        for name in obsolete {
+            self.target.remove(&name).await?;
+        }
+        for (name, join) in ready {
+            if let Some(root) = rows.tables.get(&name) {
+                self.deliver_output(root, join).await?;
+            }
+        }
+        let state = self.target.state_for(rows, &self.outputs);
+        self.commit_target(state, self.catalog.reserved).await?;
+
+        self.catalog.confirmed = self.catalog.reserved;
+        self.catalog.removed.clear();
+        // Repeating a batch after a crash is cheap, but repeating all documents is not.
+        self.save(if has_resend { Durability::Immediate } else { Durability::None }).await
+    }
+
+    async fn commit_target(&mut self, state: SavedState, counter: u64) -> Result<()> {
+        self.target.commit(state, counter, &self.catalog, &self.outputs.specification).await
+    }
+
+    async fn has_marks(&mut self, joins: impl Iterator<Item = &Join> + Send) -> Result<bool> {
+        let roots: Vec<_> = joins.map(Join::root).collect();
+        self.file
+            .with_entries(move |entries| {
+                for root in roots {
+                    if !entries.keys(Area::Marks(root), "", None, 1)?.is_empty() {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
+            })
+            .await
+    }
+
+    /// Returns the copies whose tables were dropped, have another name, or are only nested.
+    fn obsolete_copies(&self, rows: &SavedState) -> Vec<String> {
+        let mut names = Vec::new();
+        for (name, copy) in &self.target.copies {
+            // A new file has yet to receive the other tables that it lacks.
+            let is_gone = !rows.tables.contains_key(name)
+                && (self.catalog.removed.contains(name)
+                    || rows.tables.values().any(|table| is_same_table(table, copy)));
+            if is_gone || self.outputs.specification.is_only_nested(&copy.source) {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
+    async fn deliver_output(&mut self, root: &CopiedTable, join: Join) -> Result<()> {
+        let name = &root.copy.name;
+        let placed = self.target.place(root, join.fields()).await?;
+        if let Placed::Refused(reason) = placed {
+            self.outputs.held.insert(root.source.clone(), Obstacle::Stopped(reason));
+            self.needs_commit = true;
+            return Ok(());
+        }
+        let Some(copy) = self.target.copies.get(name).map(|own| own.copy.clone()) else {
+            return Ok(());
+        };
+
+        let marks = Area::Marks(join.root());
+        let output = Arc::new(Output { join, copy });
+        let needs_resend = std::mem::take(&mut self.catalog.table(name).needs_resend);
+        match placed {
+            Placed::Intact if !needs_resend => self.delivery(&output).send_marked().await?,
+            Placed::Outdated => {
+                let space = self.target.store.begin_replacement(&output.copy).await?;
+                self.resend(root, &output, space).await?;
+            }
+            _ => self.resend(root, &output, Space::Rows).await?,
+        }
+        // This takes effect only after the target has confirmed the documents.
+        self.file.with_entries(move |entries| entries.clear(marks)).await
+    }
+
+    async fn resend(
+        &mut self,
+        root: &CopiedTable,
+        output: &Arc<Output>,
+        space: Space,
+    ) -> Result<()> {
+        let copy = &output.copy;
+        // Noted first, so that a container that vanishes during the writes counts as lost.
+        self.target.note_instance(copy).await?;
+        let read = self.reads.remove(&copy.name);
+        let read = read
+            .unwrap_or_else(|| ReplacingRead::after_migration(&self.claimant.trail, &root.source));
+        self.delivery(output).resend(space, &read).await?;
+        if space == Space::Rows {
+            return Ok(());
+        }
+
+        self.target.store.end_replacement(copy).await?;
+        if let Opened::Refused(reason) = self.target.store.open(copy).await? {
+            return Err(S::ERRORS.interrupted(reason));
+        }
+        self.target.note_instance(copy).await
+    }
+
+    fn delivery(&mut self, output: &Arc<Output>) -> Delivery<'_, S> {
+        Delivery {
+            output: Arc::clone(output),
+            file: &mut self.file,
+            target: &mut self.target,
+            claimant: &self.claimant,
+            written: &mut self.written,
+        }
+    }
+}
+
+fn is_same_table(left: &CopiedTable, right: &CopiedTable) -> bool {
+    left.source == right.source || left.id.is_some() && left.id == right.id
+}
+
+/// Returns true if a column was dropped, renamed or hidden, alone or with its table.
+fn has_lost_columns(earlier: &SavedState, later: &SavedState) -> bool {
+    earlier.tables.iter().any(|(name, table)| {
+        let columns = later.tables.get(name).map_or(&[][..], |it| it.columns.as_slice());
+        table.columns.iter().any(|old| columns.iter().all(|new| new.name != old.name))
+    })
+}

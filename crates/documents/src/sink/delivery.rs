@@ -1,0 +1,230 @@
+//! Sends one output's documents from the file to the target, a page at a time.
+
+use std::sync::Arc;
+
+use highwater_destination::internal::{KeptRows, Removal, ReplacingRead, review};
+use highwater_table_sink::keyed::layer::{Claimant, RejectedRows, key_label};
+use highwater_table_sink::keyed::{IdPage, KeyedStore, Space, Table, Write};
+
+use super::target::{Target, state_with};
+use crate::Result;
+use crate::file::{Area, Entries, FileHandle, FileResult};
+use crate::join::{Built, Join};
+use crate::specification::MAX_DOCUMENT_BYTES;
+
+const PAGE_DOCUMENTS: usize = 5_000;
+const PAGE_BYTES: usize = 8 << 20;
+
+/// The root rows whose documents are sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Marked,
+    /// The marked ones that no longer exist.
+    Deleted,
+    All,
+}
+
+/// The action for the target's documents that have no root row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExtraDocuments {
+    Count,
+    Delete,
+}
+
+#[derive(Default)]
+struct Page {
+    writes: Vec<Write>,
+    /// The id and the root row of each document that is too large. `writes` deletes them.
+    oversized: Vec<(String, String)>,
+    /// The file's id of the last row. `None` if the page is after the end.
+    last: Option<String>,
+}
+
+/// A join, and the copy that receives its documents.
+pub(super) struct Output {
+    pub(super) join: Join,
+    pub(super) copy: Table,
+}
+
+impl Output {
+    fn target_id(&self, id: &str) -> Option<String> {
+        self.join.root_key(id).map(|key| self.copy.address.ids.id(&key))
+    }
+
+    fn page(&self, entries: &Entries<'_>, scope: Scope, after: Option<&str>) -> FileResult<Page> {
+        let root = self.join.root();
+        let area = if scope == Scope::All { Area::Rows(root) } else { Area::Marks(root) };
+        let mut page = Page::default();
+        let mut bytes = 0;
+        for id in entries.keys(area, "", after, PAGE_DOCUMENTS)? {
+            if bytes >= PAGE_BYTES {
+                break;
+            }
+            let id = page.last.insert(id).as_str();
+            // A mark can be older than a change of the key's columns.
+            let Some(target_id) = self.target_id(id) else { continue };
+            if scope == Scope::Deleted && entries.get(Area::Rows(root), id)?.is_some() {
+                continue;
+            }
+
+            let document = match self.join.build(entries, id)? {
+                Built::Document(document) => Some(document),
+                Built::Absent => None,
+                Built::Oversized(row) => {
+                    bytes += MAX_DOCUMENT_BYTES;
+                    page.oversized.push((target_id.clone(), row));
+                    None
+                }
+            };
+            bytes += document.as_ref().map_or(0, String::len);
+            page.writes.push((target_id, document));
+        }
+        Ok(page)
+    }
+
+    fn index_target_ids(&self, entries: &mut Entries<'_>) -> FileResult<()> {
+        entries.for_each_key(Area::Rows(self.join.root()), "", |entries, id| {
+            self.target_id(id).map_or(Ok(()), |id| entries.add(Area::TargetIds, &id))
+        })
+    }
+}
+
+fn without_rows(entries: &Entries<'_>, target_ids: Vec<String>) -> FileResult<Vec<String>> {
+    let mut extra = Vec::new();
+    for id in target_ids {
+        if entries.get(Area::TargetIds, &id)?.is_none() {
+            extra.push(id);
+        }
+    }
+    Ok(extra)
+}
+
+/// The work of one commit for one output.
+pub(super) struct Delivery<'a, S> {
+    pub(super) output: Arc<Output>,
+    pub(super) file: &'a mut FileHandle,
+    pub(super) target: &'a mut Target<S>,
+    pub(super) claimant: &'a Claimant,
+    /// Counts the documents that were written or deleted.
+    pub(super) written: &'a mut u64,
+}
+
+impl<S: KeyedStore> Delivery<'_, S> {
+    pub(super) async fn send_marked(&mut self) -> Result<()> {
+        self.send(Scope::Marked, Space::Rows).await
+    }
+
+    /// Sends every document, and removes the others if the guard on removals lets `read` do that.
+    pub(super) async fn resend(&mut self, space: Space, read: &ReplacingRead) -> Result<()> {
+        let mut kept = None;
+        if space == Space::Rows {
+            // The source has deleted these rows, so the guard must not count them.
+            self.send(Scope::Deleted, space).await?;
+            kept = self.sweep(read).await?;
+        }
+        if let Some(own) = self.target.copies.get_mut(&self.output.copy.name) {
+            own.state = state_with(kept);
+            own.rejected = RejectedRows::default();
+        }
+        self.send(Scope::All, space).await
+    }
+
+    async fn send(&mut self, scope: Scope, space: Space) -> Result<()> {
+        let mut last: Option<String> = None;
+        loop {
+            self.claimant.reporter.step()?;
+            let output = Arc::clone(&self.output);
+            let page = self
+                .file
+                .with_entries(move |entries| output.page(entries, scope, last.as_deref()))
+                .await?;
+            if page.last.is_none() {
+                return Ok(());
+            }
+            self.write(&page, space).await?;
+            last = page.last;
+        }
+    }
+
+    /// Writes a page. A rejected document is deleted and reported, so that no reader gets an earlier one.
+    async fn write(&mut self, page: &Page, space: Space) -> Result<()> {
+        if page.writes.is_empty() {
+            return Ok(());
+        }
+        let copy = &self.output.copy;
+        let rejections = self.target.store.write(copy, space, &page.writes).await?;
+        *self.written += page.writes.len() as u64;
+
+        let Some(own) = self.target.copies.get_mut(&copy.name) else { return Ok(()) };
+        if !own.rejected.is_empty() {
+            page.writes.iter().for_each(|(id, _)| own.rejected.forget(id));
+        }
+        for (id, row) in &page.oversized {
+            let reason = format!("its document is larger than {} MiB", MAX_DOCUMENT_BYTES >> 20);
+            own.rejected.add(id, key_label(&copy.fields, row), &reason);
+        }
+
+        let mut deletes = Vec::new();
+        for rejection in rejections {
+            let Some((id, document)) = page.writes.get(rejection.index) else { continue };
+            if let Some(document) = document {
+                own.rejected.add(id, key_label(&copy.fields, document), &rejection.reason);
+            }
+            deletes.push(id.clone());
+        }
+        self.target.delete(copy, space, deletes).await
+    }
+
+    /// Removes the documents without a root row, or returns the reason why they are kept.
+    async fn sweep(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
+        if self.is_target_empty().await? {
+            return Ok(None);
+        }
+        let output = Arc::clone(&self.output);
+        self.file.with_entries(move |entries| output.index_target_ids(entries)).await?;
+
+        let mut removal = self.visit_extra_documents(ExtraDocuments::Count).await?;
+        let own = self.target.copies.get(&self.output.copy.name);
+        removal.has_known_extra_rows = own.is_some_and(|own| own.state.kept_rows().is_some());
+        let kept = review(&*self.claimant.context, read, &removal).await?;
+        if kept.is_none() && removal.rows > 0 {
+            self.visit_extra_documents(ExtraDocuments::Delete).await?;
+        }
+
+        self.file.with_entries(|entries| entries.clear(Area::TargetIds)).await?;
+        Ok(kept)
+    }
+
+    async fn is_target_empty(&mut self) -> Result<bool> {
+        let mut cursor = None;
+        loop {
+            self.claimant.reporter.step()?;
+            let page = self.target.own_ids(&self.output.copy, cursor.as_deref()).await?;
+            if !page.ids.is_empty() || page.next.is_none() {
+                return Ok(page.ids.is_empty());
+            }
+            cursor = page.next;
+        }
+    }
+
+    async fn visit_extra_documents(&mut self, action: ExtraDocuments) -> Result<Removal> {
+        let copy = &self.output.copy;
+        let mut removal = Removal::default();
+        let mut cursor = None;
+        loop {
+            self.claimant.reporter.step()?;
+            let IdPage { ids, next } = self.target.own_ids(copy, cursor.as_deref()).await?;
+            removal.table_rows += ids.len() as u64;
+            let extra = self.file.with_entries(move |entries| without_rows(entries, ids)).await?;
+            removal.rows += extra.len() as u64;
+            if action == ExtraDocuments::Delete {
+                self.target.delete(copy, Space::Rows, extra).await?;
+            }
+
+            cursor = next;
+            if cursor.is_none() {
+                return Ok(removal);
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The store into which `keyed` writes rows, and which sends their documents at each commit.
+//!
+//! | Job | Module |
+//! |---|---|
+//! | The traits that `keyed` calls | this one |
+//! | The claim, the rows and the status | `session` |
+//! | The order of a commit | `commit` |
+//! | Deciding which tables have documents now | `outputs` |
+//! | The target's state | `target` |
+//! | Indexes and keys in the target | `placement` |
+//! | Sending and removing documents | `delivery` |
+
+mod commit;
+mod delivery;
+mod outputs;
+mod placement;
+mod session;
+mod target;
+
+use async_trait::async_trait;
+use highwater_cdc::rules::shape;
+use highwater_connector::{Config, LogRecord, SinkTask};
+use highwater_destination::selection::{
+    EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Selection,
+};
+use highwater_destination::{ApplyTask, ErrorCodes};
+use highwater_table_sink::keyed::layer::{Claimant, CopiedTable, Layer, LayerStatus};
+use highwater_table_sink::keyed::{
+    Address, Field, FieldType, IdPage, KeyedSink, KeyedStore, Opened, Rejection, Space, Table,
+    Template, Write,
+};
+
+use self::session::Session;
+pub use self::target::followed_specification;
+use crate::{Folder, Result, Specification};
+
+/// The settings that decide which values the file may have.
+const RULES: [&str; 5] =
+    [INCLUDED_TABLES, EXCLUDED_TABLES, EXCLUDED_COLUMNS, shape::SETTING, shape::MASK_KEY];
+
+/// Returns the task that keeps a specification's documents, and the other selected tables, in `target`.
+pub fn task(
+    config: &Config,
+    target: impl KeyedStore,
+    selection: Selection,
+    specification: Specification,
+    folder: Folder,
+) -> Box<dyn SinkTask> {
+    let connector = config.connector();
+    let rules = RULES.map(|key| config.text(key)).join("\n");
+    let settings = Settings { connector: connector.to_owned(), specification, rules, folder };
+    let store = DocumentStore { target, settings, claimant: None, session: None };
+    Box::new(ApplyTask::new(KeyedSink::new(connector, store).with_selection(selection)))
+}
+
+#[derive(Clone)]
+struct Settings {
+    connector: String,
+    specification: Specification,
+    /// The values of [`RULES`], which include a secret.
+    rules: String,
+    folder: Folder,
+}
+
+struct DocumentStore<S> {
+    /// The session has its own clone.
+    target: S,
+    settings: Settings,
+    claimant: Option<Claimant>,
+    /// `None` before the claim.
+    session: Option<Session<S>>,
+}
+
+impl<S: KeyedStore> Clone for DocumentStore<S> {
+    fn clone(&self) -> Self {
+        let settings = self.settings.clone();
+        Self { target: self.target.clone(), settings, claimant: None, session: None }
+    }
+}
+
+impl<S: KeyedStore> DocumentStore<S> {
+    fn session(&mut self) -> Result<&mut Session<S>> {
+        self.session.as_mut().ok_or_else(Self::unclaimed)
+    }
+
+    fn unclaimed() -> highwater_connector::ConnectorError {
+        S::ERRORS.interrupted("the task has not claimed the target")
+    }
+}
+
+#[async_trait]
+impl<S: KeyedStore> KeyedStore for DocumentStore<S> {
+    const ERRORS: ErrorCodes = S::ERRORS;
+    const REJECTED: &'static str = S::REJECTED;
+    const IS_ATOMIC: bool = true;
+
+    /// Gives rows ids from which their keys can be recovered, and which survive a change of type.
+    fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String> {
+        let mut key: Vec<_> = fields.iter().filter(|field| field.is_key).cloned().collect();
+        key.iter_mut().for_each(|field| field.kind = FieldType::Text);
+        Ok(Address::new(name.to_owned(), Template::parse("k{key}")?.ids(name, &key)?))
+    }
+
+    async fn state(&mut self) -> Result<Option<String>> {
+        match &mut self.session {
+            Some(session) => session.state().await,
+            // Before the claim, the sink only checks the owner.
+            None => self.target.state().await,
+        }
+    }
+
+    async fn claim(&mut self) -> Result<()> {
+        let claimant = self.claimant.take().ok_or_else(Self::unclaimed)?;
+        self.session = Some(Session::claim(self.target.clone(), &self.settings, claimant).await?);
+        Ok(())
+    }
+
+    async fn commit(&mut self, state: &str) -> Result<()> {
+        self.session()?.commit(state).await
+    }
+
+    async fn get(&mut self, table: &Table, ids: &[String]) -> Result<Vec<Option<String>>> {
+        self.session()?.rows(&table.name, ids.to_vec()).await
+    }
+
+    async fn write(
+        &mut self,
+        table: &Table,
+        space: Space,
+        writes: &[Write],
+    ) -> Result<Vec<Rejection>> {
+        self.session()?.write(&table.name, space, writes.to_vec()).await?;
+        Ok(Vec::new())
+    }
+
+    async fn list(&mut self, table: &Table, space: Space, cursor: Option<&str>) -> Result<IdPage> {
+        self.session()?.list(&table.name, space, cursor.map(str::to_owned)).await
+    }
+
+    async fn open(&mut self, table: &Table) -> Result<Opened> {
+        self.session()?.catalog.table(&table.name);
+        Ok(Opened::Ready)
+    }
+
+    /// Leaves the rows to the sink, whose deletes keep the links correct.
+    async fn remove(&mut self, table: &Table) -> Result<bool> {
+        let catalog = &mut self.session()?.catalog;
+        catalog.table(&table.name).was_filled = false;
+        catalog.removed.insert(table.name.clone());
+        Ok(false)
+    }
+
+    fn layer(&mut self) -> Option<&mut dyn Layer> {
+        Some(self)
+    }
+}
+
+impl<S: KeyedStore> Layer for DocumentStore<S> {
+    fn attach(&mut self, claimant: Claimant) {
+        self.claimant = Some(claimant);
+    }
+
+    fn note_repair(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.is_repairing = true;
+        }
+    }
+
+    fn note_read(&mut self, table: &CopiedTable, mark: &LogRecord) {
+        if let Some(session) = &mut self.session {
+            session.note_read(table, mark);
+        }
+    }
+
+    fn awaited_tables(&self) -> Vec<String> {
+        self.session.iter().flat_map(|session| session.outputs.awaited.iter().cloned()).collect()
+    }
+
+    fn note_uncaptured(&mut self, tables: &[String]) {
+        if let Some(session) = &mut self.session {
+            session.note_uncaptured(tables);
+        }
+    }
+
+    fn needs_commit(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.needs_commit)
+    }
+
+    fn status(&self) -> LayerStatus {
+        self.session.as_ref().map(Session::status).unwrap_or_default()
+    }
+}

@@ -1,0 +1,53 @@
+//! Decides at each commit which tables have documents in the target. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::join::{Binder, Join, Obstacle};
+use crate::specification::Specification;
+
+/// The roots of the specification, and the tables that are copied plainly.
+#[derive(Default)]
+pub(super) struct Outputs {
+    /// The specification with today's names.
+    pub(super) specification: Specification,
+    /// The joins whose documents can be sent, by the names of their copies.
+    pub(super) ready: BTreeMap<String, Join>,
+    /// The other outputs, by their names in the source.
+    pub(super) held: BTreeMap<String, Obstacle>,
+    /// The tables that the source must read before some output is ready.
+    pub(super) awaited: BTreeSet<String>,
+}
+
+impl Outputs {
+    pub(super) fn decide(specification: Specification, binder: &Binder<'_>) -> Self {
+        let joined = specification.tables();
+        // `keyed` reports a stopped or uncaptured table itself.
+        let running =
+            binder.state.tables.values().filter(|it| it.stop.is_none() && !it.is_uncaptured);
+        let plain: Vec<_> =
+            running.map(|it| it.source.as_str()).filter(|it| !joined.contains(it)).collect();
+
+        let mut outputs = Self::default();
+        let roots = specification.roots.iter().map(|(root, members)| (&**root, &**members));
+        for (source, members) in roots.chain(plain.iter().map(|source| (*source, &[][..]))) {
+            match binder.bind(source, members) {
+                Ok(join) => {
+                    let name = binder.table(source).map(|table| table.copy.name.clone());
+                    outputs.ready.extend(name.map(|name| (name, join)));
+                }
+                Err(obstacle) => {
+                    outputs.held.insert(source.to_owned(), obstacle);
+                }
+            }
+        }
+
+        // Rows alone do not prove that a table is whole: its changes can precede its snapshot.
+        for source in joined.iter().chain(&plain) {
+            let is_stopped = binder.table(source).is_some_and(|table| table.stop.is_some());
+            if !is_stopped && binder.filled(source).is_none() {
+                outputs.awaited.insert((*source).to_owned());
+            }
+        }
+        Self { specification, ..outputs }
+    }
+}

@@ -1,0 +1,161 @@
+//! Gives each output its place in the target, and removes the copies that no output has any more.
+
+use highwater_table_sink::keyed::layer::CopiedTable;
+use highwater_table_sink::keyed::{Field, IdPage, KeyedStore, Opened, Space, Table, Write};
+
+use super::target::{Target, state_with};
+use crate::Result;
+
+/// The condition of a copy before its documents are sent.
+pub(super) enum Placed {
+    /// It has the documents that it has confirmed.
+    Intact,
+    /// It may lack any document, and may have extra ones.
+    Unknown,
+    /// Its container has other fields, so it must be replaced.
+    Outdated,
+    /// The target cannot hold it, for this reason.
+    Refused(String),
+}
+
+impl<S: KeyedStore> Target<S> {
+    /// Prepares the copy of a root for documents with these fields.
+    pub(super) async fn place(&mut self, root: &CopiedTable, fields: Vec<Field>) -> Result<Placed> {
+        let name = &root.copy.name;
+        let wanted = match self.locate(name, fields) {
+            Ok(wanted) => wanted,
+            Err(reason) => return Ok(Placed::Refused(reason)),
+        };
+        if self.copies.get(name).is_some_and(|own| own.copy.address != wanted.address) {
+            self.remove(name).await?;
+        }
+
+        let is_same = self.copies.get(name).is_some_and(|own| own.copy == wanted);
+        let mut placed = Placed::Intact;
+        if !is_same || !self.opened.contains(name) {
+            placed = self.open(&wanted).await?;
+        }
+        if let Placed::Refused(_) = placed {
+            return Ok(placed);
+        }
+
+        let earlier = self.copies.remove(name).unwrap_or_default();
+        let copy = CopiedTable {
+            copy: wanted,
+            instance: earlier.instance,
+            rejected: earlier.rejected,
+            state: state_with(earlier.state.kept_rows().cloned()),
+            ..root.clone()
+        };
+        self.copies.insert(name.clone(), copy);
+        Ok(placed)
+    }
+
+    fn locate(&self, name: &str, fields: Vec<Field>) -> Result<Table, String> {
+        let address = self.store.locate(name, &fields).or_else(|reason| {
+            // A template still has the former name of a renamed key column. The ids stay the same.
+            let own = self.copies.get(name).map(|own| &own.copy);
+            let same = own.filter(|own| key_types(&own.fields).eq(key_types(&fields)));
+            same.map(|own| own.address.clone()).ok_or(reason)
+        })?;
+
+        match self.copies.values().find(|other| other.occupies(&address, name)) {
+            Some(other) => Err(format!(
+                "its documents would mix with those of {}; give it another name with `rename`",
+                other.source
+            )),
+            None => Ok(Table::new(name.to_owned(), fields, address)),
+        }
+    }
+
+    async fn open(&mut self, wanted: &Table) -> Result<Placed> {
+        // Opening creates a missing container, and would hide its loss.
+        let instance = self.store.instance(wanted).await?;
+        if let Opened::Refused(reason) = self.store.open(wanted).await? {
+            return Ok(Placed::Refused(reason));
+        }
+        self.opened.insert(wanted.name.clone());
+
+        Ok(match self.copies.get(&wanted.name) {
+            Some(own) if own.instance == instance && own.copy == *wanted => Placed::Intact,
+            Some(_) if instance.is_some() => Placed::Outdated,
+            _ => Placed::Unknown,
+        })
+    }
+
+    /// Records the container that has received all documents of a copy.
+    pub(super) async fn note_instance(&mut self, copy: &Table) -> Result<()> {
+        let Some(instance) = self.store.instance(copy).await? else {
+            return Err(S::ERRORS.interrupted(format!("the copy of {} has vanished", copy.name)));
+        };
+        if let Some(own) = self.copies.get_mut(&copy.name) {
+            own.instance = Some(instance);
+        }
+        Ok(())
+    }
+
+    /// Returns true if an opened copy has lost its container. [`Self::place`] then finds the loss too.
+    pub(super) async fn find_lost_copies(&mut self) -> Result<bool> {
+        let opened = self.opened.len();
+        for (name, own) in &self.copies {
+            if self.opened.contains(name) && self.store.instance(&own.copy).await? != own.instance {
+                self.opened.remove(name);
+            }
+        }
+        Ok(self.opened.len() < opened)
+    }
+
+    /// Removes a copy with its documents.
+    pub(super) async fn remove(&mut self, name: &str) -> Result<()> {
+        self.opened.remove(name);
+        let Some(CopiedTable { copy, instance, .. }) = self.copies.remove(name) else {
+            return Ok(());
+        };
+        // A container that someone else has created in its place is not the sink's (rule R14).
+        if self.store.instance(&copy).await? != instance || self.store.remove(&copy).await? {
+            return Ok(());
+        }
+
+        let mut cursor = None;
+        loop {
+            let IdPage { ids, next } = self.own_ids(&copy, cursor.as_deref()).await?;
+            self.delete(&copy, Space::Rows, ids).await?;
+            cursor = next;
+            if cursor.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns a page of the ids that are the copy's own.
+    pub(super) async fn own_ids(&mut self, copy: &Table, cursor: Option<&str>) -> Result<IdPage> {
+        let mut page = self.store.list(copy, Space::Rows, cursor).await?;
+        page.ids.retain(|id| copy.address.ids.matches(id));
+        page.ids.sort_unstable();
+        page.ids.dedup();
+        Ok(page)
+    }
+
+    pub(super) async fn delete(
+        &mut self,
+        copy: &Table,
+        space: Space,
+        ids: Vec<String>,
+    ) -> Result<()> {
+        let writes: Vec<Write> = ids.into_iter().map(|id| (id, None)).collect();
+        if writes.is_empty() {
+            return Ok(());
+        }
+        match self.store.write(copy, space, &writes).await?.first() {
+            Some(rejection) => Err(S::ERRORS.interrupted(format!(
+                "the target has rejected an id of {}: {}",
+                copy.name, rejection.reason
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn key_types(fields: &[Field]) -> impl Iterator<Item = highwater_table_sink::keyed::FieldType> {
+    fields.iter().filter(|field| field.is_key).map(|field| field.kind)
+}

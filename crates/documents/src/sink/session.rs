@@ -1,0 +1,214 @@
+//! A claimed target with its open file: the claim, the rows, and the status.
+
+use std::collections::{BTreeSet, HashMap};
+
+use highwater_connector::LogRecord;
+use highwater_destination::internal::ReplacingRead;
+use highwater_table_sink::internal::Defect;
+use highwater_table_sink::keyed::layer::{Claimant, CopiedTable, LayerStatus, SavedState};
+use highwater_table_sink::keyed::{IdPage, KeyedStore, Space, Write};
+
+use super::Settings;
+use super::outputs::Outputs;
+use super::target::{Stamp, Target};
+use crate::file::{Area, Catalog, FileHandle};
+use crate::folder::digest;
+use crate::join::{Join, Obstacle, RowChange};
+use crate::{Result, Specification};
+
+const PAGE_IDS: usize = 2_000;
+
+/// A place in the trail: a record's timestamp and offset. The timestamp comes first, so that the records
+/// of a restored or recreated trail are later than the lost ones.
+pub(super) type Progress = Option<(i64, i64)>;
+
+pub(super) fn progress_of(state: &SavedState) -> Progress {
+    state.checkpoint.restore().last_record.map(|last| (last.timestamp, last.offset))
+}
+
+pub(super) struct Session<S> {
+    pub(super) claimant: Claimant,
+    /// The specification as the user wrote it.
+    pub(super) specification: Specification,
+    pub(super) file: FileHandle,
+    pub(super) catalog: Catalog,
+    pub(super) target: Target<S>,
+    /// The state of `keyed` at this task's last commit.
+    pub(super) committed: Option<SavedState>,
+    pub(super) outputs: Outputs,
+    /// The target's place while it is ahead of a new or restored file, whose documents would be older.
+    pub(super) catch_up: Progress,
+    /// The snapshots whose ends may remove documents, by the names of their copies.
+    pub(super) reads: HashMap<String, ReplacingRead>,
+    pub(super) uncaptured: BTreeSet<String>,
+    /// Whether a write marks documents even if it leaves its row as it is.
+    pub(super) is_repairing: bool,
+    pub(super) needs_commit: bool,
+    pub(super) written: u64,
+    pub(super) file_bytes: u64,
+}
+
+impl<S: KeyedStore> Session<S> {
+    pub(super) async fn claim(store: S, settings: &Settings, claimant: Claimant) -> Result<Self> {
+        let Settings { connector, specification, rules, folder } = settings;
+        let Claimant { owner, trail, context, reporter } = &claimant;
+        let target = Target::claim(store, owner).await?;
+
+        let topic_id = context.topic_id(trail).await?.unwrap_or_default();
+        let fingerprint =
+            digest(&format!("{owner}\n{topic_id}\n{}\n{rules}", specification.to_json()));
+        let path = folder.file_of(connector).await.map_err(|cause| S::ERRORS.interrupted(cause))?;
+        let (file, catalog) = FileHandle::open(path, &fingerprint, reporter, S::ERRORS).await?;
+
+        let mut session = Self {
+            claimant,
+            specification: specification.clone(),
+            file,
+            catalog,
+            target,
+            committed: None,
+            outputs: Outputs::default(),
+            catch_up: None,
+            reads: HashMap::new(),
+            uncaptured: BTreeSet::new(),
+            is_repairing: false,
+            needs_commit: false,
+            written: 0,
+            file_bytes: 0,
+        };
+        session.compare_with_target();
+        Ok(session)
+    }
+
+    /// Notices that the file or the target was lost or restored, or that the offset was moved.
+    fn compare_with_target(&mut self) {
+        let state = &self.target.state;
+        let stamp = Stamp::of(state);
+        let is_in_step =
+            stamp.as_ref().is_some_and(|it| self.catalog.accounts_for(&it.epoch, it.counter));
+        if !is_in_step {
+            self.catalog.begin_epoch();
+            self.catch_up = progress_of(state);
+        }
+
+        let Some(stamp) = stamp else { return };
+        let offset = state.checkpoint.next_offset;
+        match self.catalog.state.as_deref().map(SavedState::parse) {
+            None => self.catalog.known_ids = stamp.known_ids,
+            Some(Ok(mut rows)) if is_in_step && offset != stamp.next_offset => {
+                rows.move_checkpoint(offset);
+                self.catalog.state = Some(rows.to_json());
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Returns the file's state. The sink calls this regularly, so it also looks for losses.
+    pub(super) async fn state(&mut self) -> Result<Option<String>> {
+        self.file_bytes = self.file.with_file(|file| file.bytes()).await?;
+        self.target.check_state().await?;
+        self.needs_commit |= self.target.find_lost_copies().await?;
+        Ok(self.catalog.state.clone())
+    }
+
+    fn area(&mut self, table: &str, space: Space) -> Area {
+        let number = self.catalog.table(table).number;
+        if space == Space::Unconfirmed { Area::Unconfirmed(number) } else { Area::Rows(number) }
+    }
+
+    pub(super) async fn rows(
+        &mut self,
+        table: &str,
+        ids: Vec<String>,
+    ) -> Result<Vec<Option<String>>> {
+        let area = self.area(table, Space::Rows);
+        self.file.with_entries(move |all| ids.iter().map(|id| all.get(area, id)).collect()).await
+    }
+
+    pub(super) async fn list(
+        &mut self,
+        table: &str,
+        space: Space,
+        cursor: Option<String>,
+    ) -> Result<IdPage> {
+        let area = self.area(table, space);
+        let ids = self
+            .file
+            .with_entries(move |all| all.keys(area, "", cursor.as_deref(), PAGE_IDS))
+            .await?;
+        let next = ids.get(PAGE_IDS - 1).cloned();
+        Ok(IdPage::new(ids, next))
+    }
+
+    pub(super) async fn write(
+        &mut self,
+        table: &str,
+        space: Space,
+        writes: Vec<Write>,
+    ) -> Result<()> {
+        let area = self.area(table, space);
+        let table = self.catalog.table(table).number;
+        let all_joins = self.catalog.tables.values().filter_map(|stored| stored.join.as_ref());
+        let joins: Vec<Join> = match area {
+            Area::Rows(_) => all_joins.filter(|join| join.uses(table)).cloned().collect(),
+            _ => Vec::new(),
+        };
+
+        let is_repairing = self.is_repairing;
+        self.file
+            .with_entries(move |entries| {
+                for (id, new) in writes {
+                    let old = match &new {
+                        Some(row) => entries.put(area, &id, row)?,
+                        None => entries.remove(area, &id)?,
+                    };
+                    if old != new || is_repairing {
+                        let change =
+                            RowChange { table, id: &id, old: old.as_deref(), new: new.as_deref() };
+                        joins.iter().try_for_each(|join| join.note(entries, &change))?;
+                    }
+                }
+                Ok(())
+            })
+            .await
+    }
+
+    pub(super) fn note_read(&mut self, table: &CopiedTable, mark: &LogRecord) {
+        let stored = self.catalog.table(&table.copy.name);
+        let is_reread = std::mem::replace(&mut stored.was_filled, true);
+        stored.needs_resend = true;
+        // The source reads a table again when it begins to mask a column.
+        self.catalog.needs_scrub |=
+            is_reread && table.state.defect() != Some(Defect::UnloggedCascade);
+        self.reads.insert(table.copy.name.clone(), ReplacingRead::of_mark(mark));
+        self.uncaptured.remove(&table.source);
+    }
+
+    pub(super) fn note_uncaptured(&mut self, tables: &[String]) {
+        for table in tables {
+            self.needs_commit |= self.uncaptured.insert(table.clone());
+        }
+    }
+
+    pub(super) fn status(&self) -> LayerStatus {
+        let mut status = LayerStatus::default();
+        for (source, obstacle) in &self.outputs.held {
+            match obstacle {
+                Obstacle::Incomplete => status.waiting.push(source.clone()),
+                Obstacle::Stopped(reason) => {
+                    status.stops.insert(source.clone(), reason.clone());
+                }
+            }
+        }
+
+        status.copies = self.target.copies.values().cloned().collect();
+        status.facts = vec![
+            ("documents_file_bytes", self.file_bytes.to_string()),
+            ("documents_written", self.written.to_string()),
+        ];
+        if !status.waiting.is_empty() {
+            status.facts.push(("documents_waiting", status.waiting.join(", ")));
+        }
+        status
+    }
+}

@@ -1,0 +1,137 @@
+//! The target's state: that of `keyed` with the target's own copies, so that `verify` and the plan read it
+//! as usual, and a stamp that ties it to the file.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_destination::internal::KeptRows;
+use highwater_table_sink::internal::{CopyEvent, CopyState, Defect};
+use highwater_table_sink::keyed::KeyedStore;
+use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
+use serde::{Deserialize, Serialize};
+
+use super::outputs::Outputs;
+use crate::file::Catalog;
+use crate::join::KnownIds;
+use crate::{Result, Specification};
+
+/// The value of [`SavedState::layer`]. Its JSON is a stored format: fields may only be added.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Stamp {
+    pub(super) epoch: String,
+    pub(super) counter: u64,
+    /// The checkpoint's offset as the task wrote it. Another one shows that an operator has moved it.
+    pub(super) next_offset: Option<i64>,
+    /// Kept here too, so that a new file still follows a renamed table.
+    pub(super) known_ids: KnownIds,
+    /// The specification with today's names.
+    specification: String,
+}
+
+impl Stamp {
+    pub(super) fn of(state: &SavedState) -> Option<Self> {
+        serde_json::from_value(state.layer.clone()?).ok()
+    }
+}
+
+/// Returns the specification in a target's state. It has the names that the source has now.
+pub fn followed_specification(state: &str) -> Option<Specification> {
+    Specification::parse(&Stamp::of(&SavedState::parse(state).ok()?)?.specification).ok()
+}
+
+/// Returns the state of a copy that is complete, except for the rows that the guard has kept.
+pub(super) fn state_with(kept: Option<KeptRows>) -> CopyState {
+    let mut state = CopyState::default();
+    state.apply(CopyEvent::SnapshotBegan);
+    state.apply(CopyEvent::SnapshotEnded(kept));
+    state
+}
+
+/// The claimed store that receives the documents.
+pub(super) struct Target<S> {
+    pub(super) store: S,
+    /// The state that was last committed, and its text.
+    pub(super) state: SavedState,
+    text: Option<String>,
+    /// The copies that exist in the store, by their names. Their states have only kept rows.
+    pub(super) copies: BTreeMap<String, CopiedTable>,
+    /// The copies that this task has opened.
+    pub(super) opened: BTreeSet<String>,
+}
+
+impl<S: KeyedStore> Target<S> {
+    pub(super) async fn claim(mut store: S, owner: &str) -> Result<Self> {
+        store.claim().await?;
+        let text = store.state().await?;
+        let state = match text.as_deref().map(SavedState::parse) {
+            None => SavedState::new(owner),
+            Some(Ok(state)) if state.owner == owner => state,
+            // The next attempt reports the cause before it claims.
+            Some(_) => return Err(S::ERRORS.interrupted("another sink has taken the target")),
+        };
+
+        let mut copies = state.tables.clone();
+        copies.retain(|_, copy| copy.is_placed());
+        for copy in copies.values_mut() {
+            copy.state = state_with(copy.state.kept_rows().cloned());
+        }
+        Ok(Self { store, state, text, copies, opened: BTreeSet::new() })
+    }
+
+    /// Fails if the target has lost its state, or has returned to an earlier one.
+    pub(super) async fn check_state(&mut self) -> Result<()> {
+        if self.store.state().await? == self.text {
+            return Ok(());
+        }
+        let what = "the target has lost or changed the sink's state, so the task starts again";
+        Err(S::ERRORS.interrupted(what))
+    }
+
+    /// Returns the state in which the target has all ready documents of the file's state `rows`.
+    pub(super) fn state_for(&self, rows: &SavedState, outputs: &Outputs) -> SavedState {
+        let mut state = rows.clone();
+        state.tables.values_mut().for_each(|table| table.instance = None);
+
+        for (name, copy) in &self.copies {
+            let mut table = copy.clone();
+            if let Some(own) = rows.tables.get(name) {
+                table.stop.clone_from(&own.stop);
+                if !own.state.is_complete() {
+                    table.state = own.state.clone();
+                }
+            }
+            state.tables.insert(name.clone(), table);
+        }
+
+        for (name, table) in &mut state.tables {
+            if outputs.held.contains_key(&table.source) || !rows.tables.contains_key(name) {
+                table.state.apply(CopyEvent::Damaged(Defect::Replaced));
+            }
+        }
+        state
+    }
+
+    /// Makes the writes durable, and stores a state with the stamp of `counter`.
+    pub(super) async fn commit(
+        &mut self,
+        mut state: SavedState,
+        counter: u64,
+        catalog: &Catalog,
+        specification: &Specification,
+    ) -> Result<()> {
+        let stamp = Stamp {
+            epoch: catalog.epoch.clone(),
+            counter,
+            next_offset: state.checkpoint.next_offset,
+            known_ids: catalog.known_ids.clone(),
+            specification: specification.to_json(),
+        };
+        state.layer = serde_json::to_value(stamp).ok();
+
+        let text = state.to_json();
+        self.store.commit(&text).await?;
+        self.text = Some(text);
+        self.state = state;
+        Ok(())
+    }
+}
