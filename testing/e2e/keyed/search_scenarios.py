@@ -68,6 +68,14 @@ class Indexes(KeyedTest):
         self.eventually("no other index is left", lambda: len(self.store.index_names()) == 2)
         self.verify()
 
+    def test_a_sweep_of_several_pages(self) -> None:
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL; INSERT INTO orders SELECT generate_series(2, 7000)")
+        self.deliver(tables=["orders"])
+        self.mirrors("orders")
+        self.deliver(tables=["orders"], where={"orders": "id > 4500"})
+        self.has("orders", [{"id": key, "note": None} for key in range(4501, 7001)])
+        self.verify()
+
     def test_a_deleted_index_is_filled_again(self) -> None:
         self.deliver()
         self.mirrors("orders", "customers")
