@@ -201,6 +201,11 @@ impl Selection {
         self.lists_tables() || self.is_shaped
     }
 
+    /// Returns the shaping rules as their setting has them, or `None` if there are none.
+    pub fn shaping_rules(&self) -> Option<String> {
+        self.is_shaped.then(|| self.shape.spec().to_setting())
+    }
+
     /// Returns the qualified name that `rename` gives a source table. The sink names the copy as if
     /// the source table had that name.
     pub fn copy_name(&self, table: &str) -> Option<String> {

@@ -19,6 +19,7 @@ use highwater_destination::selection::Selection;
 use highwater_destination::{
     Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Round, Store, Traffic, Written,
 };
+use sha2::{Digest as _, Sha256};
 
 use super::layout::Layout;
 use super::placement::NO_KEY;
@@ -126,7 +127,7 @@ pub struct Invalidator<C> {
     tables: HashMap<String, CachedTable>,
     /// The reason for each table whose keys cannot be deleted.
     stops: BTreeMap<String, String>,
-    /// The id of the server that has received the deletes.
+    /// The id of the server that has received the deletes, and a hash of any rules that chose them.
     server: Option<String>,
     upkeep: Upkeep,
     rows: u64,
@@ -284,9 +285,14 @@ impl<C: Cache> Invalidator<C> {
         }
     }
 
-    /// Deletes all keys if the server has changed. It may have restored keys that were deleted.
+    /// Deletes all keys if the server or the rules have changed. Another server may have restored
+    /// keys that were deleted, and other rules may have skipped changes.
     async fn follow_server(&mut self) -> Result<()> {
-        let server = self.cache.server_id().await?;
+        let mut server = self.cache.server_id().await?;
+        if let Some(rules) = self.selection.shaping_rules() {
+            server.push('/');
+            server.push_str(&base16ct::lower::encode_string(&Sha256::digest(rules.as_bytes())));
+        }
         if self.server.as_ref() != Some(&server) {
             self.delete(Outdated { has_all_tables: true, ..Outdated::default() }).await?;
             self.save_server(self.stops.is_empty().then(|| server.clone())).await?;

@@ -1,5 +1,7 @@
 //! The sink that only deletes an application's keys.
 
+use highwater_connector::Config;
+use highwater_destination::selection::Selection;
 use serde_json::Value::Null;
 use serde_json::json;
 
@@ -45,6 +47,21 @@ async fn a_new_server_loses_its_keys_but_a_new_task_leaves_them() {
     pipeline.store.server().restarts += 1;
     pipeline.idle().await;
     assert!(pipeline.ids().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_rules_delete_the_keys_once() {
+    let mut pipeline = cache(&["t:1"]).await;
+    let rules = Config::default().with("shape", r#"{"s.t":{"name":"s.copy"}}"#);
+    pipeline.selection = Selection::read(&rules).unwrap();
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert!(pipeline.ids().is_empty());
+
+    pipeline.plant(&["t:1"]);
+    pipeline.task = None;
+    pipeline.idle().await;
+    assert_eq!(pipeline.ids(), ["t:1"]);
 }
 
 #[tokio::test(start_paused = true)]

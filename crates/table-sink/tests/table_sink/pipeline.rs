@@ -250,7 +250,8 @@ impl Pipeline {
     fn new_task(&self) -> Box<dyn SinkTask> {
         let store = self.store.clone();
         if self.only_invalidates {
-            return Box::new(ApplyTask::new(InvalidatingSink::new(store)));
+            let sink = InvalidatingSink::new(store).with_selection(self.selection.clone());
+            return Box::new(ApplyTask::new(sink));
         }
         Box::new(ApplyTask::new(
             KeyedSink::new("copy", store).with_selection(self.selection.clone()),

@@ -120,6 +120,9 @@ impl Checks<'_> {
                 Box::pin(self.try_masks(wanted.spec, &changes.source.after, &view, level)).await?;
             self.confirm_constraints(destination, level, &view, &passed)?;
 
+            if self.only_invalidates(destination) {
+                continue;
+            }
             let affected = self.affected_tables(destination, changes, &view)?;
             if !affected.is_empty() {
                 reshaped.insert(wanted.part.name.clone(), affected);
@@ -352,6 +355,14 @@ impl Checks<'_> {
         Ok(())
     }
 
+    /// Returns true if a destination has no rows that a changed rule could outdate.
+    fn only_invalidates(&self, destination: &DestinationChange<'_>) -> bool {
+        let DestinationChange { wanted, change, .. } = destination;
+        let kind = self.context.kinds.target(&wanted.url);
+        wanted.kind == Kind::Copy
+            && kind.is_ok_and(|kind| kind.comparison_obstacle(&change.after).is_some())
+    }
+
     /// Returns the tables whose rows an existing destination has in another shape.
     fn affected_tables(
         &self,
@@ -451,7 +462,7 @@ impl Checks<'_> {
             }
             Kind::Copy => {
                 "a lake's old snapshots and files until they expire, in a topic's old records until they \
-                 are compacted, and in earlier dead letters"
+                 are compacted, in the backups of a cache or an index, and in earlier dead letters"
             }
             Kind::Stream => "whatever its clients have stored",
             Kind::Webhook | Kind::Sink => {
