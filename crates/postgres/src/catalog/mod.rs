@@ -3,6 +3,7 @@
 //! The results are returned as the types that the `inventory` and `preflight` modules define.
 
 mod comparisons;
+pub(crate) mod footprints;
 pub(crate) mod inventory;
 pub(crate) mod ownership;
 pub(crate) mod pages;

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use futures_util::{FutureExt as _, StreamExt as _};
 use highwater_connector::{Column, ConnectorError, ErrorKind, Retry};
 use highwater_database::standard_literal;
@@ -21,6 +22,9 @@ use crate::schema::column_type::{json_type, type_id};
 use crate::schema::key_order::{Key, KeyColumn, KeyOrder};
 use crate::schema::table_schema::TableFacts;
 use crate::settings::condition::mentions;
+
+/// Makes a transaction give way to DDL long before the server would look for a deadlock.
+pub(super) const BRIEF_LOCK_WAIT: &str = "SET LOCAL lock_timeout = 100";
 
 /// A table or partition that a snapshot reads.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,6 +122,24 @@ impl Catalog {
         let (begun, verified) =
             futures_util::future::join(self.begin(Some(exported), &lock), self.verify(table)).await;
         begun.and(verified)
+    }
+
+    /// Like [`Self::open_exported`] for several tables, but fails if one of them is locked.
+    pub(crate) async fn open_group(
+        &self,
+        tables: &[&Target],
+        exported: &str,
+    ) -> Result<(), ConnectorError> {
+        let Some((first, rest)) = tables.split_first() else { return Ok(()) };
+        let names = tables.iter().map(|table| table.sql()).collect::<Vec<_>>().join(", ");
+        let lock = format!("{BRIEF_LOCK_WAIT}; LOCK TABLE {names} IN ACCESS SHARE MODE NOWAIT");
+
+        // The first table prepares the statement for all others.
+        let (begun, verified) =
+            futures_util::future::join(self.begin(Some(exported), &lock), self.verify(first)).await;
+        begun.and(verified)?;
+        let checks: Vec<_> = rest.iter().map(|table| self.verify(table)).collect();
+        try_join_all(checks).await.map(drop)
     }
 
     /// Begins a transaction for reading the current rows of a table. Locks the table before taking

@@ -3,6 +3,7 @@
 //! - `first` runs the initial snapshot, before changes are streamed. `readers` reads its chunks in
 //!   parallel, and `pages` splits a table that is read in page order instead. `direct` sends a
 //!   table to the sinks instead of the trail, and `offered` collects the tables that they decline.
+//!   `group` reads small tables together.
 //! - `incremental` runs snapshots while changes are streamed. `chunk` reads one chunk, and
 //!   `changes` applies concurrent changes to its rows.
 //! - `recovery` finds the rows that an interrupted snapshot wrote after the stored offset.
@@ -13,6 +14,7 @@ mod chunk;
 pub(crate) mod copy_text;
 mod direct;
 pub(crate) mod first;
+mod group;
 pub(crate) mod incremental;
 mod offered;
 mod pages;

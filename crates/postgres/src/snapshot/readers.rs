@@ -5,6 +5,7 @@
 //! a time into a bounded queue. Because chunks are delivered in key order, a table's progress can
 //! be stored as a single key. A table in page order has ranges of pages as its chunks.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,8 +18,9 @@ use tokio_postgres::Statement;
 
 use super::direct::{self, Candidate};
 use super::offered::OfferedTables;
-use super::{Background, pages};
+use super::{Background, group, pages};
 use crate::catalog::Catalog;
+use crate::catalog::footprints::Footprint;
 use crate::catalog::pages::Size;
 use crate::catalog::rows::{Layout, Target};
 use crate::schema::key_order::Key;
@@ -79,6 +81,16 @@ struct Planner {
     readers: JoinSet<Option<Catalog>>,
     spare: SpareConnections<Catalog>,
     offered: OfferedTables<PlannedTable>,
+}
+
+/// A table whose read has not been planned.
+struct WaitingTable {
+    target: Arc<Target>,
+    layout: Layout,
+    /// `None` unless the table may be read in a group.
+    footprint: Option<Footprint>,
+    after: Option<Key>,
+    end: SnapshotMark,
 }
 
 /// A table with everything that its read through the trail needs.
@@ -170,16 +182,91 @@ impl Planner {
             let targets: Vec<_> = tables.iter().map(|(target, _)| target).collect();
             let has_modes = self.settings.modes.is_some();
             let layouts = self.catalog.layouts(&self.exported, &targets, has_modes).await?;
+            let footprints = self.catalog.footprints(&targets).await?;
+
+            let mut waiting = VecDeque::new();
             for ((target, after), layout) in tables.iter().cloned().zip(layouts) {
                 let end = match last_with_rows {
                     None => SnapshotMark::True,
                     Some(oid) if oid == target.oid => SnapshotMark::Last,
                     Some(_) => SnapshotMark::LastOfTable,
                 };
-                self.read_table(Arc::new(target), layout, after, end).await?;
+                let mut footprint = footprints.get(&target.oid).copied();
+                footprint.take_if(|it| after.is_some() || !self.may_share_read(&target, *it));
+                let target = Arc::new(target);
+                waiting.push_back(WaitingTable { target, layout, footprint, after, end });
+            }
+
+            while !waiting.is_empty() {
+                let length = group::length(waiting.iter().map(|table| table.footprint));
+                let tables: Vec<_> = waiting.drain(..length).collect();
+                Box::pin(self.read_group(tables)).await?;
             }
         }
         self.settle_offers(0).await
+    }
+
+    /// Returns true if a table takes the trail as one chunk, and needs no `search_path` of its own.
+    fn may_share_read(&self, target: &Target, footprint: Footprint) -> bool {
+        footprint.bytes < direct::MIN_BYTES
+            && self.fits_in_chunk(footprint.heap_bytes)
+            && self.settings.snapshot_condition(&target.name, &target.ancestors).is_none()
+    }
+
+    fn fits_in_chunk(&self, heap_bytes: u64) -> bool {
+        heap_bytes / MIN_ROW_BYTES < self.settings.chunk_rows as u64
+    }
+
+    /// Reads tables together if that is possible, and otherwise one by one.
+    async fn read_group(&mut self, mut tables: Vec<WaitingTable>) -> Result<(), ConnectorError> {
+        if tables.len() > 1 {
+            self.settle_offers(0).await?;
+            if self.settings.read_order == ReadOrder::Page {
+                tables.iter_mut().for_each(|table| table.layout.order = None);
+            }
+
+            match self.fetch_group(&tables).await {
+                Ok(rows) => {
+                    for (table, rows) in tables.into_iter().zip(rows) {
+                        self.send_whole(table, rows).await;
+                    }
+                    return Ok(());
+                }
+                Err(error) => tracing::debug!("small tables are read one by one: {}", error.what),
+            }
+        }
+
+        for table in tables {
+            self.read_table(table).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the rows of each table. The read takes the place and the connection of one reader.
+    async fn fetch_group(
+        &mut self,
+        tables: &[WaitingTable],
+    ) -> Result<Vec<Vec<Bytes>>, ConnectorError> {
+        let catalog = match self.idle_connection().await {
+            Some(catalog) => catalog,
+            None => connect(&self.settings, &self.spare).await?,
+        };
+        let tables: Vec<_> = tables.iter().map(|table| (&*table.target, &table.layout)).collect();
+        let rows = group::read(&catalog, &self.exported, &tables).await?;
+
+        self.readers.spawn(std::future::ready(Some(catalog)));
+        Ok(rows)
+    }
+
+    /// Sends a table whose rows have all been read.
+    async fn send_whole(&self, table: WaitingTable, rows: Vec<Bytes>) {
+        let (sender, receiver) = mpsc::channel(2);
+        for batch in [Some(rows), None] {
+            let _ = sender.send(Ok(batch)).await;
+        }
+
+        self.begin(&table.target, &Arc::new(table.layout), false).await;
+        self.send(Piece::Chunk { rows: receiver, through: Through::Table, end: table.end }).await;
     }
 
     async fn open(&self, target: &Target) -> Result<String, ConnectorError> {
@@ -192,13 +279,8 @@ impl Planner {
         self.catalog.end().await.map(|()| found)
     }
 
-    async fn read_table(
-        &mut self,
-        target: Arc<Target>,
-        layout: Layout,
-        after: Option<Key>,
-        end: SnapshotMark,
-    ) -> Result<(), ConnectorError> {
+    async fn read_table(&mut self, table: WaitingTable) -> Result<(), ConnectorError> {
+        let WaitingTable { target, layout, after, end, .. } = table;
         let size = self.catalog.size(&target, &self.exported).await?;
         let after = after.filter(|key| layout.order.as_ref().is_some_and(|order| order.fits(key)));
         let table = PlannedTable { target, layout, size, after, end };
@@ -306,7 +388,7 @@ impl Planner {
         end: SnapshotMark,
     ) -> Result<(), ConnectorError> {
         // A table that is too small to fill a chunk needs no query for the chunk's end.
-        let mut last = match size.heap_bytes / MIN_ROW_BYTES < self.settings.chunk_rows as u64 {
+        let mut last = match self.fits_in_chunk(size.heap_bytes) {
             true => None,
             false => self.chunk_end(target, layout, after.as_ref()).await?,
         };
@@ -352,6 +434,15 @@ impl Planner {
         Ok(through.filter(|_| !is_last))
     }
 
+    /// Returns the connection of a finished reader. At the limit of readers, waits for one.
+    async fn idle_connection(&mut self) -> Option<Catalog> {
+        let finished = match self.readers.len() < self.settings.snapshot_threads {
+            true => self.readers.try_join_next(),
+            false => self.readers.join_next().await,
+        };
+        finished.and_then(Result::ok).flatten()
+    }
+
     /// Starts a task that copies the rows that match `condition`, and returns their queue.
     async fn start_reader(
         &mut self,
@@ -359,12 +450,7 @@ impl Planner {
         layout: &Arc<Layout>,
         condition: String,
     ) -> mpsc::Receiver<Batch> {
-        // Reuse the connection of a finished reader. At the limit of readers, wait for one.
-        let finished = match self.readers.len() < self.settings.snapshot_threads {
-            true => self.readers.try_join_next(),
-            false => self.readers.join_next().await,
-        };
-        let idle = finished.and_then(Result::ok).flatten();
+        let idle = self.idle_connection().await;
         let (sender, receiver) = mpsc::channel(WAITING_BATCHES);
         let settings = Arc::clone(&self.settings);
         let exported = Arc::clone(&self.exported);
