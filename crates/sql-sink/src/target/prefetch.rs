@@ -14,6 +14,11 @@ use crate::error::{Result, SinkError, code};
 use crate::record::TableName;
 use crate::sql::bookkeeping::{RowKey, TABLES};
 use crate::sql::{Statement, Table, literal};
+use crate::types::Engine;
+
+/// The most queued statements that PostgreSQL receives as one request. Outside a transaction, each
+/// request costs a commit.
+const STATEMENTS_PER_REQUEST: usize = 200;
 
 /// The things to read ahead.
 #[derive(Default)]
@@ -35,7 +40,13 @@ pub(super) struct Prefetched {
     /// The `connector`, `source_name` and `source_table` of all rows of `highwater_tables` that have
     /// a wanted key, by their `target_table`.
     rows: HashMap<String, Rows>,
-    queue: Vec<Statement<'static>>,
+    queue: Vec<QueuedWrite>,
+}
+
+/// The statements that write one row of `highwater_tables`.
+struct QueuedWrite {
+    key: RowKey,
+    statements: Vec<Statement<'static>>,
 }
 
 impl Target {
@@ -125,7 +136,13 @@ impl Target {
     /// Sends the queued writes.
     pub(super) async fn send_queue(&mut self) -> Result<()> {
         let queue = self.prefetched.as_mut().map(|own| std::mem::take(&mut own.queue));
-        if let Some(queue) = queue.filter(|queue| !queue.is_empty())
+        let mut queue: Vec<_> =
+            queue.into_iter().flatten().flat_map(|write| write.statements).collect();
+        if self.engine() == Engine::Postgres {
+            queue = queue.chunks(STATEMENTS_PER_REQUEST).map(joined).collect();
+        }
+
+        if !queue.is_empty()
             && let Err(error) = self.send(&queue).await
         {
             // The caller could mistake the error for that of its own statement, and continue.
@@ -209,7 +226,11 @@ impl Target {
             );
         }
 
-        prefetched.queue.extend(statements);
+        // A note is replaced as a whole, so of two consecutive writes only the second matters.
+        if !matches!(key, RowKey::Registration(_)) {
+            prefetched.queue.pop_if(|last| last.key == *key);
+        }
+        prefetched.queue.push(QueuedWrite { key: key.clone(), statements });
         Ok(())
     }
 
@@ -242,4 +263,9 @@ impl Target {
         let statements = vec![self.row_insertion(key, [json, ""]), update.into()];
         self.write_row(key, Some([json, ""]), statements).await
     }
+}
+
+/// Joins statements without parameters into one.
+fn joined(statements: &[Statement<'_>]) -> Statement<'static> {
+    statements.iter().map(|statement| statement.sql.as_str()).collect::<Vec<_>>().join("; ").into()
 }

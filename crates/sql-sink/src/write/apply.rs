@@ -14,6 +14,7 @@ use super::rejection::BadRecords;
 use super::removal::{clear_where, may_truncate};
 use super::rows::{ChangeOrder, RowWriter};
 use super::session::WriteSession;
+use super::small_tables::write_small_tables;
 use super::snapshots::{apply_mark, is_declined};
 use super::status::Counts;
 use super::stops::RejectedRecord;
@@ -142,11 +143,18 @@ impl Applier {
         let loaded = self.write_early(batch).await.map_err(EntryFailure::at(0))?;
         let mut groups = PendingGroups::new(batch, loaded);
         let mut staged_until = 0;
+        let mut grouped_until = 0;
 
         while let Some(range) = groups.pop() {
             let Self { session, tables, rows, .. } = self;
             let start = range.start;
             rows.is_ordered = groups.has_failed(start);
+
+            if start >= grouped_until {
+                let considered = write_small_tables(session, tables, rows, &mut batch[start..]);
+                grouped_until =
+                    start + Box::pin(considered).await.map_err(EntryFailure::at(start))?;
+            }
 
             // Stages span the groups of consecutive row changes, and mark the entries that they write.
             if start >= staged_until {

@@ -35,6 +35,7 @@ mod rejection;
 mod removal;
 mod rows;
 mod session;
+mod small_tables;
 mod snapshots;
 mod status;
 mod stops;
@@ -84,7 +85,8 @@ pub(crate) struct Item {
     is_evolved: bool,
     /// Whether the values have been converted for the target table.
     is_converted: bool,
-    /// Whether the change has been written ahead of its place in the batch.
+    /// Whether the change has been written ahead of its place in the batch. For the first mark of a
+    /// snapshot, whether the table was empty and has received the snapshot's rows.
     is_written: bool,
     /// The number of values in the new row that each `convert.*` setting has changed.
     conversions: Conversions,

@@ -68,7 +68,7 @@ pub(super) async fn apply_mark(
         mark.tables.snapshots.void(mark.session, &keys).await?;
     }
 
-    if *action == Action::SnapshotBegin && sweeps {
+    if *action == Action::SnapshotBegin && sweeps && !entry.is_written {
         mark.begin(shape).await?;
     }
     Ok(())

@@ -15,6 +15,7 @@ use super::apply::Applier;
 use super::direct::{Loaded, is_offer};
 use super::encryption::tls_warnings;
 use super::migration::{apply_postponed, bind_batch, postponed_types};
+use super::small_tables::within_lock_limit;
 use super::status::{Counts, WriterStatus};
 use super::stops::{CatchUp, RejectedRecord, stop_table};
 use super::tables::ReplacementSearch;
@@ -457,7 +458,8 @@ impl Destination for Writer {
         round: &mut Round,
     ) -> Result<usize, ConnectorError> {
         self.catch_up.leave_out(batch);
-        let end = batch.iter().position(is_offer).unwrap_or(batch.len());
+        let limit = within_lock_limit(batch);
+        let end = batch[..limit].iter().position(is_offer).unwrap_or(limit);
         if end > 0 || batch.is_empty() {
             return self.prepare_tables(&mut batch[..end], round).await;
         }

@@ -122,7 +122,7 @@ impl RowWriter {
     }
 }
 
-fn is_whole_snapshot_row(entry: &Entry) -> bool {
+pub(crate) fn is_whole_snapshot_row(entry: &Entry) -> bool {
     let is_whole = |change: &Change| change.action.row().is_some() && !change.is_partial;
     is_from_snapshot(entry)
         && entry.change.as_ref().is_some_and(is_whole)

@@ -8,8 +8,10 @@ mod net;
 mod statements;
 
 use bulk_load::BulkLoads;
+pub(super) use bulk_load::is_whole_snapshot_row;
 use highwater_connector::Retry;
 use statements::{GroupedSteps, execute};
+pub(super) use statements::{RELEASE, SAVE, UNDO};
 
 use super::session::WriteSession;
 use super::status::Counts;

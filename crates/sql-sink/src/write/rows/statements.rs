@@ -20,9 +20,9 @@ use crate::write::status::Counts;
 use crate::write::tables::RunningSnapshots;
 use crate::write::{Entry, is_cleanup, is_from_snapshot};
 
-pub(super) const SAVE: &str = "SAVEPOINT batch";
-pub(super) const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
-pub(super) const RELEASE: &str = "RELEASE SAVEPOINT batch";
+pub(crate) const SAVE: &str = "SAVEPOINT batch";
+pub(crate) const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
+pub(crate) const RELEASE: &str = "RELEASE SAVEPOINT batch";
 
 /// Row changes, grouped so that each step can share a statement.
 pub(super) struct GroupedSteps<'a> {
