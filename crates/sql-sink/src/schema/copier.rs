@@ -353,7 +353,7 @@ impl Copier {
         runner.store().claim(script.claims.clone()).await?;
         let pass = self.begin_pass(&mut runner, Stage::CaughtUp).await?;
         let closed = Box::pin(self.closed_routines()).await?;
-        runner.create_all(script.before.clone()).await?;
+        runner.create_before_copy(&script.before).await?;
         Box::pin(self.open_public_routines(&mut runner, &closed)).await?;
         if let Some(mut pass) = pass {
             pass.refresh().await?;

@@ -25,6 +25,13 @@ const SQL_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_Z
 /// timeout.
 const ATTEMPTS: u32 = 3;
 
+/// The most statements that share a transaction or a round trip. A new table takes about four locks,
+/// and PostgreSQL's default for `max_locks_per_transaction` is 64.
+const GROUP_SIZE: usize = 16;
+
+/// Makes a group give way long before PostgreSQL would look for a deadlock.
+const BRIEF_LOCK_WAIT: &str = "SET LOCAL lock_timeout = 100";
+
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs one DDL statement in the target. The statement is in the syntax that the source's catalog
@@ -46,13 +53,9 @@ pub(crate) async fn define(
         .split(',')
         .filter(|mode| *mode != "NO_AUTO_CREATE_USER")
         .collect();
-    target
-        .execute(format!(
-            "SET @highwater_mode = @@sql_mode, sql_mode = {}",
-            literal(&modes.join(","))
-        ))
-        .await?;
-    let outcome = target.execute(sql).await;
+    let set_mode =
+        format!("SET @highwater_mode = @@sql_mode, sql_mode = {}", literal(&modes.join(",")));
+    let outcome = target.run(&[set_mode.into(), sql.to_owned().into()]).await;
     outcome.and(target.execute("SET sql_mode = @highwater_mode").await).map(drop)
 }
 
@@ -146,11 +149,7 @@ impl<'a> DdlRunner<'a> {
         sql: &str,
         sql_mode: Option<&str>,
     ) -> Result<Option<SinkError>> {
-        tracing::info!(
-            connector = self.settings.connector,
-            sql,
-            "changing the schema of the target"
-        );
+        self.log(sql);
         let mut attempt = 1;
         loop {
             match define(self.target, self.settings.engine(), sql, sql_mode).await {
@@ -177,17 +176,10 @@ impl<'a> DdlRunner<'a> {
     /// until a round makes no progress.
     pub(super) async fn create_all(&mut self, mut changes: Vec<DdlChange>) -> Result<()> {
         loop {
-            let mut failed = Vec::new();
-            let mut has_progress = false;
-            for change in changes {
-                match self.attempt(&change.sql(), change.sql_mode.as_deref()).await? {
-                    Some(error) if is_duplicate(&change, &error) => {}
-                    Some(error) => failed.push((change, error)),
-                    None => has_progress = true,
-                }
-            }
+            let successes = self.successes;
+            let failed = self.create_each(&changes).await?;
 
-            if failed.is_empty() || !has_progress {
+            if failed.is_empty() || self.successes == successes {
                 for (change, error) in &failed {
                     self.reject(change, error);
                 }
@@ -196,6 +188,84 @@ impl<'a> DdlRunner<'a> {
             changes = failed.into_iter().map(|(change, _)| change).collect();
         }
     }
+
+    /// Like [`Self::create_all`], for statements that are brief because their tables are still empty.
+    /// In PostgreSQL, they share transactions.
+    pub(super) async fn create_before_copy(&mut self, changes: &[DdlChange]) -> Result<()> {
+        if self.settings.engine() != Engine::Postgres {
+            return self.create_all(changes.to_vec()).await;
+        }
+
+        let mut failed = Vec::new();
+        for group in changes.chunks(GROUP_SIZE) {
+            let statements: Vec<_> = group.iter().map(DdlChange::sql).collect();
+            // A statement can end with a comment.
+            let sql = format!("{BRIEF_LOCK_WAIT}; {}", statements.join("\n;\n"));
+
+            if define(self.target, Engine::Postgres, &sql, None).await.is_ok() {
+                statements.iter().for_each(|sql| self.log(sql));
+                self.successes += group.len();
+            } else {
+                failed.extend(self.create_each(group).await?.into_iter().map(|(change, _)| change));
+            }
+        }
+        self.create_all(failed).await
+    }
+
+    /// Runs each statement once, in a transaction of its own. Returns those that the target rejects
+    /// for another reason than a duplicate.
+    async fn create_each(&mut self, changes: &[DdlChange]) -> Result<Vec<(DdlChange, SinkError)>> {
+        let runs = changes.chunk_by(|a, b| is_addition(a) && is_addition(b));
+        let groups: Vec<_> = runs.flat_map(|run| run.chunks(GROUP_SIZE)).collect();
+
+        let mut failed = Vec::new();
+        for group in groups {
+            let mut outcomes = self.send_additions(group).await?.into_iter();
+            for change in group {
+                let sql = change.sql();
+                let error = match outcomes.next() {
+                    Some(Ok(())) => {
+                        self.log(&sql);
+                        self.successes += 1;
+                        None
+                    }
+                    Some(Err(error)) if error.retry == Retry::Never => Some(error),
+                    // The statement was not sent, or did not get its lock at once.
+                    _ => self.attempt(&sql, change.sql_mode.as_deref()).await?,
+                };
+
+                if let Some(error) = error.filter(|error| !is_duplicate(change, error)) {
+                    failed.push((change.clone(), error));
+                }
+            }
+        }
+        Ok(failed)
+    }
+
+    /// Sends several [additions](is_addition) in one round trip, and returns their outcomes. Returns
+    /// none if the group must be sent one by one.
+    async fn send_additions(&mut self, group: &[DdlChange]) -> Result<Vec<Result<()>>> {
+        if group.len() < 2 {
+            return Ok(Vec::new());
+        }
+        let requests: Vec<_> =
+            group.iter().map(|change| format!("{BRIEF_LOCK_WAIT}; {}", change.sql())).collect();
+        self.target.run_each(&requests).await
+    }
+
+    fn log(&self, sql: &str) {
+        tracing::info!(
+            connector = self.settings.connector,
+            sql,
+            "changing the schema of the target"
+        );
+    }
+}
+
+/// Returns true for a statement that adds to a table. It creates nothing that a web role could use,
+/// and it may be repeated after later statements have run.
+fn is_addition(change: &DdlChange) -> bool {
+    ["index", "constraint", "check constraint", "foreign key", "comment"].contains(&&*change.kind)
 }
 
 /// The kinds whose second creation violates a catalog's unique index, instead of naming a duplicate.

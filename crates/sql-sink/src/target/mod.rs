@@ -180,6 +180,19 @@ impl Target {
         self.watchdog.watch(|| statements.iter().map(request_size).sum(), Box::pin(work)).await
     }
 
+    /// Runs each request as a transaction of its own, all in one round trip, and returns their
+    /// outcomes. Runs nothing and returns none on MySQL or behind a pooler.
+    pub(crate) async fn run_each(&mut self, requests: &[String]) -> Result<Vec<Result<()>>> {
+        self.end_prefetch().await?;
+        match &self.session {
+            TargetSession::Postgres(session) if !session.is_pooled() => {
+                let work = Box::pin(session.run_each(requests));
+                self.watchdog.watch(|| requests.iter().map(String::len).sum(), work).await
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
     /// Runs a `COPY … FROM STDIN`, which only PostgreSQL has.
     pub(crate) async fn copy_in(
         &mut self,

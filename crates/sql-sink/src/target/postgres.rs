@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::SinkExt as _;
 use futures_util::future::{join, maybe_done};
+use futures_util::{FutureExt as _, SinkExt as _};
 use highwater_connector::remedy::{RESTART, TASK_RETRIES};
 use highwater_connector::text::row_data;
 use highwater_database::internal::{Pooler, SessionSettings};
@@ -230,6 +230,13 @@ impl Postgres {
         let renewed = self.renew_lease().await;
 
         counts.and_then(|counts| renewed.map(|()| counts))
+    }
+
+    /// Sends requests without waiting for each, and returns the outcome of each. The session must not
+    /// be pooled.
+    pub(super) async fn run_each(&self, requests: &[String]) -> Result<Vec<Result<()>>> {
+        let requests: Vec<_> = requests.iter().map(|sql| self.send(sql).map(Ok)).collect();
+        pipelined(requests).await
     }
 
     async fn run_pooled(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
