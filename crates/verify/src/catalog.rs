@@ -1,11 +1,11 @@
-//! Lists tables, and reads their columns and keys.
+//! Lists tables, and estimates their sizes.
 
 use highwater_database::ReadOnlySession;
 
 use crate::column::Column;
 use crate::column_query::ColumnQuery;
 use crate::shape::CopyShapes;
-use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
+use crate::{Database, Engine, Error, TableName, TargetNames};
 
 /// A query for the schema and name of each table, and whether it is partitioned. A partition has one
 /// row for each of its ancestors, whose schema and name follow.
@@ -80,13 +80,6 @@ impl Table {
 /// Returns a field of a result row, or an empty string if the row is too short.
 pub(crate) fn text(row: &[String], at: usize) -> &str {
     row.get(at).map_or("", String::as_str)
-}
-
-/// Groups the result rows of an index query into the column names of each index. `index` and
-/// `column` are the positions of the index name and the column name in a row.
-fn keys(rows: &[Vec<String>], index: usize, column: usize) -> Vec<Vec<String>> {
-    let indexes = rows.chunk_by(|left, right| text(left, index) == text(right, index));
-    indexes.map(|rows| rows.iter().map(|row| text(row, column).to_owned()).collect()).collect()
 }
 
 /// Does what [`Database::tables`] does.
@@ -180,77 +173,5 @@ impl Database {
             default_schema,
             format: format.map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned),
         })
-    }
-
-    /// Returns a table's definition, or `None` if the table does not exist.
-    pub(crate) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>, Error> {
-        let table = match self.engine {
-            Engine::Postgres => self.describe_postgres(name).await,
-            Engine::MySql => self.describe_mysql(name).await.map(Some),
-        };
-        table.or_else(|error| if error.cause == Cause::NotFound { Ok(None) } else { Err(error) })
-    }
-
-    async fn describe_postgres(&mut self, name: &TableName) -> Result<Option<Table>, Error> {
-        let engine = self.engine;
-        let [schema, table] = [&name.schema, &name.table].map(|it| engine.literal(it));
-        let sql = format!(
-            "SELECT c.oid, c.relkind FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-             WHERE n.nspname = {schema} AND c.relname = {table} AND c.relkind IN ('r', 'p', 'v', 'm', 'f')"
-        );
-        // The kinds are tables, partitioned tables, views, materialized views and foreign tables.
-        let Some(found) = self.rows(&sql).await?.pop() else { return Ok(None) };
-        let oid = text(&found, 0);
-        // A domain is compared as its base type.
-        let sql = format!(
-            "WITH RECURSIVE c AS (
-                 SELECT attnum, attname, attnotnull, attgenerated, atttypid AS type, atttypmod AS modifier
-                 FROM pg_attribute WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped
-                 UNION ALL SELECT attnum, attname, attnotnull, attgenerated, typbasetype, typtypmod
-                 FROM c JOIN pg_type t ON t.oid = c.type AND typtype = 'd')
-             SELECT attname, CASE WHEN typnamespace = 'pg_catalog'::regnamespace THEN typname END,
-                    modifier, attnotnull, attgenerated <> '',
-                    CASE typtype WHEN 'c' THEN format('%s.%I', typnamespace::regnamespace, typname) END
-             FROM c JOIN pg_type t ON t.oid = c.type AND typtype <> 'd' ORDER BY attnum"
-        );
-        let column = |row: &Vec<String>| Column {
-            is_nullable: text(row, 3) != "t",
-            is_generated: text(row, 4) == "t",
-            composite_type: text(row, 5).to_owned(),
-            ..Column::of_postgres(text(row, 0), text(row, 1), text(row, 2))
-        };
-        let columns = self.rows(&sql).await?.iter().map(column).collect();
-
-        // List the key columns of the valid unique indexes that have no predicate or expression.
-        // The primary key comes first, and then the replica identity.
-        let sql = format!(
-            "SELECT indexrelid, attname FROM pg_index
-             CROSS JOIN unnest(indkey) WITH ORDINALITY k (number, place)
-             JOIN pg_attribute ON attrelid = indrelid AND attnum = number
-             WHERE indrelid = {oid} AND indisunique AND indisvalid AND indpred IS NULL
-             AND indexprs IS NULL AND place <= indnkeyatts
-             ORDER BY NOT indisprimary, NOT indisreplident, indexrelid, place"
-        );
-        let keys = keys(&self.rows(&sql).await?, 0, 1);
-        // A table that inherits from this one is compared under its own name.
-        let only = if text(&found, 1) == "r" { "ONLY " } else { "" };
-        Ok(Some(Table { engine, from: format!("{only}{}", name.quoted(engine)), columns, keys }))
-    }
-
-    async fn describe_mysql(&mut self, name: &TableName) -> Result<Table, Error> {
-        let engine = self.engine;
-        let from = name.quoted(self.engine);
-        // The catalog silently omits columns without a privilege, whereas this statement fails.
-        self.rows(&format!("SELECT * FROM {from} LIMIT 0")).await?;
-        let column = |row: &Vec<String>| Column {
-            collation: text(row, 2).to_owned(),
-            is_nullable: text(row, 3) != "NO",
-            ..Column::of_mysql(text(row, 0), text(row, 1))
-        };
-        let columns = self.rows(&format!("SHOW FULL COLUMNS FROM {from}")).await?;
-        let indexes = self.rows(&format!("SHOW INDEX FROM {from} WHERE Non_unique = 0")).await?;
-        let columns = columns.iter().map(column).collect();
-        // Fields 2 and 4 of SHOW INDEX are `Key_name` and `Column_name`.
-        Ok(Table { engine, from, columns, keys: keys(&indexes, 2, 4) })
     }
 }

@@ -2,6 +2,9 @@
 
 use crate::Engine;
 
+/// The [`crate::StreamedColumn::type_name`] of JSON inside a JSON document, where `null` is the same as NULL.
+pub const EMBEDDED_JSON: &str = "embedded_json";
+
 /// A group of column types whose values are converted to text by the same SQL expression.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
@@ -47,7 +50,7 @@ impl Kind {
             "bpchar" => Self::Char(modifier.parse().unwrap_or(0_usize).saturating_sub(4)),
             "text" | "varchar" => Self::Text,
             "bytea" => Self::Binary,
-            "json" | "jsonb" | crate::EMBEDDED_JSON => Self::Json,
+            "json" | "jsonb" | EMBEDDED_JSON => Self::Json,
             _ => Self::Other,
         }
     }

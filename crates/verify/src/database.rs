@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use highwater_database::{Address, ReadOnlySession, TextRows};
 
+use crate::batch::unless_rejected;
+use crate::form::{RowHash, postgres_hash};
 use crate::{Engine, Error};
 
 /// A read-only connection to the source or the target database.
@@ -15,6 +17,8 @@ pub struct Database {
     pub name: String,
     /// The server's identity, which is equal for two sessions only if they are on the same server.
     pub server: String,
+    /// The result of [`Self::hash_sample`], once it has been read.
+    hash_sample: Option<TextRows>,
 }
 
 impl Database {
@@ -42,7 +46,7 @@ impl Database {
         };
         let server = session.value(server).await?;
         let name = session.value(name).await?;
-        Ok(Self { session, engine, name, server })
+        Ok(Self { session, engine, name, server, hash_sample: None })
     }
 
     /// Returns the underlying session.
@@ -65,6 +69,34 @@ impl Database {
     pub async fn value(&mut self, sql: &str) -> Result<String, Error> {
         self.session.value(sql).await
     }
+
+    /// Returns PostgreSQL's encoding and its hash of a fixed text, or no row if it has no such hash.
+    async fn hash_sample(&mut self) -> Result<TextRows, Error> {
+        if let Some(sample) = &self.hash_sample {
+            return Ok(sample.clone());
+        }
+        let hash = postgres_hash("'a text of more than two blocks, and a rest'");
+        let sql = format!("SELECT current_setting('server_encoding'), {hash}");
+        let sample = unless_rejected(self.rows(&sql).await)?.unwrap_or_default();
+        Ok(self.hash_sample.insert(sample).clone())
+    }
+}
+
+/// Returns the fastest hash that both databases compute alike.
+///
+/// With another byte order, PostgreSQL's hash would differ for equal rows. With another encoding it
+/// could also be equal for different rows: `é` in UTF-8 has the bytes of `Ã©` in Latin-1.
+pub(crate) async fn shared_hash([source, target]: &mut [Database; 2]) -> Result<RowHash, Error> {
+    if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
+        return Ok(RowHash::Portable);
+    }
+    let (original, copy) = tokio::join!(source.hash_sample(), target.hash_sample());
+    let original = original?;
+    Ok(if original == copy? && !original.is_empty() {
+        RowHash::Postgres
+    } else {
+        RowHash::Portable
+    })
 }
 
 /// Returns the session under a database.

@@ -27,6 +27,16 @@ pub(crate) enum Form {
     Json,
 }
 
+/// The hash function of a checksum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RowHash {
+    /// SHA-256 of UTF-8, which every server computes alike.
+    Portable,
+    /// PostgreSQL's own hash of 64 bits, which makes a checksum four times as fast. It depends on the
+    /// database's encoding and the server's byte order.
+    Postgres,
+}
+
 impl Form {
     pub(crate) const fn of(source: Kind, target: Kind) -> Self {
         match (source, target) {
@@ -61,12 +71,13 @@ impl Form {
     }
 
     /// Returns an SQL expression for the column's part of the row hash. The result is a short text
-    /// without commas: a normalized value, a SHA-256 hash, or `n` for NULL.
-    pub(crate) fn token(self, column: &Column) -> String {
+    /// without commas: a normalized value, a hash, or `n` for NULL.
+    pub(crate) fn token(self, column: &Column, hash: RowHash) -> String {
         let token = match (self, column.engine) {
             (Self::Scalar, _) => self.text(column),
             (Self::Binary, Engine::Postgres) => format!("encode(sha256({}), 'hex')", column.sql()),
             (Self::Binary, engine) => sha256(engine, &column.sql()),
+            _ if hash == RowHash::Postgres => postgres_hash(&self.text(column)) + "::text",
             (_, engine) => sha256(engine, &self.text(column)),
         };
         format!("COALESCE({token}, 'n')")
@@ -75,7 +86,7 @@ impl Form {
     /// Returns the SQL expression to select for this column when individual rows are compared
     /// column by column. [`Self::digest`] hashes its result.
     pub(crate) fn detail(self, column: &Column) -> String {
-        if self.is_exact() { self.token(column) } else { self.text(column) }
+        if self.is_exact() { self.token(column, RowHash::Portable) } else { self.text(column) }
     }
 
     /// Hashes a result of [`Self::detail`], after normalizing floats and JSON documents.
@@ -99,6 +110,11 @@ pub(crate) fn sha256(engine: Engine, text: &str) -> String {
         Engine::Postgres => format!("encode(sha256(convert_to({text}, 'UTF8')), 'hex')"),
         Engine::MySql => format!("SHA2({text}, 256)"),
     }
+}
+
+/// Returns SQL for [`RowHash::Postgres`] of a text. In the collation `C`, only equal bytes are equal.
+pub(crate) fn postgres_hash(text: &str) -> String {
+    format!(r#"hashtextextended(({text}) COLLATE "C", 0)"#)
 }
 
 pub(crate) fn digest(value: impl Hash) -> u64 {

@@ -18,7 +18,8 @@
 //! # }
 //! ```
 //!
-//! `database`, `catalog`, `partitions` and `read` talk to the servers, and `scan` drives the comparison. The others
+//! `database`, `catalog`, `definitions`, `partitions` and `read` talk to the servers, and `scan` drives the
+//! comparison. `group` finds equal small tables first, with the statements of `batch`. The others
 //! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
 //! `objects` compares what the rows do not show, such as indexes and sequences. `conversion` applies
@@ -29,13 +30,16 @@
 //! `changes` limits a comparison to the rows that have changed since an earlier one. `shape` applies a
 //! destination's conditions, masks and names, and `hashed` reads the rows that no database can hash.
 
+mod batch;
 mod catalog;
 mod changes;
 mod column;
 mod column_query;
 mod conversion;
 mod database;
+mod definitions;
 mod form;
+mod group;
 mod hashed;
 mod names;
 mod objects;
@@ -56,6 +60,7 @@ mod suspect;
 
 pub use catalog::Listed;
 pub use changes::{Changes, NamedKey, RowEffect};
+pub use column::EMBEDDED_JSON;
 pub use database::Database;
 pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
@@ -71,7 +76,7 @@ pub use sessions::Sessions;
 pub use source_key::SourceKey;
 pub use source_queries::{ListedColumn, file_number, lsn_halves};
 pub use stepwise::{ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair};
-pub use streamed_target::{EMBEDDED_JSON, StreamedColumn, StreamedTarget};
+pub use streamed_target::{StreamedColumn, StreamedTarget};
 
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
@@ -81,6 +86,7 @@ pub mod internal {
     pub use crate::database::session_of;
     pub use crate::shape::{CopyShapes, ShapeLookup};
     pub use crate::source_key::shaped_key;
+    pub use crate::stepwise::equal_small_tables;
 
     /// The label of the progress reports in which a comparison waits for replication.
     pub const WAITING_STEP: &str = "waiting to check again";

@@ -7,7 +7,7 @@ use highwater_database::conversion::Rules;
 use crate::catalog::Table;
 use crate::column::{Column, Kind};
 use crate::conversion::converted;
-use crate::form::{Form, sha256};
+use crate::form::{Form, RowHash, postgres_hash, sha256};
 use crate::rows::Conversion;
 use crate::shape::ComparedShape;
 use crate::{Engine, Error};
@@ -255,17 +255,23 @@ impl Side {
 
     /// Returns an SQL expression for a hash of a row's columns whose form `includes` accepts.
     ///
-    /// The hash has 60 bits, so that the databases can sum hashes without rounding.
-    fn hash(&self, includes: fn(Form) -> bool) -> String {
+    /// The hash is an integer of 60 or 64 bits, so that the databases can sum hashes without rounding.
+    fn hash(&self, includes: fn(Form) -> bool, function: RowHash) -> String {
         let columns = self.columns.iter().filter(|(_, form)| includes(*form));
-        let tokens = columns.map(|(column, form)| form.token(column)).chain(["''".to_owned()]);
+        let tokens =
+            columns.map(|(column, form)| form.token(column, function)).chain(["''".to_owned()]);
         let engine = self.engine;
         let tokens = joined(tokens, ", ");
         match engine {
             // A PostgreSQL function takes at most 100 arguments.
             Engine::Postgres => {
-                let hash = sha256(engine, &format!("array_to_string(ARRAY[{tokens}], ',')"));
-                format!("('x' || left({hash}, 15))::bit(60)::int8")
+                let row = format!("array_to_string(ARRAY[{tokens}], ',')");
+                match function {
+                    RowHash::Postgres => postgres_hash(&row),
+                    RowHash::Portable => {
+                        format!("('x' || left({}, 15))::bit(60)::int8", sha256(engine, &row))
+                    }
+                }
             }
             Engine::MySql => {
                 let hash = sha256(engine, &format!("CONCAT_WS(',', {tokens})"));
@@ -277,13 +283,13 @@ impl Side {
     /// Returns the SQL select list for the key, or for a hash of the row if there is no key.
     fn key_fields(&self) -> String {
         match self.key.is_empty() {
-            true => self.hash(Form::is_exact),
+            true => self.hash(Form::is_exact, RowHash::Portable),
             false => joined(self.key_columns().map(|(column, form)| form.text(column)), ", "),
         }
     }
 
     fn bucket(&self) -> String {
-        format!("MOD({}, {BUCKETS})", self.hash(Form::is_exact))
+        format!("MOD({}, {BUCKETS})", self.hash(Form::is_exact, RowHash::Portable))
     }
 
     fn select(&self, fields: &str, conditions: impl IntoIterator<Item = String>) -> String {
@@ -387,24 +393,24 @@ impl Side {
 
     /// Returns a query for the row count and the sum of the row hashes in a key range. The query
     /// reads at most `limit` rows.
-    pub(crate) fn checksum(&self, range: Selection<'_>, limit: u64) -> String {
-        let rows = self.select(&(self.hash(|_| true) + " AS h"), self.conditions(range));
+    pub(crate) fn checksum(&self, range: Selection<'_>, limit: u64, hash: RowHash) -> String {
+        let rows = self.select(&(self.hash(|_| true, hash) + " AS h"), self.conditions(range));
         format!("SELECT COUNT(*), SUM(h) FROM ({rows} LIMIT {limit}) r")
     }
 
     /// Returns a query for each bucket's number, row count and checksum.
-    pub(crate) fn bucket_checksums(&self) -> String {
+    pub(crate) fn bucket_checksums(&self, hash: RowHash) -> String {
         let fields = format!(
             "{} AS highwater_bucket, COUNT(*), SUM({})",
             self.bucket(),
-            self.hash(|_| true)
+            self.hash(|_| true, hash)
         );
         self.select(&fields, []) + " GROUP BY 1"
     }
 
     /// Returns a query for the key and the hash of at most `limit` rows.
     pub(crate) fn hashes(&self, selection: Selection<'_>, limit: u64) -> String {
-        let fields = format!("{}, {}", self.key_fields(), self.hash(|_| true));
+        let fields = format!("{}, {}", self.key_fields(), self.hash(|_| true, RowHash::Portable));
         format!("{} LIMIT {limit}", self.select(&fields, self.conditions(selection)))
     }
 

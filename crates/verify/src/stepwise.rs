@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::batch::CATALOG_TABLES;
 use crate::form::digest;
+use crate::group::equal_tables;
 use crate::pair::{Key, Pair};
 use crate::partitions::{self, Subject};
 use crate::read::{differing_keys, look_up, lookup_keys};
@@ -120,6 +122,30 @@ impl CopiedTable {
             false => Matching::Comparable(TablePair::new(pair, self, options)),
         })
     }
+}
+
+/// Compares those of `tables` that are small and have a key, several in each statement. Returns the
+/// source's name and the number of rows of each table that is equal.
+///
+/// # Errors
+/// If a connection breaks. A failed statement only leaves its tables out of the result.
+pub async fn equal_small_tables(
+    databases: &mut [Database; 2],
+    tables: &[&CopiedTable],
+    options: &CopyOptions,
+) -> Result<Vec<(TableName, u64)>, Error> {
+    let mut found = Vec::new();
+    for tables in tables.chunks(CATALOG_TABLES) {
+        let sources: Vec<_> = tables.iter().map(|table| table.source().clone()).collect();
+        let targets: Vec<_> = tables.iter().map(|table| table.target().clone()).collect();
+        let names = [sources.as_slice(), targets.as_slice()];
+        for table in equal_tables(databases, names, options).await? {
+            if !table.pair.sides[0].key.is_empty() {
+                found.push((sources[table.place].clone(), table.rows));
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// A table and its copy, with matched columns and a key.

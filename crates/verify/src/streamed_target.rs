@@ -3,13 +3,10 @@
 use highwater_database::Fields;
 
 use crate::catalog::Table;
-use crate::column::{Column, Kind};
+use crate::column::{Column, EMBEDDED_JSON, Kind};
 use crate::form::{Form, digest};
 use crate::pair::{Key, LABEL_CHARACTERS, LABEL_COLUMNS, Pair};
 use crate::{Engine, Error, TableName};
-
-/// The [`StreamedColumn::type_name`] of JSON inside a JSON document, where `null` is the same as NULL.
-pub const EMBEDDED_JSON: &str = "embedded_json";
 
 /// A target whose tables can only be read whole, such as files.
 pub trait StreamedTarget {

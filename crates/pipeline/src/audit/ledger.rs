@@ -294,6 +294,11 @@ impl TableLedger {
         matches!(self.gap, Some(Gap::Uncopied | Gap::Exempt))
     }
 
+    /// Returns true if a pass has begun, or an attempt to begin one has failed.
+    pub(super) const fn has_open_attempt(&self) -> bool {
+        self.pass.is_some() || self.failures > 0
+    }
+
     pub(super) fn is_held(&self) -> bool {
         self.pass.as_ref().is_some_and(|pass| pass.is_held)
     }

@@ -6,8 +6,10 @@
 //! order, and `ledger` what the results mean. `meter` measures the spent budget. `report` describes
 //! the results, and `extra_rows` passes some on to the sink. `server` is what the audit and a repair
 //! need from the server. `whole_tables` replaces the ranges for a target that is not a database.
+//! `groups` chooses the small tables that are compared together.
 
 pub(crate) mod extra_rows;
+mod groups;
 mod ledger;
 mod meter;
 mod plan;

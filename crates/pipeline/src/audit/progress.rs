@@ -14,7 +14,7 @@ use super::schedule::Pace;
 use super::{Hindrance, Ledger, Schedule};
 
 /// The rows of a full range.
-const RANGE_ROWS: u64 = 10_000;
+pub(super) const RANGE_ROWS: u64 = 10_000;
 
 /// The weight that earlier measurements keep when a new one arrives.
 const DECAY: f64 = 0.9;

@@ -5,6 +5,7 @@
 //! barrier when it has every change that the source had committed before the barrier was requested.
 //! A suspect is a row that has not been seen equal yet.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use highwater_connector::text::row_data;
@@ -12,6 +13,7 @@ use highwater_control::connector::Pipeline;
 use highwater_control::kind::Verifier;
 use highwater_control::selection::qualified;
 use highwater_control::text::{cut, shell_word};
+use highwater_verify::internal::equal_small_tables;
 use highwater_verify::{
     Cause, CopiedTable, DifferenceKind, Error, JudgedRow, Listed, Matching, Sessions, Suspects,
     TablePair, TableReport,
@@ -191,6 +193,7 @@ async fn run(
         doubted: ledger.doubts.keys().cloned().collect(),
         rereads_until: Duration::ZERO,
         rows: 0,
+        ungrouped: BTreeSet::new(),
     };
     let plan = match audit_sessions.plan.take() {
         Some(plan) => plan,
@@ -250,6 +253,8 @@ struct AuditStep<'a, S> {
     rereads_until: Duration,
     /// The rows that the current visit of a table has compared.
     rows: u64,
+    /// The tables that a group of this step has not found equal. Each needs a visit of its own.
+    ungrouped: BTreeSet<String>,
 }
 
 impl<S: AuditServer> AuditStep<'_, S> {
@@ -305,6 +310,37 @@ impl<S: AuditServer> AuditStep<'_, S> {
         Ok(())
     }
 
+    /// Compares the table `first` together with other small ones. Returns true if it is equal.
+    async fn matches_in_group(
+        &mut self,
+        plan: &AuditPlan,
+        ledger: &mut Ledger,
+        first: &str,
+    ) -> Result<bool, Interruption> {
+        let Sessions::Databases(databases) = &mut *self.sessions else { return Ok(false) };
+        let began_at = now();
+        let began = self.meter.busy();
+        let group = ledger.group_with(first, &self.ungrouped, self.pace, began_at);
+        if group.len() < 2 {
+            return Ok(false);
+        }
+
+        let tables: Vec<_> = group.iter().filter_map(|name| plan.tables.get(name)).collect();
+        let equal = equal_small_tables(databases, &tables, &plan.options).await?;
+        let share = self.meter.busy().saturating_sub(began).div_f64(equal.len().max(1) as f64);
+
+        self.ungrouped.extend(group);
+        for (table, rows) in equal {
+            let name = qualified(&table);
+            if let Some(entry) = ledger.tables.get(&name).filter(|it| ledger.is_pending(it)) {
+                self.speed.note_visit(entry, rows, share);
+            }
+            ledger.note_equal(&name, rows, began_at, now());
+            self.ungrouped.remove(&name);
+        }
+        Ok(!self.ungrouped.contains(first))
+    }
+
     /// Works on one table, and records a failed statement in its entry.
     async fn visit(
         &mut self,
@@ -315,6 +351,10 @@ impl<S: AuditServer> AuditStep<'_, S> {
         until: Duration,
     ) -> Result<(), Interruption> {
         let table = plan.tables.get(name).ok_or_else(table_altered)?;
+        if Box::pin(self.matches_in_group(plan, ledger, name)).await? {
+            return Ok(());
+        }
+
         let is_pending = ledger.tables.get(name).is_some_and(|it| ledger.is_pending(it));
         let began = self.meter.busy();
         self.rows = 0;

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use highwater_api::audit::AuditState::{Different, Matched, Unchecked};
@@ -9,7 +9,7 @@ use highwater_control::kind::Settings;
 use highwater_verify::{Cursor, Listed, TableName};
 use serde_json::{Value, json};
 
-use super::ledger::{DifferingRow, Gap, ListedTable, RangeResult, RowKind, TableWork};
+use super::ledger::{DifferingRow, Gap, ListedTable, PassOutcome, RangeResult, RowKind, TableWork};
 use super::progress::{AuditedState, expect_progress};
 use super::schedule::{Pace, SuspectReads};
 use super::{Hindrance, Ledger, Schedule, Side, scope};
@@ -356,4 +356,26 @@ fn an_administrators_choice_of_tables_is_no_fault() {
     };
     assert_eq!(gap("disabled", ""), Gap::Exempt);
     assert_eq!([gap("disabled", "s.t"), gap("filtered", ""), gap("", "")], [Gap::Uncopied; 3]);
+}
+
+#[test]
+fn a_group_has_only_small_tables_that_need_no_pass_of_their_own() {
+    let mut ledger = Ledger::default();
+    let sizes = [("a", 4_000), ("begun", 1), ("c", 4_000), ("d", 4_000), ("large", 6_000)];
+    ledger.list(sizes.map(|(name, rows)| sized(name, rows)).into(), 0);
+    ledger.table("begun").cursor("columns", 0);
+
+    let none = BTreeSet::new();
+    assert_eq!(ledger.group_with("c", &none, PACE, 0), ["c", "a"]);
+    assert!(ledger.group_with("begun", &none, PACE, 0).is_empty());
+    assert!(ledger.group_with("large", &none, PACE, 0).is_empty());
+
+    let tried = BTreeSet::from(["a".to_owned()]);
+    assert!(ledger.group_with("a", &tried, PACE, 0).is_empty());
+    assert_eq!(ledger.group_with("c", &tried, PACE, 0), ["c", "d"]);
+
+    ledger.note_equal("a", 3_000, 1, 2);
+    assert_eq!(ledger.table("a").outcome, PassOutcome::MatchedSince(1));
+    assert_eq!(ledger.table("a").rows, 3_000);
+    assert_eq!(ledger.group_with("c", &none, PACE, 2), ["c", "d"]);
 }

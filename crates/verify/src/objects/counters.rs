@@ -1,12 +1,16 @@
 //! Compares sequences and auto-increment counters, which logical replication does not carry.
 
+mod roles;
+mod sequences;
 mod skip;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use self::roles::Role;
 use super::{Scope, name_at, schema_list};
 use crate::catalog::text;
-use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
+use crate::{Database, Engine, Error, TableName};
 
 /// A query that lists each PostgreSQL sequence, with one row for each column that owns or uses it.
 ///
@@ -100,20 +104,8 @@ impl Counter {
         }
     }
 
-    /// Returns true if this sequence or auto-increment counter in the target corresponds to
-    /// `original` in the source.
-    fn replaces(&self, original: &Self, names: &TargetNames) -> bool {
-        let feeds_copy_of = |wanted: &CounterColumn| {
-            let table = names.of(&wanted.table);
-            let name = names.column(&wanted.table, &wanted.name).to_lowercase();
-            self.columns
-                .iter()
-                .any(|column| column.table == table && column.name.to_lowercase() == name)
-        };
-        let has_name =
-            self.is_sequence && original.is_sequence && self.name == names.of(&original.name);
-        (self.increment > 0) == (original.increment > 0)
-            && (has_name || original.columns.iter().any(feeds_copy_of))
+    fn feeds_any(&self, tables: &BTreeSet<TableName>) -> bool {
+        self.columns.iter().any(|column| tables.contains(&column.table))
     }
 
     /// Returns the greatest of `values` for an ascending counter, or the least for a descending
@@ -229,7 +221,8 @@ impl Database {
             "SELECT table_schema, table_name, column_name, column_type FROM information_schema.columns
              WHERE table_schema IN ({schemas}) AND extra LIKE '%auto_increment%'"
         );
-        let columns = self.rows(&sql).await?;
+        let columns: BTreeMap<_, _> =
+            self.rows(&sql).await?.into_iter().map(|row| (name_at(&row, 0), row)).collect();
         let sql = format!(
             "SELECT table_schema, table_name, table_type, auto_increment, engine FROM information_schema.tables
              WHERE table_schema IN ({schemas}) AND table_type <> 'VIEW' ORDER BY 1, 2"
@@ -237,7 +230,7 @@ impl Database {
         let parse = |row: &Vec<String>| {
             let mut counter = Counter::new(name_at(row, 0), text(row, 2) == "SEQUENCE");
             if !counter.is_sequence {
-                let column = columns.iter().find(|column| column.get(..2) == row.get(..2))?;
+                let column = columns.get(&counter.name)?;
                 let table = counter.name.clone();
                 let name = text(column, 2).to_owned();
                 let limit = limit_of(text(column, 3));
@@ -248,34 +241,6 @@ impl Database {
             Some(counter)
         };
         Ok(self.rows(&sql).await?.iter().filter_map(parse).collect())
-    }
-
-    /// Reads the next value of a sequence, if the user may. Does not advance it.
-    async fn read_sequence(&mut self, counter: &mut Counter) -> Result<(), Error> {
-        if !counter.is_sequence {
-            return Ok(());
-        }
-
-        let fields = match self.engine {
-            Engine::Postgres => {
-                format!(
-                    "last_value::numeric + is_called::int * ({0})::numeric, {0}",
-                    counter.increment
-                )
-            }
-            // An increment of 0 stands for the server's auto_increment_increment.
-            Engine::MySql => "next_not_cached_value, IF(increment = 0, 1, increment)".to_owned(),
-        };
-        let sql = format!("SELECT {fields} FROM {}", counter.name.quoted(self.engine));
-        match self.rows(&sql).await {
-            Err(error) if error.cause == Cause::Denied => {}
-            rows => {
-                let row = rows?.pop().unwrap_or_default();
-                counter.next = text(&row, 0).parse().ok();
-                counter.increment = text(&row, 1).parse().unwrap_or(1);
-            }
-        }
-        Ok(())
     }
 
     /// Returns the next counter value after all values already stored in the columns that use the
@@ -335,21 +300,23 @@ async fn pair_counters(
     let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
     let tables: Vec<_> = lineages.cloned().collect();
     let copies: Vec<_> = tables.iter().map(|table| names.of(table)).collect();
-    let feeds_any = |counter: &Counter, tables: &[TableName]| {
-        counter.columns.iter().any(|column| tables.contains(&column.table))
-    };
     let mut originals = source.counters(&tables).await?;
-    let mut gaps = Vec::new();
     let mut counters = target.counters(&copies).await?;
     // Only a query of a MariaDB sequence shows its direction, which the matching needs.
-    for counter in counters.iter_mut().filter(|counter| counter.bounds.is_none()) {
-        target.read_sequence(counter).await?;
+    if target.engine == Engine::MySql {
+        target.read_sequences(&mut counters).await?;
     }
 
-    originals.retain(|original| original.columns.is_empty() || feeds_any(original, &tables));
-    for original in &mut originals {
-        source.read_sequence(original).await?;
-        if !counters.iter().any(|counter| counter.replaces(original, names)) {
+    let tables = BTreeSet::from_iter(tables);
+    originals.retain(|original| original.columns.is_empty() || original.feeds_any(&tables));
+    source.read_sequences(&mut originals).await?;
+
+    let existing: BTreeSet<_> = counters.iter().flat_map(Counter::roles).collect();
+    let mut source_values: BTreeMap<Role, Vec<i128>> = BTreeMap::new();
+    let mut gaps = Vec::new();
+    for original in originals {
+        let roles = original.roles_of_copy(names);
+        if !roles.iter().any(|role| existing.contains(role)) {
             // A sequence that no table uses matters only if the whole database is compared.
             let is_needed = is_whole || !original.columns.is_empty();
             gaps.extend(is_needed.then(|| CounterGap::Missing { label: original.label() }));
@@ -357,24 +324,29 @@ async fn pair_counters(
             let object = original.name.quoted(source.engine);
             gaps.push(CounterGap::Unreadable { role: "source", object });
         }
+        for role in roles {
+            source_values.entry(role).or_default().extend(original.next);
+        }
     }
 
-    let mut pairs = Vec::new();
-    for mut counter in counters {
-        let replaced = originals.iter().filter(|original| counter.replaces(original, names));
-        let replaced: Vec<_> = replaced.map(|original| original.next).collect();
-        if replaced.is_empty() && !feeds_any(&counter, &copies) {
-            continue;
-        }
+    let copies = BTreeSet::from_iter(copies);
+    counters.retain(|counter| {
+        counter.feeds_any(&copies)
+            || counter.roles().iter().any(|role| source_values.contains_key(role))
+    });
+    target.read_sequences(&mut counters).await?;
 
-        target.read_sequence(&mut counter).await?;
-        let object = counter.name.quoted(target.engine);
+    let mut pairs = Vec::new();
+    for counter in counters {
         let Some(next) = counter.next else {
+            let object = counter.name.quoted(target.engine);
             gaps.push(CounterGap::Unreadable { role: "target", object });
             continue;
         };
 
-        let source_next = counter.furthest(replaced.into_iter().flatten());
+        let roles = counter.roles();
+        let values = roles.iter().filter_map(|role| source_values.get(role)).flatten();
+        let source_next = counter.furthest(values.copied());
         pairs.push(CounterPair { counter, next, source_next });
     }
     Ok((pairs, gaps))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::batch::{CATALOG_TABLES, mysql_catalog, postgres_relations};
 use crate::catalog::text;
 use crate::shape::CopyShapes;
 use crate::{Database, Engine, Error, TableName, TableReport};
@@ -19,6 +20,20 @@ struct Index {
 }
 
 impl Index {
+    /// Reads an index from its rows in the query of [`Database::indexes`].
+    fn parse(rows: &[Vec<String>]) -> Self {
+        let first = &rows[0];
+        Self {
+            name: text(first, 0).to_owned(),
+            is_unique: text(first, 1) == "0",
+            method: Some(text(first, 3).to_lowercase())
+                .filter(|method| method != "btree" && method != "hash")
+                .unwrap_or_default(),
+            columns: rows.iter().map(|row| text(row, 2).to_lowercase()).collect(),
+            expressions: text(first, 4).to_owned(),
+        }
+    }
+
     /// Returns true if the index has neither an expression nor a predicate.
     fn is_plain(&self) -> bool {
         self.expressions.trim().is_empty() && !self.columns.iter().any(String::is_empty)
@@ -51,43 +66,30 @@ impl Index {
 }
 
 impl Database {
-    async fn indexes(&mut self, table: &TableName) -> Result<Vec<Index>, Error> {
-        let engine = self.engine;
-        let name = table.quoted(self.engine);
-        // The positions of the index name, the "not unique" flag, the column and the method.
-        let (sql, [index, non_unique, column, method]) = match engine {
-            Engine::MySql => (format!("SHOW INDEX FROM {name}"), [2, 1, 4, 10]),
-            Engine::Postgres => {
-                let sql = format!(
-                    "SELECT relname, (NOT indisunique)::int, attname, amname,
-                            concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid))
-                     FROM pg_index JOIN pg_class c ON c.oid = indexrelid JOIN pg_am m ON m.oid = relam
-                     CROSS JOIN unnest(indkey) WITH ORDINALITY k (number, place)
-                     LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = number
-                     WHERE indrelid = to_regclass({}) AND indisvalid AND place <= indnkeyatts
-                     ORDER BY relname, place",
-                    engine.literal(&name)
-                );
-                (sql, [0, 1, 2, 3])
+    /// Returns the indexes of each table.
+    async fn indexes(&mut self, tables: &[TableName]) -> Result<Vec<Vec<Index>>, Error> {
+        // A row has an index's name, its "not unique" flag, a column, the method and the expressions.
+        let sql = match self.engine {
+            Engine::MySql => {
+                let fields = "index_name, non_unique, column_name, index_type, '', seq_in_index";
+                mysql_catalog("statistics", fields, tables) + " ORDER BY 2, 7"
             }
+            Engine::Postgres => format!(
+                "SELECT wanted.place, i.relname, (NOT indisunique)::int, attname, amname,
+                        concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid))
+                 FROM {} JOIN pg_index ON indrelid = c.oid
+                 JOIN pg_class i ON i.oid = indexrelid JOIN pg_am m ON m.oid = i.relam
+                 CROSS JOIN unnest(indkey) WITH ORDINALITY k (number, part)
+                 LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = number
+                 WHERE indisvalid AND part <= indnkeyatts ORDER BY i.relname, part",
+                postgres_relations(tables)
+            ),
         };
-        let parse = |rows: &[Vec<String>]| Index {
-            name: text(&rows[0], index).to_owned(),
-            is_unique: text(&rows[0], non_unique) == "0",
-            method: Some(text(&rows[0], method).to_lowercase())
-                .filter(|method| method != "btree" && method != "hash")
-                .unwrap_or_default(),
-            columns: rows.iter().map(|row| text(row, column).to_lowercase()).collect(),
-            expressions: match engine {
-                Engine::Postgres => text(&rows[0], 4).to_owned(),
-                Engine::MySql => String::new(),
-            },
-        };
-        let rows = self.rows(&sql).await?;
-        Ok(rows
-            .chunk_by(|left, right| text(left, index) == text(right, index))
-            .map(parse)
-            .collect())
+        let places = self.rows_by_place(&sql, tables.len()).await?;
+        let indexes = places.iter().map(|rows| {
+            rows.chunk_by(|left, right| left.first() == right.first()).map(Index::parse).collect()
+        });
+        Ok(indexes.collect())
     }
 }
 
@@ -99,12 +101,21 @@ pub(super) async fn missing_indexes(
     reports: &[TableReport],
     shapes: &CopyShapes,
 ) -> Result<Vec<String>, Error> {
+    let compared: Vec<_> =
+        reports.iter().filter(|report| !report.is_missing && report.error.is_none()).collect();
+    let mut sides = Vec::new();
+    for reports in compared.chunks(CATALOG_TABLES) {
+        let sources: Vec<_> = reports.iter().map(|report| report.source.clone()).collect();
+        let targets: Vec<_> = reports.iter().map(|report| report.target.clone()).collect();
+        let (wanted, existing) = tokio::join!(source.indexes(&sources), target.indexes(&targets));
+        sides.extend(wanted?.into_iter().zip(existing?));
+    }
+
     let mut messages = Vec::new();
     let is_same_engine = source.engine == target.engine;
-    for report in reports.iter().filter(|report| !report.is_missing && report.error.is_none()) {
-        let existing = target.indexes(&report.target).await?;
+    for (report, (wanted, existing)) in compared.into_iter().zip(sides) {
         let shape = shapes.of(&report.source)?;
-        for mut index in source.indexes(&report.source).await? {
+        for mut index in wanted {
             // Also skip an index with an expression or a predicate if the copy's columns are reshaped.
             let mut ignored = report.ignored_columns.iter();
             if ignored.any(|column| index.columns.contains(&column.to_lowercase()))

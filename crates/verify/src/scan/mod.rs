@@ -24,6 +24,9 @@ pub(crate) use self::range::RangeLimits;
 pub use self::rows::compare_rows;
 use self::spill::Spill;
 pub use self::streamed::compare_streamed;
+use crate::batch::CATALOG_TABLES;
+use crate::database::shared_hash;
+use crate::group::{EqualTable, equal_tables};
 use crate::hashed::LocalRead;
 use crate::internal::WAITING_STEP;
 use crate::pair::{Key, Pair, Selection, Side};
@@ -90,7 +93,7 @@ pub async fn compare_copy(
     let open = BTreeMap::new();
     let mut run =
         Comparison { databases, options, copy_options, progress, began, subjects, reports, open };
-    for at in 0..run.reports.len() {
+    for at in run.skip_equal_small_tables().await? {
         let scanned = run.scan(at).await;
         run.end_scan(at, scanned)?;
     }
@@ -231,6 +234,32 @@ impl<D: Sides> Comparison<'_, D> {
 }
 
 impl Comparison<'_, [Database; 2]> {
+    /// Completes the reports of the small tables that are equal, and returns the other tables.
+    async fn skip_equal_small_tables(&mut self) -> Result<BTreeSet<usize>, Error> {
+        let total = self.reports.len();
+        let mut remaining: BTreeSet<usize> = (0..total).collect();
+        // A comparison of changes reads only the rows that it is given.
+        if self.copy_options.changes.is_some() {
+            return Ok(remaining);
+        }
+
+        for (batch, reports) in self.reports.chunks_mut(CATALOG_TABLES).enumerate() {
+            let first = batch * CATALOG_TABLES;
+            (self.progress)(&format!("comparing small tables: {first} of {total} tables"));
+            let sources: Vec<_> = reports.iter().map(|report| report.source.clone()).collect();
+            let targets: Vec<_> = reports.iter().map(|report| report.target.clone()).collect();
+            let names = [sources.as_slice(), targets.as_slice()];
+
+            let equal = equal_tables(&mut self.databases, names, self.copy_options).await?;
+            for EqualTable { place, pair, rows } in equal {
+                reports[place].rows = rows;
+                reports[place].ignored_columns = pair.ignored_columns;
+                remaining.remove(&(first + place));
+            }
+        }
+        Ok(remaining)
+    }
+
     /// Matches the columns of a source table and its target table, or returns `None` if the target
     /// lacks the table.
     ///
@@ -337,7 +366,9 @@ impl Comparison<'_, [Database; 2]> {
                 texts(&row).split_first().map(|(bucket, sum)| (bucket.clone(), sum.to_vec())),
             );
         };
-        let sums = both(&mut self.databases, pair, Side::bucket_checksums, add_bucket).await?;
+        let hash = shared_hash(&mut self.databases).await?;
+        let sums =
+            both(&mut self.databases, pair, |side| side.bucket_checksums(hash), add_bucket).await?;
         self.reports[at].rows = sums[0].values().map(|sum| count(sum)).sum();
 
         // Fetch the row hashes of the buckets that differ, in batches of about `SCAN_ROWS` rows.

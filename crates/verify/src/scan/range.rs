@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 use serde::{Deserialize, Serialize};
 
+use crate::database::shared_hash;
 use crate::form::digest;
 use crate::pair::{Key, Pair, Selection};
 use crate::read::{Hashes, MIN_CHUNK_ROWS, both, both_hashes, count, hashes_by_key, texts};
@@ -70,8 +71,9 @@ async fn checksums(
     limit: u64,
 ) -> Result<[Vec<String>; 2], Error> {
     if !pair.has_hashes() {
+        let hash = shared_hash(databases).await?;
         let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
-        return both(databases, pair, |it| it.checksum(range, limit), keep).await;
+        return both(databases, pair, |it| it.checksum(range, limit, hash), keep).await;
     }
 
     let sides = both_hashes(databases, pair, range, limit).await?;
