@@ -310,6 +310,7 @@ impl FirstReader {
                     current.chunk = Some((rows, through, end))
                 }
                 (Piece::Chunk { .. }, None) => return Err(reader_ended()),
+                (Piece::Group(tables), _) => self.describe_group(&tables, delivery, items)?,
                 (Piece::Direct { candidate, is_read, is_copied }, _) => {
                     let direct = Direct { candidate, is_copied, offers: 1 };
                     self.offer(direct, Some(is_read), delivery, items)?;
@@ -460,6 +461,25 @@ impl FirstReader {
         if !delivery.output.settings.is_signal_table(name) {
             delivery.tracker.jobs.notify(None, "IN_PROGRESS", &data);
         }
+    }
+
+    /// Writes the first descriptions of a group's tables together. Each would otherwise cost two syncs
+    /// of the log, and make the sinks read the schema topic again.
+    fn describe_group(
+        &self,
+        tables: &[(Arc<Target>, Layout)],
+        delivery: &mut Delivery,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        for (target, layout) in tables {
+            // A gap or a schema change keeps its place directly before the table's rows.
+            let previous = delivery.previous(target.oid, &target.name, (&*self.stamp.position, 0));
+            if self.has_lost_changes || previous.is_some() {
+                break;
+            }
+            delivery.describe(target, layout, &self.stamp, true, items)?;
+        }
+        Ok(())
     }
 
     /// Starts a table that is read through the trail, and appends the records that precede its rows.

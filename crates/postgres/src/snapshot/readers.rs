@@ -47,6 +47,8 @@ pub(super) enum Piece {
     /// The start of a table. `is_resumed` is true if an interrupted read of the table is being
     /// continued. The layout has no order if the rows come in page order.
     Table { target: Arc<Target>, layout: Arc<Layout>, is_resumed: bool },
+    /// The tables that follow, and whose rows have all been read.
+    Group(Vec<(Arc<Target>, Layout)>),
     /// A table to offer to the sinks. Unless `is_copied` receives true, the table's start follows
     /// once no offer is open. Before that, only another offer can follow, and only if `is_read` was
     /// notified.
@@ -227,6 +229,11 @@ impl Planner {
 
             match self.fetch_group(&tables).await {
                 Ok(rows) => {
+                    let members = tables
+                        .iter()
+                        .map(|it| (Arc::clone(&it.target), it.layout.clone()))
+                        .collect();
+                    self.send(Piece::Group(members)).await;
                     for (table, rows) in tables.into_iter().zip(rows) {
                         self.send_whole(table, rows).await;
                     }

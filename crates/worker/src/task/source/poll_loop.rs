@@ -77,6 +77,21 @@ impl Unreported {
     }
 }
 
+/// Returns `first` and the descriptions that directly follow it, which are taken from `items`.
+fn with_next_descriptions(
+    first: SourceRecord,
+    items: &mut std::vec::IntoIter<SourceItem>,
+) -> Vec<SourceRecord> {
+    let mut descriptions = vec![first];
+    while let [SourceItem::Record(next), ..] = items.as_slice()
+        && next.kind == RecordKind::TableDescription
+        && let Some(SourceItem::Record(next)) = items.next()
+    {
+        descriptions.push(next);
+    }
+    descriptions
+}
+
 impl RunningSource {
     /// Returns the reason for a current retry, or else the source's activity.
     pub(crate) fn activity(&self) -> String {
@@ -168,7 +183,8 @@ impl RunningSource {
         }
 
         let mut writer = Arc::clone(&self.writer).lock_owned().await;
-        for item in items {
+        let mut items = items.into_iter();
+        while let Some(item) = items.next() {
             if self.must_stop() {
                 return Ok(());
             }
@@ -190,6 +206,10 @@ impl RunningSource {
                         let (outgoing, hw, position) = *unsent;
                         writer.send_row(outgoing, hw, position).await?;
                     }
+                }
+                SourceItem::Record(record) if record.kind == RecordKind::TableDescription => {
+                    self.in_transaction = !record.boundary;
+                    writer.accept_descriptions(with_next_descriptions(record, &mut items)).await?;
                 }
                 SourceItem::Record(record) => {
                     self.in_transaction = !record.boundary;

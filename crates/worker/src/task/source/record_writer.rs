@@ -122,15 +122,29 @@ impl RecordWriter {
     /// Returns `RECORD_TOO_LARGE` or `RECORD_WITHOUT_KEY` if the topic cannot accept the record.
     /// Also fails if the topic is unusable or the write fails.
     pub(crate) async fn accept(&mut self, record: SourceRecord) -> Result<(), ConnectorError> {
-        let kind = record.kind;
-        let (outgoing, hw, position) = self.headers.prepare(record);
-        if kind == RecordKind::TableDescription {
-            // After a crash, a source that finds the description does not repeat its schema change.
-            self.settle().await?;
-            self.send(outgoing, hw, position).await?;
-            return self.settle().await;
+        if record.kind == RecordKind::TableDescription {
+            return self.accept_descriptions(vec![record]).await;
         }
+        let (outgoing, hw, position) = self.headers.prepare(record);
         self.send_row(outgoing, hw, position).await
+    }
+
+    /// Writes consecutive descriptions after all earlier records and before any later record. They
+    /// share the two waits for the log.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Self::accept`].
+    pub(crate) async fn accept_descriptions(
+        &mut self,
+        descriptions: Vec<SourceRecord>,
+    ) -> Result<(), ConnectorError> {
+        // After a crash, a source that finds a description does not repeat its schema change.
+        self.settle().await?;
+        for description in descriptions {
+            let (outgoing, hw, position) = self.headers.prepare(description);
+            self.send(outgoing, hw, position).await?;
+        }
+        self.settle().await
     }
 
     /// Sends a change event on the fast path, without awaiting. If the send would have to wait, or
