@@ -213,7 +213,7 @@ impl<S: KeyedStore> Delivery<'_, S> {
         let mut cursor = None;
         loop {
             self.claimant.reporter.step()?;
-            let IdPage { ids, next } = self.target.own_ids(copy, cursor.as_deref()).await?;
+            let IdPage { ids, next, .. } = self.target.own_ids(copy, cursor.as_deref()).await?;
             removal.table_rows += ids.len() as u64;
             let extra = self.file.with_entries(move |entries| without_rows(entries, ids)).await?;
             removal.rows += extra.len() as u64;

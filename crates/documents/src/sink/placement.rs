@@ -118,7 +118,7 @@ impl<S: KeyedStore> Target<S> {
 
         let mut cursor = None;
         loop {
-            let IdPage { ids, next } = self.own_ids(&copy, cursor.as_deref()).await?;
+            let IdPage { ids, next, .. } = self.own_ids(&copy, cursor.as_deref()).await?;
             self.delete(&copy, Space::Rows, ids).await?;
             cursor = next;
             if cursor.is_none() {

@@ -1,0 +1,89 @@
+//! Changes of the source's tables, of the rules, and of the specification.
+
+use highwater_connector::HiddenColumn;
+use highwater_documents::SETTING;
+use serde_json::json;
+
+use crate::pipeline::Pipeline;
+use crate::shop::DOCUMENTS;
+
+#[tokio::test(start_paused = true)]
+async fn renamed_tables_and_join_columns_are_followed() {
+    let mut pipeline = Pipeline::copied().await;
+    for table in ["lines", "orders"] {
+        pipeline.shop.migrate(table, |it| it.columns[1].name.push_str("_id"));
+        pipeline.shop.migrate(table, |it| it.table.push('2'));
+        pipeline.shop.put("lines", 2, Some(2), 1, table);
+        pipeline.idle().await;
+        pipeline.assert_equals_join();
+        pipeline.assert_wrote_only_the_join();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_join_column_stops_only_its_documents() {
+    let mut pipeline = Pipeline::copied().await;
+    let before = pipeline.documents();
+    pipeline.shop.migrate("lines", |table| drop(table.columns.remove(1)));
+    pipeline.shop.put("customers", 3, None, 0, "Cy");
+    pipeline.idle().await;
+
+    assert_eq!(pipeline.fact("tables_stopped").as_deref(), Some("s.orders"));
+    assert!(pipeline.reports("needs column a, which s.lines lacks"));
+    assert_eq!(pipeline.documents()["s.orders"], before["s.orders"]);
+    assert_eq!(pipeline.documents()["s.customers"].len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_that_the_source_does_not_capture_stops_its_documents() {
+    let mut pipeline = Pipeline::copied().await;
+    pipeline.config =
+        pipeline.config.clone().with(SETTING, &DOCUMENTS.replace("s.products", "s.no"));
+    pipeline.stop().await;
+    pipeline.idle().await;
+    assert!(pipeline.reports("need table s.no, which the source does not capture"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_rule_removes_hidden_values_from_file_and_target() {
+    let mut pipeline = Pipeline::copied().await;
+    assert!(pipeline.file_has("Ada"));
+    pipeline.config = pipeline.config.clone().with("column.exclude.list", r"s\.customers\.text");
+    pipeline.stop().await;
+    pipeline.idle().await;
+
+    assert!(!pipeline.file_has("Ada"));
+    assert_eq!(pipeline.documents()["s.orders"]["1"]["buyer"], json!({ "id": 1, "a": 0, "b": 0 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_column_that_the_source_excludes_leaves_file_and_target() {
+    let mut pipeline = Pipeline::copied().await;
+    pipeline.shop.describe("customers", |table| {
+        let column = table.columns.remove(3);
+        let hidden = json!({ "id": column.id, "name": column.name, "is_excluded": true });
+        table.identity.hidden.push(serde_json::from_value::<HiddenColumn>(hidden).unwrap());
+    });
+    pipeline.idle().await;
+
+    assert!(!pipeline.file_has("Ada"));
+    pipeline.assert_equals_join();
+}
+
+#[tokio::test(start_paused = true)]
+async fn documents_can_be_removed_from_a_destination_and_added_again() {
+    let mut pipeline = Pipeline::copied().await;
+    pipeline.config = pipeline.config.clone().with(SETTING, "");
+    pipeline.stop().await;
+    pipeline.idle().await;
+    assert_eq!(
+        pipeline.documents()["s.orders"]["1"],
+        json!({ "id": 1, "a": 1, "b": 2, "text": "first" })
+    );
+    assert_eq!(pipeline.documents()["s.lines"].len(), 2);
+
+    pipeline.config = pipeline.config.clone().with(SETTING, DOCUMENTS);
+    pipeline.stop().await;
+    pipeline.idle().await;
+    pipeline.assert_equals_join();
+}
