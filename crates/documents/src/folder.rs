@@ -25,9 +25,14 @@ impl Folder {
     /// Returns a server's folder. It is in the data folder, or else in the temporary folder.
     pub fn of(host: &Host) -> Self {
         match &host.cache {
-            Some(data) => Self::at(data.join("documents")),
+            Some(data) => Self::in_data(data),
             None => Self(Place::Temporary(host.clone())),
         }
+    }
+
+    /// Returns the folder within a server's data folder.
+    pub fn in_data(data: &Path) -> Self {
+        Self::at(data.join("documents"))
     }
 
     /// Returns the folder with this path. It is created with its first file.
@@ -67,6 +72,12 @@ impl Files {
     /// Returns true if there is no file.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns true if a connector has a file.
+    pub fn has(&self, connector: &str) -> bool {
+        let stem = stem(connector);
+        self.0.iter().any(|(path, _)| path.file_stem().is_some_and(|own| *own == *stem))
     }
 
     /// Returns their total size.
