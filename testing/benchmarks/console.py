@@ -12,7 +12,7 @@ also measured alone, after a drain: `console_cpu_percent` is its share of all co
 `large_overviews_cpu_percent` is that share for 20 consoles that all show the 200 connectors.
 
 The last line is `{"bench":"console","figures":{...},"targets":{...},"met":true}`.
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when something failed.
+Exit code: 0 without a regression, 1 with one, 2 when something failed.
 
 Environment:
   HW_RUNS=n          pairs of drains (default 6)

@@ -7,7 +7,7 @@ last line holds the medians, the targets and whether they are met:
 Debezium and Highwater also drain the rows with ExtractNewRecordState and Avro; those figures start with `avro_`.
 The other parts are in first_snapshot.py and latency.py.
 
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures because
+Exit code: 0 without a regression, 1 with one, 2 when there are no figures because
 something failed or two contenders delivered different rows.
 
 Environment:

@@ -6,8 +6,8 @@ Records of 100 B and 1 KB are written and read over 1 and 64 partitions with ack
 Apache Kafka. Then latency, the greatest timestamp of a short and a long partition, memory, the time of a
 clean start and of a recovery.
 
-The last line: {"bench":"log","figures":{...},"targets":{...},"met":true}. Exit code: 0 when all targets are
-met, 1 when one is missed, 2 when there are no figures.
+The last line: {"bench":"log","figures":{...},"targets":{...},"met":true}. Exit code: 0 without a regression,
+1 with one, 2 when there are no figures.
 
 Environment: HW_SCALE=0.1 for a tenth of everything (for trying it out); HW_RUNS=n (default 3); HW_PARTS for some
 of it alone, such as "throughput greatest_timestamp"; only their targets are looked at.

@@ -6,7 +6,7 @@ file costs is taken off. It mines one transaction that has millions of changes, 
 that are open. The last line holds the figures, the targets and whether they are met:
 `{"bench":"oracle","figures":{...},"targets":{...},"met":true}`.
 
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures because something failed
+Exit code: 0 without a regression, 1 with one, 2 when there are no figures because something failed
 or the two decoders made different values of a statement.
 
 Environment:

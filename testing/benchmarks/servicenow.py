@@ -3,7 +3,7 @@
 Requests and bytes are counted by the instance. No other connector runs: the figures named `derived` follow from
 their published algorithms (docs/reference/benchmarks.md). The last line holds figures, targets and verdict.
 
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when something failed, was lost or out of order.
+Exit code: 0 without a regression, 1 with one, 2 when something failed, was lost or out of order.
 
 Environment:
   HW_ROWS=n  rows of the large backfill (default 1000000); the small one has a fifth

@@ -6,7 +6,7 @@ has the medians, the targets and whether they are met: `{"bench":"sink","figures
 
 `highwater_shaped` tests two columns of every row and hashes a third. Every row matches, so it saves no write.
 
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures.
+Exit code: 0 without a regression, 1 with one, 2 when there are no figures.
 
 Environment:
   HW_ONLY=shaping    runs only `highwater` and `highwater_shaped`, which need no JVM, and judges only their CPU

@@ -5,8 +5,8 @@ contenders drain them in turns. CPU time is that of the contender's process duri
 Debezium's figure also leaves out the JVM's compiler threads, whose share would shrink in a longer run. Rates are not
 compared, because the double limits them. Highwater alone then drains as many rows in one transaction.
 
-The last line holds the medians, the targets and whether they are met. Exit code: 0 when all targets are met, 1 when one
-is missed, 2 when there are no figures.
+The last line holds the medians, the targets and whether they are met. Exit code: 0 without a regression,
+1 with one, 2 when there are no figures.
 
 Environment:
   HW_RUNS=n          runs of each contender (default 3)

@@ -4,7 +4,7 @@ For each number of clients and size of records a new server has them catch up wi
 as fast as it goes, and follow one that gets 1,000 changes a second. The bare loop then sends as many messages of the
 same size to the same clients. Server, writer and clients share the machine. The last line holds the figures.
 
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures.
+Exit code: 0 without a regression, 1 with one, 2 when there are no figures.
 
 Environment:
   HW_RUNS=n     runs of the cases that have a target, of which the median counts (default 3)

@@ -1,4 +1,4 @@
-"""Benchmarks compare exact figures with their targets, and round only what they print."""
+"""Benchmarks compare exact figures with their targets and with the manual, and round only what they print."""
 
 # suite: static
 
@@ -8,15 +8,18 @@ import json
 import re
 import unittest
 from pathlib import Path
+from unittest import mock
 
+from testing.benchmarks import published
 from testing.benchmarks.verdict import report
 
 
 def reported(figures, targets):
-    """Returns the exit code and the printed figures."""
+    """Returns 1 if a target is reported as missed, otherwise 0, and the printed figures."""
     with contextlib.redirect_stdout(io.StringIO()) as output:
-        code = report("sample", figures, targets)
-    return code, json.loads(output.getvalue().splitlines()[-1])["figures"]
+        report("sample", figures, targets)
+    line = json.loads(output.getvalue().splitlines()[-1])
+    return int(not line["met"]), line["figures"]
 
 
 class Verdicts(unittest.TestCase):
@@ -31,6 +34,28 @@ class Verdicts(unittest.TestCase):
         ]:
             with self.subTest(figure=figure, target=target):
                 self.assertEqual(reported({"x": figure}, {"x": target}), (code, {"x": figure}))
+
+    def test_only_a_regression_beyond_the_noise_fails_a_run(self):
+        for name, figure, target, code in [
+            ("x", 0.91, ("at least", 2), 0),
+            ("x", 0.89, ("at least", 2), 1),
+            ("x", 0.89, ("at least", 0.5), 1),
+            ("x", 1.59, ("at most", 1), 0),
+            ("x", 1.61, ("below", 2), 1),
+            ("unpublished", 0.1, ("at least", 2), 0),
+        ]:
+            with (
+                self.subTest(figure=figure, target=target),
+                mock.patch.dict(published.PUBLISHED, sample={"x": 1.2}),
+                contextlib.redirect_stdout(io.StringIO()),
+            ):
+                self.assertEqual(report("sample", {name: figure}, {name: target}), code)
+
+    def test_the_published_numbers_are_the_manuals(self):
+        manual = (Path(__file__).parents[2] / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
+        source = Path(published.__file__).read_text(encoding="utf-8")
+        numbers = {number.replace("_", ",") for number in re.findall(r"(?<= )\d[\d_.]*", source)}
+        self.assertEqual(numbers - set(re.findall(r"\d+(?:[,.]\d+)*", manual)), set())
 
     def test_printed_figures_are_rounded(self):
         figures = {"ratio": 2 / 3, "peer": {"rates": (123456.7, 0.000123456)}, "version": "8.4"}

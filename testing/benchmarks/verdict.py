@@ -8,6 +8,11 @@ import subprocess
 import sys
 import tempfile
 
+from testing.benchmarks.published import PUBLISHED
+
+# The factor by which a figure may be worse than the manual's. A VM's speed varies by a third within minutes.
+NOISE = 4 / 3
+
 RELATIONS = {
     "at least": lambda figure, target: figure >= target,
     "at most": lambda figure, target: figure <= target,
@@ -31,9 +36,15 @@ def rounded(figures):
     return figures
 
 
-def report(name, figures, targets):
-    """Prints the verdict over the targets, {figure: (relation, number)}; returns the exit code.
+def has_regressed(figure: float, relation: str, published: float) -> bool:
+    """Returns true if a figure is worse than the manual's beyond the noise. Its target's relation says what is worse."""
+    return figure < published / NOISE if relation == "at least" else figure > published * NOISE
 
+
+def report(name, figures, targets):
+    """Prints which targets are met, {figure: (relation, number)}, and returns the exit code.
+
+    The code is 1 only for a regression. A target is an ambition, so a miss is only reported.
     The figures must not be rounded, because rounding can turn a miss into a pass.
     """
     met = {figure: RELATIONS[relation](figures[figure], number) for figure, (relation, number) in targets.items()}
@@ -45,9 +56,15 @@ def report(name, figures, targets):
             shown[figure] = figures[figure]
     for figure, good in met.items():
         say(f"{'met' if good else 'MISSED'}: {figure} is {shown[figure]}, to be {texts[figure]}")
-    line = {"bench": name, "figures": shown, "targets": texts, "met": all(met.values())}
+
+    published = {figure: number for figure, number in PUBLISHED.get(name, {}).items() if figure in targets}
+    regressed = [it for it, number in published.items() if has_regressed(figures[it], targets[it][0], number)]
+    for figure in regressed:
+        say(f"REGRESSED: {figure} is {shown[figure]}, and the manual has {rounded(published[figure])}")
+
+    line = {"bench": name, "figures": shown, "targets": texts, "met": all(met.values()), "regressed": regressed}
     say(json.dumps(line, separators=(",", ":")))
-    return 0 if line["met"] else 1
+    return 1 if regressed else 0
 
 
 def main(bench):

@@ -7,8 +7,8 @@ CPU and rate count from the first record on, so a JVM's start counts in neither,
 that the process has held. Then each has two workers in one group, of which the first is killed while files grow
 (moving.py).
 
-The last line: {"bench":"worker","figures":{...},"targets":{...},"met":true}. Exit code: 0 when all targets are met,
-1 when one is missed, 2 when there are no figures.
+The last line: {"bench":"worker","figures":{...},"targets":{...},"met":true}. Exit code: 0 without a regression,
+1 with one, 2 when there are no figures.
 
 Environment: RECORDS=n lines (default 10,000,000); HW_RUNS=n runs of each (default 3), whose medians count.
 """

@@ -7,7 +7,7 @@ sinks commit every second. Highwater's CPU time and memory include its log, and 
 2. Updates of random rows of a table with random UUID keys, and as many again at ten times the size.
 3. A scan with PyIceberg after the first updates, and one of a fresh copy.
 
-The last line has the figures and the targets. Exit code: 0 when all are met, 1 when one is missed, 2 without figures.
+The last line has the figures and the targets. Exit code: 0 without a regression, 1 with one, 2 without figures.
 
 Environment:
   HW_RUNS=n          rounds of inserts and of scans (default 3)

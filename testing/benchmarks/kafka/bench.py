@@ -4,7 +4,7 @@ Both sources are stopped while rows are inserted. Each then runs alone, and is t
 Both write Debezium's envelope as JSON without schemas, uncompressed, to one partition. Highwater delivers exactly
 once, and its figures include its trail. Debezium delivers at least once. An uncounted round warms up the JVMs.
 
-The last line has the figures and the targets. Exit code: 0 when all are met, 1 when one is missed, 2 without figures.
+The last line has the figures and the targets. Exit code: 0 without a regression, 1 with one, 2 without figures.
 
 Environment:
   HW_RUNS=n          rounds (default 3)

@@ -9,7 +9,7 @@ contender's process, including the start of the JVM, and not that of MySQL.
 
 The last line holds the medians, the targets and whether they are met:
 `{"bench":"mysql","figures":{...},"targets":{...},"met":true}`.
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures because something failed or a
+Exit code: 0 without a regression, 1 with one, 2 when there are no figures because something failed or a
 contender delivered other rows than the table has.
 
 Environment:

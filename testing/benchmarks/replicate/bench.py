@@ -3,15 +3,16 @@
 The times run from the command to the target's last commit, and a checksum confirms each copy. The ratios are the
 medians of the rounds.
 
-Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures.
+Exit code: 0 without a regression, 1 with one, 2 when there are no figures.
 
 Environment:
   HW_RUNS=n     rounds (default 3)
   HW_ROWS=n     rows of each copied table, and of the larger cut-over (default 1000000); the audit gets twice as many
   HW_ORDERS=n   orders in the mix (default 50000)
   HW_TABLES=n   tables at the start (default 2000); a tenth of them get changes
-  HW_WORK=a,b   only these of move, lake, large_move, large_lake, trail, prepared, own, changes, orders, trips, pause
-                and audit
+  HW_VERIFY_ROWS=n  rows of the table that `verify` compares (default 10000000)
+  HW_WORK=a,b   only these of move, lake, large_move, large_lake, trail, prepared, own, changes, orders, trips, pause,
+                verify and audit
 """
 
 import os
@@ -20,7 +21,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.benchmarks.replicate import audit, crossing, narrow, orders, pause, trips
+from testing.benchmarks.replicate import audit, crossing, narrow, orders, pause, trips, verification
 from testing.benchmarks.replicate.servers import Servers
 from testing.benchmarks.verdict import main, report, rounded, say
 
@@ -40,6 +41,7 @@ TARGETS = {
     "trips_per_batch": ("at most", 15),
     "start_trips_per_table": ("at most", 10),
     "pause_at_ten_times": ("at most", 1.5),
+    "verify_of_checksums": ("at least", 0.7),
     "audit_of_verify": ("at least", 0.005),
     "trail_bytes_per_row": ("at most", 120),
     "peak_mb": ("below", 200),
@@ -49,7 +51,7 @@ TARGETS = {
     "large_move_peak_mb": ("below", 300),
     "large_lake_peak_mb": ("below", 300),
 }
-WORKLOADS = ("move", "lake", "large_move", "large_lake", *narrow.PARTS, "orders", "trips", "pause", "audit")
+WORKLOADS = ("move", "lake", "large_move", "large_lake", *narrow.PARTS, "orders", "trips", "pause", "verify", "audit")
 
 
 def setting(name: str, default: int) -> int:
@@ -86,6 +88,8 @@ class Bench:
             yield trips.at_the_start(self.servers, tables)
         if "pause" in chosen:
             yield pause.at_ten_times(self.servers, rows // 10)
+        if "verify" in chosen:
+            yield from verification.rounds(self.servers, setting("VERIFY_ROWS", 10_000_000), runs)
         if "audit" in chosen:
             yield audit.of_verify(self.servers, 2 * rows)
 

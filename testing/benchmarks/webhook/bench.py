@@ -4,7 +4,7 @@ The webhook is stopped while rows are inserted and captured, and is then timed f
 receiver is a process of its own that only counts. The bare client posts bodies that the webhook has sent, over as many
 connections, so its rate is the limit that the receiver and the machine set. An uncounted round comes first.
 
-The last line has the figures and the targets. Exit code: 0 when all are met, 1 when one is missed, 2 without figures.
+The last line has the figures and the targets. Exit code: 0 without a regression, 1 with one, 2 without figures.
 
 Environment:
   HIGHWATER_BUILT=DIR  the folder of the program
