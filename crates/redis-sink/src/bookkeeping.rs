@@ -9,15 +9,18 @@ use redis::{Cmd, Pipeline};
 
 use crate::connection::Connection;
 use crate::error::{CODES, Result};
+use crate::ownership::Owners;
 
 /// The start of all keys that are not rows.
 pub(crate) const NAMESPACE: &str = "__highwater:";
 
-// The fields of the hash.
+/// The hash that has the [`Owners`] of each prefix, for all connectors.
+const OWNERS: &str = "__highwater:owners";
+
+// The fields of a connector's hash.
 const STATE: &str = "state";
 const FENCE: &str = "fence";
 const EVICTION_PERIODS: &str = "eviction_periods";
-const RESERVATION: &str = "reserved:";
 
 /// The keys of one connector.
 #[derive(Clone)]
@@ -44,23 +47,6 @@ impl Bookkeeping {
     /// Returns the command that replaces the state.
     pub(crate) fn set_state(&self, state: &str) -> Cmd {
         self.set(STATE, state)
-    }
-
-    /// Returns true if the keys that start with `prefix` were free when the table first used them, or the
-    /// user has agreed to overwrite them.
-    pub(crate) async fn is_reserved(
-        &self,
-        connection: &mut Connection,
-        prefix: &str,
-    ) -> Result<bool> {
-        let mark: Option<String> =
-            connection.query(&self.get(&format!("{RESERVATION}{prefix}"))).await?;
-        Ok(mark.is_some())
-    }
-
-    /// Returns the command that makes [`Self::is_reserved`] true.
-    pub(crate) fn reserve(&self, prefix: &str) -> Cmd {
-        self.set(&format!("{RESERVATION}{prefix}"), "")
     }
 
     /// Returns a number that has risen whenever the server may have evicted rows.
@@ -125,7 +111,7 @@ impl Bookkeeping {
 
         let set = self.unconfirmed_key("");
         let mut writes = redis::pipe();
-        writes.add_command(self.set_state(""));
+        writes.add_command(self.set_state("")).add_command(set_owners("", &Owners::default()));
         for command in ["SADD", "SREM", "SSCAN"] {
             writes.cmd(command).arg(&set).arg(0);
         }
@@ -143,6 +129,17 @@ impl Bookkeeping {
     fn set_fence(&self, fence: u128) -> Cmd {
         self.set(FENCE, &fence.to_string())
     }
+}
+
+/// Returns the owners of the keys that start with `prefix`.
+pub(crate) async fn owners(connection: &mut Connection, prefix: &str) -> Result<Owners> {
+    let json: Option<String> = connection.query(redis::cmd("HGET").arg(OWNERS).arg(prefix)).await?;
+    Ok(Owners::parse(json.as_deref()))
+}
+
+/// Returns the command that replaces the result of [`owners`].
+pub(crate) fn set_owners(prefix: &str, owners: &Owners) -> Cmd {
+    redis::cmd("HSET").arg(OWNERS).arg(prefix).arg(owners.to_json()).take()
 }
 
 fn fenced() -> ConnectorError {

@@ -8,9 +8,10 @@ use highwater_destination::selection::Selection;
 use highwater_table_sink::keyed::{InvalidatingSink, Table};
 use highwater_table_sink::kind::{Access, Contents, Profile, Scheme, StoreKind, copy_task};
 
-use crate::bookkeeping::NAMESPACE;
+use crate::bookkeeping::{NAMESPACE, set_owners};
 use crate::cache::RedisCache;
 use crate::error::{self, Result};
+use crate::ownership::Right;
 use crate::scan;
 use crate::server::{self, Eviction};
 use crate::settings::{DEFINITION, EXPIRE, KEYS, MODE, Mode, RedisSettings};
@@ -103,13 +104,25 @@ impl StoreKind for RedisKind {
 
     async fn existing_data(store: &mut RedisStore, table: &Table) -> Result<Option<String>> {
         store.check_permissions(table).await?;
-        let key = scan::first_match(store.connection.get().await?, &table.address.ids).await?;
-        Ok(key.map(|key| format!("key {key:.100}")))
+        let ids = &table.address.ids;
+        let owners = store.owners(ids).await?;
+        Ok(match owners.right(&store.connector, table) {
+            Right::Denied(connector) => {
+                Some(format!("the keys {}* of connector {connector}", ids.prefix()))
+            }
+            Right::Undecided if !owners.has_part_of(&store.connector, ids) => {
+                let key = scan::first_match(store.connection.get().await?, ids).await?;
+                key.map(|key| format!("key {key:.100}"))
+            }
+            _ => None,
+        })
     }
 
     async fn adopt(store: &mut RedisStore, table: &Table) -> Result<()> {
-        let reserve = store.bookkeeping.reserve(table.address.ids.prefix());
-        store.connection.get().await?.query(&reserve).await
+        let ids = &table.address.ids;
+        let mut owners = store.owners(ids).await?;
+        owners.consent(&store.connector, table);
+        store.connection.get().await?.query(&set_owners(ids.prefix(), &owners)).await
     }
 
     fn task(config: &Config, store: RedisStore, selection: Selection) -> Box<dyn SinkTask> {

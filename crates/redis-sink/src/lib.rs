@@ -9,6 +9,7 @@
 //! | `settings` | the mode, the key templates and the expiry |
 //! | `store` | `mode: copy` |
 //! | `bookkeeping` | the sink's own keys, and the transactions that fence an earlier task |
+//! | `ownership` | the keys that each sink may write and remove |
 //! | `cache` | `mode: invalidate` |
 //! | `connection` | the socket, the login and the timeouts |
 //! | `server` | the server's role, limits and eviction policy |
@@ -26,6 +27,7 @@ mod cache;
 mod connection;
 mod error;
 mod kind;
+mod ownership;
 mod scan;
 mod server;
 mod settings;

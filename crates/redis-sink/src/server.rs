@@ -60,10 +60,26 @@ pub(crate) async fn run_id(connection: &mut Connection) -> Result<Option<String>
     info(connection, "server", "run_id").await
 }
 
-/// Returns the greatest length of a key or a value. The server closes the connection at a longer one.
-pub(crate) async fn value_limit(connection: &mut Connection) -> Result<usize> {
-    let limit = config(connection, "proto-max-bulk-len").await?;
-    Ok(limit.and_then(|bytes| bytes.parse().ok()).unwrap_or(DEFAULT_VALUE_LIMIT))
+/// The greatest length of a key or a value, with the setting that causes it.
+pub(crate) struct ValueLimit {
+    pub(crate) bytes: usize,
+    pub(crate) setting: &'static str,
+}
+
+/// The server closes the connection at a value above `proto-max-bulk-len`, and never has room for one
+/// above `maxmemory`.
+pub(crate) async fn value_limit(connection: &mut Connection) -> Result<ValueLimit> {
+    const PROTOCOL: &str = "proto-max-bulk-len";
+    const MEMORY: &str = "maxmemory";
+
+    let protocol = config(connection, PROTOCOL).await?.and_then(|bytes| bytes.parse().ok());
+    let protocol = protocol.unwrap_or(DEFAULT_VALUE_LIMIT);
+    let memory = info(connection, "memory", MEMORY).await?.and_then(|bytes| bytes.parse().ok());
+    Ok(match memory {
+        // Zero means that there is no limit.
+        Some(bytes) if (1..protocol).contains(&bytes) => ValueLimit { bytes, setting: MEMORY },
+        _ => ValueLimit { bytes: protocol, setting: PROTOCOL },
+    })
 }
 
 async fn info(connection: &mut Connection, section: &str, field: &str) -> Result<Option<String>> {

@@ -7,20 +7,24 @@ use async_trait::async_trait;
 use highwater_connector::text::row_data;
 use highwater_destination::ErrorCodes;
 use highwater_table_sink::keyed::{
-    Address, Field, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
+    Address, Field, IdFormat, IdPage, KeyedStore, Opened, Rejection, Space, Table, Write,
 };
 use redis::{Cmd, Pipeline};
 
-use crate::bookkeeping::Bookkeeping;
+use crate::bookkeeping::{self, Bookkeeping};
 use crate::connection::{Connection, LazyConnection};
 use crate::error::{self, Result};
+use crate::ownership::{Owners, Right};
 use crate::scan;
-use crate::server::{self, Eviction};
+use crate::server::{self, Eviction, ValueLimit};
 use crate::settings::RedisSettings;
 
 /// The size at which waiting writes are sent without a commit. The server holds a whole transaction in
 /// its memory, and its other clients wait while it runs.
 const TRANSACTION_BYTES: usize = 1 << 20;
+
+/// No server can be configured to reject a value of this length for ever.
+const ALWAYS_ACCEPTED_BYTES: usize = 1 << 20;
 
 /// The most keys that one command reads, which limits the size of its reply.
 const KEYS_PER_READ: usize = 500;
@@ -28,16 +32,20 @@ const KEYS_PER_READ: usize = 500;
 /// The sink asks for each table's instance in turn. One check of the eviction policy answers them all.
 const EVICTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+const CHOOSE_TEMPLATE: &str = "give the table another template in the destination's keys";
+
 /// The copies of one connector in a Redis or Valkey database.
 #[derive(Clone)]
 pub struct RedisStore {
+    pub(crate) connector: String,
     pub(crate) settings: Arc<RedisSettings>,
     pub(crate) connection: LazyConnection,
     pub(crate) bookkeeping: Bookkeeping,
     /// The writes that wait for the commit, so that a batch and its state usually share one transaction.
     waiting: Pipeline,
     waiting_bytes: usize,
-    value_limit: usize,
+    /// The keys of removed tables. They stay reserved until the commit, when all of them are deleted.
+    released: Vec<IdFormat>,
     eviction_periods: u64,
     eviction_checked_at: Instant,
 }
@@ -46,12 +54,13 @@ impl RedisStore {
     pub(crate) fn new(connector: &str, settings: RedisSettings) -> Self {
         let settings = Arc::new(settings);
         Self {
+            connector: connector.to_owned(),
             connection: LazyConnection::new(Arc::clone(&settings)),
             settings,
             bookkeeping: Bookkeeping::new(connector),
             waiting: Pipeline::new(),
             waiting_bytes: 0,
-            value_limit: usize::MAX,
+            released: Vec::new(),
             eviction_periods: 0,
             eviction_checked_at: Instant::now(),
         }
@@ -92,25 +101,47 @@ impl RedisStore {
         Ok(())
     }
 
-    /// Reserves the keys of a table that has the default template, unless an application uses them. A
-    /// table that the source creates later has had no plan, and its snapshot would delete those keys.
-    async fn reserve_default_keys(&mut self, table: &Table) -> Result<Opened> {
+    pub(crate) async fn owners(&mut self, ids: &IdFormat) -> Result<Owners> {
+        bookkeeping::owners(self.flushed().await?, ids.prefix()).await
+    }
+
+    /// Reserves a table's keys at their first use, unless another program has some. No plan has seen a
+    /// table that the source creates later, or the keys that were written since the plan.
+    async fn reserve(&mut self, table: &Table) -> Result<Opened> {
         let ids = &table.address.ids;
-        self.flushed().await?;
-        let connection = self.connection.get().await?;
-        if self.bookkeeping.is_reserved(connection, ids.prefix()).await? {
-            return Ok(Opened::Ready);
+        self.released.retain(|released| released != ids);
+        let mut owners = self.owners(ids).await?;
+        match owners.right(&self.connector, table) {
+            Right::Reserved => return Ok(Opened::Ready),
+            Right::Consented => {}
+            Right::Denied(connector) => {
+                return Ok(Opened::Refused(format!(
+                    "its keys belong to connector {connector}; {CHOOSE_TEMPLATE}"
+                )));
+            }
+            Right::Undecided => {
+                if let Some(key) = scan::first_match(self.connection.get().await?, ids).await? {
+                    return Ok(Opened::Refused(format!(
+                        "its template matches the existing key {}; delete the matching keys, or \
+                         {CHOOSE_TEMPLATE}",
+                        row_data(format!("{key:.100}"))
+                    )));
+                }
+            }
         }
 
-        if let Some(key) = scan::first_match(connection, ids).await? {
-            return Ok(Opened::Refused(format!(
-                "its default template matches the existing key {}; give the table a template in \
-                 the destination's keys",
-                row_data(key)
-            )));
-        }
-        self.waiting.add_command(self.bookkeeping.reserve(ids.prefix()));
+        owners.reserve(&self.connector, table);
+        self.waiting.add_command(bookkeeping::set_owners(ids.prefix(), &owners));
         Ok(Opened::Ready)
+    }
+
+    /// Asks for the server's limit if a write could exceed it. An administrator can change it at any time.
+    async fn limit_for(&mut self, writes: &[Write]) -> Result<Option<ValueLimit>> {
+        if writes.iter().all(|write| longest_part(write) <= ALWAYS_ACCEPTED_BYTES) {
+            return Ok(None);
+        }
+        let limit = server::value_limit(self.connection.get().await?).await?;
+        Ok(Some(ValueLimit { bytes: limit.bytes.max(ALWAYS_ACCEPTED_BYTES), ..limit }))
     }
 
     fn add_writes(&mut self, table: &Table, space: Space, writes: &mut WriteGroup<'_>) {
@@ -132,6 +163,10 @@ impl RedisStore {
 struct WriteGroup<'a> {
     rows: Vec<(&'a str, &'a str)>,
     deleted: Vec<&'a str>,
+}
+
+fn longest_part((id, document): &Write) -> usize {
+    document.as_ref().map_or(0, String::len).max(id.len())
 }
 
 /// Adds a command that ends with a list, unless the list is empty.
@@ -166,6 +201,10 @@ impl KeyedStore for RedisStore {
         Ok(Address::new(String::new(), self.settings.ids(name, fields)?))
     }
 
+    fn has_template(&self, name: &str) -> bool {
+        self.settings.templates.get(name).is_some()
+    }
+
     fn expires(&self) -> bool {
         self.settings.expire.is_some()
     }
@@ -177,12 +216,16 @@ impl KeyedStore for RedisStore {
     async fn claim(&mut self) -> Result<()> {
         self.require_safe_eviction().await?;
         let connection = self.connection.get().await?;
-        self.value_limit = server::value_limit(connection).await?;
         self.bookkeeping.check_permissions(connection).await?;
         self.bookkeeping.claim(connection).await
     }
 
     async fn commit(&mut self, state: &str) -> Result<()> {
+        for ids in std::mem::take(&mut self.released) {
+            let mut owners = self.owners(&ids).await?;
+            owners.release(&self.connector, &ids);
+            self.waiting.add_command(bookkeeping::set_owners(ids.prefix(), &owners));
+        }
         self.waiting.add_command(self.bookkeeping.set_state(state));
         self.flushed().await.map(drop)
     }
@@ -209,25 +252,25 @@ impl KeyedStore for RedisStore {
         space: Space,
         writes: &[Write],
     ) -> Result<Vec<Rejection>> {
-        let limit = self.value_limit;
+        let limit = self.limit_for(writes).await?;
         let mut rejections = Vec::new();
         let mut group = WriteGroup::default();
-        for (index, (id, document)) in writes.iter().enumerate() {
-            let length = document.as_ref().map_or(0, String::len);
-            match document {
-                Some(_) if length.max(id.len()) > limit => {
-                    let reason =
-                        format!("it exceeds the server's proto-max-bulk-len of {limit} bytes");
+        for (index, write) in writes.iter().enumerate() {
+            let (id, document) = write;
+            let exceeded = limit.as_ref().filter(|limit| longest_part(write) > limit.bytes);
+            match (document, exceeded) {
+                (Some(_), Some(ValueLimit { bytes, setting })) => {
+                    let reason = format!("it exceeds the server's {setting} of {bytes} bytes");
                     rejections.push(Rejection::new(index, reason));
                     continue;
                 }
-                Some(document) => group.rows.push((id.as_str(), document.as_str())),
                 // Such a key cannot exist.
-                None if id.len() > limit => continue,
-                None => group.deleted.push(id),
+                (None, Some(_)) => continue,
+                (Some(document), None) => group.rows.push((id.as_str(), document.as_str())),
+                (None, None) => group.deleted.push(id),
             }
 
-            self.waiting_bytes += id.len() + length;
+            self.waiting_bytes += id.len() + document.as_ref().map_or(0, String::len);
             if self.waiting_bytes >= TRANSACTION_BYTES {
                 self.add_writes(table, space, &mut group);
                 self.flushed().await?;
@@ -253,16 +296,20 @@ impl KeyedStore for RedisStore {
                 Ok(Opened::Refused(format!("{}; {}", denied.what, denied.remedy)))
             }
             Err(other) => Err(other),
-            // The plan has checked the keys of a template that the user has written.
-            Ok(()) if self.settings.has_template(&table.name) => Ok(Opened::Ready),
-            Ok(()) => self.reserve_default_keys(table).await,
+            Ok(()) => self.reserve(table).await,
         }
     }
 
-    async fn instance(&mut self, _table: &Table) -> Result<Option<String>> {
+    async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
         if self.eviction_checked_at.elapsed() >= EVICTION_CHECK_INTERVAL {
             self.require_safe_eviction().await?;
         }
-        Ok(Some(self.eviction_periods.to_string()))
+        let right = self.owners(&table.address.ids).await?.right(&self.connector, table);
+        Ok((right == Right::Reserved).then(|| self.eviction_periods.to_string()))
+    }
+
+    async fn remove(&mut self, table: &Table) -> Result<bool> {
+        self.released.push(table.address.ids.clone());
+        Ok(false)
     }
 }

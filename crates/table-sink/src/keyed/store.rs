@@ -203,6 +203,12 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     /// The reason why the table has no valid address. It then stops alone.
     fn locate(&self, name: &str, fields: &[Field]) -> Result<Address, String>;
 
+    /// Returns true if the settings choose a place for this very table, as opposed to a rule for all
+    /// tables. The table then keeps that place when the source renames it.
+    fn has_template(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Returns true if documents expire, so that a missing one is no defect.
     fn expires(&self) -> bool {
         false
