@@ -11,7 +11,7 @@
 //! | Ids | `ids`, `template`, `pattern` |
 //! | Documents | `layout`, `document`, `pending` |
 //! | Batches | `writer` |
-//! | Migrations | `tables`, `placement`, `rewrite` |
+//! | Migrations | `tables`, `renames`, `placement`, `rewrite` |
 //! | Removal of rows | `snapshots` |
 //! | Work that no record causes | `upkeep` |
 //! | `verify` | `inspection`, `compared` |
@@ -32,6 +32,7 @@ mod pattern;
 mod pending;
 mod placement;
 mod rejected;
+mod renames;
 mod report;
 mod rewrite;
 mod saved;

@@ -56,7 +56,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             Err(reason) => return Ok(Err(reason)),
         };
 
-        // A table that has moved to another schema can have the address of its former copy.
+        // The former copy of a renamed table can overlap its new one.
         self.remove_where(|it| {
             it.occupies(&address, &next.name) && it.has_id_of(&next.description)
         })
@@ -83,7 +83,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
                 .locate(&next.name, &[next.fields.as_slice(), &[place_in_trail]].concat());
         }
 
-        self.store.locate(&next.name, &next.fields).or_else(|reason| {
+        self.store.locate(self.located_name(&next.name), &next.fields).or_else(|reason| {
             // A template still has the former name of a renamed key column. The ids stay the same.
             let table = self.state.tables.get(&next.name);
             let same = table.filter(|it| it.is_placed() && it.has_key_of(&next.description));
@@ -142,7 +142,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
     pub(super) fn note_changed_address(&mut self, name: &str) {
         let Some(copy) = self.placed_copy(name) else { return };
         let has_key = copy.fields.iter().any(|field| field.is_key);
-        if has_key && self.store.locate(name, &copy.fields).is_ok_and(|it| it != copy.address) {
+        let address = self.store.locate(self.located_name(name), &copy.fields);
+        if has_key && address.is_ok_and(|it| it != copy.address) {
             self.note_missing_rows(name);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::schema::SchemaChange;
 use highwater_connector::{Column, TableDescription};
 use highwater_destination::StoredCheckpoint;
 use serde::{Deserialize, Serialize};
@@ -96,6 +97,9 @@ pub struct CopiedTable {
     pub had_rows: bool,
     /// Whether the source no longer captures the table, so that its defects cannot be repaired.
     pub is_uncaptured: bool,
+    /// The name that the copy had before a rename in the source, if the settings have a template for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<String>,
 }
 
 impl CopiedTable {
@@ -127,6 +131,11 @@ impl CopiedTable {
 
     pub(super) const fn has_unconfirmed_keys(&self) -> bool {
         self.had_rows && self.state.is_reading()
+    }
+
+    /// Returns true if this is the copy of a name that a table has lost, and no other table has taken.
+    pub(super) fn had_name(&self, source: &str, change: &SchemaChange) -> bool {
+        self.source == source && (self.id.is_none() || self.id == change.table_id)
     }
 
     /// Returns the present position of each column of another version.

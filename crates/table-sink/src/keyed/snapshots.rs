@@ -115,7 +115,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(())
     }
 
-    async fn forget_unconfirmed(&mut self, copy: &Table) -> Result<()> {
+    pub(super) async fn forget_unconfirmed(&mut self, copy: &Table) -> Result<()> {
         let action = KeyAction::Delete(&[Space::Unconfirmed]);
         self.for_keys(copy, Space::Unconfirmed, action).await.map(drop)
     }

@@ -14,10 +14,10 @@ use crate::Result;
 use crate::event::{TableEvent, describe};
 use crate::state::{CopyEvent, Defect};
 
-const REPLACED: CopyEvent = CopyEvent::Damaged(Defect::Replaced);
+pub(super) const REPLACED: CopyEvent = CopyEvent::Damaged(Defect::Replaced);
 
 impl<S: KeyedStore> KeyedWriter<S> {
-    fn copy_name(&self, source: &str) -> String {
+    pub(super) fn copy_name(&self, source: &str) -> String {
         self.selection.copy_name(source).unwrap_or_else(|| source.to_owned())
     }
 
@@ -61,6 +61,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
         // beginning, so that the snapshot repairs whatever that change damages.
         if let Some(layout) = &layout {
             let description = &layout.description;
+            match kind {
+                TableEvent::Truncate if self.is_former_name(description) => return Ok(None),
+                TableEvent::SnapshotEnd => self.remove_retired_copies(layout).await?,
+                _ => {}
+            }
+
             let mut versions = self.state.tables.values().filter(|it| it.has_id_of(description));
             let is_outdated = versions.any(|it| it.revision > description.identity.revision);
             let has_copy = self.state.tables.contains_key(&layout.name);
@@ -74,7 +80,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.register_undescribed(source);
         }
 
-        // The source empties a renamed table's former name, but a rule can keep the copy the same.
         let mut copies = self.state.tables.iter().filter(|(_, it)| it.stop.is_none());
         Ok(copies.find(|(_, it)| it.source == source).map(|(name, _)| name.clone()))
     }
@@ -88,20 +93,13 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     /// Makes a copy match a version of its table, and creates it if necessary.
     pub(super) async fn follow(&mut self, next: &Layout) -> Result<()> {
-        let Layout { name, description, .. } = next;
+        let name = &next.name;
         self.layouts.retain(|_, layout| layout.name != *name);
         // The pending rows have the earlier columns.
         self.flush().await?;
 
         if !self.state.tables.contains_key(name) {
-            let mut table = CopiedTable::new(name, description);
-            // The earlier rows are in a copy of another name.
-            let mut others = self.state.tables.values();
-            if others.any(|it| it.has_id_of(description) || it.source == description.table) {
-                table.state.apply(REPLACED);
-            }
-            self.remove_where(|it| it.source == description.table).await?;
-            self.state.tables.insert(name.clone(), table);
+            Box::pin(self.add_copy(next)).await?;
         }
         self.place(next).await
     }
@@ -121,14 +119,14 @@ impl<S: KeyedStore> KeyedWriter<S> {
             if description.identity.is_rebuilt || change.is_displaced {
                 return Ok(());
             }
-            return self.remove_copy_of(&change.table, change).await;
+            return self.remove_where(|it| it.had_name(&change.table, change)).await;
         }
 
         let layout = self.layout_of(description);
         self.follow(&layout).await?;
         for action in &change.actions {
             if let SchemaAction::TableRenamed { from } = action {
-                self.remove_copy_of(from, change).await?;
+                self.retire_copy_of(from, change).await?;
             }
         }
         Ok(())
@@ -154,12 +152,6 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let topic = schema_topic(&self.trail.topic);
         let known = self.descriptions.including(&*self.context, &topic, Some(&key)).await?;
         Ok(known.get(&key).cloned().unwrap_or_else(|| change.description()))
-    }
-
-    /// Removes the copy of a name that the table has lost, unless another table has taken it.
-    async fn remove_copy_of(&mut self, source: &str, change: &SchemaChange) -> Result<()> {
-        self.remove_where(|it| it.source == source && (it.id.is_none() || it.id == change.table_id))
-            .await
     }
 
     pub(super) async fn remove_where(

@@ -66,7 +66,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         Ok(has_work || self.state.to_json() != self.saved.to_json())
     }
 
-    /// Drops the columns that were excluded without a record for their table, and retries stopped tables.
+    /// Removes the tables and columns that have gone without a record, and retries stopped tables.
     async fn follow_newest_versions(&mut self, names: &[String]) -> Result<()> {
         let mut all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
         all.sort_by_key(|description| description.identity.revision);
@@ -84,6 +84,16 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     async fn follow_newest(&mut self, name: &str, newest: &TableDescription) -> Result<()> {
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        // The record of the drop was lost, or came under a later name.
+        let identity = &newest.identity;
+        if table.is_uncaptured
+            && identity.is_dropped
+            && !identity.is_rebuilt
+            && !identity.is_displaced
+        {
+            return self.remove_where(|it| it.copy.name == name).await;
+        }
+
         let is_retried = table.stop.is_some()
             && table.source == newest.table
             && !newest.identity.is_dropped

@@ -1,0 +1,145 @@
+//! Keeps a table's documents available to readers while the source renames the table.
+//!
+//! A copy that keeps its address only changes its name. Otherwise the former copy is *retired*: it stays,
+//! without updates, until the table has been read under its new name. If another table takes the former
+//! name first, as in a rebuild that swaps two tables, its snapshot replaces those documents in place.
+
+use std::collections::HashMap;
+
+use highwater_cdc::schema::SchemaChange;
+use highwater_connector::{TableDescription, TableIdentity, TableKey, schema_topic};
+
+use super::KeyedStore;
+use super::layout::Layout;
+use super::saved::CopiedTable;
+use super::tables::REPLACED;
+use super::writer::KeyedWriter;
+use crate::Result;
+use crate::event::Gap;
+use crate::state::{CopyEvent, CopyState};
+
+impl<S: KeyedStore> KeyedWriter<S> {
+    /// Returns the name whose template a copy has.
+    pub(super) fn located_name<'a>(&'a self, name: &'a str) -> &'a str {
+        match self.state.tables.get(name).and_then(|table| table.former_name.as_deref()) {
+            Some(former) if self.store.has_template(former) && !self.store.has_template(name) => {
+                former
+            }
+            _ => name,
+        }
+    }
+
+    /// Gives a name its state. That includes the documents which are already at its address.
+    pub(super) async fn add_copy(&mut self, next: &Layout) -> Result<()> {
+        let Layout { name, description, .. } = next;
+        let former_name = self.inherited_name(next).await?;
+        let address = self.store.locate(former_name.as_ref().unwrap_or(name), &next.fields).ok();
+        let predecessor = self.state.tables.values().find(|it| {
+            let has_address = it.is_placed() && Some(&it.copy.address) == address.as_ref();
+            has_address && (it.has_id_of(description) || it.former_name.as_ref() == Some(name))
+        });
+
+        let mut table = CopiedTable::new(name, description);
+        if let Some(predecessor) = predecessor.cloned() {
+            table = self.hand_over(predecessor, next).await?;
+        }
+        // The earlier rows are in a copy of another name.
+        let mut others = self.state.tables.values();
+        if others.any(|it| it.has_id_of(description) || it.source == description.table) {
+            table.state.apply(REPLACED);
+        }
+
+        self.remove_where(|it| it.source == description.table).await?;
+        self.state.tables.insert(name.clone(), CopiedTable { former_name, ..table });
+        Ok(())
+    }
+
+    /// Returns a former name of the table that has a template, unless the present one has its own.
+    async fn inherited_name(&mut self, next: &Layout) -> Result<Option<String>> {
+        let identity = &next.description.identity;
+        if identity.id.is_none() || self.store.has_template(&next.name) {
+            return Ok(None);
+        }
+
+        // After the store has lost its state, only the source's descriptions know the former names.
+        let topic = schema_topic(&self.trail.topic);
+        let all = self.descriptions.including(&*self.context, &topic, None).await?;
+        let described = former_names(all, identity);
+
+        let copies = self.state.tables.values();
+        let copies = copies.filter(|it| it.has_id_of(&next.description) && !it.is_uncaptured);
+        let present = copies.map(|it| self.located_name(&it.copy.name).to_owned());
+        let mut names = present.chain(described.iter().map(|source| self.copy_name(source)));
+        Ok(names.find(|name| self.store.has_template(name)))
+    }
+
+    /// Takes a copy out of the state, and returns it under the name of `next`.
+    async fn hand_over(&mut self, mut table: CopiedTable, next: &Layout) -> Result<CopiedTable> {
+        self.forget_unconfirmed(&table.copy).await?;
+        let earlier_name = std::mem::replace(&mut table.copy.name, next.name.clone());
+        self.layouts.retain(|_, layout| layout.name != earlier_name);
+        self.state.tables.remove(&earlier_name);
+
+        // Another table has taken the name, so the renamed one must be read into its own address.
+        if !table.has_id_of(&next.description) {
+            let mut displaced = CopiedTable {
+                source: table.source.clone(),
+                id: table.id.clone(),
+                revision: table.revision,
+                ..CopiedTable::default()
+            };
+            displaced.copy.name.clone_from(&earlier_name);
+            displaced.state.apply(REPLACED);
+            self.state.tables.insert(earlier_name, displaced);
+        }
+
+        table.state = CopyState::default();
+        table.state.apply(REPLACED);
+        Ok(table)
+    }
+
+    /// Retires the copy of a name that a renamed table has lost.
+    pub(super) async fn retire_copy_of(
+        &mut self,
+        source: &str,
+        change: &SchemaChange,
+    ) -> Result<()> {
+        // No snapshot could be matched with a copy without an id. A layer's rows have no readers.
+        let is_layer = self.store.layer().is_some();
+        self.remove_where(|it| it.had_name(source, change) && (it.id.is_none() || is_layer))
+            .await?;
+
+        for table in self.state.tables.values_mut().filter(|it| it.had_name(source, change)) {
+            table.is_uncaptured = true;
+            table.state.apply(CopyEvent::Gap(Gap::NeedsSnapshot));
+        }
+        self.layouts.remove(source);
+        Ok(())
+    }
+
+    /// Returns true if the table has another name by now. The source empties the former one.
+    pub(super) fn is_former_name(&self, description: &TableDescription) -> bool {
+        let mut copies = self.state.tables.values().filter(|it| !it.is_uncaptured);
+        copies.any(|it| it.has_id_of(description) && it.source != description.table)
+    }
+
+    /// Removes the former copies of a table whose snapshot is ending.
+    pub(super) async fn remove_retired_copies(&mut self, read: &Layout) -> Result<()> {
+        if self.state.tables.get(&read.name).is_some_and(|it| it.state.is_reading()) {
+            self.remove_where(|it| it.has_id_of(&read.description) && it.copy.name != read.name)
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the names of a table's earlier versions, newest first, except those that another table has had.
+fn former_names(all: &HashMap<TableKey, TableDescription>, table: &TableIdentity) -> Vec<String> {
+    let mut versions: Vec<_> = all.values().filter(|it| it.identity.id == table.id).collect();
+    versions.retain(|version| {
+        version.identity.revision < table.revision
+            && all.values().all(|it| it.table != version.table || it.identity.id == table.id)
+    });
+    versions.sort_by_key(|version| version.identity.revision);
+    versions.into_iter().rev().map(|version| version.table.clone()).collect()
+}
