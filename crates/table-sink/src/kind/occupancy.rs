@@ -20,38 +20,43 @@ pub(super) async fn occupied_tables<K: StoreKind>(
     let own = OwnPlaces::parse(state.as_deref())
         .map_err(|what| rejected(&what, "give the destination another name"))?;
 
+    // A restart applies a file again, although nobody has seen the data that has appeared since.
+    let has_run = state.is_some() || (options.is_from_file && options.was_applied);
+
     let mut occupied = Vec::new();
     for table in tables {
         if own.has(&table) {
             continue;
         }
         if let Some(data) = K::existing_data(store, &table).await.map_err(unusable)? {
-            require_consent(options, &table.name, &data)?;
+            let what = format!(
+                "the target already has {data}, which the copy of {} would replace or remove",
+                table.name
+            );
+            if has_run {
+                return Err(consent_has_ended(&what));
+            }
+            if !options.overwrite {
+                return Err(consent_is_missing(&what));
+            }
             occupied.push(table);
         }
     }
     Ok(occupied)
 }
 
-fn require_consent(
-    options: &ReplicateOptions,
-    table: &str,
-    data: &str,
-) -> Result<(), CommandError> {
-    let what =
-        format!("the target already has {data}, which the copy of {table} would replace or remove");
-    if !options.overwrite {
-        let remedy = remedy![
-            "choose other keys or indexes; or, to replace that data, add ",
-            Choice::Overwrite
-        ];
-        return Err(rejected(&what, remedy));
-    }
+fn consent_is_missing(what: &str) -> CommandError {
+    let remedy =
+        remedy!["choose other keys or indexes; or, to replace that data, add ", Choice::Overwrite];
+    rejected(what, remedy)
+}
 
-    // A restart applies a file again, although nobody has seen this data.
-    if options.is_from_file && options.was_applied {
-        let what = format!("{what}, and the file's overwrite: true has been used before");
-        return Err(rejected(&what, "to replace that data, give the destination another name"));
-    }
-    Ok(())
+fn consent_has_ended(what: &str) -> CommandError {
+    let what = format!("{what}, and overwrite applies only to a destination's first start");
+    let remedy = remedy![
+        "choose other keys or indexes, or delete that data; or give the destination another name, \
+         with ",
+        Choice::Overwrite
+    ];
+    rejected(&what, remedy)
 }
