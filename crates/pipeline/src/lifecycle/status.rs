@@ -125,7 +125,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     });
     let destinations = pipeline.members.iter().map(|member| {
         let mut part = status_with_lists(&member.stored, &Lists::of(&member.stored.shown, None));
-        (part.name, part.kind) = (member.key.clone(), kind_name(member).to_owned());
+        (part.name, part.kind) = (member.key.clone(), kind_name(context, member).to_owned());
         part.place = place(context, member);
         part.shape = shape_sentences(&member.stored.shown, &member.key);
         part.state = state(
@@ -156,9 +156,18 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
     })
 }
 
-/// Names the kind of a destination. Topics of events are managed like a copy, but keep no rows.
-fn kind_name(member: &StoredDestination) -> &'static str {
-    if has_kafka_events(&member.stored.shown) { "events" } else { member.kind.name() }
+/// Names the kind of a destination. Topics of events and a cache's invalidation are managed like a copy,
+/// but keep no rows.
+fn kind_name(context: Context<'_>, member: &StoredDestination) -> &'static str {
+    let stored = &member.stored;
+    let target = context.kinds.target_of_class(&stored.class);
+    if has_kafka_events(&stored.shown) {
+        "events"
+    } else if target.is_some_and(|kind| kind.comparison_obstacle(&stored.shown).is_some()) {
+        "invalidation"
+    } else {
+        member.kind.name()
+    }
 }
 
 fn promoted_copies(pipeline: &Pipeline) -> Vec<String> {
