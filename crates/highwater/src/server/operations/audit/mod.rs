@@ -27,6 +27,9 @@ use super::{Operations, STACK_BYTES};
 
 const TICK: Duration = Duration::from_secs(1);
 
+/// The setting that a sink has if it writes a cache or a search index.
+const STORE_URL: &str = "store.url";
+
 const TABLES: &str = "highwater_audit_tables";
 const MATCHED_SINCE: &str = "highwater_audit_matched_since_time_seconds";
 const COVERAGE: &str = "highwater_audit_coverage_ratio";
@@ -58,7 +61,7 @@ pub(crate) fn describe_metrics() {
     );
 }
 
-/// The thread that runs the audits. Dropping the handle ends it.
+/// A thread that runs audits. Dropping the handle ends it.
 pub(crate) struct Audits {
     stop: oneshot::Sender<()>,
     ended: oneshot::Receiver<()>,
@@ -70,10 +73,14 @@ impl Audits {
         operations: Operations,
         log: &Bootstrap,
     ) -> std::io::Result<Self> {
+        let log = log.clone();
+        Self::spawn(async move || supervise(Arc::new(operations), &log).await)
+    }
+
+    fn spawn(audit: impl AsyncFnOnce() + Send + 'static) -> std::io::Result<Self> {
         let (stop, stopping) = oneshot::channel();
         let (ending, ended) = oneshot::channel();
         let runtime = Handle::current();
-        let log = log.clone();
         // The futures of an operation cannot move between threads.
         let thread = std::thread::Builder::new().name("audit".to_owned()).stack_size(STACK_BYTES);
         thread.spawn(move || {
@@ -82,7 +89,7 @@ impl Audits {
                     tokio::select! {
                         biased;
                         _ = stopping => {}
-                        () = supervise(Arc::new(operations), &log) => {}
+                        () = audit() => {}
                     }
                 };
                 LocalSet::new().run_until(work).await;
@@ -99,23 +106,63 @@ impl Audits {
     }
 }
 
+/// The audit of one sink.
+enum RunningAudit {
+    Task(JoinHandle<()>),
+    /// The scan of a cache or a search index blocks its thread, so it must not share one. A shutdown
+    /// does not wait for it.
+    Thread(Audits),
+}
+
+impl RunningAudit {
+    fn start(
+        operations: &Arc<Operations>,
+        cluster: &Arc<Cluster>,
+        sink: &str,
+        pool: &AuditPool,
+    ) -> Self {
+        let settings = operations.worker.given_settings(sink).unwrap_or_default();
+        if settings.contains_key(STORE_URL) {
+            let operations = Arc::clone(operations);
+            let cluster = Arc::clone(cluster);
+            let name = sink.to_owned();
+            let thread = Audits::spawn(async move || {
+                Auditor::new(&operations, &cluster, &name, AuditPool::default().join()).run().await;
+            });
+            match thread {
+                Ok(thread) => return Self::Thread(thread),
+                Err(error) => tracing::warn!(sink, %error, "an audit has no thread of its own"),
+            }
+        }
+
+        let auditor = Auditor::new(operations, cluster, sink, pool.join());
+        Self::Task(tokio::task::spawn_local(auditor.run()))
+    }
+
+    fn end(self) {
+        match self {
+            Self::Task(task) => task.abort(),
+            Self::Thread(thread) => drop(thread),
+        }
+    }
+}
+
 async fn supervise(operations: Arc<Operations>, log: &Bootstrap) {
     let worker = &operations.worker;
     let cluster = Arc::new(Cluster::new(log));
     let pool = AuditPool::default();
-    let mut running = BTreeMap::<String, JoinHandle<()>>::new();
+    let mut running = BTreeMap::<String, RunningAudit>::new();
     loop {
         let wanted = BTreeSet::from_iter(worker.sinks_with(ENABLED));
-        for (sink, task) in running.extract_if(.., |sink, _| !wanted.contains(sink)) {
-            task.abort();
+        for (sink, audit) in running.extract_if(.., |sink, _| !wanted.contains(sink)) {
+            audit.end();
             set_gauges(&sink, None);
         }
 
         for sink in &wanted {
-            running.entry(sink.clone()).or_insert_with(|| {
-                let auditor = Auditor::new(&operations, &cluster, sink, pool.join());
-                tokio::task::spawn_local(auditor.run())
-            });
+            running
+                .entry(sink.clone())
+                .or_insert_with(|| RunningAudit::start(&operations, &cluster, sink, &pool));
             measure(worker, sink);
         }
 
