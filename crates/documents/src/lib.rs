@@ -10,6 +10,7 @@
 //! | The files of a server, and one file | `folder`, `file` |
 //! | Links, marks and documents | `join` |
 //! | The task, and the target | `sink` |
+//! | The checks of a plan, and the connector | `plan` |
 //!
 //! ```
 //! use highwater_documents::Specification;
@@ -22,11 +23,13 @@
 mod file;
 mod folder;
 mod join;
+mod plan;
 mod sink;
 mod specification;
 
 pub use self::folder::{Files, Folder};
 pub use self::join::can_join;
+pub use self::plan::Documents;
 pub use self::sink::{followed_specification, task};
 pub use self::specification::{
     Cardinality, KEY, MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_MEMBERS, Member, SETTING, Specification,

@@ -29,6 +29,7 @@
 //! read through its connector, such as Oracle, and `sessions` offers the steps for both kinds.
 //! `changes` limits a comparison to the rows that have changed since an earlier one. `shape` applies a
 //! destination's conditions, masks and names, and `hashed` reads the rows that no database can hash.
+//! `documents` joins the source's rows for a target that nests tables in each other.
 
 mod batch;
 mod catalog;
@@ -38,6 +39,7 @@ mod column_query;
 mod conversion;
 mod database;
 mod definitions;
+mod documents;
 mod form;
 mod group;
 mod hashed;
@@ -62,6 +64,7 @@ pub use catalog::Listed;
 pub use changes::{Changes, NamedKey, RowEffect};
 pub use column::EMBEDDED_JSON;
 pub use database::Database;
+pub use documents::{Link, LinkMatching, NestedTable, StoredRow};
 pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
 pub use objects::{

@@ -37,6 +37,7 @@ pub(crate) enum Selection<'a> {
 }
 
 /// A source table and its target table, with their columns matched for comparison.
+#[derive(Clone)]
 pub(crate) struct Pair {
     /// The source at index 0, and the target at index 1. Their columns correspond by position.
     pub(crate) sides: [Side; 2],
@@ -45,6 +46,8 @@ pub(crate) struct Pair {
     /// The source's columns that are left out on purpose.
     pub(crate) ignored_columns: Vec<String>,
     pub(crate) shape: ComparedShape,
+    /// Whether a hashed row also has its values, because a join needs them.
+    pub(crate) keeps_values: bool,
     /// The positions of the columns whose values this process hashes after a query.
     hashed: Vec<usize>,
     rules: Rules,
@@ -127,7 +130,15 @@ impl Pair {
             }
         }
         let sides = [side(source, own, None), side(target, copies, marker)];
-        Ok(Self { sides, missing_columns, ignored_columns, shape, hashed: Vec::new(), rules })
+        Ok(Self {
+            sides,
+            missing_columns,
+            ignored_columns,
+            shape,
+            keeps_values: false,
+            hashed: Vec::new(),
+            rules,
+        })
     }
 
     /// Adds the condition and the masks to the queries of a source with SQL.

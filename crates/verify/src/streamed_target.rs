@@ -6,7 +6,7 @@ use crate::catalog::Table;
 use crate::column::{Column, EMBEDDED_JSON, Kind};
 use crate::form::{Form, digest};
 use crate::pair::{Key, LABEL_CHARACTERS, LABEL_COLUMNS, Pair};
-use crate::{Engine, Error, TableName};
+use crate::{Engine, Error, NestedTable, StoredRow, TableName};
 
 /// A target whose tables can only be read whole, such as files.
 pub trait StreamedTarget {
@@ -31,6 +31,26 @@ pub trait StreamedTarget {
         columns: &[&str],
         take: &mut dyn FnMut(Fields),
     ) -> Result<(), Error>;
+
+    /// Returns the tables whose rows a source table's copy contains. [`Self::columns`] must know them.
+    ///
+    /// # Errors
+    /// If the target cannot be read.
+    fn nested_tables(&self, _source: &TableName) -> Result<Vec<NestedTable>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Replaces [`Self::scan`] for a copy that has [`Self::nested_tables`].
+    ///
+    /// # Errors
+    /// If the target cannot be read.
+    fn scan_documents(
+        &self,
+        _source: &TableName,
+        _take: &mut dyn FnMut(StoredRow),
+    ) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 /// A column of a [`StreamedTarget`].
@@ -57,6 +77,8 @@ pub(crate) struct HashedRow {
     pub(crate) digests: Vec<u64>,
     /// The values that identify the row in the report, if its table has no key.
     pub(crate) label: Fields,
+    /// The text of each column, if [`Pair::keeps_values`].
+    pub(crate) values: Fields,
 }
 
 impl HashedRow {
@@ -84,16 +106,17 @@ impl HashedRow {
             digests.push(pair.digest(at, field.as_deref()));
         }
 
+        let values = if pair.keeps_values { fields.clone() } else { Vec::new() };
         if !source.key.is_empty() {
             let key = source.key.iter().map(|at| fields[*at].take().unwrap_or_default()).collect();
-            return Self { key, digests, label: Vec::new() };
+            return Self { key, digests, label: Vec::new(), values };
         }
 
         let whole = digest(&digests);
         let shortened = |text: String| text.chars().take(LABEL_CHARACTERS).collect();
         let label =
             fields.into_iter().take(LABEL_COLUMNS).map(|field| field.map(shortened)).collect();
-        Self { key: vec![whole.to_string()], digests: vec![whole], label }
+        Self { key: vec![whole.to_string()], digests: vec![whole], label, values }
     }
 }
 

@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use super::documents::DOCUMENTS;
+
 /// An input of a form.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
@@ -45,6 +47,9 @@ pub struct Form {
     /// Whether the audit compares a target that is not a database. It reads each table whole.
     #[serde(skip)]
     pub has_audit: bool,
+    /// Whether a pipeline file can nest tables with `documents`.
+    #[serde(skip)]
+    pub has_documents: bool,
     /// The sentence that says what a successful check has shown.
     pub passed: &'static str,
     /// The keys that only this kind has in a pipeline file, each with the setting that it stands for.
@@ -66,6 +71,7 @@ impl Form {
             is_database: false,
             has_overwrite: false,
             has_audit: false,
+            has_documents: false,
             file_keys: &[],
             passed: "The database passed the checks, and the server accepted the destination's settings.",
         }
@@ -85,6 +91,12 @@ impl Form {
     /// Returns true if the audit can compare the target.
     pub const fn accepts_audit(&self) -> bool {
         self.is_database || self.has_audit
+    }
+
+    /// Returns [`Self::file_keys`], and the keys that this kind shares with some others.
+    pub fn all_file_keys(&self) -> Vec<(&'static str, &'static str)> {
+        let documents = self.has_documents.then_some((DOCUMENTS, DOCUMENTS));
+        self.file_keys.iter().copied().chain(documents).collect()
     }
 
     /// Adds the input for the URL.

@@ -10,6 +10,7 @@ mod cutover;
 mod definitions;
 mod description;
 mod difference;
+mod documents;
 mod draft;
 mod fallback;
 mod form;
@@ -68,6 +69,9 @@ pub mod internal {
     pub use super::audit_keys::AUDIT_KEYS;
     pub use super::columns::{
         CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
+    };
+    pub use super::documents::{
+        DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, root_key,
     };
     pub use super::promotion::{PromotionSource, PromotionTarget};
     pub use super::registry::{feature_error, require_class, set_missing_features};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_api::topics::SourceTables;
 use highwater_cdc::internal::WithheldPart;
 use highwater_cdc::rules::shape::{self, ShapeError, ShapeSpec, TableShape};
-use highwater_connector::{Config, Problem, TableDescription};
+use highwater_connector::{Config, Problem, TableDescription, name_parts};
 use highwater_destination::selection::{KEYS, Selection, Selector};
 use highwater_verify::internal::{CopyShapes, ShapeLookup};
 use highwater_verify::{CopyOptions, Listed, TableName, TargetNames};
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::qualified;
 use crate::connector::Pipeline;
 use crate::error::{CommandError, Exit};
+use crate::kind::internal::DocumentOutline;
 use crate::server::{Server, decode, existing, own_path};
 use crate::text::safe;
 
@@ -247,6 +248,13 @@ pub async fn narrow_comparison(
             let names = table.ancestors.iter().chain([&table.name]);
             options.base.ignored_columns.extend(names.map(|name| format!("{name}.{column}")));
         }
+    }
+
+    // A document is compared with its nested tables, even if only its root is listed.
+    for table in DocumentOutline::of_sink(&pipeline.sink.config).nested_tables() {
+        let name = name_parts(table).join(".");
+        let hidden = narrowing.hidden_columns(table);
+        options.base.ignored_columns.extend(hidden.iter().map(|column| format!("{name}.{column}")));
     }
     Ok(())
 }

@@ -258,5 +258,6 @@ fn with_store_keys(page: &str) -> String {
     let all = definition::<RedisKind>();
     let shared = all.keys().iter().filter(|key| own[0].iter().all(|it| it.name != key.name));
     keys.extend(shared.cloned());
+    keys.push(highwater_documents::KEY);
     with_section(page, "store keys", &table(&keys))
 }

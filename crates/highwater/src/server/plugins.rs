@@ -7,6 +7,8 @@ use highwater_control::host::Host;
 use highwater_control::kind::internal::set_missing_features;
 use highwater_control::kind::{Kinds, TargetKind};
 use highwater_database::internal::{IamPolicy, set_iam_policy};
+#[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
+use highwater_documents::Documents;
 use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
 use highwater_kafka::Bootstrap;
@@ -73,11 +75,11 @@ impl Registry {
         #[cfg(feature = "kafka")]
         kinds.add_target(highwater_kafka_sink::KafkaKind::default());
         #[cfg(feature = "redis")]
-        kinds.add_target(KeyedKind::<highwater_redis_sink::RedisKind>::default());
+        kinds.add_target(KeyedKind::<highwater_redis_sink::RedisKind, Documents>::default());
         #[cfg(feature = "opensearch")]
-        kinds.add_target(KeyedKind::<highwater_opensearch::OpenSearchKind>::default());
+        kinds.add_target(KeyedKind::<highwater_opensearch::OpenSearchKind, Documents>::default());
         #[cfg(feature = "meilisearch")]
-        kinds.add_target(KeyedKind::<highwater_meilisearch::MeilisearchKind>::default());
+        kinds.add_target(KeyedKind::<highwater_meilisearch::MeilisearchKind, Documents>::default());
 
         set_missing_features(&mut kinds, missing_features());
         Self { plugins, kinds }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use highwater_control::kind::internal::DocumentOutline;
 use highwater_control::kind::{Comparison, SourceRows, SourceTables, Verifier};
 use highwater_control::selection::internal::selectable_tables;
 use highwater_control::selection::qualified;
@@ -148,11 +149,14 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         let selected = scope::captured_tables(selected, &all, &captured);
         let exemptions = scope::exemptions(&selected, &captured, &[]);
         let stops = self.meter.wait(table_stops(api, &pipeline.sink.name)).await?;
+        let documents = DocumentOutline::of_sink(&pipeline.sink.config);
         let mut compared = BTreeMap::<_, Vec<_>>::new();
         for table in &selected {
             let name = qualified(&root_of(table, &selected).name);
             if let Some(reason) = exemptions.get(&table.name) {
                 exempt.insert(name, *reason);
+            } else if documents.is_only_nested(&name) {
+                exempt.insert(name, "it is compared inside the documents that contain it");
             } else if stop_of(&stops, &qualified(&table.name)).is_some() {
                 exempt.insert(name, "an error has stopped it, which highwater status shows");
             } else {

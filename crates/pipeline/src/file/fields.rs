@@ -37,6 +37,7 @@ pub(super) const DESTINATION_KEYS: &[&str] = &[
     "keys",
     "expire",
     "indexes",
+    "documents",
     "format",
     "when",
     "outbox",
@@ -123,7 +124,7 @@ impl UnreadMembers {
     }
 
     /// Reads a list of names, or one text with commas.
-    fn names(&mut self, key: &str) -> Result<Vec<Text>> {
+    pub(super) fn names(&mut self, key: &str) -> Result<Vec<Text>> {
         let Some(YamlNode { line, content }) = self.0.remove(key) else { return Ok(Vec::new()) };
         let items = match content {
             YamlContent::Null => Vec::new(),
@@ -271,6 +272,7 @@ fn destination((key, node): (String, YamlNode)) -> Result<DestinationSpec> {
     destination.read_events(&mut members)?;
     destination.select_outbox_table()?;
     destination.read_store_keys(&mut members)?;
+    destination.read_documents(&mut members)?;
 
     let PartSpec { url, settings, .. } = &destination.part;
     match (url, &destination.stream) {

@@ -3,10 +3,11 @@
 //! `tree` parses the text, and `fields` reads the tree into a [`PipelineSpec`]. `reach` finds the
 //! paths, variables and URLs that a file names, `shell_variables` those without a provider, and `write`
 //! formats a file. `shape` has the members that filter, mask and rename, `events` those of a destination
-//! of events, and `acknowledge` the intended warnings.
+//! of events, `documents` the nested tables, and `acknowledge` the intended warnings.
 
 pub(crate) mod acknowledge;
 mod batch;
+mod documents;
 pub(crate) mod events;
 mod fields;
 mod mask;
@@ -111,6 +112,8 @@ pub(crate) struct DestinationSpec {
     pub(crate) batch: Option<WrittenBatch>,
     /// The members that only some kinds of target have.
     pub(crate) of_kind: BTreeMap<&'static str, Text>,
+    /// The line of each root and field in `documents`, by the key with which an error points to it.
+    pub(crate) document_lines: BTreeMap<String, usize>,
     pub(crate) events: WrittenEvents,
     /// The attributes of a data stream.
     pub(crate) stream: Option<Map<String, Value>>,

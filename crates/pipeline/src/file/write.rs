@@ -1,10 +1,13 @@
 //! Formats a pipeline as a file.
 
+use highwater_control::kind::internal::DOCUMENTS;
 use highwater_control::text::is_hidden;
 use serde_json::{Value, json};
 
 use super::store_keys::KEYS;
-use super::{DestinationSpec, MASK, PartSpec, PipelineSpec, Text, WrittenBatch, acknowledge};
+use super::{
+    DestinationSpec, MASK, PartSpec, PipelineSpec, Text, WrittenBatch, acknowledge, documents,
+};
 
 /// The words that YAML does not read as text.
 const RESERVED: [&str; 7] = ["null", "true", "false", "yes", "no", "on", "off"];
@@ -54,14 +57,15 @@ fn members(destination: &DestinationSpec) -> Vec<String> {
         member("secret", secret),
         destination.batch.as_ref().map(WrittenBatch::to_line),
     ];
-    let of_kind = destination.of_kind.iter().map(|(key, it)| member_of_kind(key, &it.value));
+    let of_kind = destination.of_kind.iter().flat_map(|(key, it)| member_of_kind(key, &it.value));
     all.into_iter().flatten().chain(of_kind).chain(destination.events.to_lines()).collect()
 }
 
-fn member_of_kind(key: &str, value: &str) -> String {
+fn member_of_kind(key: &str, value: &str) -> Vec<String> {
     match serde_json::from_str::<Value>(value) {
-        Ok(templates) if key == KEYS => format!("{key}: {}", flow(&templates)),
-        _ => format!("{key}: {}", scalar(value)),
+        _ if key == DOCUMENTS => documents::to_lines(value).unwrap_or_default(),
+        Ok(templates) if key == KEYS => vec![format!("{key}: {}", flow(&templates))],
+        _ => vec![format!("{key}: {}", scalar(value))],
     }
 }
 

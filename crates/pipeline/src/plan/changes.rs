@@ -11,6 +11,7 @@ use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::{UrlForm, mask_url_passwords, patterns};
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
+use highwater_control::kind::internal::{DOCUMENTS, DocumentOutline};
 use highwater_control::kind::{SchemaLevel, Settings, SinkMatch, setting};
 use highwater_control::selection::selected;
 use highwater_control::text::shell_word;
@@ -498,6 +499,10 @@ fn is_stored(stored: &StoredConnector, key: &str, value: &str) -> bool {
     } else if key == shape::SETTING {
         ShapeSpec::parse(stored_value)
             .is_ok_and(|stored_value| ShapeSpec::parse(value) == Ok(stored_value))
+    } else if key == DOCUMENTS {
+        // The joins that a plan has derived stay, even if the source's foreign keys change.
+        let outlines = DocumentOutline::parse(stored_value).zip(DocumentOutline::parse(value));
+        outlines.is_some_and(|(stored, written)| stored.completes(&written))
     } else if WEBHOOK_KEYS.contains(&key) {
         let [stored_value, value] =
             [stored_value.as_str(), value].map(|it| serde_json::from_str::<Value>(it).ok());

@@ -309,9 +309,9 @@ impl Exporter<'_> {
             rest.retain(|key, value| key != "begin" || value != "earliest");
         }
 
-        let own_keys = kind.form().file_keys.iter();
+        let own_keys = kind.form().all_file_keys().into_iter();
         let mut of_kind: BTreeMap<_, _> = own_keys
-            .filter_map(|(member, key)| Some((*member, Text::from(rest.remove(*key)?))))
+            .filter_map(|(member, key)| Some((member, Text::from(rest.remove(key)?))))
             .collect();
         Some(DestinationSpec {
             mode: of_kind.remove("mode"),

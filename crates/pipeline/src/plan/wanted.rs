@@ -538,11 +538,12 @@ impl<'a> SettingsDeriver<'a, '_> {
 
         let of_kind = spec.of_kind.iter().map(|(member, text)| (*member, text));
         for (member, text) in of_kind.chain(spec.mode.iter().map(|mode| ("mode", mode))) {
-            match kind.form().file_keys.iter().find(|(own, _)| *own == member) {
+            match kind.form().all_file_keys().into_iter().find(|(own, _)| *own == member) {
                 Some((_, key)) => self.set(part, key, &text.value, text.line)?,
                 None => self.forbid("this target", &[(member, Some(text.line))])?,
             }
         }
+        part.lines.extend(spec.document_lines.clone());
 
         let selection = &spec.part.selection;
         let lists = self.spelling.as_ref().map(|it| to_lists(it, selection)).unwrap_or_default();

@@ -2,31 +2,35 @@
 //!
 //! `choice` decides what is read of each table. [`plan`] asks the source and the `target`, and
 //! [`run`] sends the requests. Only a later comparison shows whether a repair has succeeded.
-//! `recheck` limits that comparison to the repaired keys.
+//! `recheck` limits that comparison to the repaired keys. `documents` adds the tables that are nested in others.
 //! `rebuild` is for a table that is stopped, or whose settings have changed.
 
 mod choice;
+mod documents;
 mod rebuild;
 mod recheck;
 mod target;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use highwater_api::repair::TableRepair;
+use highwater_api::build;
+use highwater_api::repair::{RepairMethod, TableRepair};
 use highwater_cdc::repair::Repair;
 use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::internal::{Client, ConnectorState};
+use highwater_control::kind::internal::DocumentOutline;
 use highwater_control::selection::{Narrowing, qualified};
 use highwater_control::text::{safe, shell_word};
 use highwater_verify::internal::shaped_key;
 use highwater_verify::{Database, TableReport};
 
 use self::choice::{ListedRows, RepairChoice, RowReads, TableCircumstances, choose, needs_repair};
+use self::documents::tables_of_differing_members;
 use self::target::TargetHazards;
 use crate::audit::{AuditServer, Hindrance, Observation, scope};
 use crate::verify::Findings;
@@ -116,6 +120,8 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
 
     let narrowing =
         Narrowing::load(server.api(), &pipeline.source.name, &pipeline.sink.config).await?;
+    let documents = DocumentOutline::of_sink(&pipeline.sink.config);
+    let mut nested = BTreeSet::new();
     let mut plan = Plan::default();
     for report in different {
         let names = scope::captured_names(&report.source, all, &observation.captured);
@@ -159,8 +165,15 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
         let choice = choose(report, circumstances);
         let mut step = choice.step(qualified(&report.source));
         step.sentence.extend((step.removes && may_hide_rows(&pipeline)).then_some(HIDDEN_ROWS));
+        if step.method != RepairMethod::None {
+            nested.extend(tables_of_differing_members(&documents, report));
+        }
         plan.tables.push(step);
         plan.add(&observation, &names, &choice, all_rows);
+    }
+
+    for table in nested {
+        plan.add_nested(&observation, table);
     }
     Ok(plan)
 }
@@ -217,6 +230,19 @@ impl Plan {
             let requests: Vec<_> = requests.into_iter().filter(is_new).collect();
             queue.extend(requests);
         }
+    }
+
+    /// Queues a whole read of a table that is nested in differing documents, in place of any smaller one.
+    fn add_nested(&mut self, observation: &Observation, table: &str) {
+        self.requests.insert(table.to_owned(), VecDeque::from([observation.repair_of(table)]));
+        self.tables.retain(|step| step.table != table);
+        self.tables.push(build!(TableRepair {
+            table: table.to_owned(),
+            method: RepairMethod::Table,
+            removes: true,
+            sentence: "Read the whole table again, because its rows in documents differ."
+                .to_owned()
+        }));
     }
 
     /// Takes the requests in their order, in batches with one request for each of `limit` tables.

@@ -12,7 +12,8 @@ use super::{Field, FieldType};
 /// be recovered.
 pub(super) const fn compared_type(field: &Field) -> Option<&'static str> {
     match field.kind {
-        _ if !field.is_reversible => None,
+        // A field with nested rows is no column.
+        _ if !field.is_reversible || !field.members.is_empty() => None,
         FieldType::Json => Some(EMBEDDED_JSON),
         FieldType::Binary => Some("bytea"),
         _ => Some("text"),
@@ -25,7 +26,7 @@ pub(super) fn compared_row(fields: &[Field], document: &str) -> Option<Vec<Optio
     Some(fields.iter().map(|field| compared_text(field, members.get(&field.name)?)).collect())
 }
 
-fn compared_text(field: &Field, json: &str) -> Option<String> {
+pub(super) fn compared_text(field: &Field, json: &str) -> Option<String> {
     if json == NULL {
         return None;
     }

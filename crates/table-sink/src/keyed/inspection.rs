@@ -1,12 +1,18 @@
 //! Reads a store for the commands that wait for a sink, verify its copies or repair them.
 
+mod documents;
+
 use std::collections::BTreeMap;
 
 use highwater_control::error::CommandError;
+use highwater_control::kind::internal::DocumentOutline;
 use highwater_control::kind::{Defect, Inventory};
 use highwater_control::selection::qualified;
-use highwater_verify::{Cause, Error, Listed, StreamedColumn, StreamedTarget, TableName};
+use highwater_verify::{
+    Cause, Error, NestedTable, StoredRow, StreamedColumn, StreamedTarget, TableName,
+};
 
+use self::documents::{nested_tables, stored_row};
 use super::Table;
 use super::compared::{compared_row, compared_type};
 use super::saved::{CopiedTable, SavedState};
@@ -28,6 +34,11 @@ pub trait KeyedReader {
     /// # Errors
     /// If the store cannot be read.
     fn scan(&self, table: &Table, take: &mut dyn FnMut(&str)) -> Result<(), String>;
+
+    /// Returns the documents that a committed state describes, if the sink nests tables.
+    fn outline(&self, _state: &str) -> DocumentOutline {
+        DocumentOutline::default()
+    }
 }
 
 /// The copies in a store, as `Location` and `TargetKind::stored_verifier` need them. Each call reads
@@ -44,17 +55,22 @@ impl<R: KeyedReader> KeyedCopies<R> {
         Self { reader }
     }
 
+    /// Returns the documents that the sink has committed.
+    pub(crate) fn outline(&self) -> Result<DocumentOutline, Error> {
+        let state = self.reader.state().map_err(Self::unreadable)?;
+        Ok(state.map(|text| self.reader.outline(&text)).unwrap_or_default())
+    }
+
     /// Returns the fields of the copies of `tables` whose values a comparison cannot read.
     pub(crate) fn incomparable_fields<'a>(
         &self,
-        tables: &'a [Listed],
+        tables: &'a [TableName],
     ) -> Result<Vec<(&'a TableName, String)>, Error> {
-        let names: BTreeMap<_, _> =
-            tables.iter().map(|it| (qualified(&it.name), &it.name)).collect();
+        let names: BTreeMap<_, _> = tables.iter().map(|name| (qualified(name), name)).collect();
         let mut found = Vec::new();
         for CopiedTable { source, copy, .. } in self.state()?.tables.into_values() {
             let Some(table) = names.get(&source) else { continue };
-            let fields = copy.fields.into_iter().filter(|field| compared_type(field).is_none());
+            let fields = copy.fields.into_iter().filter(|field| !field.is_reversible);
             found.extend(fields.map(|field| (*table, field.name)));
         }
         Ok(found)
@@ -128,5 +144,24 @@ impl<R: KeyedReader> StreamedTarget for KeyedCopies<R> {
             take(positions.iter().map(|at| row.get(*at).cloned().flatten()).collect());
         };
         self.reader.scan(&copy, &mut select).map_err(Self::unreadable)
+    }
+
+    fn nested_tables(&self, source: &TableName) -> Result<Vec<NestedTable>, Error> {
+        let Some(copy) = self.copy_of(source)? else { return Ok(Vec::new()) };
+        let name = qualified(source);
+        let members = self.outline()?.roots.remove(&name).unwrap_or_default();
+        nested_tables(&copy.fields, &members).ok_or_else(|| {
+            Self::unreadable(format!("the documents of {name} have not been built yet"))
+        })
+    }
+
+    fn scan_documents(
+        &self,
+        source: &TableName,
+        take: &mut dyn FnMut(StoredRow),
+    ) -> Result<(), Error> {
+        let copy = self.copy_of(source)?.unwrap_or_default();
+        let scanned = self.reader.scan(&copy, &mut |json| take(stored_row(&copy.fields, json)));
+        scanned.map_err(Self::unreadable)
     }
 }

@@ -1,23 +1,23 @@
 //! Lists the tables of a plan, in the form in which its sink will receive them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::rules::shape::ShapedColumn;
 use highwater_cdc::schema::described_types::DescribedTypes;
-use highwater_connector::{Column, Config, Dialect, TableDescription, qualified_name};
+use highwater_connector::{Column, Config, Dialect, TableDescription, name_parts, qualified_name};
 use highwater_control::connector::is_set;
 use highwater_control::kind::Draft;
-use highwater_control::kind::internal::{ReceivedTable, ReceivedTables};
+use highwater_control::kind::internal::{DocumentOutline, ReceivedTable, ReceivedTables};
 use highwater_control::selection::Narrowing;
 use highwater_control::server::Server;
 use highwater_verify::{Database, Engine};
 use serde_json::Value;
 
 use super::CommandResult;
+use super::references::{Reference, read_references};
+use super::settings::settings_of;
 use crate::keyed::{Field, fields_of};
-
-const KEY_COLUMNS: &str = "message.key.columns";
 
 /// The columns of the indexes that PostgreSQL's tables use as their replica identity.
 const IDENTITY_COLUMNS: &str = "
@@ -27,14 +27,24 @@ const IDENTITY_COLUMNS: &str = "
     WHERE indisreplident";
 
 /// A table that the sink will receive.
-pub(super) struct PlannedTable {
+#[derive(Clone, Default)]
+pub struct PlannedTable {
     /// The qualified name in the source.
-    pub(super) source: String,
+    pub source: String,
     /// The qualified name after the destination's renames.
-    pub(super) name: String,
-    pub(super) fields: Vec<Field>,
+    pub name: String,
+    /// The members of its documents.
+    pub fields: Vec<Field>,
     /// A column of the key that the destination masks.
-    pub(super) masked_key: Option<String>,
+    pub masked_key: Option<String>,
+    /// The name of each received column's field, by the column's name in the source.
+    pub field_names: BTreeMap<String, String>,
+    /// The fields that the source or the destination masks.
+    pub masked_fields: BTreeSet<String>,
+    /// Its foreign keys. They are only read for a destination with documents.
+    pub references: Vec<Reference>,
+    /// Whether the source usually ignores case when it compares texts.
+    pub ignores_case: bool,
 }
 
 /// Reads the source's catalog. Returns `None` if only the running connector can read it. `sink` is the
@@ -50,6 +60,11 @@ pub(super) async fn planned_tables(
     };
 
     let keys = KeyChoice::read(draft, source.as_mut()).await?;
+    let mut references = BTreeMap::new();
+    if !DocumentOutline::of_sink(sink).roots.is_empty() {
+        references = read_references(api.operator(), draft, source.as_mut()).await?;
+    }
+
     let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
     let published = received.tables.iter().filter(|(_, table)| match has_roots {
         true => !table.parents.iter().any(|parent| received.tables.contains_key(parent)),
@@ -67,14 +82,29 @@ pub(super) async fn planned_tables(
         // Other checks report a rule that cannot be applied.
         let shape = described.shape_of(table).or_else(|| undescribed.shape_of(table));
         let rules = shape.and_then(|it| it.as_ref().ok()).map(|it| it.columns());
-        apply_rules(description, name, rules.unwrap_or_default())
+        let mut planned = apply_rules(description, name, rules.unwrap_or_default());
+        planned.add_source_masks(&keys.configured);
+        planned.references = references.remove(&planned.source).unwrap_or_default();
+        planned.ignores_case = matches!(received.dialect, Dialect::MySql | Dialect::SqlServer);
+        planned
     });
     Ok(Some(planned.collect()))
 }
 
+impl PlannedTable {
+    fn add_source_masks(&mut self, rules: &ColumnRules) {
+        let table = name_parts(&self.source).join(".");
+        for (column, field) in &self.field_names {
+            if rules.restricts(&table, [column.as_str()].into_iter()) {
+                self.masked_fields.insert(field.clone());
+            }
+        }
+    }
+}
+
 /// The facts from which the source chooses the key of a table's records.
 struct KeyChoice {
-    /// The source's `message.key.columns`.
+    /// The source's rules for columns, with its `message.key.columns`.
     configured: ColumnRules,
     /// The qualified table and the name of each column that is in a replica identity's index.
     identities: BTreeSet<(String, String)>,
@@ -93,8 +123,9 @@ impl KeyChoice {
         }
 
         // The source's own validation reports an invalid setting.
-        let text = draft.source_config[KEY_COLUMNS].as_str().unwrap_or_default();
-        let configured = ColumnRules::read(&Config::default().with(KEY_COLUMNS, text));
+        let settings = settings_of(&draft.source_config);
+        let config = settings.iter().fold(Config::default(), |all, (key, it)| all.with(key, it));
+        let configured = ColumnRules::read(&config);
         Ok(Self { configured: configured.unwrap_or_default(), identities })
     }
 
@@ -147,16 +178,19 @@ fn apply_rules(
     name: String,
     rules: &[ShapedColumn],
 ) -> PlannedTable {
-    let mut masked_key = None;
+    let mut planned = PlannedTable { name, ..PlannedTable::default() };
     description.columns.retain_mut(|column| {
-        let Some(rule) = rules.iter().find(|rule| rule.source == column.name) else { return true };
-        if column.key && rule.mask.is_some() {
-            masked_key = Some(column.name.clone());
+        let rule = rules.iter().find(|rule| rule.source == column.name);
+        let is_masked = rule.is_some_and(|rule| rule.mask.is_some());
+        if column.key && is_masked {
+            planned.masked_key = Some(column.name.clone());
         }
 
-        let Some(target) = &rule.target else { return false };
-        column.name.clone_from(target);
+        let target = rule.map_or(Some(&column.name), |rule| rule.target.as_ref());
+        let Some(field) = target.cloned() else { return false };
+        planned.masked_fields.extend(is_masked.then(|| field.clone()));
+        planned.field_names.insert(std::mem::replace(&mut column.name, field.clone()), field);
         true
     });
-    PlannedTable { fields: fields_of(&description), source: description.table, name, masked_key }
+    PlannedTable { fields: fields_of(&description), source: description.table, ..planned }
 }

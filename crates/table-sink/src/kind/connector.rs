@@ -13,29 +13,34 @@ use highwater_control::kind::Settings;
 use highwater_destination::selection::Selection;
 
 use super::settings::{StoreSettings, definition};
-use super::{Contents, StoreKind};
+use super::{Contents, DocumentLayer, StoreKind};
 use crate::Result;
 use crate::keyed::{KeyedStore, move_checkpoint};
 
-pub(super) struct KeyedConnector<K> {
+pub(super) struct KeyedConnector<K, L> {
     server: Host,
     definition: ConfigDef,
-    kind: PhantomData<K>,
+    kind: PhantomData<(K, L)>,
 }
 
-impl<K: StoreKind> KeyedConnector<K> {
+impl<K: StoreKind, L: DocumentLayer> KeyedConnector<K, L> {
     pub(super) fn new(server: Host) -> Self {
-        Self { server, definition: definition::<K>(), kind: PhantomData }
+        let keys = definition::<K>().keys().iter().chain(L::KEYS).cloned().collect::<Vec<_>>();
+        Self { server, definition: ConfigDef::new(keys), kind: PhantomData }
     }
 
     fn open(&self, config: &Config) -> Result<K::Store, Problem> {
         StoreSettings::<K>::read(config.clone(), Some(&self.server))?.open()
     }
 
-    fn keeps_rows(config: &Config) -> bool {
+    fn contents(config: &Config) -> Contents {
         let settings: Settings =
             config.keys().map(|key| (key.to_owned(), config.text(key).to_owned())).collect();
-        K::contents(&settings) != Contents::Nothing
+        K::contents(&settings)
+    }
+
+    fn keeps_rows(config: &Config) -> bool {
+        Self::contents(config) != Contents::Nothing
     }
 
     fn invalid(Problem { key, message }: Problem) -> ConnectorError {
@@ -50,7 +55,7 @@ impl<K: StoreKind> KeyedConnector<K> {
 }
 
 #[async_trait]
-impl<K: StoreKind> SinkConnector for KeyedConnector<K> {
+impl<K: StoreKind, L: DocumentLayer> SinkConnector for KeyedConnector<K, L> {
     fn classes(&self) -> &'static [&'static str] {
         K::PROFILE.classes
     }
@@ -64,7 +69,11 @@ impl<K: StoreKind> SinkConnector for KeyedConnector<K> {
     }
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
-        self.open(config).err().into_iter().chain(Selection::read(config).err()).collect()
+        let of_layer = L::problem(config, Self::contents(config));
+        [self.open(config).err(), Selection::read(config).err(), of_layer]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn conflicts(&self, _config: &Config, worker: WorkerOptions) -> Vec<Problem> {
@@ -97,6 +106,7 @@ impl<K: StoreKind> SinkConnector for KeyedConnector<K> {
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>> {
         let store = self.open(config).map_err(Self::invalid)?;
-        Ok(K::task(config, store, Selection::read(config).map_err(Self::invalid)?))
+        let selection = Selection::read(config).map_err(Self::invalid)?;
+        L::task::<K>(config, store, selection, &self.server).map_err(Self::invalid)
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn place_tables<K: StoreKind>(
     require_keys::<K>(planned)?;
 
     let mut tables: Vec<Table> = Vec::new();
-    for PlannedTable { source, name, fields, masked_key } in planned {
+    for PlannedTable { source, name, fields, masked_key, .. } in planned {
         if let (Some(column), Contents::Nothing) = (masked_key, contents) {
             let what = format!(
                 "column {column} is part of the key of {source}, so with its mask no key of the \

@@ -6,12 +6,15 @@
 //! `store_kind` is that trait. `url` and `settings` turn a URL and a configuration into a store, which
 //! `connector` runs. `target` has the steps of a plan: `catalog` lists the tables, `layout` places them,
 //! and `occupancy` protects existing data. `verifier` compares the tables that `reader` reads.
+//! `layer` is the seam for documents, whose joins can follow the foreign keys that `references` reads.
 
 mod catalog;
 mod connector;
+mod layer;
 mod layout;
 mod occupancy;
 mod reader;
+mod references;
 mod settings;
 mod store_kind;
 mod table_map;
@@ -28,6 +31,7 @@ use highwater_connector::{AllowedPaths, SinkConnector};
 use highwater_control::endpoint::TARGET_PASSWORD;
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
+use highwater_control::kind::internal::{DOCUMENTS, DocumentOutline};
 use highwater_control::kind::{
     DestinationRequest, Draft, Form, Naming, Needs, Place, Settings, SinkUrl, Target, TargetKind,
     Verifier, setting,
@@ -36,7 +40,10 @@ use highwater_control::login::Login;
 use highwater_control::operator::Operator;
 use highwater_control::selection::Narrowing;
 
+pub use self::catalog::PlannedTable;
 use self::connector::KeyedConnector;
+pub use self::layer::DocumentLayer;
+pub use self::references::Reference;
 pub(crate) use self::settings::PASSWORD;
 pub use self::settings::definition;
 use self::settings::{URL, open_offline};
@@ -51,20 +58,20 @@ type CommandResult<T> = Result<T, CommandError>;
 /// The reason why a sink with [`Contents::Nothing`] cannot be verified.
 const KEEPS_NO_ROWS: &str = "mode invalidate only deletes keys, so it has no rows to compare";
 
-/// The kind of destination that the store `K` is.
-pub struct KeyedKind<K> {
+/// The kind of destination that the store `K` is, with the documents of the layer `L`.
+pub struct KeyedKind<K, L = ()> {
     /// The server in this process, whose allow-list also applies to the checks of a plan.
     server: OnceLock<Host>,
-    kind: PhantomData<K>,
+    kind: PhantomData<(K, L)>,
 }
 
-impl<K> Default for KeyedKind<K> {
+impl<K, L> Default for KeyedKind<K, L> {
     fn default() -> Self {
         Self { server: OnceLock::new(), kind: PhantomData }
     }
 }
 
-impl<K: StoreKind> KeyedKind<K> {
+impl<K: StoreKind, L: DocumentLayer> KeyedKind<K, L> {
     fn parse_url(text: &str) -> CommandResult<StoreUrl> {
         // The URL is not quoted, because it may have a password.
         StoreUrl::parse(K::PROFILE.schemes, text).map_err(|cause| {
@@ -78,7 +85,7 @@ impl<K: StoreKind> KeyedKind<K> {
     }
 }
 
-impl<K: StoreKind> TargetKind for KeyedKind<K> {
+impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
     fn name(&self) -> &'static str {
         K::PROFILE.name
     }
@@ -97,6 +104,7 @@ impl<K: StoreKind> TargetKind for KeyedKind<K> {
         let mut form = K::form();
         form.has_overwrite = true;
         form.has_audit = true;
+        form.has_documents = !L::KEYS.is_empty();
         form
     }
 
@@ -106,7 +114,7 @@ impl<K: StoreKind> TargetKind for KeyedKind<K> {
 
     fn connector(&self, host: &Host) -> Option<Arc<dyn SinkConnector>> {
         self.server.get_or_init(|| host.clone());
-        Some(Arc::new(KeyedConnector::<K>::new(host.clone())))
+        Some(Arc::new(KeyedConnector::<K, L>::new(host.clone())))
     }
 
     fn target(&self, url: &str, operator: &dyn Operator) -> CommandResult<Box<dyn Target>> {
@@ -114,7 +122,7 @@ impl<K: StoreKind> TargetKind for KeyedKind<K> {
         if url.password.is_none() {
             url.password = operator.variable(TARGET_PASSWORD).filter(|it| !it.is_empty());
         }
-        Ok(Box::new(StoreTarget::<K>::new(url, self.server.get().cloned())))
+        Ok(Box::new(StoreTarget::<K, L>::new(url, self.server.get().cloned())))
     }
 
     fn needs(&self, settings: &Settings) -> Needs {
@@ -138,7 +146,7 @@ impl<K: StoreKind> TargetKind for KeyedKind<K> {
         _resolved: &Settings,
         host: &Host,
     ) -> CommandResult<Box<dyn Verifier>> {
-        Ok(Box::new(StoreVerifier::<K>::new(Some(host.clone()), Settings::new())))
+        Ok(Box::new(StoreVerifier::<K, L>::new(Some(host.clone()), Settings::new())))
     }
 
     fn place(&self, shown: &Settings) -> Place {
@@ -150,6 +158,9 @@ impl<K: StoreKind> TargetKind for KeyedKind<K> {
     }
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {
+        if DocumentOutline::parse(setting(naming.shown, DOCUMENTS))?.is_only_nested(table) {
+            return None;
+        }
         let store = open_offline::<K>(naming.shown)?;
         K::location(&store, &Narrowing::renamed_table(naming.shown, table))
     }

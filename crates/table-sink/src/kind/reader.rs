@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 use highwater_control::kind::INCOMPLETE;
+use highwater_control::kind::internal::DocumentOutline;
 
 use super::StoreKind;
 use super::settings::StoreSettings;
@@ -13,7 +14,11 @@ use crate::keyed::{KeyedReader, KeyedStore, Space, Table};
 /// The most documents of one request.
 const BATCH_IDS: usize = 500;
 
-pub(super) struct BlockingReader<K>(pub(super) StoreSettings<K>);
+pub(super) struct BlockingReader<K> {
+    pub(super) settings: StoreSettings<K>,
+    /// The layer's [`super::DocumentLayer::stored_outline`].
+    pub(super) stored_outline: fn(&str) -> DocumentOutline,
+}
 
 impl<K: StoreKind> BlockingReader<K> {
     /// Runs `read` with a new store, and passes what it sends to `take`.
@@ -30,7 +35,8 @@ impl<K: StoreKind> BlockingReader<K> {
             let reader = scope.spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
                 runtime.map_err(|error| error.to_string())?.block_on(async {
-                    let store = self.0.open().map_err(|it| format!("{} {}", it.key, it.message))?;
+                    let store =
+                        self.settings.open().map_err(|it| format!("{} {}", it.key, it.message))?;
                     read(store, sender).await.map_err(|error| error.what)
                 })
             });
@@ -54,6 +60,10 @@ impl<K: StoreKind> KeyedReader for BlockingReader<K> {
             async |store, sender| send_documents(store, table, sender).await,
             |documents: Vec<Option<String>>| documents.iter().flatten().for_each(|it| take(it)),
         )
+    }
+
+    fn outline(&self, state: &str) -> DocumentOutline {
+        (self.stored_outline)(state)
     }
 }
 

@@ -1,11 +1,15 @@
 //! The steps of a plan, or of `highwater replicate`, for one store.
 
+use std::marker::PhantomData;
+
 use async_trait::async_trait;
 use highwater_control::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::{Host, Permission};
 use highwater_control::internal::Client;
-use highwater_control::kind::internal::{SettingChanges, copied_tables};
+use highwater_control::kind::internal::{
+    DOCUMENTS, DocumentOutline, SettingChanges, copied_tables,
+};
 use highwater_control::kind::{
     Draft, ReplicateOptions, Settings, SinkMatch, Target, Verifier, VerifyOptions, rejected,
 };
@@ -22,21 +26,22 @@ use super::settings::{
 };
 use super::url::StoreUrl;
 use super::verifier::StoreVerifier;
-use super::{CommandResult, Contents, StoreKind};
+use super::{CommandResult, Contents, DocumentLayer, StoreKind};
 use crate::keyed::{KeyedStore as _, Table};
 
-pub(super) struct StoreTarget<K: StoreKind> {
+pub(super) struct StoreTarget<K: StoreKind, L> {
     url: StoreUrl,
     server: Option<Host>,
     /// The tables that the sink receives, if [`Target::examine`] could list them.
     planned: Option<Vec<PlannedTable>>,
     /// The store, with the tables whose existing data the operator has agreed to replace.
     adoption: Option<(K::Store, Vec<Table>)>,
+    layer: PhantomData<L>,
 }
 
-impl<K: StoreKind> StoreTarget<K> {
+impl<K: StoreKind, L: DocumentLayer> StoreTarget<K, L> {
     pub(super) const fn new(url: StoreUrl, server: Option<Host>) -> Self {
-        Self { url, server, planned: None, adoption: None }
+        Self { url, server, planned: None, adoption: None, layer: PhantomData }
     }
 
     /// Returns the settings that the URL and its password stand for.
@@ -93,7 +98,7 @@ pub(super) fn check_contents<K: StoreKind>(
 }
 
 #[async_trait(?Send)]
-impl<K: StoreKind> Target for StoreTarget<K> {
+impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
     fn url(&self) -> String {
         self.url.shown()
     }
@@ -138,7 +143,7 @@ impl<K: StoreKind> Target for StoreTarget<K> {
 
         let mut given = self.login_settings();
         given.extend(settings_of(&options.sink_settings.clone().into()));
-        Ok(Box::new(StoreVerifier::<K>::new(self.server.clone(), given)))
+        Ok(Box::new(StoreVerifier::<K, L>::new(self.server.clone(), given)))
     }
 
     fn accept(&self, options: &ReplicateOptions) -> CommandResult<()> {
@@ -156,6 +161,21 @@ impl<K: StoreKind> Target for StoreTarget<K> {
             Self::review_edit(api, draft, &sink).await?;
         }
         self.planned = planned_tables(api, draft, &sink).await?;
+
+        let written = DocumentOutline::of_sink(&sink);
+        if written.roots.is_empty() {
+            return Ok(());
+        }
+        match &mut self.planned {
+            Some(tables) => {
+                let completed = L::plan(api.operator(), &written, tables)?;
+                draft.options.sink_settings.insert(DOCUMENTS.to_owned(), completed.into());
+            }
+            None => api.operator().warn(
+                "the source's tables are not known yet, so documents is not checked; it needs the \
+                 full name of each table, and by in each field",
+            ),
+        }
         Ok(())
     }
 

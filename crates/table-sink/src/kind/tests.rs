@@ -116,7 +116,12 @@ fn store(templates: &str, existing: &'static [&'static str]) -> FixedKeys {
 fn table(name: &str) -> PlannedTable {
     let key = Field { is_key: true, ..Field::new("id", FieldType::Integer) };
     let fields = vec![key, Field::new("note", FieldType::Text)];
-    PlannedTable { source: name.to_owned(), name: name.to_owned(), fields, masked_key: None }
+    PlannedTable {
+        source: name.to_owned(),
+        name: name.to_owned(),
+        fields,
+        ..PlannedTable::default()
+    }
 }
 
 fn refusal(templates: &str, tables: &[PlannedTable], contents: Contents) -> Option<String> {

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_connector::name_parts;
 use highwater_control::connector::Connector;
 use highwater_control::endpoint::TARGET_PASSWORD;
 use highwater_control::error::{CommandError, Exit};
@@ -12,30 +13,33 @@ use highwater_control::kind::{
     Comparison, INCOMPLETE, Settings, SourceRows, SourceTables, Verifier,
 };
 use highwater_control::operator::Operator;
-use highwater_verify::{CopyOptions, Listed, RowTarget};
+use highwater_control::selection::qualified;
+use highwater_verify::{CopyOptions, Listed, RowTarget, TableName};
 
 use super::reader::BlockingReader;
 use super::settings::{StoreSettings, concealed_key, settings_of};
-use super::{CommandResult, Contents, KEEPS_NO_ROWS, StoreKind};
+use super::{CommandResult, Contents, DocumentLayer, KEEPS_NO_ROWS, StoreKind};
 use crate::keyed::KeyedCopies;
 
 const IGNORES_EXPIRED: &str = "The target's rows expire, so a missing row is not a difference.";
 
-pub(super) struct StoreVerifier<K> {
+pub(super) struct StoreVerifier<K, L> {
     server: Option<Host>,
     /// The operator's settings, which replace the sink's.
     given: Settings,
-    kind: PhantomData<K>,
+    kind: PhantomData<(K, L)>,
 }
 
 /// The copies of one sink, and what their comparison leaves out.
 struct ComparedCopies<K> {
     copies: KeyedCopies<BlockingReader<K>>,
+    /// The listed tables that have a place of their own in the store.
+    tables: Vec<Listed>,
     unchecked: Vec<String>,
     remarks: Vec<String>,
 }
 
-impl<K: StoreKind> StoreVerifier<K> {
+impl<K: StoreKind, L: DocumentLayer> StoreVerifier<K, L> {
     pub(super) const fn new(server: Option<Host>, given: Settings) -> Self {
         Self { server, given, kind: PhantomData }
     }
@@ -49,19 +53,33 @@ impl<K: StoreKind> StoreVerifier<K> {
     ) -> CommandResult<ComparedCopies<K>> {
         let values = self.sink_settings(sink)?;
         let settings = StoreSettings::<K>::of_sink(&values, self.server.as_ref())?;
-        let copies = KeyedCopies::new(BlockingReader(settings));
+        let copies =
+            KeyedCopies::new(BlockingReader { settings, stored_outline: L::stored_outline });
+
+        let outline = copies.outline()?;
+        let is_described = tables.iter().any(|table| table.name.is_described());
+        let nested = outline.nested_tables().into_iter().map(|it| table_name(it, is_described));
+        let read: Vec<_> = tables.iter().map(|table| table.name.clone()).chain(nested).collect();
 
         let mut unchecked = Vec::new();
-        for (table, field) in copies.incomparable_fields(tables)? {
+        for (table, field) in copies.incomparable_fields(&read)? {
             let column = format!("{table}.{}", options.shapes.source_column(table, &field));
             unchecked.push(format!("{column}: the JSON form of its type cannot be compared"));
             options.base.ignored_columns.push(column);
         }
 
         options.allows_missing_rows = K::contents(&values) == Contents::ExpiringRows;
-        let remarks =
+        let mut remarks =
             Vec::from_iter(options.allows_missing_rows.then(|| IGNORES_EXPIRED.to_owned()));
-        Ok(ComparedCopies { copies, unchecked, remarks })
+
+        let (only_nested, tables): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(|table| {
+            let mut names = table.ancestors.iter().chain([&table.name]);
+            names.any(|name| outline.is_only_nested(&qualified(name)))
+        });
+        for Listed { name, .. } in only_nested {
+            remarks.push(format!("{name} is compared only inside the documents that contain it."));
+        }
+        Ok(ComparedCopies { copies, tables, unchecked, remarks })
     }
 
     fn sink_settings(&self, sink: Option<&Connector>) -> CommandResult<Settings> {
@@ -89,6 +107,16 @@ impl<K: StoreKind> StoreVerifier<K> {
     }
 }
 
+/// Returns the name that a comparison has for a table. `is_described` is true for a source without SQL.
+fn table_name(qualified: &str, is_described: bool) -> TableName {
+    match name_parts(qualified).as_slice() {
+        [schema, table] if !is_described => {
+            TableName { schema: schema.clone(), table: table.clone() }
+        }
+        _ => TableName::described(qualified),
+    }
+}
+
 impl<K> ComparedCopies<K> {
     fn annotate(self, mut comparison: Comparison) -> Comparison {
         // The sink commits each batch at once.
@@ -100,7 +128,7 @@ impl<K> ComparedCopies<K> {
 }
 
 #[async_trait(?Send)]
-impl<K: StoreKind> Verifier for StoreVerifier<K> {
+impl<K: StoreKind, L: DocumentLayer> Verifier for StoreVerifier<K, L> {
     async fn compare(
         &mut self,
         operator: &dyn Operator,
@@ -108,6 +136,8 @@ impl<K: StoreKind> Verifier for StoreVerifier<K> {
         sink: Option<&Connector>,
     ) -> CommandResult<Comparison> {
         let target = self.open(sink, source.tables, &mut source.options)?;
+        let mut source: SourceTables<'_> = source;
+        source.tables = &target.tables;
         let comparison = source.compare_streamed(operator, &target.copies, Duration::ZERO).await?;
         Ok(target.annotate(comparison))
     }
@@ -119,6 +149,8 @@ impl<K: StoreKind> Verifier for StoreVerifier<K> {
         sink: Option<&Connector>,
     ) -> CommandResult<Comparison> {
         let target = self.open(sink, source.tables, &mut source.options)?;
+        let mut source: SourceRows<'_> = source;
+        source.tables = &target.tables;
         let comparison =
             source.compare(operator, RowTarget::Streamed(&target.copies), None).await?;
         Ok(target.annotate(comparison))

@@ -52,6 +52,18 @@ impl Database {
         Ok(self.references(tables).await?.into_iter().map(|reference| reference.key).collect())
     }
 
+    /// Does what [`Self::foreign_keys`] does, and adds the referring column for each referenced one.
+    ///
+    /// # Errors
+    /// If the query fails.
+    #[doc(hidden)]
+    pub async fn referring_columns(
+        &mut self,
+        tables: &[TableName],
+    ) -> Result<Vec<(ForeignKey, BTreeMap<String, String>)>, Error> {
+        Ok(self.references(tables).await?.into_iter().map(|it| (it.key, it.referring)).collect())
+    }
+
     pub(super) async fn references(
         &mut self,
         tables: &[TableName],

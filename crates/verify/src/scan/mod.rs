@@ -5,6 +5,7 @@
 //! any order, and a key is reported only after a lookup on both sides. Different collations therefore
 //! cost time, but do not change the result.
 
+mod documents;
 mod page;
 mod range;
 mod recheck;
@@ -23,6 +24,7 @@ pub use self::range::Cursor;
 pub(crate) use self::range::RangeLimits;
 pub use self::rows::compare_rows;
 use self::spill::Spill;
+pub(crate) use self::spill::temp_file_error;
 pub use self::streamed::compare_streamed;
 use crate::batch::CATALOG_TABLES;
 use crate::database::shared_hash;

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use super::documents::{compare_documents, has_members};
 use super::spill::Spill;
 use super::{Comparison, CopyOptions, Sides};
+use crate::documents::DocumentSource;
 use crate::pair::{Key, Pair};
 use crate::read::{LOOKUP_KEYS, MIN_CHUNK_ROWS, SCAN_KEYS};
 use crate::rows::{RowMatch, RowSides};
@@ -30,8 +32,16 @@ pub async fn compare_rows<'a>(
     options: &'a CopyOptions,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<TableReport>, Error> {
+    let streamed = match &target {
+        RowTarget::Streamed(target) => Some(*target),
+        RowTarget::Database(_) => None,
+    };
+    let (roots, names): (Vec<_>, Vec<_>) = tables
+        .iter()
+        .map(|table| table.name.clone())
+        .partition(|name| streamed.is_some_and(|target| has_members(target, name)));
+
     let mut sides = RowSides { source, target, options };
-    let names: Vec<_> = tables.iter().map(|table| table.name.clone()).collect();
     let copies = sides.copies(&names).await?;
     let reports = names.iter().zip(copies).map(|(name, copy)| TableReport::new(name.clone(), copy));
     let mut run = Comparison {
@@ -49,7 +59,14 @@ pub async fn compare_rows<'a>(
         run.end_scan(at, scanned)?;
     }
     run.settle().await?;
-    Ok(run.reports)
+
+    let Comparison { databases, mut reports, progress, .. } = run;
+    if let Some(target) = streamed {
+        let source = DocumentSource::Rows(databases.sides);
+        reports
+            .extend(Box::pin(compare_documents(source, target, roots, options, progress)).await?);
+    }
+    Ok(reports)
 }
 
 struct RowTables<'a> {

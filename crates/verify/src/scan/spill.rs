@@ -80,7 +80,7 @@ fn read(file: BufWriter<File>) -> io::Result<[Hashes; 2]> {
     Ok(sides)
 }
 
-fn temp_file_error(error: &io::Error) -> Error {
+pub(crate) fn temp_file_error(error: &io::Error) -> Error {
     let what =
         format!("a temporary file cannot be used: {error}; set TMPDIR to a folder with free space");
     Error { cause: Cause::Statement, code: "VERIFY_INCOMPLETE", what }

@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
+use super::documents::{compare_documents, has_members};
 use super::spill::Spill;
 use super::{Comparison, CopyOptions, Sides};
+use crate::documents::DocumentSource;
 use crate::hashed::LocalRead;
 use crate::pair::{Key, Pair};
 use crate::read::{SCAN_KEYS, lookup_keys};
@@ -29,7 +31,9 @@ pub async fn compare_streamed(
     let mut copied: BTreeSet<_> =
         partitioned.flat_map(|table| table.ancestors.iter().chain([&table.name])).collect();
     copied.retain(|name| !matches!(target.columns(name), Ok(None)));
-    let subjects = partitions::choose(tables, &copied);
+    let (roots, subjects): (Vec<_>, Vec<_>) = partitions::choose(tables, &copied)
+        .into_iter()
+        .partition(|subject| has_members(target, &subject.name));
     let reports: Vec<_> = subjects
         .iter()
         .map(|subject| TableReport::new(subject.name.clone(), target.name_of(&subject.name)))
@@ -55,7 +59,14 @@ pub async fn compare_streamed(
         run.end_scan(at, scanned)?;
     }
     run.settle().await?;
-    Ok(run.reports)
+
+    let Comparison { databases, mut reports, progress, .. } = run;
+    let database = Box::new(databases.source);
+    let source = DocumentSource::Sql { database, target, options: copy_options };
+    let roots = roots.into_iter().map(|subject| subject.name).collect();
+    reports
+        .extend(Box::pin(compare_documents(source, target, roots, copy_options, progress)).await?);
+    Ok(reports)
 }
 
 struct Streams<'a> {

@@ -7,6 +7,7 @@
 mod binding;
 mod checks;
 mod constraints;
+mod document_preview;
 mod preview;
 mod review;
 mod samples;

@@ -9,11 +9,13 @@ use highwater_cdc::rules::shape::TableShape;
 use highwater_connector::name_parts;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::CommandError;
-use highwater_control::kind::Settings;
+use highwater_control::kind::internal::{DOCUMENTS, DocumentOutline};
+use highwater_control::kind::{Settings, setting};
 use highwater_control::text::cut;
 use highwater_verify::{Database, Engine};
 
 use super::binding::{DestinationView, SentColumn, target_name};
+use super::document_preview::preview_document;
 use crate::model::pipeline::Kind;
 use crate::model::refused;
 use crate::model::selection::is_opaque;
@@ -70,7 +72,12 @@ impl Checks<'_> {
 
             let view = self.view(&tables, destination)?;
             let mut selected = view.selected();
-            selected.sort_by_cached_key(|table| matches!(view.bind(table), Ok(None)));
+            let documents =
+                DocumentOutline::parse(setting(&change.after, DOCUMENTS)).unwrap_or_default();
+            selected.retain(|table| !documents.is_only_nested(table));
+            selected.sort_by_cached_key(|table| {
+                !documents.roots.contains_key(*table) && matches!(view.bind(table), Ok(None))
+            });
             if selected.len() > SHOWN_TABLES {
                 operator.note(&format!(
                     "The preview of {key} has {SHOWN_TABLES} of {} tables.",
@@ -79,7 +86,13 @@ impl Checks<'_> {
             }
 
             for table in selected.into_iter().take(SHOWN_TABLES) {
-                match sample(&mut source, &view, key, table).await {
+                let preview = match documents.roots.get(table) {
+                    Some(members) => {
+                        preview_document(&mut source, &view, key, table, members).await
+                    }
+                    None => preview_table(&mut source, &view, key, table).await,
+                };
+                match preview {
                     Ok(preview) => previews.push(preview),
                     Err(error) => {
                         self.warn(format!("{table} has no preview in {key}: {}", error.what))
@@ -91,12 +104,44 @@ impl Checks<'_> {
     }
 }
 
-async fn sample(
+/// One column of a row that a destination would get.
+pub(super) struct SampledCell {
+    /// The column's name in the destination.
+    pub(super) name: String,
+    pub(super) is_key: bool,
+    /// The source's value, which must not be shown.
+    pub(super) read: Option<String>,
+    pub(super) shown: Option<String>,
+}
+
+pub(super) type SampledRow = Vec<SampledCell>;
+
+async fn preview_table(
     source: &mut Database,
     view: &DestinationView<'_>,
     key: &str,
     table: &str,
 ) -> Result<TablePreview> {
+    let shape = view.bind(table).map_err(|error| refused(error.what, error.remedy))?;
+    let sent = view.columns(table, shape.as_ref());
+    let sampled = sample(source, view, table, "TRUE").await?;
+    let rows = sampled.into_iter().map(|row| row.into_iter().map(|cell| cell.shown).collect());
+
+    Ok(build!(TablePreview {
+        destination: key.to_owned(),
+        table: target_name(table, shape.as_ref()),
+        columns: sent.iter().map(|column| column.name.to_owned()).collect(),
+        rows: rows.collect()
+    }))
+}
+
+/// Reads a few of the rows that meet both an SQL `condition` and the destination's own.
+pub(super) async fn sample(
+    source: &mut Database,
+    view: &DestinationView<'_>,
+    table: &str,
+    condition: &str,
+) -> Result<Vec<SampledRow>> {
     let engine = source.engine;
     let shape = view.bind(table).map_err(|error| refused(error.what, error.remedy))?;
     let shape = shape.as_ref();
@@ -121,7 +166,11 @@ async fn sample(
 
     let quoted: Vec<_> = name_parts(table).iter().map(|part| engine.quoted(part)).collect();
     let limit = if tested.is_empty() { SHOWN_ROWS } else { SAMPLED_ROWS };
-    let sql = format!("SELECT {} FROM {} LIMIT {limit}", expressions.join(", "), quoted.join("."));
+    let sql = format!(
+        "SELECT {} FROM {} WHERE {condition} LIMIT {limit}",
+        expressions.join(", "),
+        quoted.join(".")
+    );
 
     let mut rows = Vec::new();
     for row in source.rows(&sql).await? {
@@ -131,16 +180,20 @@ async fn sample(
         let matches = shape.map_or(Ok(true), |it| it.matches(|name| values.get(name).copied()));
 
         if matches.map_err(|error| refused(error.what, error.remedy))? && rows.len() < SHOWN_ROWS {
-            rows.push(sent.iter().map(|column| shown_value(column, &values)).collect());
+            rows.push(sent.iter().map(|column| sampled_cell(column, &values)).collect());
         }
     }
+    Ok(rows)
+}
 
-    Ok(build!(TablePreview {
-        destination: key.to_owned(),
-        table: target_name(table, shape),
-        columns: sent.iter().map(|column| column.name.to_owned()).collect(),
-        rows
-    }))
+fn sampled_cell(column: &SentColumn<'_>, values: &BTreeMap<&str, &str>) -> SampledCell {
+    let described = &column.source.described;
+    SampledCell {
+        name: column.name.to_owned(),
+        is_key: described.key,
+        read: values.get(described.name.as_str()).map(|value| (*value).to_owned()),
+        shown: shown_value(column, values),
+    }
 }
 
 /// Returns the SQL for a value as records have it, after an `=` that tells it from NULL.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use highwater_control::error::CommandError;
+use highwater_control::kind::internal::{DOCUMENTS, DocumentOutline, names_table};
 use highwater_control::kind::{Kinds, Naming, setting};
 use serde_json::json;
 
@@ -35,7 +36,7 @@ pub(crate) fn refuse_overlap(
     // The index of the first copy that writes each table, by target and table name.
     let mut writers = BTreeMap::new();
     for (index, (copy, lists)) in copies.iter().enumerate() {
-        let tables = match catalog {
+        let tables: Vec<String> = match catalog {
             Some(catalog) => {
                 let captured = changes
                     .present_lists(&changes.source.after, changes.form)
@@ -62,7 +63,8 @@ pub(crate) fn refuse_overlap(
 
         let naming = Naming::new(setting(config, CLASS), config, config);
         let shape = stored_shape(config);
-        for table in tables {
+        let documents = DocumentOutline::parse(setting(config, DOCUMENTS)).unwrap_or_default();
+        for table in tables.into_iter().filter(|table| has_own_place(&documents, table)) {
             let rules = shape.0.iter().find(|(name, _)| may_be_same_table(name, &table));
             let table = match rules.and_then(|(_, it)| it.name.as_deref()) {
                 Some(name) => renamed_table(&table, Some(name)),
@@ -83,4 +85,10 @@ pub(crate) fn refuse_overlap(
         }
     }
     Ok(())
+}
+
+/// Returns false for a table that is only nested in `documents`, whose names may lack their schemas.
+fn has_own_place(documents: &DocumentOutline, table: &str) -> bool {
+    documents.roots.keys().any(|root| names_table(root, table))
+        || !documents.nested_tables().iter().any(|nested| names_table(nested, table))
 }

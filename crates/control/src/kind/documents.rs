@@ -1,0 +1,159 @@
+//! The setting that nests the rows of some tables in those of others, as a plan reads it. No I/O.
+//!
+//! A pipeline file may leave out schemas and `by`. The plan completes both, and the sink stores the result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::name_parts;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+/// The name of the setting, and of its key in a pipeline file.
+pub const DOCUMENTS: &str = "documents";
+
+/// The documents of one destination. The default has none.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DocumentOutline {
+    /// The members of each root table.
+    pub roots: BTreeMap<String, Vec<OutlineMember>>,
+}
+
+/// A field with the rows of another table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OutlineMember {
+    /// The field's name.
+    pub name: String,
+    /// Whether its rows refer to the outer row. Otherwise the outer row refers to its one row.
+    pub is_many: bool,
+    /// The table's name in the source.
+    pub table: String,
+    /// The referring columns, after the destination's renames. Empty if a foreign key is to decide.
+    pub by: Vec<String>,
+    /// The members of each of its rows.
+    pub members: Vec<Self>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenMember {
+    one: Option<String>,
+    many: Option<String>,
+    #[serde(default)]
+    by: Vec<String>,
+    #[serde(default)]
+    with: Map<String, Value>,
+}
+
+impl DocumentOutline {
+    /// Parses the setting, which may be empty. Returns `None` if it has another form.
+    pub fn parse(setting: &str) -> Option<Self> {
+        if setting.trim().is_empty() {
+            return Some(Self::default());
+        }
+
+        let mut roots = BTreeMap::new();
+        for (table, members) in serde_json::from_str::<BTreeMap<String, _>>(setting).ok()? {
+            roots.insert(table, parse_members(members)?);
+        }
+        Some(Self { roots })
+    }
+
+    /// Reads a sink's configuration. The sink itself reports an invalid setting.
+    pub fn of_sink(config: &Value) -> Self {
+        config[DOCUMENTS].as_str().and_then(Self::parse).unwrap_or_default()
+    }
+
+    /// Returns the tables of all members, on all levels.
+    pub fn nested_tables(&self) -> BTreeSet<&str> {
+        self.roots.values().flatten().flat_map(OutlineMember::tables).collect()
+    }
+
+    /// Returns true if a table is part of documents, and has none of its own.
+    pub fn is_only_nested(&self, table: &str) -> bool {
+        !self.roots.contains_key(table) && self.nested_tables().contains(table)
+    }
+
+    /// Returns true if this outline only adds what `written` leaves out.
+    pub fn completes(&self, written: &Self) -> bool {
+        let mut unmatched = Vec::from_iter(&self.roots);
+        for (name, members) in &written.roots {
+            let found = unmatched.iter().position(|(table, completed)| {
+                names_table(name, table) && complete_members(completed, members)
+            });
+            let Some(at) = found else { return false };
+            unmatched.swap_remove(at);
+        }
+        unmatched.is_empty()
+    }
+}
+
+impl OutlineMember {
+    /// Returns its table, and those of its members on all levels.
+    pub fn tables(&self) -> Vec<&str> {
+        let mut tables = vec![self.table.as_str()];
+        tables.extend(self.members.iter().flat_map(Self::tables));
+        tables
+    }
+}
+
+/// Returns true if `written` has the last parts of a table's qualified name.
+pub fn names_table(written: &str, table: &str) -> bool {
+    let parts = name_parts(written);
+    !parts.is_empty() && name_parts(table).ends_with(&parts)
+}
+
+/// Returns the key with which an error points to a root in a pipeline file. [`member_key`] extends it.
+pub fn root_key(table: &str) -> String {
+    member_key(DOCUMENTS, &name_parts(table).pop().unwrap_or_default())
+}
+
+/// Returns the key with which an error points to the member `name` of a root or of another member.
+pub fn member_key(outer_key: &str, name: &str) -> String {
+    format!("{outer_key}.{name}")
+}
+
+fn parse_members(written: Map<String, Value>) -> Option<Vec<OutlineMember>> {
+    let mut members = Vec::new();
+    for (name, value) in written {
+        let WrittenMember { one, many, by, with } = serde_json::from_value(value).ok()?;
+        let is_many = many.is_some();
+        let table = one.xor(many)?;
+        members.push(OutlineMember { name, is_many, table, by, members: parse_members(with)? });
+    }
+    Some(members)
+}
+
+fn complete_members(completed: &[OutlineMember], written: &[OutlineMember]) -> bool {
+    completed.len() == written.len()
+        && completed.iter().zip(written).all(|(completed, written)| {
+            completed.name == written.name
+                && completed.is_many == written.is_many
+                && names_table(&written.table, &completed.table)
+                && (written.by.is_empty() || written.by == completed.by)
+                && complete_members(&completed.members, &written.members)
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_schemas_and_join_columns_count_as_completions() {
+        let stored = DocumentOutline::parse(r#"{"s.o":{"c":{"one":"s.c","by":["x"]}}}"#).unwrap();
+        for (written, is_completed) in [
+            (r#"{"o":{"c":{"one":"c"}}}"#, true),
+            (r#"{"s.o":{"c":{"one":"c","by":["x"]}}}"#, true),
+            (r#"{"o":{"c":{"one":"c","by":["y"]}}}"#, false),
+            (r#"{"o":{"c":{"many":"c"}}}"#, false),
+            (r#"{"o":{"d":{"one":"c"}}}"#, false),
+            (r#"{"o":{"c":{"one":"t.c"}}}"#, false),
+            (r#"{"o":{"c":{"one":"c","with":{"d":{"one":"d"}}}}}"#, false),
+            (r#"{"o":{"c":{"one":"c"}},"s.o":{"c":{"one":"c"}}}"#, false),
+            ("", false),
+        ] {
+            let outline = DocumentOutline::parse(written).unwrap();
+            assert_eq!(stored.completes(&outline), is_completed, "{written}");
+        }
+    }
+}

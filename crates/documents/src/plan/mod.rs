@@ -1,0 +1,89 @@
+//! Documents in a plan, and in the connector of any store.
+//!
+//! `resolver` completes and checks what a pipeline file says, and `joins` chooses the columns of one join.
+
+mod joins;
+mod resolver;
+#[cfg(test)]
+mod tests;
+
+use highwater_connector::{Config, ConfigKey, Problem, SinkTask};
+use highwater_control::error::CommandError;
+use highwater_control::host::Host;
+use highwater_control::kind::internal::DocumentOutline;
+use highwater_control::operator::Operator;
+use highwater_control::text::safe;
+use highwater_destination::selection::Selection;
+use highwater_table_sink::kind::{Contents, DocumentLayer, PlannedTable, StoreKind};
+
+use self::resolver::resolve;
+use crate::{Folder, KEY, SETTING, Specification, followed_specification, task};
+
+/// The layer that gives a `KeyedKind` the setting `documents`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Documents;
+
+/// A cause, and what to do about it.
+struct Mistake {
+    what: String,
+    remedy: String,
+}
+
+impl Mistake {
+    fn new(what: String, remedy: impl Into<String>) -> Self {
+        Self { what, remedy: remedy.into() }
+    }
+}
+
+impl DocumentLayer for Documents {
+    const KEYS: &'static [ConfigKey] = &[KEY];
+
+    fn problem(config: &Config, contents: Contents) -> Option<Problem> {
+        let reason = match (Specification::read(config), contents) {
+            (Err(problem), _) => return Some(problem),
+            (Ok(None), _) | (_, Contents::Rows) => return None,
+            (_, Contents::ExpiringRows) => "cannot be combined with an expiry",
+            (_, Contents::Nothing) => "cannot be combined with mode invalidate",
+        };
+        Some(Problem::new(SETTING, reason))
+    }
+
+    fn task<K: StoreKind>(
+        config: &Config,
+        store: K::Store,
+        selection: Selection,
+        server: &Host,
+    ) -> Result<Box<dyn SinkTask>, Problem> {
+        Ok(match Specification::read(config)? {
+            Some(specification) => {
+                task(config, store, selection, specification, Folder::of(server))
+            }
+            None => K::task(config, store, selection),
+        })
+    }
+
+    fn plan(
+        operator: &dyn Operator,
+        written: &DocumentOutline,
+        tables: &mut Vec<PlannedTable>,
+    ) -> Result<String, CommandError> {
+        let mut resolved = resolve(written, tables)?;
+        for join in &resolved.joins {
+            operator.detail(&safe(join));
+        }
+        for warning in &resolved.warnings {
+            operator.warn(&safe(warning));
+        }
+
+        tables.retain(|table| !resolved.specification.is_only_nested(&table.source));
+        for table in tables {
+            table.fields.extend(resolved.fields.remove(&table.source).unwrap_or_default());
+        }
+        Ok(resolved.specification.to_json())
+    }
+
+    fn stored_outline(state: &str) -> DocumentOutline {
+        let setting = followed_specification(state).map(|it| it.to_json()).unwrap_or_default();
+        DocumentOutline::parse(&setting).unwrap_or_default()
+    }
+}
