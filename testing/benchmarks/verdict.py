@@ -37,7 +37,7 @@ def rounded(figures):
 
 
 def has_regressed(figure: float, relation: str, published: float) -> bool:
-    """Returns true if a figure is worse than the manual's beyond the noise. Its target's relation says what is worse."""
+    """Returns true if a figure is worse than the manual's beyond the noise. `relation` says what is worse."""
     return figure < published / NOISE if relation == "at least" else figure > published * NOISE
 
 

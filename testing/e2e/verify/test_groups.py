@@ -54,9 +54,12 @@ def create(schemas, numbers):
 def trips_of_verify(schemas):
     """Returns the round trips to each database for a comparison that finds all tables equal."""
     with contextlib.ExitStack() as stack:
-        ports = [urlsplit(schema.url()).port for schema in schemas]
-        relays = [stack.enter_context(contextlib.closing(CountingRelay(port, 0.002))) for port in ports]
-        urls = [it.url().replace(f":{port}/", f":{relay.port}/") for it, port, relay in zip(schemas, ports, relays)]
+        relays, urls = [], []
+        for schema in schemas:
+            port = urlsplit(schema.url()).port
+            relay = stack.enter_context(contextlib.closing(CountingRelay(port, 0.002)))
+            relays.append(relay)
+            urls.append(schema.url().replace(f":{port}/", f":{relay.port}/"))
         results = verify(*urls)
         assert set(results.values()) == {"equal"}, results
         return [relay.take()["trips"] for relay in relays]
@@ -74,7 +77,7 @@ class Groups(unittest.TestCase):
                 create(schemas, range(1))
                 for_one = trips_of_verify(schemas)
                 create(schemas, range(1, 121))
-                for before, after in zip(for_one, trips_of_verify(schemas)):
+                for before, after in zip(for_one, trips_of_verify(schemas), strict=True):
                     self.assertLess((after - before) / 120, 0.25)
 
     def test_every_kind_of_difference_is_found_among_equal_tables(self):
