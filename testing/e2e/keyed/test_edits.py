@@ -26,6 +26,12 @@ class Edits(KeyedTest):
         self.await_ttl("order:1", lambda ttl: ttl == -1)
         self.has("orders", [])
 
+    def test_verify_leaves_an_invalidation_out(self):
+        invalidation = self.destination(url=f"redis://127.0.0.1:{self.port}/1", mode="invalidate", keys=KEYS)
+        self.write({"store": self.destination(), "pages": invalidation})
+        self.apply("--yes")
+        self.assertNotIn("pages", self.verify())
+
     def test_a_changed_expiry_reaches_the_stored_rows_and_the_mode_stays(self):
         self.deliver(keys=KEYS, expire="1h")
         self.await_ttl("order:1", lambda ttl: ttl > 0)

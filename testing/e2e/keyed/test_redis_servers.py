@@ -152,6 +152,15 @@ class Servers(KeyedTest):
         self.mirrors("orders")
         self.verify()
 
+    def test_a_row_above_maxmemory_holds_up_no_other_row(self):
+        self.configure("proto-max-bulk-len", "512mb")
+        self.deliver()
+        self.mirrors("orders")
+        self.configure("maxmemory", "4mb")
+        self.sql("INSERT INTO orders VALUES (2, repeat('x', 5000000)); UPDATE customers SET name = 'Grace'")
+        self.mirrors("customers")
+        self.reports("maxmemory of 4194304 bytes")
+
     def test_a_request_without_a_reply_times_out(self):
         relay = StallingRelay(self.port, b"unanswered")
         self.addCleanup(relay.close)
