@@ -14,6 +14,9 @@ use crate::schema::text::{identifier, items, split, string_value, words};
 use crate::sql::SinkDialect as _;
 use crate::types::Engine;
 
+/// The most tables whose columns one query lists.
+const TABLES_PER_QUERY: usize = 100;
+
 /// Runs `SHOW CREATE` for `object` and returns the result row. The row is empty if the object does
 /// not exist or the user may not see it.
 async fn show(reader: &mut CatalogSession<'_>, object: &str) -> Result<Vec<String>> {
@@ -37,25 +40,56 @@ pub(super) async fn tables(
     for name in names {
         let quoted = Engine::MySql.qualified(name);
         let created = show(reader, &format!("TABLE {quoted}")).await?;
-        let Some(mut table) = created.get(1).and_then(|text| parse(name, text)) else { continue };
-        let [schema, table_name] =
-            [name.schema.as_deref().unwrap_or_default(), name.table.as_str()]
-                .map(|part| reader.literal(part));
+        tables.extend(created.get(1).and_then(|text| parse(name, text)));
+    }
 
-        let sql = format!(
-            "SELECT column_name, collation_name FROM information_schema.columns
-             WHERE table_schema = {schema} AND table_name = {table_name} AND collation_name IS NOT NULL"
-        );
+    let databases = tables.chunk_by_mut(|a, b| a.name.schema == b.name.schema);
+    let groups: Vec<_> = databases.flat_map(|all| all.chunks_mut(TABLES_PER_QUERY)).collect();
+    for group in groups {
+        add_collations(reader, group).await?;
+    }
+    Ok(tables)
+}
 
-        for row in reader.rows(&sql).await? {
-            let [name, collation] = &row[..] else { continue };
-            if let Some(column) = table.columns.iter_mut().find(|column| column.name == *name) {
+/// Sets the collations of the text columns of tables that are in one database.
+async fn add_collations(
+    reader: &mut CatalogSession<'_>,
+    tables: &mut [DefinedTable],
+) -> Result<()> {
+    let sql = columns_query(reader, tables);
+    let mut all_rows = reader.rows(&sql).await?;
+
+    for table in tables {
+        let mut rows: Vec<_> =
+            all_rows.extract_if(.., |row| row.first() == Some(&table.name.table)).collect();
+        // With `lower_case_table_names`, the server can list the table in another spelling.
+        if rows.is_empty() {
+            let sql = columns_query(reader, std::slice::from_ref(&*table));
+            rows = reader.rows(&sql).await?;
+        }
+
+        for row in rows {
+            if let [_, name, collation] = &row[..]
+                && !collation.is_empty()
+                && let Some(column) = table.columns.iter_mut().find(|column| column.name == *name)
+            {
                 column.collation = format!(" COLLATE {collation}");
             }
         }
-        tables.push(table);
     }
-    Ok(tables)
+    Ok(())
+}
+
+/// Returns the query for the table, the name and the collation of each column.
+fn columns_query(reader: &CatalogSession<'_>, tables: &[DefinedTable]) -> String {
+    let schema = tables.first().and_then(|table| table.name.schema.as_deref());
+    let names: Vec<_> = tables.iter().map(|table| reader.literal(&table.name.table)).collect();
+    format!(
+        "SELECT table_name, column_name, collation_name FROM information_schema.columns
+         WHERE table_schema = {} AND table_name IN ({})",
+        reader.literal(schema.unwrap_or_default()),
+        names.join(", ")
+    )
 }
 
 /// Parses the output of `SHOW CREATE TABLE`. Returns `None` for a view.
