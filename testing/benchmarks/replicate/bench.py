@@ -11,8 +11,9 @@ Environment:
   HW_ORDERS=n   orders in the mix (default 50000)
   HW_TABLES=n   tables at the start (default 2000); a tenth of them get changes
   HW_VERIFY_ROWS=n  rows of the table that `verify` compares (default 10000000)
+  HW_SMALL_TABLES=n  tables of the work `tables` (default 1000); far_tables has a tenth, most_tables five times as many
   HW_WORK=a,b   only these of move, lake, large_move, large_lake, trail, prepared, own, changes, orders, trips, pause,
-                verify and audit
+                verify, audit, tables, far_tables and most_tables
 """
 
 import os
@@ -21,7 +22,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.benchmarks.replicate import audit, crossing, narrow, orders, pause, trips, verification
+from testing.benchmarks.replicate import audit, crossing, narrow, orders, pause, small_tables, trips, verification
 from testing.benchmarks.replicate.servers import Servers
 from testing.benchmarks.verdict import main, report, rounded, say
 
@@ -43,6 +44,11 @@ TARGETS = {
     "pause_at_ten_times": ("at most", 1.5),
     "verify_of_checksums": ("at least", 0.7),
     "audit_of_verify": ("at least", 0.005),
+    "tables_of_pipe": ("at least", 0.5),
+    "tables_verify_of_pipe": ("at least", 0.5),
+    "far_tables_of_pipe": ("at least", 1.5),
+    "far_tables_verify_of_pipe": ("at least", 1.5),
+    "most_tables_peak_mb": ("below", 250),
     "trail_bytes_per_row": ("at most", 120),
     "peak_mb": ("below", 200),
     "orders_peak_mb": ("below", 200),
@@ -51,7 +57,10 @@ TARGETS = {
     "large_move_peak_mb": ("below", 300),
     "large_lake_peak_mb": ("below", 300),
 }
-WORKLOADS = ("move", "lake", "large_move", "large_lake", *narrow.PARTS, "orders", "trips", "pause", "verify", "audit")
+WORKLOADS = (
+    *("move", "lake", "large_move", "large_lake", *narrow.PARTS, "orders", "trips", "pause", "verify", "audit"),
+    *("tables", "far_tables", "most_tables"),
+)
 
 
 def setting(name: str, default: int) -> int:
@@ -92,6 +101,14 @@ class Bench:
             yield from verification.rounds(self.servers, setting("VERIFY_ROWS", 10_000_000), runs)
         if "audit" in chosen:
             yield audit.of_verify(self.servers, 2 * rows)
+
+        small = setting("SMALL_TABLES", 1000)
+        if "tables" in chosen:
+            yield from small_tables.rounds(self.servers, "tables", small, runs)
+        if "far_tables" in chosen:
+            yield from small_tables.rounds(self.servers, "far_tables", max(1, small // 10), runs, small_tables.DISTANCE)
+        if "most_tables" in chosen:
+            yield from small_tables.rounds(self.servers, "most_tables", 5 * small, runs=1)
 
     def run(self) -> int:
         """Returns the exit code."""
