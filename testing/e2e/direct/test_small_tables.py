@@ -1,0 +1,156 @@
+"""Small tables take the trail in groups: their round trips, and trouble in the middle of a group."""
+
+# suite: part=direct/small-tables full
+
+import contextlib
+from urllib.parse import urlsplit
+
+from testing.e2e.direct.gate import marked
+from testing.e2e.direct.pipeline import DirectTest, Pipeline
+from testing.support.counting_relay import CountingRelay
+from testing.support.waiting import wait_until
+
+# A group has 32 of these tables.
+NAMES = [f"t{number:02}" for number in range(96)]
+COLUMNS = "id int PRIMARY KEY, n int, note varchar(20)"
+ROWS = 3
+# The answers are late enough that statements which are sent together count as one trip.
+DELAY = 0.03
+
+
+class SmallTablesTest(DirectTest):
+    names = NAMES
+
+    def setUp(self):
+        super().setUp()
+        rows = "(1, 1, {0}), (2, 2, 'two'), (3, 3, NULL)"
+        create = "CREATE TABLE {0} ({1}); INSERT INTO {0} VALUES {2};"
+        self.source.run("".join(create.format(name, COLUMNS, rows.format(marked(name))) for name in self.names))
+
+    def counted(self, keys):
+        """Puts a relay before the URL in `keys`."""
+        port = urlsplit(keys["url"]).port
+        relay = self.enterContext(contextlib.closing(CountingRelay(port)))
+        keys["url"] = keys["url"].replace(f":{port}/", f":{relay.port}/")
+        return relay
+
+    def await_trail(self, pipeline):
+        def is_complete():
+            return pipeline.snapshot_rows()[self.names[-1]] == ROWS
+
+        wait_until("the trail has the last table", is_complete, every=0.3, details=self.details)
+
+    def source_trips_per_table(self):
+        # The count begins in a large first table, because a group that waits is given up.
+        rows = ", ".join(f"({number}, repeat('x', 500))" for number in range(1, 800))
+        self.source.run("CREATE TABLE large (id int PRIMARY KEY, pad text)")
+        self.source.run(f"INSERT INTO large VALUES {rows}, (800, {marked('large')})")
+        pipeline = Pipeline(self, "postgres", is_direct=False)
+        relay = self.counted(pipeline.source)
+        target_gate = pipeline.copies["postgres"].gate
+        pipeline.gate.hold_at("large")
+        # A target that has caught up would read the source's schema.
+        target_gate.hold_at("large")
+        pipeline.apply()
+        self.await_hold(pipeline.gate)
+
+        relay.delay = DELAY
+        relay.take()
+        pipeline.gate.hold_at(self.names[-1])
+        self.await_hold(pipeline.gate)
+        trips = relay.take()["trips"]
+
+        relay.delay = 0
+        pipeline.gate.release()
+        target_gate.release()
+        pipeline.assert_equal()
+        return trips / len(self.names)
+
+
+class Postgres(SmallTablesTest):
+    def test_round_trips_to_the_source(self):
+        self.assertLess(self.source_trips_per_table(), 1.5)
+
+    def assert_few_trips_to(self, kind):
+        pipeline = Pipeline(self, kind)
+        target = pipeline.copies[kind]
+        relay = self.counted(target.keys)
+        target.gate.hold_at(NAMES[0])
+        pipeline.apply()
+        self.await_hold(target.gate)
+        self.await_trail(pipeline)
+
+        relay.delay = DELAY
+        relay.take()
+        target.gate.hold_at(NAMES[-1])
+        self.await_hold(target.gate)
+        trips = relay.take()["trips"]
+
+        relay.delay = 0
+        target.gate.release()
+        pipeline.assert_equal()
+        self.assertLess(trips / len(NAMES), 1.5)
+
+    def test_round_trips_to_postgres(self):
+        self.assert_few_trips_to("postgres")
+
+    def test_round_trips_to_mysql(self):
+        self.assert_few_trips_to("mysql")
+
+    def write_and_migrate(self):
+        """Changes tables before, in and after the second group."""
+        for name in "t05", "t35", "t40", "t45", "t80":
+            self.source.run(
+                f"INSERT INTO {name} VALUES (4, 4, 'new'); UPDATE {name} SET n = 0 WHERE id = 2;"
+                f"DELETE FROM {name} WHERE id = 3; ALTER TABLE {name} ADD extra int;"
+                f"UPDATE {name} SET extra = 7 WHERE id = 4"
+            )
+        self.source.run("TRUNCATE t50; INSERT INTO t50 VALUES (9, 9, 'only'); ALTER TABLE t55 ALTER n TYPE bigint")
+
+    def kill_at(self, gate, pipeline):
+        gate.hold_at("t40")
+        pipeline.apply()
+        self.await_hold(gate)
+        self.server.kill()
+        gate.go_down()
+        gate.release()
+
+        self.write_and_migrate()
+        self.server.start()
+        pipeline.assert_equal()
+
+    def test_a_kill_while_a_group_is_read(self):
+        pipeline = Pipeline(self, "postgres", "mysql")
+        self.kill_at(pipeline.gate, pipeline)
+        self.assertEqual([name for name, rows in pipeline.snapshot_rows().items() if rows > ROWS], [])
+
+    def test_a_kill_while_a_group_is_written(self):
+        pipeline = Pipeline(self, "postgres", "mysql")
+        self.kill_at(pipeline.copies["postgres"].gate, pipeline)
+
+    def test_tables_that_change_between_the_snapshot_and_their_group(self):
+        pipeline = Pipeline(self, "postgres")
+        pipeline.gate.hold_at(NAMES[0])
+        pipeline.apply()
+        self.await_hold(pipeline.gate)
+
+        self.write_and_migrate()
+        pipeline.gate.release()
+        pipeline.assert_equal()
+
+    def test_the_target_rejects_a_group_once(self):
+        pipeline = Pipeline(self, "postgres")
+        check = "CASE WHEN id = 2 THEN nextval('public.writes') > 1 ELSE true END"
+        target = pipeline.copies["postgres"].database
+        target.run(f"CREATE SEQUENCE writes; CREATE TABLE t40 ({COLUMNS}, CHECK ({check}))")
+        pipeline.apply()
+        pipeline.assert_equal()
+
+
+class MariaDb(SmallTablesTest):
+    engine = "mysql"
+    names = NAMES[:24]
+
+    def test_round_trips_to_the_source(self):
+        # A MySQL source checks and reads each table alone.
+        self.assertLess(self.source_trips_per_table(), 16)
