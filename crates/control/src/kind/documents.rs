@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::rules::events::is_name_of;
 use highwater_connector::name_parts;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -96,10 +97,9 @@ impl OutlineMember {
     }
 }
 
-/// Returns true if `written` has the last parts of a table's qualified name.
+/// Returns true if `written` has the last parts of a table's qualified name, in any case.
 pub fn names_table(written: &str, table: &str) -> bool {
-    let parts = name_parts(written);
-    !parts.is_empty() && name_parts(table).ends_with(&parts)
+    !name_parts(written).is_empty() && is_name_of(written, table)
 }
 
 /// Returns the key with which an error points to a root in a pipeline file. [`member_key`] extends it.

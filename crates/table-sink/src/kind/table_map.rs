@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{Config, Problem, name_parts};
+use highwater_control::kind::internal::names_table;
 
 use crate::keyed::Table;
 
@@ -24,10 +25,15 @@ impl TableMap {
         Ok(Self { key, entries })
     }
 
-    /// Returns the text for a qualified name. The entry that names most of its parts wins.
+    /// Returns the text for a qualified name. The entry that names most of its parts wins, and
+    /// then the one that has its case.
     pub fn get(&self, table: &str) -> Option<&str> {
-        let matching = self.entries().filter(|(entry, _)| names(entry, table));
-        matching.max_by_key(|(entry, _)| name_parts(entry).len()).map(|(_, text)| text)
+        let matching = self.entries().filter(|(entry, _)| names_table(entry, table));
+        let best = matching.max_by_key(|(entry, _)| {
+            let written = name_parts(entry);
+            (written.len(), name_parts(table).ends_with(&written))
+        });
+        best.map(|(_, text)| text)
     }
 
     /// Returns the tables as they are written, each with its text.
@@ -41,7 +47,7 @@ impl TableMap {
     /// If an entry names none of them.
     pub fn check(&self, tables: &[Table]) -> Result<(), Problem> {
         for (entry, _) in self.entries() {
-            if !tables.iter().any(|table| names(entry, &table.name)) {
+            if !tables.iter().any(|table| names_table(entry, &table.name)) {
                 let message = format!(
                     "has an entry for {entry:.100}, which is not a table of this destination; a \
                      renamed table needs its new name"
@@ -51,10 +57,4 @@ impl TableMap {
         }
         Ok(())
     }
-}
-
-/// Returns true if `entry` has the last parts of a table's qualified name.
-fn names(entry: &str, table: &str) -> bool {
-    let written = name_parts(entry);
-    !written.is_empty() && name_parts(table).ends_with(&written)
 }

@@ -163,6 +163,13 @@ fn the_most_exact_entry_names_a_table() {
     assert_eq!(found, [Some("exact"), Some("any"), None]);
 }
 
+#[test]
+fn an_entry_names_a_table_in_any_case_unless_another_has_its_spelling() {
+    let templates = store(r#"{"ab": "lower", "Ab": "mixed", "c": "only"}"#, &[]).templates;
+    let found = ["s.ab", "s.Ab", "S.C"].map(|table| templates.get(table));
+    assert_eq!(found, [Some("lower"), Some("mixed"), Some("only")]);
+}
+
 async fn occupied(existing: &'static [&'static str], options: &ReplicateOptions) -> Option<usize> {
     let mut store = store("", existing);
     let tables = place_tables::<TestKind>(&store, &[table("s.a")], Contents::Rows).unwrap();
