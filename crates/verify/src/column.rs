@@ -123,6 +123,23 @@ impl Digits {
     }
 }
 
+/// Returns MySQL's SQL for a binary value as PostgreSQL prints it.
+fn binary_text(column: &str) -> String {
+    format!(r"CONCAT('\\x', LOWER(HEX({column})))")
+}
+
+/// Returns [`binary_text`] for a value whose text may exceed `max_allowed_packet`.
+///
+/// MySQL turns such a text into NULL, which would be compared as if it were the value. A query cannot
+/// raise an error of its own, so it overflows a number, and the server quotes that expression.
+fn long_binary_text(column: &str) -> String {
+    const ADVICE: &str = "raise max_allowed_packet above twice the longest value";
+    format!(
+        "COALESCE({}, CONCAT(~0 + LENGTH(IF(LENGTH({column}) > 0, '{ADVICE}', NULL))))",
+        binary_text(column)
+    )
+}
+
 /// A column of one table.
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
@@ -205,7 +222,10 @@ impl Column {
             (Engine::Postgres, _) => {
                 format!("CASE num_nulls({column}) WHEN 0 THEN concat({column}) END")
             }
-            (_, Kind::Binary) => format!(r"CONCAT('\\x', LOWER(HEX({column})))"),
+            (_, Kind::Binary) if matches!(&*self.type_name, "mediumblob" | "longblob") => {
+                long_binary_text(&column)
+            }
+            (_, Kind::Binary) => binary_text(&column),
             (_, Kind::Bits(width)) => format!("LPAD(BIN({column} + 0), {width}, '0')"),
             // The addition removes the padding of ZEROFILL.
             (_, Kind::Integer | Kind::Decimal { .. }) => format!("CONCAT({column} + 0)"),
