@@ -19,6 +19,13 @@ use crate::write::removal::{bare_binding, empty_table, may_truncate};
 use crate::write::session::WriteSession;
 use crate::write::tables::{MappingStore, TargetTables};
 
+/// Finds a row if a MySQL or MariaDB server rejects tables without a primary key.
+const REQUIRES_KEYS: &str = "SHOW VARIABLES WHERE value = 'ON' \
+    AND variable_name IN ('sql_require_primary_key', 'innodb_force_primary_key')";
+
+/// The key of held rows on such a server. It is invisible, so `SELECT *` still gives the original rows.
+const HELD_ROW_KEY: &str = " (highwater_row bigint AUTO_INCREMENT INVISIBLE PRIMARY KEY)";
+
 /// Handles a dropped source table by holding, dropping or emptying its target table, if the settings
 /// allow that.
 pub(super) async fn drop_copy(
@@ -142,8 +149,10 @@ pub(crate) async fn hold_rows(
 
     // An asterisk would leave out MySQL's invisible columns.
     let columns: Vec<_> = table.columns.iter().map(|column| engine.quoted(&column.name)).collect();
+    let needs_key = engine == Engine::MySql && session.finds_row(REQUIRES_KEYS).await?;
+    let key = if needs_key { HELD_ROW_KEY } else { "" };
     let sql = format!(
-        "CREATE TABLE IF NOT EXISTS {} AS SELECT {} {rows}",
+        "CREATE TABLE IF NOT EXISTS {}{key} AS SELECT {} {rows}",
         engine.qualified(&held.table),
         columns.join(", ")
     );
