@@ -22,6 +22,11 @@ const OBJECTS: &str = "(
         coalesce(proacl, acldefault('f', proowner))
     FROM pg_proc WHERE oid >= 16384) objects";
 
+/// The condition that a row of `aclexplode` lets a default grantee write the table `own`.
+const IS_DEFAULT_WRITE: &str = "(privilege_type <> 'SELECT' AND grantee IN (
+    SELECT (aclexplode(nullif(defaclacl, '{}'))).grantee FROM pg_default_acl
+    WHERE defaclrole = own.relowner AND defaclobjtype = 'r' AND defaclnamespace IN (0, own.relnamespace)))";
+
 /// Returns the condition that a grant to the role with the OID `role` reaches a web role.
 pub(crate) fn reaches_web_role(role: &str) -> String {
     format!(
@@ -68,7 +73,8 @@ pub(crate) fn closed_to_web_roles(ddl: &str) -> String {
     )
 }
 
-/// Returns the query for the objects through which a web role reaches data without row security.
+/// Returns the query for the objects through which a web role reaches data, and for the
+/// [`bookkeeping_writers`]. Row security protects a table unless one of its policies is for `PUBLIC`.
 ///
 /// A row has the schema and the name of the table to which the object belongs, the object's address,
 /// its name, and the statement that closes it.
@@ -84,12 +90,35 @@ pub(crate) fn exposed_objects_query() -> String {
          WHERE CASE
              WHEN p.oid IS NOT NULL THEN prosecdef OR NOT has_function_privilege('public', p.oid, 'EXECUTE')
              WHEN t.relrowsecurity AND (c.relrowsecurity OR c.relkind = 'S') THEN EXISTS (
-                 SELECT FROM pg_policy WHERE polrelid = c.oid AND polpermissive AND polroles = '{{0}}'
-                     AND pg_get_expr(polqual, polrelid) = 'true')
+                 SELECT FROM pg_policy WHERE polrelid = c.oid AND polpermissive AND 0 = ANY (polroles))
              ELSE NOT EXISTS (SELECT FROM pg_options_to_table(c.reloptions)
                  WHERE option_name = 'security_invoker' AND option_value IN ('true', 'on', 'yes', '1')) END
-         ORDER BY identity",
+         UNION ALL {writers} ORDER BY identity",
         open = open_objects("true"),
+        writers = bookkeeping_writers(),
+    )
+}
+
+/// Returns the rows of [`exposed_objects_query`] for the default grantees that may still write the
+/// bookkeeping tables, although no connected sink needs their grant. Only shared tables have such grants.
+fn bookkeeping_writers() -> String {
+    format!(
+        "SELECT '', relname, '', format('%s for %s', relname, {GRANTEE}),
+             format('REVOKE %s ON %s FROM %s', string_agg(DISTINCT privilege_type, ', '), own.oid::regclass, {GRANTEE})
+         FROM pg_class own, aclexplode(nullif(relacl, '{{}}'))
+         WHERE own.oid IN ({own_tables}) AND grantee <> relowner AND {IS_DEFAULT_WRITE}
+             AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name ~ '^highwater-sink-'
+                 AND NOT pg_has_role(usesysid, relowner, 'USAGE')
+                 AND (grantee = 0 OR pg_has_role(usesysid, grantee, 'USAGE')))
+         GROUP BY own.oid, relname, grantee",
+        own_tables = own_tables(),
+    )
+}
+
+/// Returns the OIDs of the bookkeeping tables as a list in SQL.
+fn own_tables() -> String {
+    format!(
+        "to_regclass('highwater_offsets'), to_regclass('{TABLES}'), to_regclass('{SNAPSHOT_KEYS}')"
     )
 }
 
@@ -121,14 +150,11 @@ pub(crate) fn bookkeeping_privileges(backup_roles: BackupRoles) -> String {
     format!(
         "DO $privileges$ DECLARE own record; item record; BEGIN
          FOR own IN SELECT oid, relowner, relnamespace, relacl FROM pg_class WHERE pg_has_role(relowner, 'USAGE')
-             AND oid IN (to_regclass('highwater_offsets'), to_regclass('{TABLES}'), to_regclass('{SNAPSHOT_KEYS}'))
+             AND oid IN ({own_tables})
          LOOP
              FOR item IN SELECT privilege_type, {GRANTEE} AS name FROM aclexplode(nullif(own.relacl, '{{}}'))
                  WHERE grantee <> own.relowner AND ({is_web_grantee}
-                     OR privilege_type <> 'SELECT' AND NOT ({may_serve_other_sink}) AND grantee IN (
-                         SELECT (aclexplode(nullif(defaclacl, '{{}}'))).grantee FROM pg_default_acl
-                         WHERE defaclrole = own.relowner AND defaclobjtype = 'r'
-                             AND defaclnamespace IN (0, own.relnamespace)))
+                     OR {IS_DEFAULT_WRITE} AND NOT ({may_serve_other_sink}))
              LOOP
                  EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', item.privilege_type, own.oid::regclass, item.name);
              END LOOP;
@@ -148,6 +174,7 @@ pub(crate) fn bookkeeping_privileges(backup_roles: BackupRoles) -> String {
              END LOOP;
          END LOOP;
          END $privileges$",
+        own_tables = own_tables(),
         is_web_grantee = reaches_web_role("grantee"),
         is_web_role = reaches_web_role("r.oid"),
     )

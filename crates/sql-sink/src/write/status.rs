@@ -101,8 +101,9 @@ fn exposure_warning(objects: &BTreeMap<String, String>) -> CodedWarning {
     let statements: Vec<_> =
         objects.values().take(MAX_EXPOSED_OBJECTS).map(String::as_str).collect();
     let text = format!(
-        "the role anon or authenticated, which serves a public API, may use {} of the objects that \
-         Highwater has created in the target; unless that is intended, run this SQL there: {};",
+        "{} of the objects that Highwater has created in the target are open to the role anon or \
+         authenticated, which serves a public API, or are the sink's own tables that a default \
+         grantee may write; unless that is intended, run this SQL there: {};",
         objects.len(),
         statements.join("; ")
     );
