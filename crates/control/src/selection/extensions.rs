@@ -14,20 +14,30 @@ use crate::error::CommandError;
 pub const EXTENSION_TABLES: &str = "extension.tables.enabled";
 
 /// Selects the ordinary and partitioned tables that are members of an extension (`deptype = 'e'`).
-/// Those with a managed service's own state count as such.
+/// Those with a managed service's own state count as such, unless the source's publication has them.
 const MEMBERS: &str =
     "SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p') AND ({is state table} OR EXISTS (
+    WHERE relkind IN ('r', 'p') AND ({is state table} AND NOT EXISTS (
+        SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid
+        WHERE pubname = {publication} AND prrelid IN (c.oid, pg_partition_root(c.oid))) OR EXISTS (
         SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'))";
 
 /// Lists the tables that belong to extensions.
 pub async fn extension_tables(
     database: &mut Database,
 ) -> Result<BTreeSet<TableName>, CommandError> {
+    members(database, "").await
+}
+
+async fn members(
+    database: &mut Database,
+    publication: &str,
+) -> Result<BTreeSet<TableName>, CommandError> {
     if database.engine != Engine::Postgres {
         return Ok(BTreeSet::new());
     }
     let sql = MEMBERS.replace("{is state table}", Service::IS_STATE_TABLE);
+    let sql = sql.replace("{publication}", &Engine::Postgres.literal(publication));
     let rows = database.rows(&sql).await?.into_iter().flat_map(<[String; 2]>::try_from);
     Ok(rows.map(|[schema, table]| TableName { schema, table }).collect())
 }
@@ -42,7 +52,8 @@ pub async fn omitted_extension_tables(
     }
 
     let listed = name_filter(config, "table")?.include;
-    let mut tables = extension_tables(source).await?;
+    let publication = config["publication.name"].as_str().unwrap_or("dbz_publication");
+    let mut tables = members(source, publication.trim()).await?;
     tables.retain(|name| !listed.spells_out(&name.to_string(), &name.table));
     Ok(tables)
 }

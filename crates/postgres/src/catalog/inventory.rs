@@ -47,7 +47,8 @@ impl Catalog {
         let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
         let sql = sql.replace("{partition key}", PARTITION_KEY);
         let sql = sql.replace("{is state table}", Service::IS_STATE_TABLE);
-        let rows = self.rows("reading the tables", &sql, &[]).await?;
+        let sql = sql.replace("{is grantable}", Service::IS_GRANTABLE_ROLE);
+        let rows = self.rows("reading the tables", &sql, &[&settings.publication]).await?;
         let tables: Vec<_> = rows.iter().map(table).collect::<Result<_, _>>()?;
         let extension_tables =
             tables.iter().zip(&rows).filter(|(_, row)| row.get("is_of_extension"));
@@ -268,6 +269,9 @@ impl Catalog {
 /// partition updates the row of every column.
 ///
 /// The OIDs 1259 and 2615 are those of `pg_class` and `pg_namespace`. User objects begin at 16384.
+///
+/// A managed service's state table counts as an extension's, unless the publication `$1` has it. A
+/// pipeline of release 0.5.0 has published such tables, and must keep them.
 const TABLES: &str = "
     SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
            c.relpersistence = 'p' OR c.relkind = 'p', c.relreplident::text, c.relnatts,
@@ -281,7 +285,12 @@ const TABLES: &str = "
            ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition),
            pg_get_expr(c.relpartbound, 0), CASE c.relkind WHEN 'p' THEN {partition key} END,
            EXISTS (SELECT FROM pg_depend WHERE classid = 1259 AND objid = c.oid AND deptype = 'e')
-               OR {is state table} AS is_of_extension
+               OR {is state table} AND NOT EXISTS (SELECT FROM pg_publication_rel
+                   JOIN pg_publication p ON p.oid = prpubid
+                   WHERE pubname::text = $1 AND prrelid IN (c.oid, pg_partition_root(c.oid))) AS is_of_extension,
+           (SELECT jsonb_object_agg(r.oid::text, format('GRANT %I TO %I', rolname, current_user))
+            FROM pg_roles r WHERE r.oid IN (SELECT relowner FROM pg_class) AND {is grantable})
+               ->> c.relowner::text AS owner_grant
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type t ON t.oid = c.reltype
     JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
@@ -371,6 +380,7 @@ fn table(row: &Row) -> Result<Table, ConnectorError> {
         last_column: row.get(6),
         readable: row.get(7),
         is_owned: row.get(8),
+        owner_grant: row.get("owner_grant"),
         hides_rows: row.get(9),
         parent: row.get::<_, Option<u32>>(10).zip(row.get(11)),
         schema_version: row.get(12),

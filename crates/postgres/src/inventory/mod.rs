@@ -95,6 +95,8 @@ pub(crate) struct Table {
     pub(crate) readable: bool,
     /// Whether the connector's user owns the table, and so may add it to a publication.
     pub(crate) is_owned: bool,
+    /// The statement that gives the user the owner's rights, if it lacks them and may run that itself.
+    pub(crate) owner_grant: Option<String>,
     /// Whether row-level security may hide some of the table's rows from the connector's user.
     pub(crate) hides_rows: bool,
     /// For a partition, the OID of its parent and the id of the transaction that attached it.
@@ -430,6 +432,7 @@ impl Table {
             last_column: 2,
             readable: true,
             is_owned: true,
+            owner_grant: None,
             hides_rows: false,
             parent: None,
             bounds_clause: String::new(),

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::catalog::Catalog;
 use crate::inventory::{Inventory, Table};
 use crate::pgoutput::ReplicaIdentity;
+use crate::preflight::role::owner_grants;
 use crate::settings::Settings;
 
 /// Reads the catalog, and returns a list of [`OldValues`].
@@ -83,6 +84,8 @@ fn missing_old_values(
         && (inventory.version < 180_000
             || output.columns.iter().all(|column| inventory.publishes(output, column)));
     let alter = |table: &&Table| format!("ALTER TABLE {} REPLICA IDENTITY FULL", table.name.sql());
-    let sql = is_safe.then(|| tables.iter().map(alter).collect::<Vec<_>>().join("; "));
+    let mut statements = owner_grants(&tables);
+    statements.extend(tables.iter().map(alter));
+    let sql = is_safe.then(|| statements.join("; "));
     (!tables.is_empty()).then(|| OldValues { table: output.name.to_string(), sql })
 }

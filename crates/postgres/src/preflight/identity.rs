@@ -122,12 +122,13 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
         published.filter_map(|table| Some((table, defect(inventory, table)?))).collect();
     let warning = |defect: IdentityDefect| {
         let (cause, remedy) = explain(settings, defect, &defects);
+        let tables: Vec<_> = defects.iter().filter(|it| it.1 == defect).map(|it| it.0).collect();
         Finding::new(
             Severity::Warning,
             code::REPLICA_IDENTITY,
             format!("publication {} makes UPDATE and DELETE fail: {cause}", settings.publication),
             "PostgreSQL rejects these statements while the table is published; INSERT still works",
-            remedy,
+            super::role::after_owner_grants(&tables, remedy),
         )
     };
     let kinds: BTreeSet<IdentityDefect> = defects.iter().map(|(_, defect)| *defect).collect();

@@ -11,9 +11,9 @@ use highwater_database::Engine;
 use highwater_database::internal::Service;
 
 use super::plan::PublicationPlan;
-use super::refusal;
+use super::{refusal, row_security};
 use crate::error::code;
-use crate::inventory::Inventory;
+use crate::inventory::{Inventory, Table};
 use crate::name::quoted;
 use crate::settings::Settings;
 
@@ -96,13 +96,21 @@ pub(crate) fn add_owner_grants(
     problems: &mut [ConnectorError],
 ) {
     let owners = role.needed_owners(settings, inventory);
+    // Policies that are not forced do not restrict an owner.
+    let mut restricted: Vec<_> = inventory.captured().filter(|table| table.hides_rows).collect();
+    restricted.retain(|table| {
+        table.owner_grant.is_none() || owners.iter().any(|it| it.forced_tables.contains(&table.oid))
+    });
+    if role.service.is_some() && !restricted.is_empty() {
+        let statement = row_security::bypass_or_policies(&settings.login.user, &restricted);
+        for problem in problems.iter_mut().filter(|it| it.code == code::ROW_SECURITY) {
+            *problem = problem.clone().fixed_by([statement.clone()]);
+        }
+    }
+
     let grants = match (role.self_grants(settings, inventory), role.service) {
         (Some(grants), _) => {
-            let mut hiding = inventory.captured().filter(|table| table.hides_rows);
-            // Policies that are not forced do not restrict an owner.
-            if hiding
-                .all(|it| !it.is_owned && owners.iter().all(|o| !o.forced_tables.contains(&it.oid)))
-            {
+            if restricted.is_empty() {
                 for problem in problems.iter_mut().filter(|it| it.code == code::ROW_SECURITY) {
                     problem.remedy = format!("{AS_ADMINISTRATOR} {}", grants.join("; "));
                     *problem = problem.clone().fixed_by(grants.clone());
@@ -124,6 +132,33 @@ pub(crate) fn add_owner_grants(
         lines.push(sql.to_string());
         *sql = lines.join("\n").into();
     }
+}
+
+/// Returns the statements with which the user can give itself the rights of the owners of `tables`.
+pub(crate) fn owner_grants(tables: &[&Table]) -> Vec<String> {
+    let grants: BTreeSet<_> = tables.iter().filter_map(|table| table.owner_grant.clone()).collect();
+    grants.into_iter().collect()
+}
+
+/// Puts the [`owner_grants`] before a remedy that only the owners of `tables` can follow.
+pub(super) fn after_owner_grants(tables: &[&Table], remedy: String) -> String {
+    let grants = owner_grants(tables);
+    if grants.is_empty() { remedy } else { format!("{}; then {remedy}", grants.join("; ")) }
+}
+
+/// Returns the remedy for `tables` of which `user` cannot read all rows.
+pub(crate) fn reading_remedy(user: &str, tables: &[&Table]) -> String {
+    let mut steps = owner_grants(tables);
+    let others = tables.iter().filter(|table| table.owner_grant.is_none());
+    for table in others.clone().filter(|table| !table.readable) {
+        steps.push(format!("GRANT SELECT ON {} TO {}", table.name.sql(), quoted(user)));
+    }
+
+    let hiding: Vec<_> = others.filter(|table| table.hides_rows).map(|it| &it.name).collect();
+    if !hiding.is_empty() {
+        steps.push(row_security::remedy(user, &hiding));
+    }
+    steps.join("; ")
 }
 
 /// Returns the statement with which any administrator gets a role. A plain `GRANT` would fail for the

@@ -8,6 +8,7 @@ use highwater_cdc::source::internal::CodedWarning;
 use highwater_connector::{Finding, Severity};
 
 use super::identity::{self, IdentityDefect};
+use super::role::{after_owner_grants, owner_grants, reading_remedy};
 use super::sql_list;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
@@ -92,8 +93,10 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
         }
     }
 
-    let mut findings: Vec<Finding> =
-        groups.into_iter().map(|(obstacle, tables)| warning(settings, obstacle, &tables)).collect();
+    let mut findings: Vec<Finding> = groups
+        .into_iter()
+        .map(|(obstacle, tables)| warning(settings, inventory, obstacle, &tables))
+        .collect();
     let unmatched = unmatched(settings, inventory);
     if !unmatched.is_empty() {
         findings.push(Finding::new(
@@ -122,10 +125,28 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     findings
 }
 
-fn warning(settings: &Settings, obstacle: PublishObstacle, tables: &[&Table]) -> Finding {
+/// Returns the tables that a snapshot of `tables` would query, without duplicates.
+fn queried_tables<'a>(inventory: &'a Inventory, tables: &[&'a Table]) -> Vec<&'a Table> {
+    let via_root = inventory.publication.as_ref().is_some_and(|it| it.via_root);
+    let mut queried = BTreeMap::new();
+    for &table in tables {
+        let top = inventory.lineage(table).filter(|it| via_root && it.is_captured).last();
+        let table = top.unwrap_or(table);
+        queried.insert(&table.name, table);
+    }
+    queried.into_values().collect()
+}
+
+fn warning(
+    settings: &Settings,
+    inventory: &Inventory,
+    obstacle: PublishObstacle,
+    tables: &[&Table],
+) -> Finding {
     let name = quoted(&settings.publication);
     let user = quoted(&settings.login.user);
-    let named: &[&TableName] = &tables.iter().take(10).map(|it| &it.name).collect::<Vec<_>>();
+    let first_tables: Vec<&Table> = tables.iter().take(10).copied().collect();
+    let named: &[&TableName] = &first_tables.iter().map(|it| &it.name).collect::<Vec<_>>();
     let add = format!("ALTER PUBLICATION {name} ADD TABLE {}", sql_list(named));
     let each = |action: &str| {
         named
@@ -135,33 +156,41 @@ fn warning(settings: &Settings, obstacle: PublishObstacle, tables: &[&Table]) ->
             .join("; ")
     };
     let (cause, remedy) = match obstacle {
-        PublishObstacle::Unlogged => {
-            ("is unlogged, so its changes are not in the WAL".to_owned(), each("SET LOGGED"))
-        }
+        PublishObstacle::Unlogged => (
+            "is unlogged, so its changes are not in the WAL".to_owned(),
+            after_owner_grants(&first_tables, each("SET LOGGED")),
+        ),
         PublishObstacle::Renamed => (
             "is published under the name of its partitioned table, which is not captured"
                 .to_owned(),
             "add the partitioned table to table.include.list".to_owned(),
         ),
-        PublishObstacle::Administered => (format!("is not in publication {name}"), add),
+        PublishObstacle::Administered => {
+            (format!("is not in publication {name}"), after_owner_grants(&first_tables, add))
+        }
         PublishObstacle::Identity(defect) => {
-            let defects: Vec<_> = tables.iter().take(10).map(|it| (*it, defect)).collect();
+            let defects: Vec<_> = first_tables.iter().map(|it| (*it, defect)).collect();
             let (cause, remedy) = identity::explain(settings, defect, &defects);
-            (format!("would reject UPDATE and DELETE once published, because {cause}"), remedy)
+            (
+                format!("would reject UPDATE and DELETE once published, because {cause}"),
+                after_owner_grants(&first_tables, remedy),
+            )
         }
         PublishObstacle::NotOwned => (
             format!(
                 "is not in publication {name}, and user {user} does not own both the table and the \
                  publication"
             ),
-            format!("as the owner: {add}; or make {user} a member of the owners' roles"),
+            // With the owners' rights, the connector publishes the tables itself.
+            if first_tables.iter().all(|table| table.owner_grant.is_some()) {
+                owner_grants(&first_tables).join("; ")
+            } else {
+                format!("as the owner: {add}; or make {user} a member of the owners' roles")
+            },
         ),
         PublishObstacle::Unreadable => (
             format!("cannot be read in full by user {user}"),
-            format!(
-                "GRANT SELECT ON {} TO {user}; with row-level security also ALTER ROLE {user} BYPASSRLS",
-                sql_list(named)
-            ),
+            reading_remedy(&settings.login.user, &queried_tables(inventory, &first_tables)),
         ),
     };
     let what = format!("{} is not captured: it {cause}", list(tables.iter().map(|it| &it.name)));

@@ -21,6 +21,7 @@ use crate::catalog::rows::Target;
 use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
 use crate::offset::StoredOffset;
+use crate::preflight::role::reading_remedy;
 use crate::settings::{Settings, state_topic};
 use crate::tracking::{StoredRecords, Tracker};
 
@@ -61,11 +62,8 @@ async fn resolve(
     tables.dedup_by_key(|table| table.oid);
     for table in &tables {
         if !table.readable || table.hides_rows {
-            let name = table.name.sql();
             let user = crate::name::quoted(&settings.login.user);
-            let remedy = format!(
-                "GRANT SELECT ON {name} TO {user}; with row-level security also ALTER ROLE {user} BYPASSRLS"
-            );
+            let remedy = reading_remedy(&settings.login.user, &[*table]);
             return Err(invalid(
                 format!("user {user} does not have permission to read all rows of {}", table.name),
                 remedy,

@@ -22,7 +22,7 @@ use crate::inventory::{AttachedRows, Inventory, Table};
 use crate::name::{TableName, quoted};
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::{Horizon, precedes};
-use crate::preflight::{unpublished, withdrawal};
+use crate::preflight::{role, unpublished, withdrawal};
 use crate::schema::lineage::Families;
 use crate::settings::ChangeHandling;
 
@@ -474,12 +474,10 @@ impl Comparer<'_> {
             table.parent.is_some_and(|(parent, _)| self.tracker.tables.contains_key(&parent));
         let (reason, kind) = match (cause.filter(|_| is_streamed), new.ancestors.first()) {
             _ if !output.readable || output.hides_rows => {
-                let user = quoted(&self.tracker.settings.login.user);
                 let reason = format!(
-                    "{} is now captured, but its existing rows need GRANT SELECT ON {} TO {user}, and \
-                     BYPASSRLS with row-level security",
+                    "{} is now captured, but its existing rows need {}",
                     table.name,
-                    output.name.sql()
+                    role::reading_remedy(&self.tracker.settings.login.user, &[output])
                 );
                 (reason, DriftKind::Unreadable)
             }

@@ -14,6 +14,7 @@ use highwater_control::kind::{Difference, Impact};
 use highwater_control::selection::internal::omitted_extension_tables;
 use highwater_control::selection::{Narrowing, selected};
 use highwater_control::text::plain;
+use highwater_database::internal::Service;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -39,6 +40,8 @@ const HIDING_PREFIXES: [&str; 4] = ["column.", "field.", "transforms", shape::SE
 /// Lists the extensions' configuration tables, each as the JSON of a [`ConfigurationTable`].
 const CONFIGURATION_TABLES: &str = "SELECT json_build_object('extension', extname, 'schema', nspname, 'table', relname,
         'condition', condition, 'is_empty', pg_relation_size(c.oid) = 0, 'user', quote_ident(current_user),
+        'owner_grant', (SELECT format('GRANT %I TO %I', rolname, current_user) FROM pg_roles r
+            WHERE r.oid = relowner AND {is grantable}),
         'columns', (SELECT coalesce(json_object_agg(quote_ident(attname), format_type(atttypid, -1)), '{}')
             FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''),
         'key', ARRAY(SELECT quote_ident(attname) FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid
@@ -85,6 +88,8 @@ struct ConfigurationTable {
     condition: String,
     is_empty: bool,
     user: String,
+    /// The statement that gives the user the owner's rights, if it may run that itself.
+    owner_grant: Option<String>,
     /// The type of each stored column. The names of all columns are quoted.
     columns: BTreeMap<String, String>,
     key: Vec<String>,
@@ -97,7 +102,8 @@ impl ConfigurationTable {
         if database.engine != ENGINE {
             return Ok(Vec::new());
         }
-        let rows = database.rows(CONFIGURATION_TABLES).await?.concat();
+        let sql = CONFIGURATION_TABLES.replace("{is grantable}", Service::IS_GRANTABLE_ROLE);
+        let rows = database.rows(&sql).await?.concat();
         let tables: Result<_, _> = rows.iter().map(|json| serde_json::from_str(json)).collect();
         Ok(tables.map_err(std::io::Error::from)?)
     }
@@ -131,9 +137,10 @@ impl ConfigurationTable {
 
     /// Describes a failed statement. The server's message can quote a value, but no rule hides one.
     fn failure(&self, error: Error, privileges: &str) -> Result<Difference, Error> {
-        let cause = match error.cause {
-            Cause::Connection => return Err(error),
-            Cause::Denied => format!(
+        let cause = match (error.cause, &self.owner_grant) {
+            (Cause::Connection, _) => return Err(error),
+            (Cause::Denied, Some(grant)) => format!("of the {} (run there: {grant};)", error.what),
+            (Cause::Denied, None) => format!(
                 "of the {} (run there: GRANT USAGE ON SCHEMA {} TO {user}; GRANT {privileges} ON {} TO {user};)",
                 error.what,
                 ENGINE.quoted(&self.schema),

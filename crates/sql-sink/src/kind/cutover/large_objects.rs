@@ -3,6 +3,7 @@
 
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::refused;
+use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::text::hex;
 use highwater_database::WritableSession;
@@ -11,6 +12,8 @@ use highwater_verify::{
     TableName,
 };
 use sha2::{Digest as _, Sha256};
+
+use crate::kind::administration::owner_grants;
 
 /// The number of bytes that one statement reads from a large object.
 const PART_BYTES: usize = 1 << 20;
@@ -74,10 +77,21 @@ pub(super) async fn check_access(
     options: &CopyOptions,
 ) -> Result<(), CommandError> {
     let is_hidden = |table: &TableName, column: &str| options.ignores(table, column);
-    if scope.is_whole || source.select_large_objects(scope, is_hidden).await?.count > 0 {
-        fingerprint(source).await.map_err(with_access_remedy)?;
+    if !scope.is_whole && source.select_large_objects(scope, is_hidden).await?.count == 0 {
+        return Ok(());
     }
-    Ok(())
+
+    let Err(error) = fingerprint(source).await else { return Ok(()) };
+    if error.exit != Exit::Denied {
+        return Err(error);
+    }
+    let grants = owner_grants(source, "SELECT lomowner FROM pg_largeobject_metadata").await?;
+    if grants.is_empty() {
+        return Err(with_access_remedy(error));
+    }
+
+    let remedy = remedy![format!("run this SQL in the source; then {RETRY}")];
+    Err(error.remedy(remedy.with_sql(grants.into_iter().map(|grant| grant + ";").collect())))
 }
 
 /// Copies the selected large objects that are missing or different in the target database. Calling
