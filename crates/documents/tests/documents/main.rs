@@ -133,8 +133,8 @@ async fn only_the_files_of_other_connectors_are_deleted() {
     pipeline.stop().await;
     let folder = Folder::at(pipeline.folder.path().to_owned());
 
-    folder.files().await.unwrap().keep_only(&["search".to_owned()]).await;
+    folder.files().await.unwrap().keep_only(&[pipeline.config.connector().to_owned()]).await;
     assert_eq!(folder.files().await.unwrap().bytes(), pipeline.file().unwrap().len() as u64);
-    folder.files().await.unwrap().keep_only(&["Search".to_owned()]).await;
+    folder.files().await.unwrap().keep_only(&["another".to_owned()]).await;
     assert!(pipeline.file().is_none());
 }

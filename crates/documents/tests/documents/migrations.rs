@@ -1,6 +1,6 @@
 //! Changes of the source's tables, of the rules, and of the specification.
 
-use highwater_connector::HiddenColumn;
+use highwater_connector::{Cascade, CascadeColumn, HiddenColumn, KeyAction};
 use highwater_documents::SETTING;
 use serde_json::json;
 
@@ -84,6 +84,49 @@ async fn documents_can_be_removed_from_a_destination_and_added_again() {
 
     pipeline.config = pipeline.config.clone().with(SETTING, DOCUMENTS);
     pipeline.stop().await;
+    pipeline.idle().await;
+    pipeline.assert_equals_join();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_column_may_be_widened_but_not_become_a_text() {
+    let mut pipeline = Pipeline::copied().await;
+    pipeline.shop.migrate("products", |table| {
+        "bigint".clone_into(&mut table.columns[0].source_type);
+        "string".clone_into(&mut table.columns[0].json_type);
+    });
+    pipeline.idle().await;
+    assert_eq!(pipeline.documents()["s.orders"]["1"]["lines"][1]["product"]["id"], "1");
+
+    pipeline.shop.migrate("products", |it| "text".clone_into(&mut it.columns[0].source_type));
+    pipeline.idle().await;
+    assert!(pipeline.reports("cannot join s.lines.b with s.products.id"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unlogged_cascade_has_the_nested_table_read_again() {
+    let mut pipeline = Pipeline::copied().await;
+    let [columns, parent_columns] =
+        ["a", "id"].map(|name| vec![CascadeColumn { id: name.to_owned(), name: name.to_owned() }]);
+    let cascade = Cascade {
+        parent_id: "orders".to_owned(),
+        table: "s.lines".to_owned(),
+        table_id: "lines".to_owned(),
+        columns,
+        parent_columns,
+        on_delete: KeyAction::Cascade,
+        on_update: KeyAction::None,
+    };
+    pipeline.shop.describe("orders", |table| table.identity.cascades.push(cascade));
+
+    pipeline.shop.delete("orders", 1);
+    pipeline.shop.delete_unlogged("lines", 2);
+    pipeline.shop.delete_unlogged("lines", 10);
+    pipeline.shop.put("orders", 1, Some(2), 2, "a reused id");
+    pipeline.settle().await;
+    assert_eq!(pipeline.documents()["s.orders"]["1"]["text"], "a reused id");
+    assert_eq!(pipeline.fact("tables_incomplete").as_deref(), Some("s.lines"));
+
     pipeline.idle().await;
     pipeline.assert_equals_join();
 }

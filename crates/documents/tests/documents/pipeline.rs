@@ -39,7 +39,7 @@ impl Pipeline {
         shop.seed("lines", 2, 1, 9, "two");
         shop.seed("visits", 1, 0, 0, "home");
 
-        let config = Config::default().with("name", "search").with(SETTING, DOCUMENTS);
+        let config = Config::default().with(SETTING, DOCUMENTS);
         Self { shop, store: Memory::default(), config, task: None, folder: TempDir::new().unwrap() }
     }
 
