@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
+use highwater_documents::Folder;
 use highwater_log::Log;
 
 use super::checks;
@@ -50,21 +51,31 @@ impl DiskQuota {
         })
     }
 
-    /// Updates the log's limit whenever the volume grows or shrinks. Never returns.
+    /// Updates the log's limit whenever the volume or the files of documents grow or shrink. Never returns.
     pub(crate) async fn follow(self, log: Log, data_dir: PathBuf) {
+        let documents = Folder::in_data(&data_dir);
+        let mut quota = log.limit_bytes();
         let mut interval = tokio::time::interval(VOLUME_CHECK_INTERVAL);
         loop {
             interval.tick().await;
             match self.bytes(&data_dir) {
-                Ok(new_limit) if new_limit == log.limit_bytes() => {}
+                Ok(new_limit) if new_limit == quota => {}
                 Ok(new_limit) => {
                     tracing::info!(limit = %self, bytes = new_limit, "the volume's size has changed");
-                    log.limit_to(new_limit);
+                    quota = new_limit;
                 }
                 Err(error) => tracing::warn!(%error, "the size of the volume cannot be read"),
             }
+
+            let taken = documents.files().await.map_or(0, |files| files.bytes());
+            log.limit_to(quota.map(|quota| remainder(quota, taken)));
         }
     }
+}
+
+/// Returns the part of a quota that other files leave to the log.
+fn remainder(quota: u64, taken: u64) -> u64 {
+    quota.saturating_sub(taken).max(MIN_QUOTA_BYTES).min(quota)
 }
 
 impl fmt::Display for DiskQuota {
@@ -95,6 +106,12 @@ mod tests {
         ] {
             assert_eq!(DiskQuota::parse(text), limit, "{text:?}");
         }
+    }
+
+    #[test]
+    fn other_files_leave_room_for_the_internal_topics() {
+        assert_eq!(remainder(10 << 20, 3 << 20), 7 << 20);
+        assert_eq!(remainder(10 << 20, 30 << 20), MIN_QUOTA_BYTES);
     }
 
     #[test]

@@ -1,0 +1,35 @@
+//! Deletes the file of documents whose destination is gone, or has no documents any more.
+
+use std::time::Duration;
+
+use highwater_documents::{Folder, SETTING};
+use highwater_worker::Worker;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Checks the folder periodically, because a destination can be deleted while this server is down.
+pub(super) async fn remove_unused(folder: Folder, worker: Worker) {
+    loop {
+        if let Ok(files) = folder.files().await
+            && !files.is_empty()
+        {
+            let mut users = Vec::new();
+            for connector in worker.summaries() {
+                if files.has(&connector.name) && may_have_documents(&worker, &connector.name).await
+                {
+                    users.push(connector.name);
+                }
+            }
+            files.keep_only(&users).await;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn may_have_documents(worker: &Worker, connector: &str) -> bool {
+    match worker.current_settings(connector).await {
+        Ok(settings) => settings.shown.get(SETTING).is_some_and(|text| !text.is_empty()),
+        // A secret may be missing only for a moment.
+        Err(_) => true,
+    }
+}
