@@ -81,7 +81,7 @@ def different(expected, printed):
 
 def environment(folder, postgres_port, postgres_folder):
     """What a reader's shell would have."""
-    kafka, http, oracle, billing, accounts = free_ports(5)
+    kafka, http, oracle, billing, accounts, redis = free_ports(6)
     config = os.path.join(folder, "ports.toml")
     with open(config, "w", encoding="utf-8") as file:
         file.write(f"[kafka]\nlisten = '127.0.0.1:{kafka}'\n[http]\nlisten = '127.0.0.1:{http}'\n")
@@ -91,7 +91,7 @@ def environment(folder, postgres_port, postgres_folder):
         "KAFKA": f"127.0.0.1:{kafka}", "HTTP": f"127.0.0.1:{http}", "PGHOST": "127.0.0.1", "PGPORT": postgres_port,
         "ORACLE_PORT": str(oracle), "BILLING_PORT": str(billing), "ACCOUNTS_PORT": str(accounts),
         "HIGHWATER_BOOTSTRAP": f"127.0.0.1:{kafka}", "XDG_STATE_HOME": os.path.join(folder, "state"),
-        "no_proxy": "127.0.0.1",
+        "REDIS_PORT": str(redis), "no_proxy": "127.0.0.1",
     }  # fmt: skip
 
 

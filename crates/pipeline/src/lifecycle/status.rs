@@ -5,6 +5,7 @@ use highwater_api::lifecycle::{PartStatus, PipelineFile, PipelineList, PipelineS
 use highwater_api::overview::{Condition, ServerOverview, StepKind};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{Client, ConnectorState};
+use highwater_control::kind::internal::{DOCUMENTS, DocumentOutline, OutlineMember};
 use highwater_control::kind::{origin, setting};
 use highwater_control::server::{fetch, stream_path, url_flag};
 use highwater_control::text::shell_word;
@@ -128,6 +129,7 @@ fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) 
         (part.name, part.kind) = (member.key.clone(), kind_name(context, member).to_owned());
         part.place = place(context, member);
         part.shape = shape_sentences(&member.stored.shown, &member.key);
+        part.shape.extend(document_sentences(&member.stored));
         part.state = state(
             if member.kind == Kind::Stream { StepKind::Stream } else { StepKind::Sink },
             &part.part,
@@ -174,6 +176,23 @@ fn promoted_copies(pipeline: &Pipeline) -> Vec<String> {
     let complete = pipeline.record.promotions.iter().filter(|it| it.is_complete);
     let keys = complete.map(|it| it.destination.clone());
     keys.filter(|key| pipeline.members.iter().all(|member| member.key != *key)).collect()
+}
+
+/// Describes each nested field of a destination's documents.
+fn document_sentences(stored: &StoredConnector) -> Vec<String> {
+    let documents = DocumentOutline::parse(setting(&stored.shown, DOCUMENTS)).unwrap_or_default();
+    documents.roots.iter().flat_map(|(table, members)| member_sentences(table, members)).collect()
+}
+
+fn member_sentences(outer: &str, members: &[OutlineMember]) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for OutlineMember { name, is_many, table, by, members } in members {
+        let path = format!("{outer}.{name}");
+        let rows = if *is_many { "the rows" } else { "the row" };
+        sentences.push(format!("{path} has {rows} of {table}, joined by {}.", by.join(", ")));
+        sentences.extend(member_sentences(&path, members));
+    }
+    sentences
 }
 
 fn status_with_lists(stored: &StoredConnector, lists: &Lists) -> PartStatus {

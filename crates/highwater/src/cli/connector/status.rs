@@ -4,6 +4,7 @@ use highwater_api::internal::ConnectorState;
 use highwater_control::error::CommandError;
 use highwater_control::server::status::{doing, part, said, tasks, telling, warnings};
 use highwater_control::text::{or_dash, printable};
+use highwater_control::units::bytes;
 use highwater_reports::internal::{ConnectorPart, DetailedStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -104,6 +105,10 @@ fn state_lines(json: &Value) -> Vec<Fact> {
     if let Some(rows) = skipped.reduce(u64::saturating_add) {
         let noun = if rows == 1 { "row" } else { "rows" };
         facts.push(fact("skipped", format!("{rows} {noun} since the connector was created")));
+    }
+
+    if let Some(Ok(size)) = status.task_fact("documents_file_bytes").map(str::parse::<f64>) {
+        facts.push(fact("local rows", format!("{} on disk, for its documents", bytes(size))));
     }
 
     if let Some(tables) = stale_summary(status.stale_tables().map(|stale| stale.table.clone())) {
