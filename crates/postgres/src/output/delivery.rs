@@ -28,7 +28,7 @@ const MAX_NOTICES: usize = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotStamp {
     pub(super) lsn: Lsn,
-    pub(super) position: String,
+    pub(crate) position: String,
     time_us: i64,
     pub(crate) mark: SnapshotMark,
     pub(crate) xid: Option<u32>,
