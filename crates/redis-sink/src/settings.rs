@@ -92,6 +92,11 @@ impl RedisSettings {
         Ok(Self { access, database, mode, templates, expire })
     }
 
+    /// Returns true if the user has chosen the table's keys.
+    pub(crate) fn has_template(&self, table: &str) -> bool {
+        self.templates.get(table).is_some()
+    }
+
     /// Returns the table's template. Only a copy has a default.
     pub(crate) fn template(&self, table: &str) -> Option<&str> {
         match self.mode {

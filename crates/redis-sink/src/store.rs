@@ -202,7 +202,7 @@ impl KeyedStore for RedisStore {
     }
 
     fn has_template(&self, name: &str) -> bool {
-        self.settings.templates.get(name).is_some()
+        self.settings.has_template(name)
     }
 
     fn expires(&self) -> bool {
