@@ -12,6 +12,7 @@ mod cascades;
 mod drift;
 mod events;
 mod fresh_reads;
+mod new_columns;
 mod omitted;
 mod outbox;
 mod rewrite;

@@ -9,6 +9,7 @@ use highwater_cdc::rules::{Aliases, Rules};
 use highwater_connector::{ColumnStates, LogRecord, STATES_HEADER};
 use serde_json::value::RawValue;
 
+use super::new_columns::NewColumns;
 use super::rewrite::object;
 use super::{decode, row};
 use crate::message::payload;
@@ -49,6 +50,7 @@ pub(super) struct Selection {
     in_first_snapshot: HashMap<String, bool>,
     /// The tables whose open snapshot began with a mark that the rules selected.
     emptied: HashSet<String>,
+    pub(super) new_columns: NewColumns,
 }
 
 impl Selection {
@@ -80,6 +82,7 @@ impl Selection {
     ) -> Selected {
         let is_shown = rules.show(change, aliases);
         let Some(table) = change.qualified_table() else { return is_shown.into() };
+        self.new_columns.note(table, change);
         match change.operation {
             Operation::SnapshotBegin | Operation::SnapshotEnd => {
                 let is_first = change.operation == Operation::SnapshotBegin

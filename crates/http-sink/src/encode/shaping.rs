@@ -219,6 +219,9 @@ impl Encoder {
         if self.stops.conditions.passed_before(lineage, row, change) {
             return shape.removal(row, change);
         }
+        if self.selection.new_columns.are_untested(table, &shape.tested_columns()) {
+            return None;
+        }
 
         self.drift.warn(format!(
             "a snapshot of {table} sent no deletes for rows that fail `where`, so the receiver keeps \

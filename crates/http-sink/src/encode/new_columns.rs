@@ -1,0 +1,80 @@
+//! The tables that have only gained columns since their last snapshot mark. No I/O.
+//!
+//! A source reads such a table again, without marks, to send the new values. No row can have stopped
+//! matching a condition on the other columns. A restart forgets this, which only causes a needless warning.
+
+use std::collections::HashMap;
+
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::schema::SchemaAction;
+
+/// What has happened to a table since its last snapshot mark.
+enum Alteration {
+    Added(Vec<String>),
+    /// Existing values may have changed without a record.
+    Other,
+}
+
+#[derive(Default)]
+pub(super) struct NewColumns(HashMap<String, Alteration>);
+
+impl NewColumns {
+    pub(super) fn note(&mut self, table: &str, change: &ChangeEvent<'_>) {
+        match change.operation {
+            Operation::SnapshotBegin | Operation::SnapshotEnd => _ = self.0.remove(table),
+            Operation::Gap => _ = self.0.insert(table.to_owned(), Alteration::Other),
+            Operation::Ddl => {
+                let schema_change = change.schema_change().ok().flatten();
+                for action in schema_change.into_iter().flat_map(|it| it.actions) {
+                    self.note_action(table, action);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_action(&mut self, table: &str, action: SchemaAction) {
+        match action {
+            SchemaAction::TableCreated | SchemaAction::NullabilityChanged { .. } => {}
+            SchemaAction::ColumnAdded { name, .. } => {
+                let known = self.0.entry(table.to_owned()).or_insert(Alteration::Added(Vec::new()));
+                if let Alteration::Added(names) = known {
+                    names.push(name);
+                }
+            }
+            _ => _ = self.0.insert(table.to_owned(), Alteration::Other),
+        }
+    }
+
+    /// Returns true if the table has gained columns, none of which is `tested`, and has no other change.
+    pub(super) fn are_untested(&self, table: &str, tested: &[&str]) -> bool {
+        matches!(self.0.get(table), Some(Alteration::Added(names))
+            if names.iter().all(|name| !tested.contains(&name.as_str())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn added(name: &str) -> SchemaAction {
+        SchemaAction::ColumnAdded { id: None, name: name.into(), source_type: "int".into() }
+    }
+
+    #[test]
+    fn only_the_addition_of_untested_columns_explains_a_read() {
+        let dropped = SchemaAction::ColumnDropped { id: None, name: "tenant".into() };
+        for (actions, expected) in [
+            (vec![], false),
+            (vec![added("note")], true),
+            (vec![added("note"), added("tenant")], false),
+            (vec![dropped, added("note")], false),
+        ] {
+            let mut columns = NewColumns::default();
+            for action in actions {
+                columns.note_action("s.t", action);
+            }
+            assert_eq!(columns.are_untested("s.t", &["tenant"]), expected);
+        }
+    }
+}
