@@ -51,9 +51,7 @@ class State(BankTest):
             self.assertIn("masked values", self.shell(command, 3))
 
     def test_a_filter_is_named(self) -> None:
-        # A shaped copy has no triggers yet, which would be another obstacle.
-        more = """DROP FUNCTION book CASCADE; ALTER TABLE payments REPLICA IDENTITY FULL;
-            INSERT INTO payments (amount) VALUES (50)"""
+        more = "ALTER TABLE payments REPLICA IDENTITY FULL; INSERT INTO payments (amount) VALUES (50)"
         self.start("postgres", more, where={"payments": "amount < 10"})
         self.assertIn("filters rows", self.shell(f"{CUT_OVER} --reverse", 3))
         for flag, exit_code in ("--strict", 3), ("--check", 0), ("", 0):

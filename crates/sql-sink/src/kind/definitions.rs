@@ -95,6 +95,7 @@ pub(super) async fn compare(
         default_schema: scope.names.unqualified("").schema,
         roles: sink.and_then(|sink| sink.config[ROLE_MAP].as_str()).unwrap_or_default().to_owned(),
         is_whole: scope.is_whole,
+        is_filtered: sink.is_some_and(|sink| shape_of(&sink.config).has_filters()),
         level: sink.map(|sink| match sink.setting(LEVEL).trim().to_lowercase().as_str() {
             "full" => CopyLevel::Full,
             "tables" => CopyLevel::Tables,

@@ -535,6 +535,7 @@ impl Copier {
             roles: self.roles.clone(),
             is_whole: false,
             level: Some(settings.schema_copy.level),
+            is_filtered: false,
         };
 
         let mut source = self.source_session().await?;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use highwater_control::kind::{Difference, Impact};
 
-use super::DefinitionSurvey;
 use super::compare::DefinitionGap;
 use super::item::{DefinitionItem, ItemClass};
 use super::repair::RepairPlanner;
+use super::{DefinitionSurvey, filtered};
 use crate::record::DELETED;
 use crate::schema::text::mentions;
 use crate::settings::CopyLevel;
@@ -16,7 +16,11 @@ use crate::types::Engine;
 impl DefinitionSurvey {
     /// Describes the gaps. If `is_finished` is true, no cut-over will remove any of them.
     pub(super) fn differences(&self, is_finished: bool) -> Vec<Difference> {
-        let gaps = self.gaps();
+        let mut gaps = self.gaps();
+        if self.extent.is_filtered {
+            filtered::remove_intended(self.engine, &mut gaps);
+        }
+
         let planner = RepairPlanner::new(self);
         let renamed = self.renamed(&gaps);
         let mut differences = Vec::new();
@@ -124,7 +128,12 @@ impl DefinitionSurvey {
     fn is_created_later(&self, gap: &DefinitionGap<'_>) -> bool {
         let DefinitionGap::Missing(item) = gap else { return false };
         let is_dumped = self.copies_all() && self.engine == Engine::Postgres;
+        // A filtered copy gets these when its sink has stopped.
+        let is_postponed = self.extent.is_filtered
+            && self.extent.level == Some(CopyLevel::Full)
+            && (item.class() == ItemClass::Action || item.kind == "materialized view");
         let is_created = match item.class() {
+            _ if is_postponed => true,
             ItemClass::Index | ItemClass::Unique | ItemClass::Constraint | ItemClass::Identity => {
                 is_dumped || self.extent.level == Some(CopyLevel::Full) && self.is_managed(item)
             }

@@ -4,10 +4,12 @@
 //! - `postgres` and `mysql` read a database as a list of `item`s.
 //! - `vendor` finds the objects that come with a managed service.
 //! - `compare` pairs two lists, and uses `spelling` for their SQL.
+//! - `filtered` finds the differences that a sink's `where` causes on purpose.
 //! - `judge` decides how much a difference matters, and `repair` plans its removal.
 //! - `follow` runs those plans, and keeps the `ledger` of what Highwater has created.
 
 mod compare;
+mod filtered;
 mod follow;
 mod item;
 mod judge;
@@ -76,6 +78,8 @@ pub(crate) struct CopiedExtent {
     pub(crate) is_whole: bool,
     /// The sink's `schema.copy`, if the sink is known.
     pub(crate) level: Option<CopyLevel>,
+    /// Whether the sink has a `where`.
+    pub(crate) is_filtered: bool,
 }
 
 /// Both databases' definitions, with everything else that is needed to judge them without I/O.

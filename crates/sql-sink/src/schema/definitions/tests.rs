@@ -27,6 +27,7 @@ fn survey(
         roles: String::new(),
         is_whole: true,
         level: Some(level),
+        is_filtered: false,
     };
     let mut survey = DefinitionSurvey::new(Engine::Postgres, extent, CreationRecords::default());
     survey.source.items = source.to_vec();

@@ -1,0 +1,57 @@
+//! Recognizes the differences that keep hidden values out of a copy with `where`. No I/O.
+
+use super::compare::DefinitionGap;
+use super::item::{DefinitionItem, ItemClass};
+use super::spelling::tokens;
+use crate::schema::shaped::comments;
+use crate::schema::text::mentions;
+use crate::types::Engine;
+
+/// Removes the gaps that are only a removed comment, or an enum that the copy has as text.
+pub(super) fn remove_intended(engine: Engine, gaps: &mut Vec<DefinitionGap<'_>>) {
+    let enums: Vec<_> = gaps.iter().filter_map(replaced_enum).collect();
+    gaps.retain(|gap| match gap {
+        DefinitionGap::Surplus(_) => true,
+        DefinitionGap::Missing(source) => source.commented_kind.is_none(),
+        DefinitionGap::Changed { source, target } => {
+            source.commented_kind.is_none()
+                && !has_same_code(engine, source, target)
+                && !is_enum_as_text(source, target, &enums)
+        }
+    });
+}
+
+/// Returns the name of a PostgreSQL enum that is a domain in the copy.
+fn replaced_enum(gap: &DefinitionGap<'_>) -> Option<String> {
+    let DefinitionGap::Changed { source, target } = gap else { return None };
+    // The content of a type begins with its `typtype`.
+    let is_replaced = source.class() == ItemClass::Type
+        && source.content.starts_with("e{")
+        && target.content.starts_with("d(text,");
+    is_replaced.then(|| source.name.clone())
+}
+
+fn has_same_code(engine: Engine, source: &DefinitionItem, target: &DefinitionItem) -> bool {
+    if !matches!(source.class(), ItemClass::Routine | ItemClass::Action) || source.is_unreadable {
+        return false;
+    }
+
+    let has_escapes = engine == Engine::MySql;
+    let [original, copied] = [source, target].map(|it| comments::without(engine, &it.content));
+    tokens(&original, has_escapes) == tokens(&copied, has_escapes)
+}
+
+fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[String]) -> bool {
+    match source.class() {
+        ItemClass::Type => enums.contains(&source.name),
+        // MySQL has no named types.
+        ItemClass::Column => {
+            (source.content.starts_with("enum(") || source.content.starts_with("set("))
+                && target.content.starts_with("varchar(")
+        }
+        // A routine's body is stored as it was written.
+        ItemClass::Routine => false,
+        // PostgreSQL prints an expression on a domain with additional casts.
+        _ => enums.iter().any(|name| mentions(&source.content, name)),
+    }
+}
