@@ -4,7 +4,7 @@
 
 import re
 
-from testing.e2e.cutover.bank import BankTest
+from testing.e2e.cutover.bank import CUT_OVER, BankTest
 
 PROMOTE = "highwater pipeline promote bank --destination moved --yes"
 OWN = {"*": "tenant = 'own'", "payments": "true", "entries": "true"}
@@ -22,6 +22,17 @@ TYPES = """
     ALTER TABLE notes REPLICA IDENTITY FULL;
     INSERT INTO notes VALUES (1, 'own'), (2, 'PRIVATE-a'); INSERT INTO ranged VALUES ('own');
     INSERT INTO visits VALUES ('2026-01-01')"""
+
+STATES = """
+    CREATE TYPE state AS ENUM ('draft', 'paid', 'done');
+    CREATE TABLE orders (id int PRIMARY KEY, status state NOT NULL DEFAULT {default});
+    CREATE TABLE history (id int PRIMARY KEY, was state DEFAULT 'paid', earlier state[]);
+    CREATE INDEX unsent ON orders (id) WHERE status = 'paid';
+    CREATE VIEW settled AS SELECT id FROM orders WHERE status = 'paid';
+    CREATE FUNCTION pay(i int) RETURNS state LANGUAGE plpgsql AS $$DECLARE s state; BEGIN -- a comment
+        UPDATE orders SET status = 'paid'::state WHERE id = i RETURNING status INTO s; RETURN s; END$$;
+    COMMENT ON TABLE orders IS 'a comment'; ALTER TABLE orders REPLICA IDENTITY FULL;
+    INSERT INTO orders VALUES (1, 'draft'), (2, 'paid'); INSERT INTO history VALUES (1, 'done', '{{paid,done}}')"""
 
 CALLS = """
     CREATE FUNCTION is_vip(t text) RETURNS bool IMMUTABLE LANGUAGE sql AS $$SELECT t = 'PRIVATE-a'$$;
@@ -70,10 +81,34 @@ class ShapedDefinitions(BankTest):
 
         self.assertNotIn("PRIVATE", self.new.run(POSTGRES_DEFINITIONS))
         self.assertRegex(named, "enum public.notes.tenant.*partitioning public.ranged")
-        self.new.run("INSERT INTO notes VALUES (3)")
+        self.new.run("INSERT INTO notes VALUES (3); INSERT INTO ranged VALUES ('a'::firm), ('z')")
         self.assertEqual(self.new.run("TABLE own_notes ORDER BY 1"), "1|new\n3|new")
         kept = "SELECT to_regtype('state'), to_regclass('ours'), day FROM recent"
         self.assertEqual(self.new.run(kept), "state|ours|2026-01-01")
+
+    def promote_and_use_states(self, condition: str, default: str) -> None:
+        self.start("postgres", STATES.format(default=default), where={"orders": condition})
+        self.old.run("INSERT INTO orders VALUES (3, 'paid'); UPDATE history SET earlier = '{done}'")
+        self.shell("highwater pipeline verify bank")
+        self.assertNotRegex(self.shell(f"{CUT_OVER} --check"), "comment|differs")
+        self.shell(PROMOTE)
+
+        self.new.run("INSERT INTO orders VALUES (4); INSERT INTO orders VALUES (5, 'draft'::state)")
+        used = "SELECT pay(5); SELECT max(id) FROM settled; SELECT was FROM history WHERE was = ANY (earlier)"
+        self.assertEqual(self.new.run(used), "paid\n5\ndone")
+
+    def test_an_enum_stays_if_the_condition_only_excludes_labels(self) -> None:
+        self.promote_and_use_states("status <> 'draft'", "'draft'")
+        self.assertEqual(self.new.run("SELECT id FROM orders ORDER BY status, id").split(), ["4", "2", "3", "5"])
+
+    def test_a_replaced_enum_keeps_its_name(self) -> None:
+        self.promote_and_use_states("status = 'paid'", "'paid'")
+        self.assertEqual(self.new.run("SELECT count(*) FROM pg_enum"), "0")
+
+    def test_mysql_can_be_cut_over_without_its_labels_and_comments(self) -> None:
+        more = MYSQL.replace(" COMMENT 'of PRIVATE'", "").replace("CALL settle('PRIVATE-a')", "DO 1")
+        self.start("mysql", more, where=OWN)
+        self.assertNotRegex(self.shell(f"{CUT_OVER} --check"), "comment|differs")
 
     def test_neither_a_call_nor_a_comment_shows_another_tenant(self) -> None:
         self.start("postgres", CALLS, applies=False, where=OWN)

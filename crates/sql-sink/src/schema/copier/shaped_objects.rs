@@ -124,7 +124,7 @@ impl ShapedObjects {
 
         let [mut early, mut late, mut never] = [Vec::new(), Vec::new(), Vec::new()];
         for (at, entry) in self.entries.iter().enumerate() {
-            if left_out.contains(&at) || gaps.is_replaced_enum(&entry.sql) {
+            if left_out.contains(&at) {
                 never.push(entry);
             } else if postponed.contains(&at) {
                 late.push(entry);
@@ -135,7 +135,7 @@ impl ShapedObjects {
         [early, late, never]
     }
 
-    /// Returns true for a view that the copy gets with other names or types, and for its split-off query.
+    /// Returns true for a view that the copy gets with other names, and for its split-off query.
     fn is_adapted_view(&self, entry: &DumpEntry, gaps: &CopyGaps) -> bool {
         if !matches!(entry.kind.as_str(), "VIEW" | "RULE") {
             return false;

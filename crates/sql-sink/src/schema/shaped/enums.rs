@@ -1,13 +1,13 @@
 //! Replaces an enum by text if a condition tests it and one of its labels fails. No I/O.
 //!
-//! A shorter list of labels would reject the writes of an application on the promoted copy.
+//! A shorter list of labels would reject the writes of an application on the promoted copy. In
+//! PostgreSQL, a domain keeps the type's name, which casts, routines and the application use.
 
 use highwater_destination::selection::Selection;
 
 use super::TableRules;
 use super::hidden::HiddenColumn;
 use crate::schema::model::{DefinedColumn, DefinitionCatalog, Prerequisite};
-use crate::schema::text::replace_name;
 use crate::types::Engine;
 
 impl TableRules {
@@ -35,12 +35,11 @@ impl Prerequisite {
         !self.labels.is_empty()
             && (self.labels == column.labels || self.references.iter().any(|it| it == element))
     }
-}
 
-/// Returns `sql` with `text` in place of the `enums`.
-pub(super) fn as_text(enums: &[Prerequisite], sql: &str) -> String {
-    let references = enums.iter().flat_map(|it| &it.references);
-    references.fold(sql.to_owned(), |sql, reference| replace_name(&sql, reference, "text"))
+    /// Returns the statement that creates the domain which replaces this enum.
+    pub(super) fn domain_sql(&self) -> String {
+        format!("CREATE DOMAIN {} AS text", self.references.concat())
+    }
 }
 
 impl DefinedColumn {
@@ -70,31 +69,17 @@ impl DefinitionCatalog {
         enums
     }
 
-    /// Removes the `enums`, and lets everything that has used one of them use `text`.
+    /// Turns the `enums` into domains over `text`.
     pub(super) fn replace_enums(&mut self, enums: &[Prerequisite]) {
-        if enums.is_empty() {
-            return;
+        for prerequisite in self.prerequisites.iter_mut().filter(|it| enums.contains(it)) {
+            prerequisite.sql = prerequisite.domain_sql();
+            prerequisite.labels.clear();
         }
 
-        self.prerequisites.retain(|it| !enums.contains(it));
-        for prerequisite in &mut self.prerequisites {
-            prerequisite.sql = as_text(enums, &prerequisite.sql);
-            prerequisite.arguments = as_text(enums, &prerequisite.arguments);
-        }
-
-        for table in &mut self.tables {
-            for object in &mut table.objects {
-                object.definition = as_text(enums, &object.definition);
-            }
-            for column in &mut table.columns {
-                if enums.iter().any(|it| it.is_enum_of(column)) {
-                    let is_array = column.declared.ends_with("[]");
-                    (if is_array { "text[]" } else { "text" }).clone_into(&mut column.declared);
-                    column.labels.clear();
-                    column.is_custom = false;
-                }
-                column.default = as_text(enums, &column.default);
-                column.generated = as_text(enums, &column.generated);
+        for column in self.tables.iter_mut().flat_map(|table| &mut table.columns) {
+            if enums.iter().any(|it| it.labels == column.labels) {
+                column.labels.clear();
+                "text".clone_into(&mut column.base);
             }
         }
     }

@@ -8,7 +8,7 @@ use super::calls::CallGraph;
 use super::hidden::HiddenColumn;
 use super::literals::has_value;
 use super::renames::RenamedTable;
-use super::{CopiedValues, TableRules, comments, enums, functions, routines};
+use super::{CopiedValues, TableRules, comments, functions, routines};
 use crate::record::TableName;
 use crate::schema::model::{DefinedColumn, DefinedTable, DefinitionCatalog, Prerequisite};
 use crate::schema::text::mentions;
@@ -41,7 +41,7 @@ pub(in crate::schema) struct CopyGaps {
     absent_tables: BTreeSet<String>,
     tables: Vec<TableGaps>,
     renamed: Vec<RenamedTable>,
-    /// The enums that the copy has as text.
+    /// The enums that the copy has as domains.
     enums: Vec<Prerequisite>,
     /// The tables' own clauses, which can pass a column to a routine.
     clauses: Vec<String>,
@@ -115,19 +115,19 @@ impl CopyGaps {
 
     /// Returns the statements that create an object with the copy's names and types.
     pub(in crate::schema) fn adapted(&self, sql: &str) -> String {
-        let mut adapted = enums::as_text(&self.enums, sql);
+        for replaced in &self.enums {
+            if sql.starts_with(&format!("CREATE TYPE {} AS ENUM", replaced.references.concat())) {
+                return replaced.domain_sql();
+            }
+        }
+
+        let mut adapted = sql.to_owned();
         if self.follows_renames(sql) {
             for table in self.renamed.iter().filter(|it| mentions(sql, &it.source.table)) {
                 adapted = table.around(&adapted);
             }
         }
         adapted
-    }
-
-    /// Returns true for the statement that creates an enum which the copy has as text.
-    pub(in crate::schema) fn is_replaced_enum(&self, sql: &str) -> bool {
-        let mut references = self.enums.iter().flat_map(|it| &it.references);
-        references.any(|it| sql.starts_with(&format!("CREATE TYPE {it} AS ENUM")))
     }
 
     fn prevents(&self, sql: &str) -> bool {

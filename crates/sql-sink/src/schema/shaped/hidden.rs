@@ -24,12 +24,38 @@ pub(super) struct HiddenColumn {
 impl HiddenColumn {
     /// Lists the columns of `table` that `condition` reads.
     pub(super) fn tested_by(condition: &RowCondition, table: &DefinedTable) -> Vec<Self> {
-        let columns = table.columns.iter().enumerate().map(|(position, column)| Self {
-            name: column.name.to_lowercase(),
-            position,
-            condition: Some(condition.clone()),
-        });
-        columns.filter(|column| column.is_read_by(condition)).collect()
+        let mut tested = Vec::new();
+        for (position, column) in table.columns.iter().enumerate() {
+            let name = column.name.to_lowercase();
+            let own = Self { name, position, condition: Some(condition.clone()) };
+            // The label in `status <> 'draft'` is a state that the application needs in its type, its
+            // defaults and its views. It does not tell who has the hidden rows.
+            let is_state = !column.labels.is_empty() && own.only_excludes(condition, true);
+            if own.is_read_by(condition) && !is_state {
+                tested.push(own);
+            }
+        }
+        tested
+    }
+
+    /// Returns true if only values that `condition` names keep it from having the result `wanted`.
+    fn only_excludes(&self, condition: &RowCondition, wanted: bool) -> bool {
+        match condition {
+            RowCondition::And(terms) | RowCondition::Or(terms) => {
+                let mut own = terms.iter().filter(|term| self.is_read_by(term));
+                own.all(|term| self.only_excludes(term, wanted))
+            }
+            RowCondition::Not(term) => self.only_excludes(term, !wanted),
+            RowCondition::Is(term, Some(result)) => self.only_excludes(term, *result == wanted),
+            RowCondition::Test(RowValue::Column(_), check) => match check {
+                ValueCheck::Compare(CompareOperator::Ne, _) => wanted,
+                ValueCheck::Compare(CompareOperator::Eq, _)
+                | ValueCheck::In(_)
+                | ValueCheck::IsNull => !wanted,
+                _ => false,
+            },
+            RowCondition::Is(_, None) | RowCondition::Test(..) | RowCondition::Constant(_) => false,
+        }
     }
 
     fn is_read_by(&self, condition: &RowCondition) -> bool {

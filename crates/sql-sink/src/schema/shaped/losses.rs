@@ -32,7 +32,9 @@ impl TableRules {
         // A table's own condition follows that of `*`, and replaces it.
         if let Some(Ok(condition)) = written.condition.as_deref().map(RowCondition::parse) {
             self.tested = HiddenColumn::tested_by(&condition, table);
-            self.is_filtered = !self.tested.is_empty();
+            let read = condition.columns();
+            let mut own = table.columns.iter().map(|it| it.name.to_lowercase());
+            self.is_filtered = own.any(|name| read.iter().any(|it| it.to_lowercase() == name));
         }
 
         for column in table.columns.iter().map(|it| &it.name) {
