@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Generation, Retry};
+use highwater_database::internal::IAM_REMEDY;
 use highwater_database::{Address, TextRows as Rows};
 
 pub(crate) use self::checkpoint::{
@@ -108,7 +109,12 @@ impl Target {
         };
 
         // The first argument is the size of the request in bytes.
-        let (session, has_url_schema) = watchdog.watch(|| 0, Box::pin(open)).await?;
+        let (session, has_url_schema) = match watchdog.watch(|| 0, Box::pin(open)).await {
+            Err(error) if error.code == code::LOGIN && settings.address.iam().is_some() => {
+                return Err(error.with_remedy(IAM_REMEDY.to_owned()));
+            }
+            opened => opened?,
+        };
         let connector = settings.connector.clone();
         let mut target = Self {
             session,
