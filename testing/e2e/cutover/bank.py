@@ -10,9 +10,10 @@ from typing import Any
 
 from testing.e2e.verify.engines import binary
 from testing.e2e.verify.test_reverse import BANK, PAY, TRIGGERS
+from testing.support import first_user
 from testing.support.mysql import Database
 from testing.support.paths import POSTGRES_SCRIPT
-from testing.support.postgres_source import Cluster, cheap_verifier
+from testing.support.postgres_source import Cluster
 from testing.support.server import Server
 from testing.support.waiting import wait_until
 
@@ -28,10 +29,10 @@ class Host:
         self.engine = engine
         self.server = Cluster() if engine == "postgres" else Database()
         if isinstance(self.server, Cluster):
-            self.server.run(f"CREATE ROLE app LOGIN SUPERUSER PASSWORD '{cheap_verifier(PASSWORD)}'")
+            first_user.in_postgres(self.server, "app", PASSWORD)
         else:
             self.server.start()
-            self.server.run(f"CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app")
+            first_user.in_mysql(self.server, "app", PASSWORD)
         self.server.run("CREATE DATABASE bank")
 
     def run(self, sql: str, database: str = "bank") -> str:

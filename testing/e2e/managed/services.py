@@ -8,6 +8,7 @@ import subprocess
 from dataclasses import dataclass
 
 from testing.support import sql_client
+from testing.support.first_user import MYSQL_PRIVILEGES
 from testing.support.mysql import Database
 from testing.support.postgres import Session
 from testing.support.postgres_source import Cluster, cheap_verifier
@@ -107,10 +108,6 @@ AZURE_MYSQL = MySqlService(
     "REPLICATION_APPLIER, ROLE_ADMIN, SESSION_VARIABLES_ADMIN, SHOW_ROUTINE, XA_RECOVER_ADMIN",
     ("--lower-case-table-names=1", "--sql-generate-invisible-primary-key=ON"),
 )
-
-MYSQL_PRIVILEGES = """SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, PROCESS, REFERENCES, INDEX, ALTER,
-    SHOW DATABASES, CREATE TEMPORARY TABLES, LOCK TABLES, EXECUTE, REPLICATION SLAVE, REPLICATION CLIENT, CREATE VIEW,
-    SHOW VIEW, CREATE ROUTINE, ALTER ROUTINE, CREATE USER, EVENT, TRIGGER"""
 
 
 class StandIn:

@@ -6,8 +6,9 @@ import unittest
 from pathlib import Path
 from typing import Any, ClassVar
 
+from testing.support import first_user
 from testing.support.http_sink import Receiver
-from testing.support.postgres_source import Cluster, cheap_verifier
+from testing.support.postgres_source import Cluster
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
@@ -26,12 +27,16 @@ class ShopTest(unittest.TestCase):
     """Each test has its own source, target and server. The server allows the receiver, `lake` and SHOP_PASSWORD."""
 
     cluster: ClassVar[Cluster]
+    # Whether Highwater's login is a superuser.
+    is_superuser: ClassVar[bool] = False
 
     @classmethod
     def setUpClass(cls) -> None:
         cls.cluster = Cluster()
         cls.addClassCleanup(cls.cluster.stop)
-        cls.cluster.run(f"CREATE ROLE app LOGIN SUPERUSER PASSWORD '{cheap_verifier(PASSWORD)}'")
+        first_user.in_postgres(cls.cluster, "app", PASSWORD)
+        if cls.is_superuser:
+            cls.cluster.run("ALTER ROLE app SUPERUSER")
 
     def setUp(self) -> None:
         self.cluster.run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active")

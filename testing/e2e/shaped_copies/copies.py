@@ -6,7 +6,7 @@ from typing import Any
 
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest
 from testing.e2e.shaped_copies.replica import Replica
-from testing.support import iceberg_readers
+from testing.support import first_user, iceberg_readers
 from testing.support.mysql import Database
 from testing.support.waiting import wait_until
 
@@ -54,8 +54,8 @@ class ShapedCopies(ShopTest):
         self.maria = Database()
         self.addCleanup(self.maria.stop)
         self.maria.start()
-        self.maria.run(f"""CREATE DATABASE shop CHARSET utf8mb4; CREATE DATABASE copy CHARSET utf8mb4;
-            CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app""")
+        self.maria.run("CREATE DATABASE shop CHARSET utf8mb4; CREATE DATABASE copy CHARSET utf8mb4")
+        first_user.in_mysql(self.maria, "app", PASSWORD)
         if is_source:
             self.schema = "shop"
 
