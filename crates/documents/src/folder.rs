@@ -14,7 +14,7 @@ const READABLE_CHARACTERS: usize = 64;
 enum Place {
     Fixed(PathBuf),
     /// In the system's temporary folder, which the servers of several clusters may share.
-    Temporary(Host),
+    Temporary(Box<Host>),
 }
 
 /// The place of the files. Each connector has one.
@@ -26,7 +26,7 @@ impl Folder {
     pub fn of(host: &Host) -> Self {
         match &host.cache {
             Some(data) => Self::in_data(data),
-            None => Self(Place::Temporary(host.clone())),
+            None => Self(Place::Temporary(Box::new(host.clone()))),
         }
     }
 

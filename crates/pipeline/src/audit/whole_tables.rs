@@ -35,7 +35,7 @@ const MAX_KEYS: usize = 250;
 
 /// A session on the source. Each comparison uses one up.
 enum SourceSession {
-    Sql(Box<Database>, Address),
+    Sql(Box<Database>, Box<Address>),
     Rows(RowSource),
 }
 
@@ -104,7 +104,7 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         let opened = match pipeline.addresses(settings)?.into_iter().next() {
             Some(address) => {
                 let database = Box::pin(Database::connect(&address, "source", STATEMENT_TIMEOUT));
-                database.await.map(|it| Some(SourceSession::Sql(Box::new(it), address)))
+                database.await.map(|it| Some(SourceSession::Sql(Box::new(it), Box::new(address))))
             }
             None => {
                 let rows = pipeline.open_rows(settings, STATEMENT_TIMEOUT, UncapturedColumns::Skip);
