@@ -91,7 +91,7 @@ pub(super) async fn check_access(
     }
 
     let remedy = remedy![format!("run this SQL in the source; then {RETRY}")];
-    Err(error.remedy(remedy.with_sql(grants.into_iter().map(|grant| grant + ";").collect())))
+    Err(error.remedy(remedy.with_sql(grants.into_iter().map(|grant| grant + ";"))))
 }
 
 /// Copies the selected large objects that are missing or different in the target database. Calling
