@@ -36,8 +36,7 @@ impl Cache for RedisCache {
     const REJECTED: &'static str = error::REJECTED;
 
     fn ids(&self, name: &str, fields: &[Field]) -> Result<Option<IdFormat>, String> {
-        let has_template = self.settings.templates.get(name).is_some();
-        has_template.then(|| self.settings.ids(name, fields)).transpose()
+        self.settings.has_template(name).then(|| self.settings.ids(name, fields)).transpose()
     }
 
     async fn server_id(&mut self) -> Result<String> {

@@ -32,6 +32,19 @@ class Edits(KeyedTest):
         self.apply("--yes")
         self.assertNotIn("pages", self.verify())
 
+    def test_a_destination_that_returns_removes_a_dropped_table_unless_it_excludes_it(self):
+        self.deliver()
+        self.mirrors("orders", "customers", "salaries")
+        self.write({"copy": self.login("copy")})
+        self.apply("--yes")
+        self.sql("DROP TABLE salaries, customers; UPDATE orders SET note = 'later'")
+        self.expect("orders", "1|later")
+
+        self.write({"copy": self.login("copy"), "store": self.destination(exclude_tables=["customers"])})
+        self.apply("--yes")
+        self.has("salaries", [])
+        self.assertEqual(len(self.store.rows("customers")), 1)
+
     def test_a_changed_expiry_reaches_the_stored_rows_and_the_mode_stays(self):
         self.deliver(keys=KEYS, expire="1h")
         self.await_ttl("order:1", lambda ttl: ttl > 0)

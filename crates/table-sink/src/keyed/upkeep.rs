@@ -84,13 +84,10 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
     async fn follow_newest(&mut self, name: &str, newest: &TableDescription) -> Result<()> {
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
-        // The record of the drop was lost, or came under a later name.
+        // The sink may have missed the drop. A rename that precedes it may still be unread.
         let identity = &newest.identity;
-        if table.is_uncaptured
-            && identity.is_dropped
-            && !identity.is_rebuilt
-            && !identity.is_displaced
-        {
+        let is_gone = identity.is_dropped && !identity.is_rebuilt && !identity.is_displaced;
+        if is_gone && (table.source == newest.table || table.is_uncaptured) {
             return self.remove_where(|it| it.copy.name == name).await;
         }
 

@@ -32,7 +32,7 @@ pub(crate) struct Worker {
     /// The first offset that retention has left.
     pub(crate) first_offset: Mutex<i64>,
     ledger: Mutex<RebuildLedger>,
-    pub(crate) descriptions: Mutex<Vec<TableDescription>>,
+    descriptions: Mutex<Vec<TableDescription>>,
     pub(crate) repairs: Mutex<Vec<String>>,
     pub(crate) has_extra_rows: Mutex<bool>,
 }

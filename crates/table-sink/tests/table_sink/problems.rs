@@ -127,15 +127,7 @@ async fn a_table_whose_drop_was_lost_is_removed() {
     pipeline.snapshot(&[json!({ "id": "1" })]);
     pipeline.settle().await;
 
-    // The copy has a defect, and the source no longer has a table to read.
-    pipeline.migrate(|table| table.columns[1].key = true);
-    pipeline.settle().await;
-    pipeline.describe(|table| {
-        "s.gone".clone_into(&mut table.table);
-        table.identity.is_dropped = true;
-    });
-    pipeline.worker.descriptions.lock().retain(|it| it.identity.is_dropped);
-    pipeline.idle().await;
+    pipeline.describe(|table| table.identity.is_dropped = true);
     pipeline.idle().await;
 
     assert!(pipeline.store.server().contents.instances.is_empty());
