@@ -76,8 +76,7 @@ impl Catalog {
 
     /// Returns true if the file has a mark for each document that a target with this stamp may lack.
     pub(crate) fn accounts_for(&self, epoch: &str, counter: u64) -> bool {
-        crate::file::fault("stamp")
-            || self.epoch == epoch && (self.confirmed..=self.reserved).contains(&counter)
+        self.epoch == epoch && (self.confirmed..=self.reserved).contains(&counter)
     }
 
     /// Stops trusting the target's documents.

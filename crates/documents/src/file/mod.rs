@@ -137,11 +137,6 @@ impl RowFile {
     }
 }
 
-pub(crate) fn fault(name: &str) -> bool {
-    static FAULT: std::sync::OnceLock<String> = std::sync::OnceLock::new();
-    FAULT.get_or_init(|| std::env::var("DOCUMENTS_FAULT").unwrap_or_default()) == name
-}
-
 fn copy_path(path: &Path) -> PathBuf {
     path.with_extension("copy")
 }
@@ -159,9 +154,7 @@ fn create_private_folder(folder: &Path) -> FileResult<()> {
 
 fn open_database(path: &Path) -> Result<Database, DatabaseError> {
     let mut builder = Database::builder();
-    builder
-        .set_cache_size(CACHE_BYTES)
-        .set_check_integrity_on_open(!crate::file::fault("checksums"));
+    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
 
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {

@@ -35,9 +35,7 @@ impl<'a> Binder<'a> {
 
     /// Returns the table's entry in the catalog, unless it has never had all its rows.
     pub(crate) fn filled(&self, source: &str) -> Option<&'a StoredTable> {
-        self.stored
-            .get(&self.table(source)?.copy.name)
-            .filter(|stored| stored.was_filled || crate::file::fault("filled"))
+        self.stored.get(&self.table(source)?.copy.name).filter(|stored| stored.was_filled)
     }
 
     pub(crate) fn bind(&self, root: &str, members: &[Member]) -> Result<Join, Obstacle> {
@@ -58,10 +56,7 @@ impl<'a> Binder<'a> {
         if let Some(reason) = table.and_then(|table| table.stop.as_ref()) {
             return Some(format!("its documents need table {source}, which is stopped: {reason}"));
         }
-        let is_uncaptured = table
-            .map_or(self.uncaptured.contains(source) && !crate::file::fault("uncaptured"), |it| {
-                it.is_uncaptured
-            });
+        let is_uncaptured = table.map_or(self.uncaptured.contains(source), |it| it.is_uncaptured);
         is_uncaptured.then(|| {
             format!(
                 "its documents need table {source}, which the source does not capture; capture it, \
@@ -76,9 +71,6 @@ impl<'a> Binder<'a> {
         };
         // After the other defects, rows can be outdated but none is missing. They need not ever end.
         if matches!(table.state.defect(), Some(Defect::Replaced | Defect::PartialRow)) {
-            return Err(Obstacle::Incomplete);
-        }
-        if crate::file::fault("hold") && !table.state.is_complete() {
             return Err(Obstacle::Incomplete);
         }
         Ok(Node {

@@ -29,7 +29,7 @@ impl Join {
 
         let mut document = String::new();
         self.write_row(entries, ROOT, &row, &mut document)?;
-        Ok(match document.len() > MAX_DOCUMENT_BYTES && !crate::file::fault("size") {
+        Ok(match document.len() > MAX_DOCUMENT_BYTES {
             true => Built::Oversized(row),
             false => Built::Document(document),
         })
@@ -99,7 +99,7 @@ impl Join {
     ) -> FileResult<Vec<String>> {
         let Some(value) = join_value(&edge.outer_columns, outer_row) else { return Ok(Vec::new()) };
         let found = entries.keys(self.links(node, Side::Inner), &value, None, MAX_ROWS)?;
-        if found.len() < 2 || crate::file::fault("order") {
+        if found.len() < 2 {
             return Ok(found);
         }
 

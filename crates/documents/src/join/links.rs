@@ -57,7 +57,7 @@ impl Join {
             let old = old_row.as_ref().and_then(|row| join_value(edge.columns(side), row));
             let new = new_row.as_ref().and_then(|row| join_value(edge.columns(side), row));
             if let Side::Inner = side {
-                for value in old.iter().filter(|_| !crate::file::fault("old")).chain(&new) {
+                for value in old.iter().chain(&new) {
                     entries.add(self.changed_values(node), value)?;
                 }
             }

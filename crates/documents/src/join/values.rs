@@ -26,7 +26,6 @@ impl Comparison {
         match (left.kind, right.kind) {
             (Integer | BigInteger | Decimal, Integer | BigInteger | Decimal) => Some(Self::Number),
             (Uuid, Uuid | Text) | (Text, Uuid) => Some(Self::Uuid),
-            _ if crate::file::fault("types") => Some(Self::Exact),
             (Float | Json, _) => None,
             (left, right) => (left == right).then_some(Self::Exact),
         }
@@ -59,9 +58,7 @@ pub(super) struct JoinColumn {
 /// value is the prefix of another.
 pub(super) fn join_value(columns: &[JoinColumn], row: &Members<'_>) -> Option<String> {
     let mut value = String::new();
-    for JoinColumn { name, comparison } in
-        columns.iter().take(if crate::file::fault("composite") { 1 } else { 99 })
-    {
+    for JoinColumn { name, comparison } in columns {
         let text = text_of(row.get(name).filter(|json| *json != "null")?)?;
         let part = comparison.canonical(&text);
         value.extend([part.len().to_string().as_str(), ":", &*part]);

@@ -47,7 +47,7 @@ impl<S: KeyedStore> Session<S> {
             self.outputs.held.extend(ready.map(|it| (it.source.clone(), Obstacle::Incomplete)));
         }
 
-        if !crate::file::fault("scrub") && std::mem::take(&mut self.catalog.needs_scrub) {
+        if std::mem::take(&mut self.catalog.needs_scrub) {
             self.file.with_file(|file| file.scrub()).await?;
             self.save(Durability::Immediate).await?;
         }
@@ -64,9 +64,6 @@ impl<S: KeyedStore> Session<S> {
     }
 
     fn decide_outputs(&mut self, rows: &SavedState) {
-        if crate::file::fault("ids") {
-            self.catalog.known_ids = Default::default();
-        }
         let specification = self.catalog.known_ids.follow(&self.specification, rows);
 
         // A plain table that is new to the target needs no snapshot: it was created after the first copy.
@@ -108,10 +105,6 @@ impl<S: KeyedStore> Session<S> {
     /// Marks the documents of the changed rows, or indexes all rows if a join is new or has changed.
     async fn update_links(&mut self) -> Result<()> {
         for (name, join) in &self.outputs.ready {
-            if crate::file::fault("marks") && self.written == 0 {
-                let marks = Area::Marks(join.root());
-                self.file.with_entries(move |it| it.clear(marks)).await?;
-            }
             let stored = self.catalog.table(name);
             let join = join.clone();
             if stored.join.as_ref() == Some(&join) {
@@ -137,8 +130,7 @@ impl<S: KeyedStore> Session<S> {
             .keys()
             .any(|name| self.catalog.tables.get(name).is_some_and(|it| it.needs_resend));
         let obsolete = self.obsolete_copies(rows);
-        if crate::file::fault("announce") {
-        } else if has_resend || !obsolete.is_empty() || self.has_marks(ready.values()).await? {
+        if has_resend || !obsolete.is_empty() || self.has_marks(ready.values()).await? {
             self.commit_target(self.target.state.clone(), self.catalog.reserved - 1).await?;
         }
 
@@ -185,8 +177,7 @@ impl<S: KeyedStore> Session<S> {
             let is_gone = !rows.tables.contains_key(name)
                 && (self.catalog.removed.contains(name)
                     || rows.tables.values().any(|table| is_same_table(table, copy)));
-            if crate::file::fault("nested") {
-            } else if is_gone || self.outputs.specification.is_only_nested(&copy.source) {
+            if is_gone || self.outputs.specification.is_only_nested(&copy.source) {
                 names.push(name.clone());
             }
         }

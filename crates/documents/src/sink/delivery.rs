@@ -177,7 +177,7 @@ impl<S: KeyedStore> Delivery<'_, S> {
 
     /// Removes the documents without a root row, or returns the reason why they are kept.
     async fn sweep(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
-        if crate::file::fault("sweep") || self.is_target_empty().await? {
+        if self.is_target_empty().await? {
             return Ok(None);
         }
         let output = Arc::clone(&self.output);
@@ -187,7 +187,7 @@ impl<S: KeyedStore> Delivery<'_, S> {
         let own = self.target.copies.get(&self.output.copy.name);
         removal.has_known_extra_rows = own.is_some_and(|own| own.state.kept_rows().is_some());
         let kept = review(&*self.claimant.context, read, &removal).await?;
-        if (kept.is_none() || crate::file::fault("guard")) && removal.rows > 0 {
+        if kept.is_none() && removal.rows > 0 {
             self.visit_extra_documents(ExtraDocuments::Delete).await?;
         }
 

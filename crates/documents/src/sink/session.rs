@@ -54,7 +54,6 @@ impl<S: KeyedStore> Session<S> {
         let Claimant { owner, trail, context, reporter } = &claimant;
         let target = Target::claim(store, owner).await?;
 
-        let rules = if crate::file::fault("rules") { "" } else { rules.as_str() };
         let topic_id = context.topic_id(trail).await?.unwrap_or_default();
         let fingerprint =
             digest(&format!("{owner}\n{topic_id}\n{}\n{rules}", specification.to_json()));
@@ -89,7 +88,7 @@ impl<S: KeyedStore> Session<S> {
             stamp.as_ref().is_some_and(|it| self.catalog.accounts_for(&it.epoch, it.counter));
         if !is_in_step {
             self.catalog.begin_epoch();
-            self.catch_up = progress_of(state).filter(|_| !crate::file::fault("catchup"));
+            self.catch_up = progress_of(state);
         }
 
         let Some(stamp) = stamp else { return };
@@ -163,10 +162,7 @@ impl<S: KeyedStore> Session<S> {
                         Some(row) => entries.put(area, &id, row)?,
                         None => entries.remove(area, &id)?,
                     };
-                    if old != new
-                        || crate::file::fault("equal")
-                        || is_repairing && !crate::file::fault("repair")
-                    {
+                    if old != new || is_repairing {
                         let change =
                             RowChange { table, id: &id, old: old.as_deref(), new: new.as_deref() };
                         joins.iter().try_for_each(|join| join.note(entries, &change))?;
@@ -199,7 +195,6 @@ impl<S: KeyedStore> Session<S> {
         for (source, obstacle) in &self.outputs.held {
             match obstacle {
                 Obstacle::Incomplete => status.waiting.push(source.clone()),
-                Obstacle::Stopped(_) if crate::file::fault("silent") => {}
                 Obstacle::Stopped(reason) => {
                     status.stops.insert(source.clone(), reason.clone());
                 }
