@@ -129,7 +129,7 @@ fn compare(
     let roles = roles::Roles::new(source, target, &scope.roles);
     let pairs = objects::pairs(&roles, scope);
     let involved = roles.involved(scope);
-    let mut fixes = roles.fixes(&involved);
+    let mut fixes = roles.fixes(&involved, scope);
     fixes.extend(pairs.iter().filter_map(|pair| pair.privileges(&roles)));
     fixes.extend(settings::fixes(&roles, &involved, scope));
     fixes.extend(pairs.iter().filter_map(|pair| pair.owner(&roles)));

@@ -156,7 +156,7 @@ impl<'a> Roles<'a> {
     }
 
     /// Returns the differences of the roles, and then those of their memberships.
-    pub(super) fn fixes(&self, involved: &Involved<'_>) -> Vec<Fix> {
+    pub(super) fn fixes(&self, involved: &Involved<'_>, scope: &PrivilegeScope) -> Vec<Fix> {
         let mut fixes = Vec::<Fix>::new();
         // The memberships that the target should have, as (member, group).
         let mut wanted = BTreeSet::new();
@@ -166,7 +166,16 @@ impl<'a> Roles<'a> {
                 || self.target.is_application_role(group)
         };
         for (name, role) in self.source.roles.iter().filter(|it| involved.all.contains(&**it.0)) {
-            let fix = self.fix(name, role, involved.owners.contains(name.as_str()));
+            let mut fix = self.fix(name, role, involved.owners.contains(name.as_str()));
+            // Highwater leaves a shared database's privileges to the administrator, who would
+            // otherwise learn of these only after creating the role.
+            if let Some(fix) = &mut fix
+                && scope.is_shared()
+                && !self.exists(self.mapped(name))
+            {
+                fix.difference.sql.extend(self.database_grants(name));
+            }
+
             // Several roles may be mapped to one.
             let is_new =
                 |new: &Fix| fixes.iter().all(|it| it.difference.name != new.difference.name);
@@ -235,6 +244,22 @@ impl<'a> Roles<'a> {
             }
         }
         fixes
+    }
+
+    /// Returns the statements that give a role of the source its privileges on the target's database.
+    fn database_grants(&self, name: &str) -> Vec<String> {
+        let [Some(database), Some(copy)] = [self.source, self.target]
+            .map(|catalog| catalog.objects.iter().find(|object| object.kind == "DATABASE"))
+        else {
+            return Vec::new();
+        };
+
+        let role = quoted(self.mapped(name));
+        let grants =
+            database.grants.iter().filter(|it| it.grantee == name && name != database.owner);
+        grants
+            .map(|it| format!("GRANT {} ON DATABASE {} TO {role};", it.privilege, copy.identity))
+            .collect()
     }
 
     /// Compares one role's existence and attributes.
