@@ -2,35 +2,25 @@
 
 import contextlib
 import re
-import tempfile
-import unittest
 from collections.abc import Iterator
-from pathlib import Path
 
-from testing.e2e.managed.services import MySqlStandIn, StandIn, passwords
-from testing.support.server import Server, build
+from testing.e2e.managed.server import ServerTest
+from testing.e2e.managed.services import MySqlStandIn, StandIn
 from testing.support.waiting import wait_until
 
 STATEMENT = re.compile(r"(?m)^ {4,}((?:[A-Z]{2,} .*;|-- ).*)$")
 PARAMETER = re.compile(r"-- set (?:the server parameter )?(\w+) to (\w+)")
 
 
-class MoveTest(unittest.TestCase):
+class MoveTest(ServerTest):
     def start(self, old: StandIn, new: StandIn) -> None:
         self.old = old
         self.new = new
         self.addCleanup(old.stop)
         self.addCleanup(new.stop)
 
-        self.server = Server(build(), Path(self.enterContext(tempfile.TemporaryDirectory(prefix="hw-managed."))))
-        self.addCleanup(self.server.stop)
-        self.server.configure("worker.offset_flush_interval_ms = 100")
-        self.server.start()
-
     def attempt(self, command: str, source: StandIn, target: StandIn, *flags: str) -> tuple[int, str]:
-        arguments = [command, source.url(), target.url(), *flags]
-        done = self.server.run(arguments, env=self.server.environment() | passwords())
-        return done.returncode, done.stderr + done.stdout
+        return self.run_command([command, source.url(), target.url(), *flags])
 
     def succeed(self, command: str, source: StandIn, target: StandIn, *flags: str) -> str:
         """Runs a command, after at most one round of its printed statements. Returns its output."""

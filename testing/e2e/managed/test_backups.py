@@ -5,14 +5,13 @@
 
 from pathlib import Path
 
-from testing.e2e.managed.two_databases import PASSWORD, TwoDatabasesTest
-from testing.support.postgres_source import cheap_verifier
+from testing.e2e.managed.services import LOGIN, PASSWORD
+from testing.e2e.managed.two_databases import TwoDatabasesTest
 
 
 class Backups(TwoDatabasesTest):
     def test_pg_dump_works_in_both_databases(self) -> None:
-        login = f"LOGIN PASSWORD '{cheap_verifier(PASSWORD)}'"
-        cluster = self.postgres(f"""CREATE ROLE backup {login}; CREATE ROLE reader;
+        cluster = self.postgres(f"""CREATE ROLE backup {LOGIN}; CREATE ROLE reader;
             ALTER DATABASE moved OWNER TO admin; GRANT SET ON PARAMETER session_replication_role TO admin""")
         cluster.run(
             """SET ROLE app; CREATE TABLE sale (id int PRIMARY KEY); CREATE TABLE item (id int PRIMARY KEY);

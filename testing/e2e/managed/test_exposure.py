@@ -60,6 +60,9 @@ class Exposure(TwoDatabasesTest):
     def open_objects(self, cluster: Cluster) -> list[str]:
         return cluster.run(f"{OPEN} ORDER BY 1", "moved").split()
 
+    def status(self) -> str:
+        return json.dumps(self.server.rest("GET", "/connectors/shop-sink/status"))
+
     def add_later_tables(self, cluster: Cluster) -> None:
         cluster.run(
             """SET ROLE app; CREATE TABLE later (id serial PRIMARY KEY); INSERT INTO later DEFAULT VALUES;
@@ -118,23 +121,47 @@ class Exposure(TwoDatabasesTest):
 
         # Release 0.5.0 has left the objects so. The table `own` is not Highwater's.
         cluster.run(
-            """SET ROLE admin; CREATE TABLE own (id int); GRANT ALL ON ALL TABLES IN SCHEMA public TO anon, service_role;
+            """SET ROLE admin; CREATE TABLE own (id int);
+            GRANT ALL ON ALL TABLES IN SCHEMA public TO anon, service_role;
             GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO anon; GRANT ALL ON FUNCTION secret TO anon""",
             "moved",
         )
         self.shell("highwater connector restart shop-sink")
 
-        def status() -> str:
-            return json.dumps(self.server.rest("GET", "/connectors/shop-sink/status"))
-
         wait_until("the sink closes its tables", lambda: "highwater_tables" not in self.open_objects(cluster))
         writable = "has_table_privilege('service_role', oid, 'UPDATE')"
         self.assertEqual(cluster.run(BOOKKEEPING + writable, "moved"), "0")
 
-        wait_until("the sink warns", lambda: "secret" in status() and "highwater_tables" not in status(), details=status)
-        statements = re.findall(r"REVOKE ALL ON [^;]*;", status())
+        wait_until(
+            "the sink warns",
+            lambda: "secret" in self.status() and "highwater_tables" not in self.status(),
+            details=self.status,
+        )
+        statements = re.findall(r"REVOKE ALL ON [^;]*;", self.status())
         cluster.run("SET ROLE admin;" + "".join(statements), "moved")
 
         # Row security hides the rows of `note`.
         self.assertEqual(self.open_objects(cluster), ["note", "note_id_seq", "own", "twice"])
-        wait_until("the warning ends", lambda: "REVOKE" not in status(), details=status)
+        wait_until("the warning ends", lambda: "REVOKE" not in self.status(), details=self.status)
+
+    def test_policies_for_public_and_writable_shared_tables_are_named(self) -> None:
+        cluster = self.start(
+            "CREATE ROLE clerk LOGIN; ALTER DEFAULT PRIVILEGES FOR ROLE admin GRANT ALL ON TABLES TO clerk"
+        )
+        self.replicate()
+
+        # Release 0.5.0 has left the grants so, and a second sink has a checkpoint.
+        cluster.run(
+            """SET ROLE admin; GRANT SELECT ON note TO anon; CREATE POLICY early ON note USING (id < 9);
+            GRANT ALL ON highwater_offsets TO clerk;
+            INSERT INTO highwater_offsets (connector, topic, kafka_partition, epoch, owner, commits)
+                VALUES ('second', 'second', 0, 0, '', 0)""",
+            "moved",
+        )
+        self.shell("highwater connector restart shop-sink")
+
+        wait_until("the sink warns", lambda: "FROM clerk" in self.status(), details=self.status)
+        cluster.run("SET ROLE admin;" + "".join(re.findall(r"REVOKE [^;]*;", self.status())), "moved")
+        self.assertEqual(self.open_objects(cluster), ["twice"])
+        self.assertEqual(cluster.run(BOOKKEEPING + "has_table_privilege('clerk', oid, 'UPDATE')", "moved"), "0")
+        wait_until("the warning ends", lambda: "REVOKE" not in self.status(), details=self.status)

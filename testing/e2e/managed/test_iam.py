@@ -170,6 +170,12 @@ class Logins:
         self.assertIn("rds-db:connect", self.highwater("verify", url, url, succeeds=False))
         self.assertEqual(len(self.gateway.rejected), 1)
 
+        self.start_server(self.database_entry)
+        self.highwater("topic", "create", "orders")
+        sink = {"connector.class": "SqlSink", "topics": "orders", "connection.url": url}
+        self.server.rest("PUT", "/connectors/rejected/config", sink)
+        wait_until("the sink explains", lambda: "rds-db:connect" in self.server.run(["status"]).stdout)
+
 
 class Postgres(Logins, unittest.TestCase):
     scheme, user, handler = "postgres", postgres.ADMIN, aws.PostgresLogin

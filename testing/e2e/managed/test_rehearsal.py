@@ -3,8 +3,13 @@
 # suite: skip=.OnMySql. full
 # suite: only=.OnMySql. part=managed/rehearsal-mysql mysql=8.4 full
 
+import os
+from concurrent.futures import ThreadPoolExecutor
+
 from testing.e2e.managed.two_databases import TwoDatabasesTest
 from testing.e2e.verify.test_cutover import statements
+from testing.support.postgres import Session
+from testing.support.waiting import wait_until
 
 SALE = "CREATE TABLE sale (id int PRIMARY KEY, total int); INSERT INTO sale VALUES (1, 1);"
 TRIGGER = "CREATE DEFINER = {} TRIGGER rounds BEFORE INSERT ON sale FOR EACH ROW SET new.total = abs(new.total);"
@@ -41,6 +46,49 @@ class Triggers(TwoDatabasesTest):
         self.assertIn(consent, self.cut_over("--check", 3))
         self.cut_over(f"--check {consent}")
         self.cut_over(consent)
+
+    def test_a_trigger_that_fails_after_the_stop_is_retried(self) -> None:
+        old, self.source = self.mysql()
+        new, self.target = self.mysql(TRUST)
+        old.run(SALE + TRIGGER.format("admin"), "shop")
+        self.replicate()
+
+        # An open transaction makes the creation wait, so that the test can end it.
+        reader = Session([*new.command("shop"), "--unbuffered"], os.environ)
+        reader.run("BEGIN; SELECT * FROM sale;")
+        waiting = (
+            "SELECT id FROM information_schema.processlist WHERE state LIKE '%lock' AND info LIKE 'CREATE%rounds%'"
+        )
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(self.cut_over, exit_code=5)
+            wait_until("the trigger waits", lambda: first.done() or new.run(waiting))
+            self.assertIn("STOPPED", str(self.server.rest("GET", "/connectors/shop-sink/status")))
+            new.run(f"KILL QUERY {new.run(waiting)}")
+            reader.close()
+        self.assertIn("the cut-over is not complete", first.result())
+
+        self.cut_over()
+        self.assertEqual(new.run("INSERT INTO sale VALUES (2, -2); SELECT sum(total) FROM sale", "shop"), "3")
+
+    def test_held_rows_on_a_server_that_requires_keys(self) -> None:
+        old, self.source = self.mysql()
+        new, self.target = self.mysql()
+        parts = "PARTITION early VALUES LESS THAN (2), PARTITION late VALUES LESS THAN (9)"
+        old.run(f"{SALE} ALTER TABLE sale PARTITION BY RANGE (id) ({parts})", "shop")
+        self.replicate()
+        old.run(f"GRANT {'READ_ONLY ADMIN' if old.is_mariadb else 'CONNECTION_ADMIN'} ON *.* TO admin")
+        old.run("SET GLOBAL read_only = ON")
+        old.run(f"SET GLOBAL {'innodb_force_primary_key' if old.is_mariadb else 'sql_require_primary_key'} = ON")
+        self.cut_over("--reverse")
+
+        new.run("ALTER TABLE sale DROP PARTITION early; INSERT INTO sale VALUES (2, 2)", "shop")
+        wait_until(
+            "the old database follows",
+            lambda: old.run("SELECT id FROM sale", "shop") == "2",
+            details=lambda: self.run_command("highwater status")[1],
+        )
+        [held] = old.run("SHOW TABLES LIKE 'sale__old%'", "shop").split()
+        self.assertEqual(old.run(f"SELECT * FROM {held}", "shop"), "1\t1")
 
     def test_grants_that_the_user_may_not_give(self) -> None:
         old, self.source = self.mysql()
@@ -107,7 +155,8 @@ class OnPostgres(TwoDatabasesTest):
             GRANT SELECT ON users TO admin;"""
         cluster.run(users, "moved")
         cluster.run(
-            f"{users} CREATE TABLE sale (id int PRIMARY KEY, buyer int REFERENCES users); ALTER TABLE sale OWNER TO app",
+            f"""{users} CREATE TABLE sale (id int PRIMARY KEY, buyer int REFERENCES users);
+            ALTER TABLE sale OWNER TO app""",
             "shop",
         )
         self.replicate("--schema full --tables public.sale")

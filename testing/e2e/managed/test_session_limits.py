@@ -129,6 +129,13 @@ class Mysql(Copies, unittest.TestCase):
         self.database.run("UPDATE files SET body = repeat(unhex('00ff275d'), 240000) WHERE id = 10", "new")
         self.assertIn("body", self.highwater("verify", succeeds=False))
 
+    def test_a_blob_is_never_compared_as_null(self):
+        self.start_database("--max-allowed-packet=1M")
+        table = "CREATE TABLE files(id int PRIMARY KEY, body {}); INSERT INTO files VALUES (1, {})"
+        self.database.run(table.format("longblob", "repeat('a', 700000)"), "old")
+        self.database.run(table.format("longtext", "NULL"), "new")
+        self.assertIn("raise max_allowed_packet", self.highwater("verify", succeeds=False))
+
     def test_limits_and_modes_change_nothing(self):
         self.start_database()
         self.database.run(
