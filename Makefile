@@ -1,5 +1,5 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak soak-incidents bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
-.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-kafka bench-replicate bench-webhook
+.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-kafka bench-keyed bench-replicate bench-webhook
 .PHONY: check check-api lint test-system test-oracle-docker test-sqlserver-docker test-servicenow-server
 
 # Where rustup puts cargo, also in a shell that was open before.
@@ -26,7 +26,7 @@ help:
 	@echo "make docs           build the manual in target/book"
 	@echo "make dist           build and test the release archive in target/dist"
 	@echo "make bench-NAME     postgres, mysql, sqlserver, oracle, servicenow, log,"
-	@echo "                    worker, streams, sink, replicate, iceberg, kafka, webhook, console"
+	@echo "                    worker, streams, sink, replicate, iceberg, kafka, keyed, webhook, console"
 	@echo
 	@echo "Targets install missing packages with apt-get, or list them."
 	@echo "CONTRIBUTING.md has the other targets and all variables."
@@ -155,6 +155,9 @@ bench-iceberg: release-build
 
 bench-kafka: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.kafka.bench
+
+bench-keyed: release-build
+	@$(RELEASE) python3 -m testing.benchmarks.keyed.bench
 
 bench-webhook: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.webhook.bench
