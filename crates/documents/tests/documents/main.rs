@@ -66,12 +66,13 @@ async fn a_composite_key_joins_by_all_its_columns() {
     pipeline.shop.describe("lines", |table| table.columns[1].key = true);
     pipeline.shop.seed("lines", 1, 12, 0, "a neighbour");
     pipeline.shop.seed("orders", 2, 2, 11, "no line has the key 11, 2");
+    pipeline.shop.seed("orders", 3, 2, 10, "no line has the key 10, 2");
     shop::TABLES.iter().for_each(|table| pipeline.shop.snapshot(table));
     pipeline.settle().await;
 
     let orders = &pipeline.documents()["s.orders"];
     assert_eq!(orders["1"]["line"]["text"], "two");
-    assert!(orders["2"]["line"].is_null());
+    assert!(orders["2"]["line"].is_null() && orders["3"]["line"].is_null());
 }
 
 #[tokio::test(start_paused = true)]

@@ -59,6 +59,10 @@ async fn a_new_rule_removes_hidden_values_from_file_and_target() {
 #[tokio::test(start_paused = true)]
 async fn a_column_that_the_source_excludes_leaves_file_and_target() {
     let mut pipeline = Pipeline::copied().await;
+    // Later writes would reuse the few free pages of a small file.
+    (3..500).for_each(|id| pipeline.shop.put("customers", id, None, 0, &"Ada".repeat(200)));
+    pipeline.settle().await;
+
     pipeline.shop.describe("customers", |table| {
         let column = table.columns.remove(3);
         let hidden = json!({ "id": column.id, "name": column.name, "is_excluded": true });
@@ -88,17 +92,21 @@ async fn documents_can_be_removed_from_a_destination_and_added_again() {
     pipeline.assert_equals_join();
 }
 
+fn retype_product_key(pipeline: &mut Pipeline, source_type: &str, type_id: &str) {
+    pipeline.shop.migrate("products", |table| {
+        source_type.clone_into(&mut table.columns[0].source_type);
+        type_id.clone_into(&mut table.columns[0].type_id);
+    });
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_join_column_may_be_widened_but_not_become_a_text() {
     let mut pipeline = Pipeline::copied().await;
-    pipeline.shop.migrate("products", |table| {
-        "bigint".clone_into(&mut table.columns[0].source_type);
-        "string".clone_into(&mut table.columns[0].json_type);
-    });
+    retype_product_key(&mut pipeline, "bigint", "20");
     pipeline.idle().await;
     assert_eq!(pipeline.documents()["s.orders"]["1"]["lines"][1]["product"]["id"], "1");
 
-    pipeline.shop.migrate("products", |it| "text".clone_into(&mut it.columns[0].source_type));
+    retype_product_key(&mut pipeline, "text", "25");
     pipeline.idle().await;
     assert!(pipeline.reports("cannot join s.lines.b with s.products.id"));
 }

@@ -37,6 +37,8 @@ async fn documents_stay_whole_while_a_nested_table_is_read_again() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_damaged_or_restored_file_sends_no_earlier_document() {
     let mut pipeline = Pipeline::copied().await;
+    // The library verifies a file that was not closed anyway.
+    pipeline.stop().await;
     let backup = pipeline.file().unwrap();
     let mut flipped = backup.clone();
     let values: Vec<_> = (0..backup.len()).filter(|at| backup[*at..].starts_with(b"Ada")).collect();
