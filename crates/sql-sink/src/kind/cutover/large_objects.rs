@@ -21,6 +21,11 @@ const PART_BYTES: usize = 1 << 20;
 /// The length of SQL text at which the collected statements are sent to the target.
 const BATCH_BYTES: usize = 4 << 20;
 
+/// Lists the other roles to which the user can give an object, and still read it afterwards.
+const POSSIBLE_OWNERS: &str = "SELECT rolname FROM pg_roles
+    WHERE rolname <> current_user AND pg_has_role(oid, 'USAGE') AND pg_has_role(oid,
+        CASE WHEN current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END)";
+
 /// The result of copying large objects to the target database.
 pub(super) struct CopiedLargeObjects {
     /// The number of large objects that were written to the target database.
@@ -109,9 +114,11 @@ pub(super) async fn copy(
     let mut hash = LargeObjectHash::new();
     let mut written = 0;
     let mut previous = None;
+    let roles = target.rows(POSSIBLE_OWNERS).await?.concat();
     while let Some(page) = LargeObjectPage::read(source, target, previous.as_ref()).await? {
         hash.add(&page.source);
         let mut batch = String::new();
+        let mut created = Vec::new();
         for LargeObject { oid, size, .. } in page.differing(selection) {
             if page.target.iter().any(|object| object.oid == *oid) {
                 if !may_replace {
@@ -134,13 +141,43 @@ pub(super) async fn copy(
                     writer.rows(&std::mem::take(&mut batch)).await?;
                 }
             }
+            created.push(oid.to_string());
             written += 1;
         }
 
+        batch += &owner_statements(source, &created, &roles).await?;
         writer.rows(&batch).await?;
         previous = Some(page);
     }
     Ok(CopiedLargeObjects { written, fingerprint: hash.text() })
+}
+
+/// Returns the statements that give large objects their owners in the source, if those are among the
+/// target's `roles`. The application could not read an object that stays with the cut-over's user.
+async fn owner_statements(
+    source: &mut Database,
+    oids: &[String],
+    roles: &[String],
+) -> Result<String, CommandError> {
+    if oids.is_empty() {
+        return Ok(String::new());
+    }
+
+    let sql = format!(
+        "SELECT oid, pg_get_userbyid(lomowner) FROM pg_largeobject_metadata \
+         WHERE oid = ANY ('{{{}}}')",
+        oids.join(",")
+    );
+    let mut statements = String::new();
+    for row in source.rows(&sql).await? {
+        if let [oid, owner] = row.as_slice()
+            && roles.contains(owner)
+        {
+            let owner = Engine::Postgres.quoted(owner);
+            statements += &format!("ALTER LARGE OBJECT {oid} OWNER TO {owner};");
+        }
+    }
+    Ok(statements)
 }
 
 /// Returns true if one of `tables` has a column that can refer to a large object.
