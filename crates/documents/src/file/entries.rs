@@ -19,7 +19,7 @@ pub(crate) enum Side {
 /// A part of the map. Tables are given by their numbers, and nodes by their positions in a join.
 #[derive(Clone, Copy)]
 pub(crate) enum Area {
-    /// The one entry with the [`Catalog`](super::Catalog).
+    /// The one entry that describes the others.
     Catalog,
     /// A table's rows by their ids.
     Rows(u32),

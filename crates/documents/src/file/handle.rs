@@ -6,7 +6,7 @@ use highwater_destination::{ErrorCodes, Reporter};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use super::{Area, Catalog, Entries, FileError, FileResult, RowFile, remove_if_present};
+use super::{Area, Entries, FileError, FileResult, RowFile, remove_if_present};
 use crate::Result;
 
 /// A task's file. After an error it is closed, and every further call fails.
@@ -18,19 +18,19 @@ pub(crate) struct FileHandle {
 }
 
 impl FileHandle {
-    /// Opens the file with its catalog. One that is damaged, or has another fingerprint, is replaced by
-    /// an empty one.
-    pub(crate) async fn open(
+    /// Opens the file with its catalog. If the file is damaged, or `restore` rejects the catalog, the
+    /// file is replaced by an empty one.
+    pub(crate) async fn open<T: Send + 'static>(
         path: PathBuf,
-        fingerprint: &str,
+        restore: impl Fn(Option<&str>) -> FileResult<T> + Clone + Send + 'static,
         reporter: &Reporter,
         errors: ErrorCodes,
-    ) -> Result<(Self, Catalog)> {
+    ) -> Result<(Self, T)> {
         let mut handle = Self { file: None, path, errors };
-        let opened = match handle.load(fingerprint, reporter).await {
+        let opened = match handle.load(restore.clone(), reporter).await {
             Err(FileError::Damaged(cause)) => {
                 handle.discard(&cause).await;
-                handle.load(fingerprint, reporter).await
+                handle.load(restore, reporter).await
             }
             opened => opened,
         };
@@ -40,14 +40,17 @@ impl FileHandle {
         }
     }
 
-    async fn load(&mut self, fingerprint: &str, reporter: &Reporter) -> FileResult<Catalog> {
+    async fn load<T: Send + 'static>(
+        &mut self,
+        restore: impl FnOnce(Option<&str>) -> FileResult<T> + Send + 'static,
+        reporter: &Reporter,
+    ) -> FileResult<T> {
         let path = self.path.clone();
-        let fingerprint = fingerprint.to_owned();
         let reporter = reporter.clone();
         let (file, catalog) = blocking(move || {
             let mut file = RowFile::open(path, reporter)?;
             let stored = file.entries()?.get(Area::Catalog, "")?;
-            Ok((file, Catalog::restore(stored.as_deref(), fingerprint)?))
+            Ok((file, restore(stored.as_deref())?))
         })
         .await?;
         self.file = Some(file);

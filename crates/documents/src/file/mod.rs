@@ -1,9 +1,7 @@
 //! The disposable file: one ordered map, which changes in transactions. All calls block.
 //!
-//! `entries` divides the map into areas, `catalog` describes their contents, and `handle` moves the calls
-//! off the runtime's threads.
+//! `entries` divides the map into areas, and `handle` moves the calls off the runtime's threads.
 
-mod catalog;
 mod entries;
 mod handle;
 
@@ -20,7 +18,6 @@ use redb::{
     TableDefinition, WriteTransaction,
 };
 
-pub(crate) use self::catalog::{Catalog, StoredTable};
 pub(crate) use self::entries::{Area, Entries, Side};
 pub(crate) use self::handle::FileHandle;
 

@@ -8,7 +8,6 @@ use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
 
 use super::values::{Comparison, JoinColumn};
 use super::{Edge, Join, Node, ROOT};
-use crate::file::StoredTable;
 use crate::specification::{Cardinality, Member};
 
 /// The reason why a root's documents are held back.
@@ -22,7 +21,8 @@ pub(crate) enum Obstacle {
 /// The tables that a file has at a commit.
 pub(crate) struct Binder<'a> {
     pub(crate) state: &'a SavedState,
-    pub(crate) stored: &'a BTreeMap<String, StoredTable>,
+    /// The file's number for each table that has had all its rows, by the name of its copy.
+    pub(crate) filled: BTreeMap<String, u32>,
     /// The tables that the source will not read.
     pub(crate) uncaptured: &'a BTreeSet<String>,
 }
@@ -33,9 +33,9 @@ impl<'a> Binder<'a> {
         self.state.tables.values().find(|table| table.source == source)
     }
 
-    /// Returns the table's entry in the catalog, unless it has never had all its rows.
-    pub(crate) fn filled(&self, source: &str) -> Option<&'a StoredTable> {
-        self.stored.get(&self.table(source)?.copy.name).filter(|stored| stored.was_filled)
+    /// Returns the table's number, unless it has never had all its rows.
+    pub(crate) fn filled(&self, source: &str) -> Option<u32> {
+        self.filled.get(&self.table(source)?.copy.name).copied()
     }
 
     pub(crate) fn bind(&self, root: &str, members: &[Member]) -> Result<Join, Obstacle> {
@@ -66,7 +66,7 @@ impl<'a> Binder<'a> {
     }
 
     fn node(&self, source: &str) -> Result<Node, Obstacle> {
-        let (Some(table), Some(stored)) = (self.table(source), self.filled(source)) else {
+        let (Some(table), Some(number)) = (self.table(source), self.filled(source)) else {
             return Err(Obstacle::Incomplete);
         };
         // After the other defects, rows can be outdated but none is missing. They need not ever end.
@@ -74,7 +74,7 @@ impl<'a> Binder<'a> {
             return Err(Obstacle::Incomplete);
         }
         Ok(Node {
-            table: stored.number,
+            table: number,
             fields: table.copy.fields.clone(),
             ids: table.copy.address.ids.clone(),
             edge: None,

@@ -78,8 +78,11 @@ impl<S: KeyedStore> Session<S> {
             }
         }
 
-        let binder =
-            Binder { state: rows, stored: &self.catalog.tables, uncaptured: &self.uncaptured };
+        let binder = Binder {
+            state: rows,
+            filled: self.catalog.filled_tables(),
+            uncaptured: &self.uncaptured,
+        };
         self.outputs = Outputs::decide(specification, &binder);
     }
 

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | The traits that `keyed` calls | this one |
 //! | The claim, the rows and the status | `session` |
+//! | The description of the file's contents | `catalog` |
 //! | The order of a commit | `commit` |
 //! | Deciding which tables have documents now | `outputs` |
 //! | The target's state | `target` |
 //! | Indexes and keys in the target | `placement` |
 //! | Sending and removing documents | `delivery` |
 
+mod catalog;
 mod commit;
 mod delivery;
 mod outputs;

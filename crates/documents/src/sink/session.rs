@@ -9,9 +9,10 @@ use highwater_table_sink::keyed::layer::{Claimant, CopiedTable, LayerStatus, Sav
 use highwater_table_sink::keyed::{IdPage, KeyedStore, Space, Write};
 
 use super::Settings;
+use super::catalog::Catalog;
 use super::outputs::Outputs;
 use super::target::{Stamp, Target};
-use crate::file::{Area, Catalog, FileHandle};
+use crate::file::{Area, FileHandle};
 use crate::folder::digest;
 use crate::join::{Join, Obstacle, RowChange};
 use crate::{Result, Specification};
@@ -58,7 +59,13 @@ impl<S: KeyedStore> Session<S> {
         let fingerprint =
             digest(&format!("{owner}\n{topic_id}\n{}\n{rules}", specification.to_json()));
         let path = folder.file_of(connector).await.map_err(|cause| S::ERRORS.interrupted(cause))?;
-        let (file, catalog) = FileHandle::open(path, &fingerprint, reporter, S::ERRORS).await?;
+        let (file, catalog) = FileHandle::open(
+            path,
+            move |json| Catalog::restore(json, &fingerprint),
+            reporter,
+            S::ERRORS,
+        )
+        .await?;
 
         let mut session = Self {
             claimant,

@@ -9,8 +9,8 @@ use highwater_table_sink::keyed::KeyedStore;
 use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
 use serde::{Deserialize, Serialize};
 
+use super::catalog::Catalog;
 use super::outputs::Outputs;
-use crate::file::Catalog;
 use crate::join::KnownIds;
 use crate::{Result, Specification};
 

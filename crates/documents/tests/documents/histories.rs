@@ -1,7 +1,6 @@
 //! After any history of changes, crashes and restores, the documents equal a naive join.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use crate::memory::Contents;
 use crate::pipeline::Pipeline;
@@ -134,13 +133,7 @@ impl History {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 64,
-        max_shrink_iters: 200,
-        rng_seed: RngSeed::Fixed(109),
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(highwater_testkit::config(48))]
 
     #[test]
     fn any_history_ends_with_the_join(steps in prop::collection::vec(steps(), 1..40)) {

@@ -6,52 +6,56 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{FileError, FileResult};
+use crate::file::{FileError, FileResult};
 use crate::join::{Join, KnownIds};
 
 /// Increase it with every change of the file's keys or values.
 const FORMAT: u32 = 1;
 
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Catalog {
+pub(super) struct Catalog {
     format: u32,
     /// A hash of the trail, the specification and the rules under which the rows were stored.
     fingerprint: String,
     /// The state of `keyed`, with the checkpoint of the rows.
-    pub(crate) state: Option<String>,
+    pub(super) state: Option<String>,
     /// The tables, by the names of their copies.
-    pub(crate) tables: BTreeMap<String, StoredTable>,
+    pub(super) tables: BTreeMap<String, StoredTable>,
     last_number: u32,
-    pub(crate) known_ids: KnownIds,
+    pub(super) known_ids: KnownIds,
     /// The tables that the source has dropped or renamed, and that the target may still have.
-    pub(crate) removed: BTreeSet<String>,
+    pub(super) removed: BTreeSet<String>,
     /// Whether free pages may have values that are hidden now.
-    pub(crate) needs_scrub: bool,
+    pub(super) needs_scrub: bool,
     /// A random name for the history that the file and the target share.
-    pub(crate) epoch: String,
+    pub(super) epoch: String,
     /// The counter of the last state that the target has confirmed. All later marks are in the file.
-    pub(crate) confirmed: u64,
+    pub(super) confirmed: u64,
     /// The highest counter that the target may have received.
-    pub(crate) reserved: u64,
+    pub(super) reserved: u64,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct StoredTable {
+pub(super) struct StoredTable {
     /// Identifies the table's areas.
-    pub(crate) number: u32,
+    pub(super) number: u32,
     /// Whether the file has had all the table's rows at some time.
-    pub(crate) was_filled: bool,
+    pub(super) was_filled: bool,
     /// The join whose links the file keeps, if the table has documents.
-    pub(crate) join: Option<Join>,
+    pub(super) join: Option<Join>,
     /// Whether every document counts as marked, and the target may have extra ones.
-    pub(crate) needs_resend: bool,
+    pub(super) needs_resend: bool,
 }
 
 impl Catalog {
     /// Returns the stored catalog, or that of an empty file.
-    pub(super) fn restore(stored: Option<&str>, fingerprint: String) -> FileResult<Self> {
+    pub(super) fn restore(stored: Option<&str>, fingerprint: &str) -> FileResult<Self> {
         let Some(json) = stored else {
-            return Ok(Self { format: FORMAT, fingerprint, ..Self::default() });
+            return Ok(Self {
+                format: FORMAT,
+                fingerprint: fingerprint.to_owned(),
+                ..Self::default()
+            });
         };
         let cause = match serde_json::from_str::<Self>(json) {
             Ok(own) if own.format == FORMAT && own.fingerprint == fingerprint => return Ok(own),
@@ -61,26 +65,32 @@ impl Catalog {
         Err(FileError::Damaged(cause.to_owned()))
     }
 
-    pub(crate) fn to_json(&self) -> String {
+    pub(super) fn to_json(&self) -> String {
         // Strings and numbers always serialise.
         serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Returns a table, which is added if it is new.
-    pub(crate) fn table(&mut self, name: &str) -> &mut StoredTable {
+    pub(super) fn table(&mut self, name: &str) -> &mut StoredTable {
         self.tables.entry(name.to_owned()).or_insert_with(|| {
             self.last_number += 1;
             StoredTable { number: self.last_number, ..StoredTable::default() }
         })
     }
 
+    /// Returns the number of each table that has had all its rows.
+    pub(super) fn filled_tables(&self) -> BTreeMap<String, u32> {
+        let filled = self.tables.iter().filter(|(_, table)| table.was_filled);
+        filled.map(|(name, table)| (name.clone(), table.number)).collect()
+    }
+
     /// Returns true if the file has a mark for each document that a target with this stamp may lack.
-    pub(crate) fn accounts_for(&self, epoch: &str, counter: u64) -> bool {
+    pub(super) fn accounts_for(&self, epoch: &str, counter: u64) -> bool {
         self.epoch == epoch && (self.confirmed..=self.reserved).contains(&counter)
     }
 
     /// Stops trusting the target's documents.
-    pub(crate) fn begin_epoch(&mut self) {
+    pub(super) fn begin_epoch(&mut self) {
         self.epoch = uuid::Uuid::new_v4().to_string();
         self.tables.values_mut().for_each(|table| table.needs_resend = true);
     }
