@@ -6,6 +6,7 @@
 //! - `client`: typed calls of that API for connectors and streams.
 //! - [`endpoint`], [`login`], [`cluster`]: direct access to databases and to the log.
 //! - [`connector`], [`selection`], [`host`]: stored configurations, their tables, and allow-lists.
+//! - `documents`: the setting that nests tables in each other.
 //! - `topology`, `ownership`: the readers and writers of a topic, and the proof that allows its deletion.
 //! - [`error`], [`mod@remedy`], [`text`], [`units`]: errors and messages.
 //!
@@ -22,6 +23,7 @@ mod choice;
 mod client;
 pub mod cluster;
 pub mod connector;
+mod documents;
 pub mod endpoint;
 pub mod error;
 pub mod host;

@@ -29,7 +29,7 @@
 //! read through its connector, such as Oracle, and `sessions` offers the steps for both kinds.
 //! `changes` limits a comparison to the rows that have changed since an earlier one. `shape` applies a
 //! destination's conditions, masks and names, and `hashed` reads the rows that no database can hash.
-//! `documents` joins the source's rows for a target that nests tables in each other.
+//! `documents` joins the source's rows for a target that nests tables as `nested` describes.
 
 mod batch;
 mod catalog;
@@ -44,6 +44,7 @@ mod form;
 mod group;
 mod hashed;
 mod names;
+mod nested;
 mod objects;
 mod options;
 mod pair;
@@ -64,9 +65,9 @@ pub use catalog::Listed;
 pub use changes::{Changes, NamedKey, RowEffect};
 pub use column::EMBEDDED_JSON;
 pub use database::Database;
-pub use documents::{Link, LinkMatching, NestedTable, StoredRow};
 pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
+pub use nested::{Link, LinkMatching, NestedTable, StoredRow};
 pub use objects::{
     CounterGap, ForeignKey, LargeObject, LargeObjectPage, LargeObjectSelection, Note, NoteKind,
     Scope, counter_gaps, notes,

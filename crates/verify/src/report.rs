@@ -96,6 +96,13 @@ impl TableReport {
     }
 }
 
+/// Returns the error for a temporary file that cannot be written or read.
+pub(crate) fn temp_file_error(error: &std::io::Error) -> Error {
+    incomplete(format!(
+        "a temporary file cannot be used: {error}; set TMPDIR to a folder with free space"
+    ))
+}
+
 /// Returns the error of a table that cannot be compared.
 pub(crate) fn incomplete(what: String) -> Error {
     Error { cause: Cause::Statement, code: "VERIFY_INCOMPLETE", what }

@@ -153,8 +153,9 @@ class Changes(RedisTest):
             SELECT JSON_OBJECT('id', id, 'buyer', buyer,
                 'customer', JSON_EXTRACT((SELECT JSON_OBJECT('id', id, 'region', region) FROM customers
                                           WHERE BINARY id = buyer), '$'),
-                'items', JSON_EXTRACT(COALESCE((SELECT JSON_ARRAYAGG(JSON_OBJECT('id', id, 'order_id', order_id) ORDER BY id)
-                                                FROM items WHERE order_id = o.id), '[]'), '$'))
+                'items', JSON_EXTRACT(COALESCE((
+                    SELECT JSON_ARRAYAGG(JSON_OBJECT('id', id, 'order_id', order_id) ORDER BY id)
+                    FROM items WHERE order_id = o.id), '[]'), '$'))
             FROM orders o"""
         for change in [
             "DO 0",

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::documents::DOCUMENTS;
+use crate::documents::DOCUMENTS;
 
 /// An input of a form.
 #[derive(Clone, Debug, Serialize)]

@@ -10,7 +10,6 @@ mod cutover;
 mod definitions;
 mod description;
 mod difference;
-mod documents;
 mod draft;
 mod fallback;
 mod form;
@@ -70,12 +69,12 @@ pub mod internal {
     pub use super::columns::{
         CatalogColumn, CatalogColumns, ReceivedTable, ReceivedTables, copied_tables, read_columns,
     };
-    pub use super::documents::{
-        DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, root_key,
-    };
     pub use super::promotion::{PromotionSource, PromotionTarget};
     pub use super::registry::{feature_error, require_class, set_missing_features};
     pub use super::setting_changes::{SettingChanges, refuse_or_warn};
+    pub use crate::documents::{
+        DOCUMENTS, DocumentOutline, OutlineMember, member_key, names_table, root_key,
+    };
 }
 
 /// A kind of destination. Only its `async` methods contact it.

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::qualified;
 use crate::connector::Pipeline;
+use crate::documents::DocumentOutline;
 use crate::error::{CommandError, Exit};
-use crate::kind::internal::DocumentOutline;
 use crate::server::{Server, decode, existing, own_path};
 use crate::text::safe;
 

@@ -5,18 +5,16 @@ use std::collections::BTreeSet;
 use highwater_connector::name_parts;
 use highwater_connector::rows::RowChoice;
 
-use super::NestedTable;
 use super::records::{Record, Records};
 use super::tree::{Branch, DocumentTree, JoinColumns, clear_unread};
 use crate::hashed::LocalRead;
 use crate::pair::{Key, Pair, Selection};
 use crate::partitions::Subject;
 use crate::read::LOOKUP_KEYS;
-use crate::report::incomplete;
+use crate::report::{incomplete, temp_file_error};
 use crate::rows::{RowMatch, RowSides};
-use crate::scan::temp_file_error;
 use crate::streamed_target::{HashedRow, definition};
-use crate::{CopyOptions, Database, Error, StreamedTarget, TableName};
+use crate::{CopyOptions, Database, Error, NestedTable, StreamedTarget, TableName};
 
 /// The number of rows in one request for a table that is read whole.
 const PAGE_ROWS: usize = 10_000;

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use highwater_database::Fields;
 
-use super::{LinkMatching, NestedTable, StoredRow};
 use crate::column::Column;
 use crate::form::{Form, digest};
 use crate::pair::Pair;
 use crate::report::incomplete;
 use crate::streamed_target::HashedRow;
-use crate::{Error, TableName};
+use crate::{Error, LinkMatching, NestedTable, StoredRow, TableName};
 
 /// The hash of a member that a stored row lacks. An empty member has 0.
 const ABSENT: u64 = u64::MAX;

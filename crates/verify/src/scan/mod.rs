@@ -24,7 +24,6 @@ pub use self::range::Cursor;
 pub(crate) use self::range::RangeLimits;
 pub use self::rows::compare_rows;
 use self::spill::Spill;
-pub(crate) use self::spill::temp_file_error;
 pub use self::streamed::compare_streamed;
 use crate::batch::CATALOG_TABLES;
 use crate::database::shared_hash;

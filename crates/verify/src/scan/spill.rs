@@ -3,11 +3,12 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
 
+use crate::Error;
 use crate::form::digest;
 use crate::pair::Key;
 use crate::read::Hashes;
+use crate::report::temp_file_error;
 use crate::streamed_target::HashedRow;
-use crate::{Cause, Error};
 
 /// Number of temporary files. Only the keys of one file are loaded at a time.
 const PARTS: usize = 256;
@@ -78,10 +79,4 @@ fn read(file: BufWriter<File>) -> io::Result<[Hashes; 2]> {
         *sum = sum.wrapping_add(hash);
     }
     Ok(sides)
-}
-
-pub(crate) fn temp_file_error(error: &io::Error) -> Error {
-    let what =
-        format!("a temporary file cannot be used: {error}; set TMPDIR to a folder with free space");
-    Error { cause: Cause::Statement, code: "VERIFY_INCOMPLETE", what }
 }
