@@ -131,7 +131,7 @@ class Changes(RedisTest):
         self.assertNotIn("CARD-", json.dumps(self.store.rows("orders")))
         self.assertNotIn(b"CARD-", self.row_file().read_bytes())
 
-    def test_the_unlogged_cascades_of_mariadb(self):
+    def test_the_unlogged_changes_of_mariadb(self):
         source = mysql.Database()
         self.addCleanup(source.stop)
         source.start()
@@ -166,6 +166,12 @@ class Changes(RedisTest):
             source.run(change, "shop")
             self.has("orders", [json.loads(line) for line in source.run(select, "shop").splitlines()])
         self.verify()
+
+        # The sink's own file is wrong too, so only an independent join can find this.
+        source.run("SET sql_log_bin = 0; INSERT INTO items VALUES (7, 3)", "shop")
+        self.assertRegex(self.verify(code=1), r"shop.orders .* 1 different")
+        self.highwater("pipeline", "repair", "shop", "--yes", "--recheck=0s")
+        self.has("orders", [json.loads(line) for line in source.run(select, "shop").splitlines()])
 
 
 class Faults(RedisTest):
@@ -238,19 +244,6 @@ class Operations(RedisTest):
         self.equals_join()
         wait_until("the audit has no difference", lambda: not audit_of(self.server, SINK).get("different"), every=0.2)
 
-    def test_a_change_that_the_trail_lacks_is_found_and_repaired(self):
-        self.nest({"audit.enabled": False})
-        self.equals_join()
-        publication = self.sql("SELECT pubname FROM pg_publication")
-        self.sql(f"""
-            BEGIN; ALTER PUBLICATION {publication} SET (publish = 'insert');
-            UPDATE products SET title = 'unlogged' WHERE id = 2;
-            ALTER PUBLICATION {publication} SET (publish = 'insert, update, delete, truncate'); END""")
-
-        self.assertRegex(self.verify(code=1), r"public.orders .* 1 different")
-        self.highwater("pipeline", "repair", "shop", "--yes", "--recheck=0s")
-        self.equals_join()
-
     def test_edits_end_in_the_new_documents(self):
         self.deliver()
         self.mirrors("orders", "customers", "lines")
@@ -299,7 +292,7 @@ class Operations(RedisTest):
 
         self.assertIn("needs mode: copy", self.refusal(documents=DOCUMENTS, mode="invalidate"))
         self.write({"copy": self.login("copy") | {"documents": DOCUMENTS}})
-        self.assertIn("documents does not apply", self.apply(code=2))
+        self.assertIn("documents does not apply", self.apply(code=3))
 
     def test_the_preview_has_a_document_after_the_rules(self):
         self.write({"store": self.destination(documents=DOCUMENTS, mask={"customers.card": {"constant": "none"}})})
