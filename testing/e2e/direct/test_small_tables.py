@@ -122,7 +122,8 @@ class Postgres(SmallTablesTest):
     def test_a_kill_while_a_group_is_read(self):
         pipeline = Pipeline(self, "postgres", "mysql")
         self.kill_at(pipeline.gate, pipeline)
-        self.assertEqual([name for name, rows in pipeline.snapshot_rows().items() if rows > ROWS], [])
+        # Only the table that DDL has rewritten may be read twice.
+        self.assertLessEqual({name for name, rows in pipeline.snapshot_rows().items() if rows > ROWS}, {"t55"})
 
     def test_a_kill_while_a_group_is_written(self):
         pipeline = Pipeline(self, "postgres", "mysql")
