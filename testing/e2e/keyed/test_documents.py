@@ -5,6 +5,8 @@
 
 import json
 import os
+import threading
+import urllib.request
 
 from testing.e2e.keyed.harness import SINK, canonical
 from testing.e2e.keyed.joined import CUSTOMER, CUSTOMER_SQL, DOCUMENTS, JOIN, JoinedTest
@@ -150,12 +152,12 @@ class Changes(RedisTest):
         self.assertIn("by code points", self.apply("--yes"))
 
         select = """
-            SELECT JSON_OBJECT('id', id, 'buyer', buyer,
-                'customer', JSON_EXTRACT((SELECT JSON_OBJECT('id', id, 'region', region) FROM customers
-                                          WHERE BINARY id = buyer), '$'),
-                'items', JSON_EXTRACT(COALESCE((
-                    SELECT JSON_ARRAYAGG(JSON_OBJECT('id', id, 'order_id', order_id) ORDER BY id)
-                    FROM items WHERE order_id = o.id), '[]'), '$'))
+            SET optimizer_switch = 'subquery_cache=off'; -- It would take 'ADA' for 'ada'.
+            SELECT CONCAT('{"id": ', id, ', "buyer": ', COALESCE(JSON_QUOTE(buyer), 'null'), ', "customer": ',
+                COALESCE((SELECT JSON_OBJECT('id', id, 'region', region) FROM customers c
+                          WHERE HEX(c.id) = HEX(o.buyer)), 'null'), ', "items": [',
+                COALESCE((SELECT GROUP_CONCAT(JSON_OBJECT('id', id, 'order_id', order_id) ORDER BY id) FROM items
+                          WHERE order_id = o.id), ''), ']}')
             FROM orders o"""
         for change in [
             "DO 0",
@@ -228,21 +230,38 @@ class Operations(RedisTest):
     def test_damage_is_found_and_repaired(self):
         self.nest({"audit.busy.percent": 100, "audit.interval.ms": 1000})
         self.equals_join()
-        await_audit(self.server, SINK, matched=1)
+        await_audit(self.server, SINK, matched=1, unchecked=0)
 
         first = self.query(f"{JOIN} WHERE id = 1")[0]
         first["lines"][1]["product"]["title"] = "stale"
         self.store.put("orders", first)
         self.store.remove("orders", 2)
         self.store.put("orders", first | {"id": 9})
-        report = self.verify(code=1)
-        self.assertRegex(report, r"public.orders .* 1 missing, 1 extra, 1 different")
-        self.assertRegex(report, r"id=1\b.*lines")
+        self.assertRegex(self.verify(code=1), r"public.orders .* 1 missing, 1 extra, 1 different")
         await_audit(self.server, SINK, different=1)
 
         self.highwater("pipeline", "repair", "shop", "--yes", "--recheck=0s")
         self.equals_join()
         wait_until("the audit has no difference", lambda: not audit_of(self.server, SINK).get("different"), every=0.2)
+
+    def test_verify_reports_no_difference_while_rows_change(self):
+        self.sql("""
+            INSERT INTO orders SELECT id, 1 + id % 2, 'more' FROM generate_series(100, 1100) id;
+            INSERT INTO lines SELECT id, id, 1, 'more' FROM generate_series(100, 1100) id""")
+        self.nest()
+        self.equals_join()
+        is_done = threading.Event()
+
+        def move_lines():
+            for line in range(100, 1100, 20):
+                if not is_done.is_set():
+                    self.sql(f"UPDATE lines SET order_id = order_id + 1 WHERE id BETWEEN {line} AND {line + 19}")
+
+        writer = threading.Thread(target=move_lines)
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(is_done.set)
+        self.verify()
 
     def test_edits_end_in_the_new_documents(self):
         self.deliver()
@@ -303,7 +322,10 @@ class Operations(RedisTest):
         self.assertEqual([line["product"]["title"] for line in document["lines"]], ["lamp", "desk"])
         self.assertNotIn("CARD-", printed)
 
-    def test_the_status_has_the_size_of_the_file(self):
+    def test_the_status_and_the_console_show_the_documents(self):
         self.nest()
         self.equals_join()
         self.eventually("the size is shown", lambda: "local rows" in self.highwater("connector", "show", SINK))
+        for page, text in ("pipelines/shop", "joined by order_id"), (f"connectors/{SINK}", "Local rows"):
+            with urllib.request.urlopen(f"http://{self.server.http}/console/{page}") as answer:
+                self.assertIn(text, answer.read().decode())

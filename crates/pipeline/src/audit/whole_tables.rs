@@ -153,10 +153,13 @@ impl<S: AuditServer> WholeTableStep<'_, S> {
         let mut compared = BTreeMap::<_, Vec<_>>::new();
         for table in &selected {
             let name = qualified(&root_of(table, &selected).name);
+            // Its rows are compared inside the documents that contain them.
+            if documents.is_only_nested(&name) {
+                continue;
+            }
+
             if let Some(reason) = exemptions.get(&table.name) {
                 exempt.insert(name, *reason);
-            } else if documents.is_only_nested(&name) {
-                exempt.insert(name, "it is compared inside the documents that contain it");
             } else if stop_of(&stops, &qualified(&table.name)).is_some() {
                 exempt.insert(name, "an error has stopped it, which highwater status shows");
             } else {
