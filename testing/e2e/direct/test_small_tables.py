@@ -71,8 +71,15 @@ class Postgres(SmallTablesTest):
     def test_round_trips_to_the_source(self):
         self.assertLess(self.source_trips_per_table(), 1.5)
 
-    def assert_few_trips_to(self, kind):
+    def pipeline_to(self, kind):
         pipeline = Pipeline(self, kind)
+        # Between engines, the sink would create each table by itself.
+        if kind == "mysql":
+            pipeline.copies[kind].database.run("".join(f"CREATE TABLE {name} ({COLUMNS});" for name in NAMES))
+        return pipeline
+
+    def assert_few_trips_to(self, kind):
+        pipeline = self.pipeline_to(kind)
         target = pipeline.copies[kind]
         relay = self.counted(target.keys)
         target.gate.hold_at(NAMES[0])
@@ -120,14 +127,18 @@ class Postgres(SmallTablesTest):
         pipeline.assert_equal()
 
     def test_a_kill_while_a_group_is_read(self):
-        pipeline = Pipeline(self, "postgres", "mysql")
+        pipeline = self.pipeline_to("postgres")
         self.kill_at(pipeline.gate, pipeline)
         # Only the table that DDL has rewritten may be read twice.
         self.assertLessEqual({name for name, rows in pipeline.snapshot_rows().items() if rows > ROWS}, {"t55"})
 
     def test_a_kill_while_a_group_is_written(self):
-        pipeline = Pipeline(self, "postgres", "mysql")
+        pipeline = self.pipeline_to("postgres")
         self.kill_at(pipeline.copies["postgres"].gate, pipeline)
+
+    def test_a_kill_while_a_group_is_written_to_mysql(self):
+        pipeline = self.pipeline_to("mysql")
+        self.kill_at(pipeline.copies["mysql"].gate, pipeline)
 
     def test_tables_that_change_between_the_snapshot_and_their_group(self):
         pipeline = Pipeline(self, "postgres")
