@@ -36,9 +36,13 @@ fn has_same_code(engine: Engine, source: &DefinitionItem, target: &DefinitionIte
         return false;
     }
 
-    let has_escapes = engine == Engine::MySql;
-    let [original, copied] = [source, target].map(|it| comments::without(engine, &it.content));
-    tokens(&original, has_escapes) == tokens(&copied, has_escapes)
+    // MySQL's content is a list of tokens, in which comments can no longer be recognized.
+    let is_mysql = engine == Engine::MySql;
+    let definitions = [source, target].map(|it| if is_mysql { &it.creation } else { &it.content });
+    let [original, copied] = definitions.map(|sql| comments::without(engine, sql));
+    !original.is_empty()
+        && source.sql_mode == target.sql_mode
+        && tokens(&original, is_mysql) == tokens(&copied, is_mysql)
 }
 
 fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[String]) -> bool {

@@ -131,7 +131,11 @@ impl DefinitionSurvey {
         // A filtered copy gets these when its sink has stopped.
         let is_postponed = self.extent.is_filtered
             && self.extent.level == Some(CopyLevel::Full)
-            && (item.class() == ItemClass::Action || item.kind == "materialized view");
+            && match item.class() {
+                ItemClass::Action => true,
+                ItemClass::Partitioning => self.engine == Engine::MySql,
+                _ => item.kind == "materialized view",
+            };
         let is_created = match item.class() {
             _ if is_postponed => true,
             ItemClass::Index | ItemClass::Unique | ItemClass::Constraint | ItemClass::Identity => {
