@@ -32,17 +32,29 @@ class Edits(KeyedTest):
         self.apply("--yes")
         self.assertNotIn("pages", self.verify())
 
-    def test_a_destination_that_returns_removes_a_dropped_table_unless_it_excludes_it(self):
+    def test_a_destination_that_returns_removes_a_table_that_was_dropped(self):
         self.deliver()
-        self.mirrors("orders", "customers", "salaries")
+        self.mirrors("salaries")
         self.write({"copy": self.login("copy")})
         self.apply("--yes")
-        self.sql("DROP TABLE salaries, customers; UPDATE orders SET note = 'later'")
+        self.sql("DROP TABLE salaries; UPDATE orders SET note = 'later'")
         self.expect("orders", "1|later")
 
-        self.write({"copy": self.login("copy"), "store": self.destination(exclude_tables=["customers"])})
+        self.write({"copy": self.login("copy"), "store": self.destination()})
         self.apply("--yes")
         self.has("salaries", [])
+
+    def test_an_excluded_table_keeps_its_rows_when_it_is_dropped(self):
+        self.deliver()
+        self.mirrors("customers")
+        self.deliver(exclude_tables=["customers"])
+
+        # The periodic work that resumes this stopped table also looks for dropped ones.
+        self.store.redis.call("SET", "later:1", "theirs")
+        self.sql("DROP TABLE customers; CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
+        self.reports("later:1")
+        self.store.redis.call("DEL", "later:1")
+        self.mirrors("later")
         self.assertEqual(len(self.store.rows("customers")), 1)
 
     def test_a_changed_expiry_reaches_the_stored_rows_and_the_mode_stays(self):
