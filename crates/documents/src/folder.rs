@@ -102,7 +102,7 @@ fn list(folder: &Path) -> Vec<(PathBuf, u64)> {
 }
 
 /// Returns a file name for any text. Distinct texts have distinct names, even if case is ignored.
-fn stem(name: &str) -> String {
+pub(crate) fn stem(name: &str) -> String {
     let letters = name.chars().filter(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '_'));
     let readable: String = letters.take(READABLE_CHARACTERS).collect();
     format!("{readable}-{:.16}", digest(name))

@@ -11,6 +11,7 @@
 //! | Links, marks and documents | `join` |
 //! | The task, and the target | `sink` |
 //! | The checks of a plan, and the connector | `plan` |
+//! | A webhook as the target | `webhook` |
 //!
 //! ```
 //! use highwater_documents::Specification;
@@ -26,6 +27,7 @@ mod join;
 mod plan;
 mod sink;
 mod specification;
+mod webhook;
 
 pub use self::folder::{Files, Folder};
 pub use self::join::can_join;
@@ -34,5 +36,6 @@ pub use self::sink::{followed_specification, task};
 pub use self::specification::{
     Cardinality, KEY, MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_MEMBERS, Member, SETTING, Specification,
 };
+pub use self::webhook::{DocumentWebhooks, WebhookKind, WebhookStore};
 
 type Result<T, E = highwater_connector::ConnectorError> = std::result::Result<T, E>;

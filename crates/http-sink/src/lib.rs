@@ -6,6 +6,7 @@
 //! `queue` decides which messages may be sent, `response` what a status means, and `retry` whether a
 //! failure counts. `client` sends one request, and `engine` retries and splits batches. `manual`
 //! sends replays, samples and the test request. `outage` decides what counts as progress while requests fail.
+//! `documents` lends the engine to the crate that builds documents.
 //!
 //! The sink posts only to the URLs that the server's operator allows:
 //!
@@ -25,6 +26,7 @@
 mod allowed_urls;
 mod client;
 mod deletes;
+mod documents;
 mod encode;
 mod engine;
 mod error;
@@ -58,6 +60,9 @@ use settings::{MASKS, Mode, RULES, Settings, json_list};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::deletes::{COLLECTION_REMEDY, deletes_collection};
+    pub use crate::documents::{
+        DOCUMENT_KEYS, DocumentSender, DocumentSettings, DocumentWrite, UrlCheck,
+    };
 }
 
 /// The webhook plugin.

@@ -53,7 +53,7 @@ MAY_USE = {
     "http-sink": {"cdc", "connector", "data", "net"},
     "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "table-sink", "verify"},
     "kafka-sink": {"cdc", "connector", "control", "data", "database", "destination", "kafka", "table-sink", "verify"},
-    "documents": {"cdc", "connector", "control", "destination", "table-sink", "verify"},
+    "documents": {"cdc", "connector", "control", "destination", "http-sink", "kafka", "table-sink", "verify"},
     **{store: {"cdc", "connector", "control", "destination", "net", "table-sink"} for store in KEYED_STORES},
     "table-sink": {"cdc", "connector", "control", "destination", "net", "verify"},
     "verify": {"cdc", "connector", "database"},

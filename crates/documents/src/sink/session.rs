@@ -50,9 +50,14 @@ pub(super) struct Session<S> {
 }
 
 impl<S: KeyedStore> Session<S> {
-    pub(super) async fn claim(store: S, settings: &Settings, claimant: Claimant) -> Result<Self> {
+    pub(super) async fn claim(
+        mut store: S,
+        settings: &Settings,
+        claimant: Claimant,
+    ) -> Result<Self> {
         let Settings { connector, specification, rules, folder } = settings;
         let Claimant { owner, trail, context, reporter } = &claimant;
+        store.note_claimant(&claimant);
         let target = Target::claim(store, owner).await?;
 
         let topic_id = context.topic_id(trail).await?.unwrap_or_default();

@@ -7,6 +7,7 @@ use highwater_control::host::Host;
 use highwater_control::kind::internal::set_missing_features;
 use highwater_control::kind::{Kinds, TargetKind};
 use highwater_database::internal::{IamPolicy, set_iam_policy};
+use highwater_documents::DocumentWebhooks;
 #[cfg(any(feature = "meilisearch", feature = "opensearch", feature = "redis"))]
 use highwater_documents::Documents;
 use highwater_file::{FileSinkConnector, FileSourceConnector};
@@ -80,6 +81,7 @@ impl Registry {
         kinds.add_target(KeyedKind::<highwater_opensearch::OpenSearchKind, Documents>::default());
         #[cfg(feature = "meilisearch")]
         kinds.add_target(KeyedKind::<highwater_meilisearch::MeilisearchKind, Documents>::default());
+        kinds.add_target(DocumentWebhooks::default());
 
         set_missing_features(&mut kinds, missing_features());
         Self { plugins, kinds }

@@ -11,6 +11,7 @@ use highwater_control::login::Login;
 use highwater_control::text::shell_word;
 
 use crate::capture::SECRET_VARIABLE;
+use crate::plan::document_webhook::DOCUMENT_WEBHOOK;
 use crate::source::plan::SourceRequest;
 
 const STREAM: &str = "stream";
@@ -48,7 +49,8 @@ pub fn forms(kinds: &Kinds) -> Vec<Form> {
     webhook.modes = MODES;
     webhook.passed = "The database passed the checks, and the receiver accepted the test request.";
 
-    [stream, webhook].into_iter().chain(kinds.targets().map(TargetKind::form)).collect()
+    let offered = kinds.targets().filter(|kind| kind.name() != DOCUMENT_WEBHOOK);
+    [stream, webhook].into_iter().chain(offered.map(TargetKind::form)).collect()
 }
 
 /// The destination after its URL has been validated.

@@ -28,6 +28,7 @@ pub(crate) mod debezium;
 pub(crate) mod defaults;
 pub(crate) mod described;
 pub(crate) mod direct;
+pub(crate) mod document_webhook;
 pub(crate) mod effects;
 pub(crate) mod events;
 pub(crate) mod exclusions;

@@ -18,6 +18,7 @@ use highwater_verify::Engine;
 use serde_json::{Map, Value, json};
 
 use super::defaults::{TrailReader, of_new_source};
+use super::document_webhook;
 use super::shape::settings::STREAM_MASK_KEY;
 use super::shape::source_columns::unlisted_patterns;
 use super::table_changes::default_for_consumers;
@@ -295,6 +296,7 @@ impl<'a> SettingsDeriver<'a, '_> {
     fn destination(&self, spec: &'a DestinationSpec) -> Result<WantedDestination<'a>> {
         let part = WantedPart::new(self.spec.part_name(spec), &spec.part);
         let url = spec.part.url.as_ref().map(|it| self.url(it)).transpose()?;
+        let url = url.map(|url| document_webhook::store_url(spec, url));
         let scheme = url.as_ref().and_then(|url| url.split_once("://")).map(|(scheme, _)| scheme);
         let kind = match (&url, scheme.map(str::to_lowercase).as_deref()) {
             _ if spec.stream.is_some() => Kind::Stream,
@@ -302,8 +304,8 @@ impl<'a> SettingsDeriver<'a, '_> {
             (_, Some("http" | "https")) => Kind::Webhook,
             _ => Kind::Copy,
         };
-        self.check_members(spec, kind)?;
         let url = url.unwrap_or_default();
+        self.check_members(spec, kind, &url)?;
         let stream = spec.stream.clone().unwrap_or_default();
         let mut wanted = WantedDestination { spec, kind, url, part, stream };
         match kind {
@@ -444,7 +446,7 @@ impl<'a> SettingsDeriver<'a, '_> {
         Ok(())
     }
 
-    fn check_members(&self, spec: &DestinationSpec, kind: Kind) -> Result<()> {
+    fn check_members(&self, spec: &DestinationSpec, kind: Kind, url: &str) -> Result<()> {
         let DestinationSpec { part, .. } = spec;
         let line = |text: &Option<Text>| text.as_ref().map(|text| text.line);
         // The members that this kind does not have, each with its line if the file gives it.
@@ -463,7 +465,9 @@ impl<'a> SettingsDeriver<'a, '_> {
             inapplicable.push(("mode", line(&spec.mode)));
         }
 
-        if kind != Kind::Webhook {
+        if document_webhook::is_store_url(url) {
+            document_webhook::check(self.spec, spec)?;
+        } else if kind != Kind::Webhook {
             inapplicable.push(("secret", line(&spec.secret)));
             inapplicable.push(("batch", spec.batch.as_ref().map(|batch| batch.line)));
         }
@@ -537,7 +541,12 @@ impl<'a> SettingsDeriver<'a, '_> {
         }
 
         let of_kind = spec.of_kind.iter().map(|(member, text)| (*member, text));
-        for (member, text) in of_kind.chain(spec.mode.iter().map(|mode| ("mode", mode))) {
+        // A webhook with documents has only one mode.
+        let further = match document_webhook::is_store_url(url) {
+            true => spec.secret.as_ref().map(|secret| ("secret", secret)),
+            false => spec.mode.as_ref().map(|mode| ("mode", mode)),
+        };
+        for (member, text) in of_kind.chain(further) {
             match kind.form().all_file_keys().into_iter().find(|(own, _)| *own == member) {
                 Some((_, key)) => self.set(part, key, &text.value, text.line)?,
                 None => self.forbid("this target", &[(member, Some(text.line))])?,

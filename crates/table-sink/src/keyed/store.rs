@@ -5,7 +5,7 @@ use highwater_destination::ErrorCodes;
 use serde::{Deserialize, Serialize};
 
 use super::IdFormat;
-use super::layer::Layer;
+use super::layer::{Claimant, Layer};
 use crate::Result;
 
 /// The JSON form of a field's values. Any value can be null. A value that the form cannot express, such
@@ -268,6 +268,10 @@ pub trait KeyedStore: Clone + Send + Sync + 'static {
     async fn remove(&mut self, _table: &Table) -> Result<bool> {
         Ok(false)
     }
+
+    /// Receives the task's services from a layer in front of this store, before the claim.
+    #[doc(hidden)]
+    fn note_claimant(&mut self, _claimant: &Claimant) {}
 
     /// Returns the store's further hooks, if it is a layer in front of another store.
     #[doc(hidden)]

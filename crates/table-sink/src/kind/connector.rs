@@ -70,10 +70,8 @@ impl<K: StoreKind, L: DocumentLayer> SinkConnector for KeyedConnector<K, L> {
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
         let of_layer = L::problem(config, Self::contents(config));
-        [self.open(config).err(), Selection::read(config).err(), of_layer]
-            .into_iter()
-            .flatten()
-            .collect()
+        let of_store = self.open(config).map_or_else(Some, |store| K::problem(&store, config));
+        [of_store, Selection::read(config).err(), of_layer].into_iter().flatten().collect()
     }
 
     fn conflicts(&self, _config: &Config, worker: WorkerOptions) -> Vec<Problem> {

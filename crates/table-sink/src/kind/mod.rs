@@ -58,6 +58,15 @@ type CommandResult<T> = Result<T, CommandError>;
 /// The reason why a sink with [`Contents::Nothing`] cannot be verified.
 const KEEPS_NO_ROWS: &str = "mode invalidate only deletes keys, so it has no rows to compare";
 
+/// Fails for a store whose documents cannot be read.
+fn require_comparable<K: StoreKind>() -> CommandResult<()> {
+    match K::COMPARISON_OBSTACLE {
+        Some(reason) => Err(CommandError::usage(reason)
+            .remedy("to send all documents again, run highwater snapshot for their root table")),
+        None => Ok(()),
+    }
+}
+
 /// The kind of destination that the store `K` is, with the documents of the layer `L`.
 pub struct KeyedKind<K, L = ()> {
     /// The server in this process, whose allow-list also applies to the checks of a plan.
@@ -133,7 +142,9 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
     }
 
     fn comparison_obstacle(&self, settings: &Settings) -> Option<&'static str> {
-        (K::contents(settings) == Contents::Nothing).then_some(KEEPS_NO_ROWS)
+        (K::contents(settings) == Contents::Nothing)
+            .then_some(KEEPS_NO_ROWS)
+            .or(K::COMPARISON_OBSTACLE)
     }
 
     fn stored_target(&self, _draft: &mut Draft) -> CommandResult<Option<Box<dyn Target>>> {
@@ -146,6 +157,7 @@ impl<K: StoreKind, L: DocumentLayer> TargetKind for KeyedKind<K, L> {
         _resolved: &Settings,
         host: &Host,
     ) -> CommandResult<Box<dyn Verifier>> {
+        require_comparable::<K>()?;
         Ok(Box::new(StoreVerifier::<K, L>::new(Some(host.clone()), Settings::new())))
     }
 

@@ -54,6 +54,7 @@ pub fn definition<K: StoreKind>() -> ConfigDef {
 pub(super) struct StoreSettings<K> {
     config: Config,
     access: Access,
+    server: Option<Host>,
     kind: PhantomData<K>,
 }
 
@@ -78,7 +79,7 @@ impl<K: StoreKind> StoreSettings<K> {
             path: url.path,
             user: url.user,
         };
-        Ok(Self { config, access, kind: PhantomData })
+        Ok(Self { config, access, server: server.cloned(), kind: PhantomData })
     }
 
     /// Does what [`Self::read`] does for a sink's whole configuration, and ignores the worker's keys.
@@ -94,7 +95,11 @@ impl<K: StoreKind> StoreSettings<K> {
 
     /// Creates a store that shares no connection with any other.
     pub(super) fn open(&self) -> Result<K::Store, Problem> {
-        K::open(&self.config, self.access.clone())
+        let mut store = K::open(&self.config, self.access.clone())?;
+        if let Some(server) = &self.server {
+            K::note_server(&mut store, server);
+        }
+        Ok(store)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use highwater_connector::{Config, ConfigKey, Problem, SinkTask};
+use highwater_control::host::Host;
 use highwater_control::kind::{Form, Settings};
 use highwater_destination::ApplyTask;
 use highwater_destination::selection::Selection;
@@ -19,6 +20,9 @@ pub trait StoreKind: Send + Sync + 'static {
     /// Its names and settings.
     const PROFILE: Profile;
 
+    /// The reason why `verify` cannot read its documents. By default it can.
+    const COMPARISON_OBSTACLE: Option<&'static str> = None;
+
     /// Returns its form in the console, with the keys that it has in a pipeline file.
     fn form() -> Form;
 
@@ -27,6 +31,14 @@ pub trait StoreKind: Send + Sync + 'static {
     /// # Errors
     /// If a setting, or the path of the URL, is invalid.
     fn open(config: &Config, access: Access) -> Result<Self::Store, Problem>;
+
+    /// Gives a new store the server in which it runs. A command has none.
+    fn note_server(_store: &mut Self::Store, _server: &Host) {}
+
+    /// Returns an invalid setting that only the server can find, because a plan does not know secrets.
+    fn problem(_store: &Self::Store, _config: &Config) -> Option<Problem> {
+        None
+    }
 
     /// Returns what a sink keeps in the store. The `settings` are not validated, and lack their defaults.
     fn contents(_settings: &Settings) -> Contents {

@@ -26,7 +26,7 @@ use super::settings::{
 };
 use super::url::StoreUrl;
 use super::verifier::StoreVerifier;
-use super::{CommandResult, Contents, DocumentLayer, StoreKind};
+use super::{CommandResult, Contents, DocumentLayer, StoreKind, require_comparable};
 use crate::keyed::{KeyedStore as _, Table};
 
 pub(super) struct StoreTarget<K: StoreKind, L> {
@@ -136,6 +136,7 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
     }
 
     fn row_verifier(&self, options: &VerifyOptions) -> CommandResult<Box<dyn Verifier>> {
+        require_comparable::<K>()?;
         if options.copy.base.table_format.is_some() {
             let what = format!("--table-format does not apply to {}", K::PROFILE.product);
             return Err(CommandError::usage(what).remedy("omit it"));
@@ -240,6 +241,7 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
     }
 
     fn verify_flags(&self, sink: &Value) -> Option<String> {
-        (K::contents(&settings_of(sink)) != Contents::Nothing).then(String::new)
+        let keeps_rows = K::contents(&settings_of(sink)) != Contents::Nothing;
+        (keeps_rows && K::COMPARISON_OBSTACLE.is_none()).then(String::new)
     }
 }

@@ -45,7 +45,9 @@ fn optional_plugins() -> Vec<Plugin> {
     all.extend(kinds.targets().filter_map(|kind| kind.connector(&host)).map(Plugin::Sink));
     all.retain(|plugin| {
         let class = parts_of(plugin).0[0];
-        !["Postgres", "SqlSink", "JdbcSink", "File"].iter().any(|part| class.contains(part))
+        !["Postgres", "SqlSink", "JdbcSink", "File", "Webhook"]
+            .iter()
+            .any(|part| class.contains(part))
     });
     all
 }
@@ -80,8 +82,10 @@ fn classes_and_schemes_are_those_of_the_connectors() {
     assert_eq!(listed.copied().collect::<BTreeSet<_>>(), actual);
 
     let kinds = Registry::new(plugins).kinds;
-    let actual =
-        kinds.targets().flat_map(|kind| kind.schemes()).filter(|scheme| !scheme.is_empty());
+    let actual = kinds
+        .targets()
+        .flat_map(|kind| kind.schemes())
+        .filter(|scheme| !matches!(*scheme, "" | "webhook:"));
     let listed = missing.iter().flat_map(|it| it.feature.target_schemes).copied();
     assert_eq!(listed.collect::<BTreeSet<_>>(), actual.collect::<BTreeSet<_>>());
 }
