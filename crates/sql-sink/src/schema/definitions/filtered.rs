@@ -41,8 +41,14 @@ fn has_same_code(engine: Engine, source: &DefinitionItem, target: &DefinitionIte
     let definitions = [source, target].map(|it| if is_mysql { &it.creation } else { &it.content });
     let [original, copied] = definitions.map(|sql| comments::without(engine, sql));
     !original.is_empty()
-        && source.sql_mode == target.sql_mode
+        && sql_modes(source) == sql_modes(target)
         && tokens(&original, is_mysql) == tokens(&copied, is_mysql)
+}
+
+/// Returns the modes of a MySQL routine, without the one that no copy gets.
+fn sql_modes(item: &DefinitionItem) -> Vec<&str> {
+    let modes = item.sql_mode.iter().flat_map(|modes| modes.split(','));
+    modes.filter(|mode| *mode != "NO_AUTO_CREATE_USER").collect()
 }
 
 fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[String]) -> bool {
