@@ -25,7 +25,7 @@ const REMEMBERED_TASKS: usize = 100_000;
 #[derive(Clone)]
 pub(crate) struct WriteLog {
     own: BTreeSet<u64>,
-    /// The uid up to which `own` has been shortened.
+    /// The highest uid that was dropped from `own`. No task up to it counts as foreign.
     forgotten: u64,
     /// The server's time of the claim.
     claimed_at: String,
@@ -56,13 +56,17 @@ impl WriteLog {
     fn damages_copy(&self, task: &Task) -> bool {
         let is_foreign = task.uid > self.forgotten && !self.own.contains(&task.uid);
         let has_effect = !matches!(task.status, Status::Failed | Status::Canceled);
-        let details = &task.details;
-        let deletes_all = details.get("deletedDocuments").is_some()
-            && details["providedIds"].as_u64().unwrap_or(0) == 0
-            && details["originalFilter"].is_null();
         let is_wary = self.wary_until.is_some_and(|end| Instant::now() < end);
-        is_foreign && has_effect && (deletes_all || is_wary)
+        is_foreign && has_effect && (deletes_all_documents(task) || is_wary)
     }
+}
+
+/// The server reports the deletion of all documents as a deletion with neither ids nor a filter.
+fn deletes_all_documents(task: &Task) -> bool {
+    let details = &task.details;
+    details.get("deletedDocuments").is_some()
+        && details["providedIds"].as_u64().unwrap_or(0) == 0
+        && details["originalFilter"].is_null()
 }
 
 impl MeilisearchStore {

@@ -46,6 +46,8 @@ impl ListedPage {
         listed.filter(|(id, _)| wanted.contains(id)).map(|(_, offset)| offset).collect()
     }
 
+    /// Returns the page with the cursor `OFFSET:FIRST_ID`, from which [`ids`] reads the page before it.
+    /// The page at offset 0 ends the list.
     pub(crate) fn to_id_page(&self) -> IdPage {
         let first = self.ids.first().map_or("", String::as_str);
         let next = (self.offset > 0).then(|| format!("{}:{first}", self.offset));
@@ -63,6 +65,7 @@ pub(crate) async fn count(api: &Api, listing: &Listing<'_>) -> Result<usize> {
     Ok(fetch_ids(api, listing, 0, 0).await?.1)
 }
 
+/// Returns the page that ends at a cursor of [`ListedPage::to_id_page`], or else the last page.
 pub(crate) async fn ids(
     api: &Api,
     listing: &Listing<'_>,
@@ -76,6 +79,7 @@ pub(crate) async fn ids(
     let offset = end.saturating_sub(PAGE_IDS);
     let length = end - offset;
 
+    // The anchor is the first id of the previous page. If it is still in its place, nothing has moved.
     if let Some((_, anchor)) = previous {
         let (mut ids, _) = fetch_ids(api, listing, offset, length + 1).await?;
         if ids.get(length).is_some_and(|id| id == anchor) {
@@ -83,6 +87,8 @@ pub(crate) async fn ids(
             return Ok(ListedPage { offset, ids });
         }
     }
+
+    // Unlisted ids may have moved beyond the page's end. Reading further only repeats some ids.
     let (ids, _) = fetch_ids(api, listing, offset, length + LONGEST_SHIFT).await?;
     Ok(ListedPage { offset, ids })
 }
@@ -97,6 +103,7 @@ pub(crate) async fn documents(
 ) -> Result<Vec<Option<String>>> {
     let mut found = HashMap::new();
     for offsets in last_page.offsets_of(ids).chunks(DOCUMENTS_PER_REQUEST) {
+        // One request for a range is worthwhile if about half of its documents are wanted.
         if let [first, .., last] = offsets
             && last - first < 2 * offsets.len()
         {

@@ -56,17 +56,13 @@ impl OpenSearchStore {
         self.change_aliases(index.write_alias_removals()).await
     }
 
+    /// Makes the index `name` writable for this task, and creates it if it is missing.
     pub(crate) async fn open_index(&mut self, name: &str, fields: &[Field]) -> Result<Opened> {
         self.remove_unused_replacements(name).await?;
         let mut indexes = self.indexes(name).await?;
         let is_new = indexes.is_empty();
         if is_new {
-            // A field in this request would replace a template's field of that name.
-            let mut mappings = Mapping::default();
-            mappings.set_owner(Ownership::created(&self.connector, name));
-            let body = json!({ "mappings": mappings }).into();
-            let reply = self.api.send(Method::PUT, &path_of(name), body).await?;
-            if let Some(reason) = definition_error(&reply)? {
+            if let Some(reason) = self.create_index(name).await? {
                 return Ok(Opened::Refused(format!("index {name} cannot be created: {reason}")));
             }
             indexes = self.indexes(name).await?;
@@ -89,11 +85,23 @@ impl OpenSearchStore {
             let writable = self.make_writable(&index.name, index).await?;
             self.opened.insert(name.to_owned(), writable);
         }
+
+        // The index has taken on the user's templates. Its replacement turns `name` into an alias.
         if is_new {
             self.create_replacement(name, fields).await?;
             self.publish_replacement(name).await?;
         }
         Ok(Opened::Ready)
+    }
+
+    /// Creates an index with only its owner. Returns the reason if the server will never accept it.
+    async fn create_index(&self, name: &str) -> Result<Option<String>> {
+        // A field in this request would replace a template's field of that name.
+        let mut mappings = Mapping::default();
+        mappings.set_owner(Ownership::created(&self.connector, name));
+        let body = json!({ "mappings": mappings }).into();
+        let reply = self.api.send(Method::PUT, &path_of(name), body).await?;
+        definition_error(&reply)
     }
 
     pub(crate) async fn create_replacement(&mut self, name: &str, fields: &[Field]) -> Result<()> {
@@ -108,6 +116,7 @@ impl OpenSearchStore {
         Ok(())
     }
 
+    /// Gives the filled replacement to the readers of `name` in one step, and deletes the earlier index.
     pub(crate) async fn publish_replacement(&mut self, name: &str) -> Result<()> {
         let replacement = self.replacement.take().ok_or_else(superseded)?;
         if replacement.has_delayed_durability {

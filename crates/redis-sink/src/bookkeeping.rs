@@ -87,6 +87,7 @@ impl Bookkeeping {
         let fence = rand::random();
         commands.add_command(self.set_fence(fence)).cmd("EXEC");
         let replies: Vec<Option<()>> = connection.query_all(&commands).await?;
+        // The last reply is that of EXEC, which is nil for an aborted transaction.
         if replies.last() != Some(&Some(())) {
             return Err(fenced());
         }
@@ -98,15 +99,10 @@ impl Bookkeeping {
     pub(crate) async fn check_permissions(&self, connection: &mut Connection) -> Result<()> {
         let mut reads = redis::pipe();
         reads.cmd("WATCH").arg(&self.hash).add_command(self.get(STATE));
-        reads
-            .cmd("MULTI")
-            .cmd("EXEC")
-            .cmd("MULTI")
-            .cmd("DISCARD")
-            .cmd("SCAN")
-            .arg(0)
-            .arg("COUNT")
-            .arg(1);
+        // Two empty transactions try both ways to end one. EXEC also ends the WATCH.
+        reads.cmd("MULTI").cmd("EXEC");
+        reads.cmd("MULTI").cmd("DISCARD");
+        reads.cmd("SCAN").arg(0).arg("COUNT").arg(1);
         connection.query_all::<()>(&reads).await?;
 
         let set = self.unconfirmed_key("");

@@ -87,6 +87,7 @@ impl StoreKind for RedisKind {
     async fn check_server(store: &mut RedisStore) -> Result<Vec<String>> {
         let connection = store.connection.get().await?;
         if store.settings.mode == Mode::Invalidate {
+            // This only checks that the user may run SCAN.
             scan::keys(connection, NAMESPACE, None).await?;
             return Ok(match server::run_id(connection).await? {
                 Some(_) => Vec::new(),
@@ -110,11 +111,13 @@ impl StoreKind for RedisKind {
             Right::Denied(connector) => {
                 Some(format!("the keys {}* of connector {connector}", ids.prefix()))
             }
+            // A plan knows the key's types less exactly than the sink, so a reservation of this sink
+            // that only overlaps the planned form may be this table's.
             Right::Undecided if !owners.has_part_of(&store.connector, ids) => {
                 let key = scan::first_match(store.connection.get().await?, ids).await?;
                 key.map(|key| format!("key {key:.100}"))
             }
-            _ => None,
+            Right::Undecided | Right::Reserved | Right::Consented => None,
         })
     }
 

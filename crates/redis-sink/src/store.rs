@@ -46,6 +46,7 @@ pub struct RedisStore {
     waiting_bytes: usize,
     /// The keys of removed tables. They stay reserved until the commit, when all of them are deleted.
     released: Vec<IdFormat>,
+    /// A count that has risen whenever the server may have evicted rows, as of the last check.
     eviction_periods: u64,
     eviction_checked_at: Instant,
 }
@@ -144,6 +145,7 @@ impl RedisStore {
         Ok(Some(ValueLimit { bytes: limit.bytes.max(ALWAYS_ACCEPTED_BYTES), ..limit }))
     }
 
+    /// Empties `writes` into the commands that wait for the next transaction.
     fn add_writes(&mut self, table: &Table, space: Space, writes: &mut WriteGroup<'_>) {
         let WriteGroup { rows, deleted } = std::mem::take(writes);
         if space == Space::Unconfirmed {
@@ -300,6 +302,8 @@ impl KeyedStore for RedisStore {
         }
     }
 
+    /// Redis has no containers. A copy exists while its keys are reserved, and possible evictions give
+    /// it another instance, which has the table read again.
     async fn instance(&mut self, table: &Table) -> Result<Option<String>> {
         if self.eviction_checked_at.elapsed() >= EVICTION_CHECK_INTERVAL {
             self.require_safe_eviction().await?;
@@ -308,6 +312,7 @@ impl KeyedStore for RedisStore {
         Ok((right == Right::Reserved).then(|| self.eviction_periods.to_string()))
     }
 
+    /// Returns false, so that the sink deletes each key. The next commit ends their reservation.
     async fn remove(&mut self, table: &Table) -> Result<bool> {
         self.released.push(table.address.ids.clone());
         Ok(false)

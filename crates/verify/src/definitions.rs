@@ -94,13 +94,14 @@ impl Database {
         let sql = mysql_catalog("columns", fields, names) + " ORDER BY 6";
         let columns = self.rows_by_place(&sql, names.len()).await?;
 
-        // The primary key comes first.
+        // The primary key comes first. `ORDER BY` counts from 1, and the table's place is its first field.
         let fields = "non_unique, index_name <> 'PRIMARY', index_name, seq_in_index, column_name";
         let sql = mysql_catalog("statistics", fields, names) + " ORDER BY 3, 4, 5";
         let indexes = self.rows_by_place(&sql, names.len()).await?;
 
         let tables =
             names.iter().zip(columns).zip(indexes).map(|((name, columns), mut indexes)| {
+                // Without the place, field 0 is `non_unique`, 2 is `index_name` and 4 is `column_name`.
                 indexes.retain(|row| text(row, 0) == "0");
                 (!columns.is_empty()).then(|| Table {
                     engine,
@@ -130,6 +131,8 @@ pub(crate) fn mysql_privilege_check(name: &TableName) -> String {
     format!("SELECT * FROM {} LIMIT 0", name.quoted(Engine::MySql))
 }
 
+/// Reads a row with a column's name, its built-in type, the type's modifier, whether it is `NOT NULL`,
+/// whether it is generated, and its composite type.
 fn postgres_column(row: &[String]) -> Column {
     Column {
         is_nullable: text(row, 3) != "t",
@@ -139,7 +142,7 @@ fn postgres_column(row: &[String]) -> Column {
     }
 }
 
-/// Reads a row that begins with the fields of `SHOW FULL COLUMNS`.
+/// Reads a row that begins like one of `SHOW FULL COLUMNS`: the name, type, collation and nullability.
 fn mysql_column(row: &[String]) -> Column {
     Column {
         collation: text(row, 2).to_owned(),

@@ -30,6 +30,7 @@ impl KnownIds {
         Specification { roots }
     }
 
+    /// `outer` is the name that the specification has for the table whose members these are.
     fn follow_members(
         &mut self,
         outer: &str,
@@ -38,6 +39,7 @@ impl KnownIds {
     ) -> Vec<Member> {
         let mut members = Vec::new();
         for member in written {
+            // The columns in `by` belong to the table that refers to the other one's key.
             let referring = match member.cardinality {
                 Cardinality::One => outer,
                 Cardinality::Many => &member.table,
@@ -53,6 +55,8 @@ impl KnownIds {
         members
     }
 
+    /// Returns the table that has `name`, or else the one that had it last. If another table has
+    /// taken the name, the ids of the earlier one's columns are forgotten.
     fn find<'a>(&mut self, name: &str, state: &'a SavedState) -> Option<&'a CopiedTable> {
         let known = self.0.entry(name.to_owned()).or_default();
         let Some(table) = state.tables.values().find(|table| table.source == name) else {
@@ -64,10 +68,12 @@ impl KnownIds {
         Some(table)
     }
 
+    /// Returns the present name of a table, or `name` itself if no such table is known.
     fn table_name(&mut self, name: &str, state: &SavedState) -> String {
         self.find(name, state).map_or(name, |table| table.source.as_str()).to_owned()
     }
 
+    /// Returns the present name of a column. While it still has `name`, its id is remembered.
     fn column_name(&mut self, table: &str, name: &str, state: &SavedState) -> String {
         let columns = self.find(table, state).map_or(&[][..], |found| found.columns.as_slice());
         let ids = &mut self.0.entry(table.to_owned()).or_default().columns;

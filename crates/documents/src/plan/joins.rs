@@ -63,6 +63,8 @@ impl Join<'_> {
         self.referring.references.iter().filter_map(|it| self.referring_columns(it)).collect()
     }
 
+    /// Returns a foreign key's columns in the order of the referred key, or `None` if it refers to
+    /// anything but that whole key.
     fn referring_columns<'r>(&self, reference: &'r Reference) -> Option<Vec<&'r str>> {
         let key = self.key();
         if reference.parent != self.referred.source || reference.referring.len() != key.len() {
@@ -71,9 +73,10 @@ impl Join<'_> {
 
         let mut columns = Vec::new();
         for field in key {
-            let (column, _) =
-                self.referred.field_names.iter().find(|(_, it)| **it == field.name)?;
-            columns.push(reference.referring.get(column)?.as_str());
+            // A foreign key has the source's names of columns, and a field has the destination's.
+            let mut names = self.referred.field_names.iter();
+            let (key_column, _) = names.find(|(_, field_name)| **field_name == field.name)?;
+            columns.push(reference.referring.get(key_column)?.as_str());
         }
         Some(columns)
     }
@@ -84,6 +87,7 @@ impl Join<'_> {
         columns.iter().map(|column| names.get(*column).cloned().ok_or(*column)).collect()
     }
 
+    /// Returns the referring fields for a member without `by`, which needs exactly one foreign key.
     fn only_foreign_key(&self) -> Result<Vec<String>, Mistake> {
         let referring = &self.referring.source;
         let referred = &self.referred.source;
@@ -149,6 +153,7 @@ impl Join<'_> {
         let key_names: Vec<_> = self.key().iter().map(|field| field.name.clone()).collect();
         let orders: Vec<_> = foreign_keys.chain([key_names]).collect();
 
+        // The first order with the same columns decides, so a foreign key wins over the names.
         let written = BTreeSet::from_iter(by);
         match orders.iter().find(|order| BTreeSet::from_iter(*order) == written) {
             Some(order) if order.as_slice() != by => Err(Mistake::new(

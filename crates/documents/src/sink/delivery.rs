@@ -51,6 +51,7 @@ impl Output {
         self.join.root_key(id).map(|key| self.copy.address.ids.id(&key))
     }
 
+    /// Builds the writes for the rows of `scope` whose ids in the file follow `after`.
     fn page(&self, entries: &Entries<'_>, scope: Scope, after: Option<&str>) -> FileResult<Page> {
         let root = self.join.root();
         let area = if scope == Scope::All { Area::Rows(root) } else { Area::Marks(root) };
@@ -82,6 +83,7 @@ impl Output {
         Ok(page)
     }
 
+    /// Stores the target's id of each root row, because a hashed id cannot be turned back into a key.
     fn index_target_ids(&self, entries: &mut Entries<'_>) -> FileResult<()> {
         entries.for_each_key(Area::Rows(self.join.root()), "", |entries, id| {
             self.target_id(id).map_or(Ok(()), |id| entries.add(Area::TargetIds, &id))
@@ -89,6 +91,7 @@ impl Output {
     }
 }
 
+/// Returns the ids that have no root row. [`Output::index_target_ids`] must have run.
 fn without_rows(entries: &Entries<'_>, target_ids: Vec<String>) -> FileResult<Vec<String>> {
     let mut extra = Vec::new();
     for id in target_ids {
@@ -116,12 +119,15 @@ impl<S: KeyedStore> Delivery<'_, S> {
 
     /// Sends every document, and removes the others if the guard on removals lets `read` do that.
     pub(super) async fn resend(&mut self, space: Space, read: &ReplacingRead) -> Result<()> {
+        // A replacement starts empty, so only the live copy can have documents to remove.
         let mut kept = None;
         if space == Space::Rows {
             // The source has deleted these rows, so the guard must not count them.
             self.send(Scope::Deleted, space).await?;
             kept = self.sweep(read).await?;
         }
+
+        // Every document is sent again, so those that are still rejected are recorded again.
         if let Some(own) = self.target.copies.get_mut(&self.output.copy.name) {
             own.state = state_with(kept);
             own.rejected = RejectedRows::default();
@@ -183,6 +189,7 @@ impl<S: KeyedStore> Delivery<'_, S> {
         let output = Arc::clone(&self.output);
         self.file.with_entries(move |entries| output.index_target_ids(entries)).await?;
 
+        // The guard (`review`) needs the count first. It returns `None` if the removal is allowed.
         let mut removal = self.visit_extra_documents(ExtraDocuments::Count).await?;
         let own = self.target.copies.get(&self.output.copy.name);
         removal.has_known_extra_rows = own.is_some_and(|own| own.state.kept_rows().is_some());
@@ -207,6 +214,7 @@ impl<S: KeyedStore> Delivery<'_, S> {
         }
     }
 
+    /// Counts the target's documents and those without a root row, and applies `action` to the latter.
     async fn visit_extra_documents(&mut self, action: ExtraDocuments) -> Result<Removal> {
         let copy = &self.output.copy;
         let mut removal = Removal::default();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::join::{Binder, Join, Obstacle};
-use crate::specification::Specification;
+use crate::specification::{Member, Specification};
 
 /// The roots of the specification, and the tables that are copied plainly.
 #[derive(Default)]
@@ -28,17 +28,12 @@ impl Outputs {
             running.map(|it| it.source.as_str()).filter(|it| !joined.contains(it)).collect();
 
         let mut outputs = Self::default();
-        let roots = specification.roots.iter().map(|(root, members)| (&**root, &**members));
-        for (source, members) in roots.chain(plain.iter().map(|source| (*source, &[][..]))) {
-            match binder.bind(source, members) {
-                Ok(join) => {
-                    let name = binder.table(source).map(|table| table.copy.name.clone());
-                    outputs.ready.extend(name.map(|name| (name, join)));
-                }
-                Err(obstacle) => {
-                    outputs.held.insert(source.to_owned(), obstacle);
-                }
-            }
+        for (root, members) in &specification.roots {
+            outputs.add(binder, root, members);
+        }
+        // A plainly copied table is a root without members.
+        for source in &plain {
+            outputs.add(binder, source, &[]);
         }
 
         // Rows alone do not prove that a table is whole: its changes can precede its snapshot.
@@ -49,5 +44,19 @@ impl Outputs {
             }
         }
         Self { specification, ..outputs }
+    }
+
+    /// Adds a root to the ready outputs if all its tables are whole, and otherwise to the held ones.
+    fn add(&mut self, binder: &Binder<'_>, source: &str, members: &[Member]) {
+        match binder.bind(source, members) {
+            Ok(join) => {
+                if let Some(table) = binder.table(source) {
+                    self.ready.insert(table.copy.name.clone(), join);
+                }
+            }
+            Err(obstacle) => {
+                self.held.insert(source.to_owned(), obstacle);
+            }
+        }
     }
 }

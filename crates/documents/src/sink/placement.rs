@@ -1,7 +1,12 @@
 //! Gives each output its place in the target, and removes the copies that no output has any more.
+//!
+//! A *container* is an index, or a range of keys. Its *instance* is a text that changes when it is created
+//! again, so a different instance means that the documents were lost.
 
 use highwater_table_sink::keyed::layer::CopiedTable;
-use highwater_table_sink::keyed::{Field, IdPage, KeyedStore, Opened, Space, Table, Write};
+use highwater_table_sink::keyed::{
+    Field, FieldType, IdPage, KeyedStore, Opened, Space, Table, Write,
+};
 
 use super::target::{Target, state_with};
 use crate::Result;
@@ -39,6 +44,8 @@ impl<S: KeyedStore> Target<S> {
             return Ok(placed);
         }
 
+        // The copy describes the root, but keeps what is known about the target: its container, and the
+        // rows that it has rejected or that the guard on removals has kept.
         let earlier = self.copies.remove(name).unwrap_or_default();
         let copy = CopiedTable {
             copy: wanted,
@@ -51,6 +58,7 @@ impl<S: KeyedStore> Target<S> {
         Ok(placed)
     }
 
+    /// Returns the copy that documents with these fields need, or the reason why they can have none.
     fn locate(&self, name: &str, fields: Vec<Field>) -> Result<Table, String> {
         let address = self.store.locate(name, &fields).or_else(|reason| {
             // A template still has the former name of a renamed key column. The ids stay the same.
@@ -68,6 +76,7 @@ impl<S: KeyedStore> Target<S> {
         }
     }
 
+    /// Opens or creates a container, and compares it with the one that the saved state describes.
     async fn open(&mut self, wanted: &Table) -> Result<Placed> {
         // Opening creates a missing container, and would hide its loss.
         let instance = self.store.instance(wanted).await?;
@@ -112,7 +121,11 @@ impl<S: KeyedStore> Target<S> {
             return Ok(());
         };
         // A container that someone else has created in its place is not the sink's (rule R14).
-        if self.store.instance(&copy).await? != instance || self.store.remove(&copy).await? {
+        if self.store.instance(&copy).await? != instance {
+            return Ok(());
+        }
+        let is_container_removed = self.store.remove(&copy).await?;
+        if is_container_removed {
             return Ok(());
         }
 
@@ -156,6 +169,6 @@ impl<S: KeyedStore> Target<S> {
     }
 }
 
-fn key_types(fields: &[Field]) -> impl Iterator<Item = highwater_table_sink::keyed::FieldType> {
+fn key_types(fields: &[Field]) -> impl Iterator<Item = FieldType> {
     fields.iter().filter(|field| field.is_key).map(|field| field.kind)
 }

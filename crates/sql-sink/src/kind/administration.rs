@@ -24,7 +24,9 @@ impl MySqlHosting {
             return Ok(Self::Managed(service));
         }
 
-        let grants = ShownGrants::new(database.rows("SHOW GRANTS").await?.concat(), false);
+        // Only global privileges matter here, so no name is compared.
+        let folds_case = false;
+        let grants = ShownGrants::new(database.rows("SHOW GRANTS").await?.concat(), folds_case);
         Ok(if grants.is_restricted_administrator() { Self::Unrecognized } else { Self::Own })
     }
 
@@ -65,6 +67,7 @@ impl ReplicaRole {
         let is_administrator = target
             .value(&format!("SELECT pg_has_role(to_regrole('{group}')::oid, 'USAGE')"))
             .await?;
+        // If the user was denied although it is in the group, granting the group cannot help.
         if is_administrator == "t" || !service.allows_replica_role() {
             return Ok(Self::Forbidden(service));
         }

@@ -2,6 +2,9 @@
 //!
 //! The web roles `anon` and `authenticated` serve the public API of Supabase, Neon and PostgREST. A grant
 //! reaches them directly, through a role of which they are members, or through `PUBLIC`.
+//!
+//! In the catalog, the grantee 0 is `PUBLIC`, and OIDs below 16384 are built in. `aclexplode` rejects an
+//! empty list, so each list passes through `nullif`.
 
 use super::SNAPSHOT_KEYS;
 use super::bookkeeping::TABLES;
@@ -37,6 +40,8 @@ pub(crate) fn reaches_web_role(role: &str) -> String {
 /// Returns the query for those [`OBJECTS`] that meet `condition` and that a web role may use. It adds
 /// the columns `identity` and `revocation`. The parts of an extension keep their privileges.
 fn open_objects(condition: &str) -> String {
+    // `OFFSET 0` makes the server filter the objects before it names them. The dependency type `e` marks
+    // a part of an extension, and `i` a routine that belongs to another object.
     format!(
         "SELECT objects.*, identity,
              format('REVOKE ALL ON %s %s FROM %s CASCADE', keyword, identity, grantees) AS revocation
@@ -79,6 +84,11 @@ pub(crate) fn closed_to_web_roles(ddl: &str) -> String {
 /// A row has the schema and the name of the table to which the object belongs, the object's address,
 /// its name, and the statement that closes it.
 pub(crate) fn exposed_objects_query() -> String {
+    // `t` is the table of a sequence, the root of a partition, or else the relation `c` itself.
+    // The three cases of `WHERE` are:
+    // - a routine, which counts if it has its owner's rights or is not open to everybody anyway;
+    // - a table with row security, which counts if a permissive policy is for `PUBLIC`;
+    // - any other relation, which counts unless it is a view with its caller's rights.
     format!(
         "SELECT nspname, t.relname, address, identity, revocation FROM ({open}) found
          LEFT JOIN pg_class c ON c.tableoid = class AND c.oid = id
@@ -147,6 +157,8 @@ pub(crate) fn bookkeeping_privileges(backup_roles: BackupRoles) -> String {
         AND EXISTS (SELECT FROM pg_roles r WHERE rolcanlogin AND NOT pg_has_role(r.oid, own.relowner, 'USAGE')
             AND (grantee = 0 OR pg_has_role(r.oid, grantee, 'USAGE')))";
 
+    // For each bookkeeping table `own`, the first inner loop revokes and the second grants. Its
+    // `neighbours` are the other tables of its schema or, if there are none, those of the database.
     format!(
         "DO $privileges$ DECLARE own record; item record; BEGIN
          FOR own IN SELECT oid, relowner, relnamespace, relacl FROM pg_class WHERE pg_has_role(relowner, 'USAGE')

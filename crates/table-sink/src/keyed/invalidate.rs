@@ -114,6 +114,8 @@ struct Outdated {
 }
 
 /// The writer of an [`InvalidatingSink`].
+///
+/// The item of an entry is true if it has a record, and false if it only moves the offset.
 pub struct Invalidator<C> {
     cache: C,
     trail: TopicPartition,
@@ -158,7 +160,7 @@ impl<C: Cache> Invalidator<C> {
         }
     }
 
-    /// Continues with another version of a table.
+    /// Continues with another version of a table, which stops or resumes it if its template requires that.
     async fn follow(
         &mut self,
         description: TableDescription,
@@ -166,6 +168,7 @@ impl<C: Cache> Invalidator<C> {
     ) -> Result<()> {
         let source = description.table.clone();
         let layout = Layout::new(self.copy_name(&source), description);
+        // The earlier versions are fetched only if the present name has no template.
         let mut ids = self.ids_of(&layout, &[]);
         if ids == Ok(None) {
             let all = self.context.table_descriptions(&schema_topic(&self.trail.topic)).await?;
@@ -176,12 +179,17 @@ impl<C: Cache> Invalidator<C> {
                 self.stops.insert(source.clone(), reason.clone());
             }
             // The changes since the stop have deleted nothing.
-            Ok(_) => outdated.tables.extend(self.stops.remove_entry(&source).map(|(name, _)| name)),
+            Ok(_) => {
+                if self.stops.remove(&source).is_some() {
+                    outdated.tables.insert(source.clone());
+                }
+            }
         }
         self.tables.insert(source, CachedTable { layout, ids: ids.ok().flatten() });
         Ok(())
     }
 
+    /// Adds the keys that a record outdates. If they are unknown, it adds their table, or else all tables.
     async fn read(&mut self, entry: &Entry<bool>, outdated: &mut Outdated) -> Result<()> {
         let Ok(event) = decode_entry(entry) else {
             outdated.has_all_tables = true;
@@ -198,8 +206,11 @@ impl<C: Cache> Invalidator<C> {
             TableEvent::Row => self.read_row(&entry.record, &event, outdated).await?,
             _ => false,
         };
+        if is_accounted_for {
+            return Ok(());
+        }
+
         match event.qualified_table() {
-            _ if is_accounted_for => {}
             Some(table) => {
                 outdated.tables.insert(table.to_owned());
             }
@@ -224,6 +235,7 @@ impl<C: Cache> Invalidator<C> {
         let Some(CachedTable { layout, ids }) = self.tables.get(source) else { return Ok(false) };
         let Ok(rows) = layout.rows(event) else { return Ok(false) };
 
+        // A foreign key's action can change the rows of other tables without any record.
         if record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER) {
             outdated.tables.extend(layout.cascades(&rows).into_iter().map(str::to_owned));
         }
@@ -234,6 +246,7 @@ impl<C: Cache> Invalidator<C> {
 
         for row in rows.before.iter().chain(&rows.after) {
             let Ok(key) = layout.key_of(row) else { return Ok(false) };
+            // An application may build its keys with or without Highwater's escaping.
             outdated.ids.extend([ids.id(&key), ids.unescaped_id(&key)]);
         }
         self.rows += u64::from(event.operation != Operation::SnapshotRow);
@@ -267,6 +280,7 @@ impl<C: Cache> Invalidator<C> {
         Ok(())
     }
 
+    /// Deletes every key that has this form.
     async fn sweep(&mut self, format: &IdFormat) -> Result<()> {
         let mut cursor = None;
         loop {
@@ -301,6 +315,7 @@ impl<C: Cache> Invalidator<C> {
         Ok(())
     }
 
+    /// Records the server that has received all deletes. With `None`, the next task deletes all keys.
     async fn save_server(&self, server: Option<String>) -> Result<()> {
         let Some(ledger) = ledger_of(&*self.context) else { return Ok(()) };
         ledger
@@ -321,6 +336,7 @@ impl<C: Cache> Destination for Invalidator<C> {
 
     async fn recover(&mut self) -> Result<()> {
         if let Some(ledger) = ledger_of(&*self.context) {
+            // An edit that changes nothing reads the ledger.
             self.server = ledger.edit_rebuilds(&|_: &mut RebuildLedger| {}).await?.target_server;
         }
         self.follow_server().await

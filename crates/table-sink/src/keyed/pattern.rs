@@ -91,15 +91,26 @@ impl Slot {
     }
 }
 
-/// The text between two colons of a pattern, up to its first slot.
+/// The part of a pattern between two colons. `shop:no-{id}` has the segments `shop` and `no-{id}`.
 struct Segment<'a> {
+    /// The literal text before the first slot, such as `no-`.
     head: &'a str,
+    /// The shape of the first slot. Whatever follows it is ignored, which can only add overlaps.
     slot: Option<Shape>,
 }
 
-impl Segment<'_> {
+impl<'a> Segment<'a> {
+    const fn of_text(head: &'a str) -> Self {
+        Self { head, slot: None }
+    }
+
+    /// Returns false if no text fits both segments.
+    fn overlaps(&self, other: &Segment<'_>) -> bool {
+        self.head == other.head || self.may_cover(other) || other.may_cover(self)
+    }
+
     /// Returns false if this segment's slot cannot supply the rest of another one's head.
-    fn may_cover(&self, other: &Self) -> bool {
+    fn may_cover(&self, other: &Segment<'_>) -> bool {
         let rest = other.head.strip_prefix(self.head);
         self.slot.zip(rest).is_some_and(|(shape, rest)| shape.may_start_with(rest))
     }
@@ -162,22 +173,17 @@ impl KeyPattern {
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let own = self.segments();
         let others = other.segments();
-        own.len() == others.len()
-            && own
-                .iter()
-                .zip(&others)
-                .all(|(a, b)| a.head == b.head || a.may_cover(b) || b.may_cover(a))
+        own.len() == others.len() && own.iter().zip(&others).all(|(a, b)| a.overlaps(b))
     }
 
     fn segments(&self) -> Vec<Segment<'_>> {
-        let mut segments =
-            Vec::from_iter(self.prefix.split(':').map(|head| Segment { head, slot: None }));
+        let mut segments: Vec<_> = self.prefix.split(':').map(Segment::of_text).collect();
         for slot in &self.slots {
             if let Some(last) = segments.last_mut() {
                 last.slot.get_or_insert(slot.shape);
             }
-            segments
-                .extend(slot.suffix.split(':').skip(1).map(|head| Segment { head, slot: None }));
+            // The suffix up to its first colon still belongs to the slot's segment.
+            segments.extend(slot.suffix.split(':').skip(1).map(Segment::of_text));
         }
         segments
     }

@@ -1,4 +1,7 @@
 //! Gives each table its place in the store, stops a table that has none, and notices a lost container.
+//!
+//! A *container* is an index, or a range of keys. Its *instance* is a text that changes when it is created
+//! again. A copy is *placed* once its state has an instance.
 
 use super::layout::Layout;
 use super::writer::KeyedWriter;
@@ -38,9 +41,12 @@ impl<S: KeyedStore> KeyedWriter<S> {
         }
 
         let Some(table) = self.state.tables.get_mut(name) else { return Ok(()) };
+        // A table that resumes has missed the records since its stop.
         if table.stop.take().is_some() {
             table.state.apply(LACKS_ROWS);
         }
+
+        // `follow` adopts the layout, and returns a rewrite if the stored documents have other fields.
         let was_placed = table.is_placed();
         match table.follow(next, wanted.address.clone()) {
             Some(rewrite) => self.rewrite(name, &rewrite).await,
@@ -72,11 +78,13 @@ impl<S: KeyedStore> KeyedWriter<S> {
         })
     }
 
+    /// Returns the address that the settings give a table, whether or not another copy has it.
     fn address_of(&self, next: &Layout) -> Result<Address, String> {
         if !next.has_key() {
             if !self.accepts_keyless_tables {
                 return Err(NO_KEY.to_owned());
             }
+            // A row without a key is identified by its place in the trail, as one more text field.
             let place_in_trail = Field { is_key: true, ..Field::new("key", FieldType::Text) };
             return self
                 .store

@@ -34,6 +34,9 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let Layout { name, description, .. } = next;
         let former_name = self.inherited_name(next).await?;
         let address = self.store.locate(former_name.as_ref().unwrap_or(name), &next.fields).ok();
+
+        // A copy at that address is either this table under its former name, or the retired copy of
+        // another table whose name this one takes.
         let predecessor = self.state.tables.values().find(|it| {
             let has_address = it.is_placed() && Some(&it.copy.address) == address.as_ref();
             has_address && (it.has_id_of(description) || it.former_name.as_ref() == Some(name))
@@ -43,7 +46,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
         if let Some(predecessor) = predecessor.cloned() {
             table = self.hand_over(predecessor, next).await?;
         }
-        // The earlier rows are in a copy of another name.
+
+        // The earlier rows are in a copy of another name, so the table must be read again (`REPLACED`).
         let mut others = self.state.tables.values();
         if others.any(|it| it.has_id_of(description) || it.source == description.table) {
             table.state.apply(REPLACED);
@@ -66,6 +70,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
         let all = self.descriptions.including(&*self.context, &topic, None).await?;
         let described = former_names(all, identity);
 
+        // The names that the table's present copies use come before the described ones.
         let copies = self.state.tables.values();
         let copies = copies.filter(|it| it.has_id_of(&next.description) && !it.is_uncaptured);
         let present = copies.map(|it| self.located_name(&it.copy.name).to_owned());
@@ -93,6 +98,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.state.tables.insert(earlier_name, displaced);
         }
 
+        // The documents stay readable until a snapshot under the new name replaces them.
         table.state = CopyState::default();
         table.state.apply(REPLACED);
         Ok(table)
@@ -110,6 +116,7 @@ impl<S: KeyedStore> KeyedWriter<S> {
             .await?;
 
         for table in self.state.tables.values_mut().filter(|it| it.had_name(source, change)) {
+            // This retires it: an uncaptured copy keeps its documents, and causes no warning.
             table.is_uncaptured = true;
             table.state.apply(CopyEvent::Gap(Gap::NeedsSnapshot));
         }

@@ -13,7 +13,7 @@ use crate::Result;
 pub(super) struct Rewrite {
     from: Table,
     to: Vec<Field>,
-    /// The earlier position of each field that has values.
+    /// For each field of `to`, its position in `from`, or `None` if it is new.
     origins: Vec<Option<usize>>,
 }
 
@@ -75,6 +75,8 @@ impl<S: KeyedStore> KeyedWriter<S> {
             self.reopen(name).await?;
         }
         let Some(copy) = self.placed_copy(name) else { return Ok(()) };
+
+        // Added fields are written in place. Anything else goes into a replacement, if the store has one.
         let mut space = Space::Rows;
         if !rewrite.only_adds() || S::REORDERS_ON_WRITE {
             self.distrust_replay(name).await?;
@@ -95,9 +97,13 @@ impl<S: KeyedStore> KeyedWriter<S> {
 
             if !ids.is_empty() {
                 let documents = self.store.get(&rewrite.from, &ids).await?;
-                let found = ids.into_iter().zip(documents);
-                let writes: Vec<_> =
-                    found.filter_map(|(id, it)| Some((id, rewrite.apply(&it?)))).collect();
+                let mut writes = Vec::new();
+                for (id, document) in ids.into_iter().zip(documents) {
+                    // A document that is no object becomes `None`, which deletes it.
+                    if let Some(document) = document {
+                        writes.push((id, rewrite.apply(&document)));
+                    }
+                }
                 self.write_documents(&copy, space, &writes).await?;
             }
 

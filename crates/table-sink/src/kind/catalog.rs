@@ -65,8 +65,9 @@ pub(super) async fn planned_tables(
         references = read_references(api.operator(), draft, source.as_mut()).await?;
     }
 
-    let has_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
-    let published = received.tables.iter().filter(|(_, table)| match has_roots {
+    // The records of a partitioned table have either its root's name, or those of its partitions.
+    let publishes_roots = is_set(&draft.source_config, "publish.via.partition.root", "true");
+    let published = received.tables.iter().filter(|(_, table)| match publishes_roots {
         true => !table.parents.iter().any(|parent| received.tables.contains_key(parent)),
         false => !table.is_partitioned,
     });
@@ -92,6 +93,7 @@ pub(super) async fn planned_tables(
 }
 
 impl PlannedTable {
+    /// Adds the fields that the source's own rules restrict to those that the destination masks.
     fn add_source_masks(&mut self, rules: &ColumnRules) {
         let table = name_parts(&self.source).join(".");
         for (column, field) in &self.field_names {
@@ -129,7 +131,7 @@ impl KeyChoice {
         Ok(Self { configured: configured.unwrap_or_default(), identities })
     }
 
-    /// Returns the positions of a table's key columns.
+    /// Returns the positions of the configured key, or else the primary key, or else the replica identity.
     fn of(&self, name: &str, table: &ReceivedTable) -> Vec<usize> {
         let columns = &table.columns;
         let names = columns.iter().map(|column| column.name.as_str());
@@ -186,10 +188,15 @@ fn apply_rules(
             planned.masked_key = Some(column.name.clone());
         }
 
+        // A column without a rule keeps its name. A rule without a target removes the column.
         let target = rule.map_or(Some(&column.name), |rule| rule.target.as_ref());
         let Some(field) = target.cloned() else { return false };
-        planned.masked_fields.extend(is_masked.then(|| field.clone()));
-        planned.field_names.insert(std::mem::replace(&mut column.name, field.clone()), field);
+        if is_masked {
+            planned.masked_fields.insert(field.clone());
+        }
+
+        let source_name = std::mem::replace(&mut column.name, field.clone());
+        planned.field_names.insert(source_name, field);
         true
     });
     PlannedTable { fields: fields_of(&description), source: description.table, ..planned }

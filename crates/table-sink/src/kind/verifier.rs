@@ -57,6 +57,7 @@ impl<K: StoreKind, L: DocumentLayer> StoreVerifier<K, L> {
             KeyedCopies::new(BlockingReader { settings, stored_outline: L::stored_outline });
 
         let outline = copies.outline()?;
+        // The nested tables are read too, even if they are not listed.
         let is_described = tables.iter().any(|table| table.name.is_described());
         let nested = outline.nested_tables().into_iter().map(|it| table_name(it, is_described));
         let read: Vec<_> = tables.iter().map(|table| table.name.clone()).chain(nested).collect();
@@ -136,6 +137,7 @@ impl<K: StoreKind, L: DocumentLayer> Verifier for StoreVerifier<K, L> {
         sink: Option<&Connector>,
     ) -> CommandResult<Comparison> {
         let target = self.open(sink, source.tables, &mut source.options)?;
+        // The new binding has a shorter lifetime, so that it can borrow the tables from `target`.
         let mut source: SourceTables<'_> = source;
         source.tables = &target.tables;
         let comparison = source.compare_streamed(operator, &target.copies, Duration::ZERO).await?;
@@ -149,6 +151,7 @@ impl<K: StoreKind, L: DocumentLayer> Verifier for StoreVerifier<K, L> {
         sink: Option<&Connector>,
     ) -> CommandResult<Comparison> {
         let target = self.open(sink, source.tables, &mut source.options)?;
+        // As in `compare`, the new binding shortens the lifetime.
         let mut source: SourceRows<'_> = source;
         source.tables = &target.tables;
         let comparison =

@@ -18,6 +18,10 @@ use crate::pair::{Pair, Selection};
 use crate::read::count;
 use crate::{CopyOptions, Database, Engine, Error, TableName};
 
+// The positions of the two sides in `names`, and in a pair's `sides`.
+const SOURCE: usize = 0;
+const TARGET: usize = 1;
+
 /// A table whose rows were all equal.
 pub(crate) struct EqualTable {
     /// The table's place in the question.
@@ -46,8 +50,8 @@ pub(crate) async fn equal_tables(
 
     let mut equal = Vec::new();
     for group in groups(members, |member| member.load) {
-        let source_query = checksums(source.engine, &group, 0, names[0], hash);
-        let target_query = checksums(target.engine, &group, 1, names[1], hash);
+        let source_query = checksums(source.engine, &group, SOURCE, names[SOURCE], hash);
+        let target_query = checksums(target.engine, &group, TARGET, names[TARGET], hash);
         let (originals, copies) = tokio::join!(
             source.rows_unless_locked(&source_query, group.len()),
             target.rows_unless_locked(&target_query, group.len())
@@ -76,7 +80,7 @@ async fn small_tables(
     options: &CopyOptions,
 ) -> Result<Vec<Member>, Error> {
     let (originals, copies) =
-        tokio::join!(source.sized_tables(names[0]), target.sized_tables(names[1]));
+        tokio::join!(source.sized_tables(names[SOURCE]), target.sized_tables(names[TARGET]));
     let (Some(originals), Some(copies)) = (unless_rejected(originals)?, unless_rejected(copies)?)
     else {
         return Ok(Vec::new());
@@ -86,7 +90,7 @@ async fn small_tables(
         let (original, original_load) = sides.0?;
         let (copy, copy_load) = sides.1?;
         let load = Load::of_small_table([original_load, copy_load], options.base.chunk_rows)?;
-        let pair = options.pair(&names[0][place], &original, &copy).ok()?;
+        let pair = options.pair(&names[SOURCE][place], &original, &copy).ok()?;
         let is_covered = pair.missing_columns.is_empty() && !pair.has_hashes();
         is_covered.then_some(Member { place, pair, load })
     });
@@ -106,6 +110,8 @@ fn checksums(
         match engine {
             Engine::Postgres => format!("s.* FROM ({checksum}) s"),
             Engine::MySql => {
+                // MySQL's catalog hides the columns that the user may not read. This check has no rows,
+                // but fails the statement if there is such a column.
                 let check = mysql_privilege_check(&names[*place]);
                 format!("s.* FROM ({checksum}) s WHERE NOT EXISTS (SELECT 1 FROM ({check}) p)")
             }

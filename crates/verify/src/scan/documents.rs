@@ -13,6 +13,10 @@ use crate::streamed_target::HashedRow;
 use crate::suspect::Row;
 use crate::{Error, StreamedTarget, TableName, TableReport};
 
+// The positions of the two sides in a pair of rows, and in a `Spill`.
+const SOURCE: usize = 0;
+const TARGET: usize = 1;
+
 /// Returns true unless a table's copy is known to be plain. A failure becomes part of its report later.
 pub(super) fn has_members(target: &dyn StreamedTarget, table: &TableName) -> bool {
     !target.nested_tables(table).is_ok_and(|nested| nested.is_empty())
@@ -61,8 +65,8 @@ impl Documents<'_> {
         mut take: impl FnMut(usize, HashedRow),
     ) -> Result<(), Error> {
         let Some((root, tree)) = self.trees.get_mut(&at) else { return Ok(()) };
-        self.source.join(tree, keys, |row| take(0, row)).await?;
-        self.target.scan_documents(root, &mut |stored| take(1, tree.hash_stored(&stored)))
+        self.source.join(tree, keys, |row| take(SOURCE, row)).await?;
+        self.target.scan_documents(root, &mut |stored| take(TARGET, tree.hash_stored(&stored)))
     }
 }
 
@@ -85,8 +89,10 @@ impl Sides for Documents<'_> {
 }
 
 impl Comparison<'_, Documents<'_>> {
+    /// Hashes both sides of the report at position `at`, and looks up the keys whose hashes differ.
     async fn scan(&mut self, at: usize) -> Result<(), Error> {
         let root = self.reports[at].source.clone();
+        // Replication may still add a missing column, so the tables are described until that is settled.
         let (tree, pair) = loop {
             let nested = self.databases.target.nested_tables(&root)?;
             let tree = self.databases.source.describe(root.clone(), &nested).await?;
@@ -102,7 +108,7 @@ impl Comparison<'_, Documents<'_>> {
         let mut spill = Spill::new();
         let rows = &mut self.reports[at].rows;
         let reading = self.databases.read(at, None, |side, row| {
-            *rows += u64::from(side == 0);
+            *rows += u64::from(side == SOURCE);
             spill.add(side, &row);
         });
         reading.await?;

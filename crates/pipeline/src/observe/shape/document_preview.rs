@@ -33,6 +33,7 @@ pub(super) async fn preview_document(
     }))
 }
 
+/// Returns a row with a sample of each member's rows. It has only the values that may be shown.
 async fn document(
     source: &mut Database,
     view: &DestinationView<'_>,
@@ -67,7 +68,9 @@ fn condition(
 
     let mut equalities = Vec::new();
     for (at, by) in member.by.iter().enumerate() {
-        let (cell, column) = if member.is_many {
+        // Each column of `by` pairs with the other table's key column at the same position. `by` is
+        // in the inner table for `many`, and in the outer one for `one`.
+        let (outer_cell, inner_column) = if member.is_many {
             let key = outer.iter().filter(|cell| cell.is_key).nth(at)?;
             (key, inner.iter().find(|column| column.name == by.as_str())?)
         } else {
@@ -75,8 +78,9 @@ fn condition(
             (outer.iter().find(|cell| cell.name == *by)?, key)
         };
 
-        let described = &column.source.described;
-        let text = cell.read.as_deref()?;
+        // The source is queried, so the condition needs its column names and its unmasked values.
+        let described = &inner_column.source.described;
+        let text = outer_cell.read.as_deref()?;
         let literal = match text.strip_prefix("\\x") {
             Some(hex) if engine == Engine::MySql && described.source_type.contains("binary") => {
                 format!("UNHEX({})", engine.literal(hex))

@@ -47,24 +47,19 @@ impl SqlCutover<'_> {
 
         let is_shared = source.server == self.connect_target().await?.server;
         let hosting = MySqlHosting::of(&mut source).await?;
-        let is_whole_server = !is_shared && hosting == MySqlHosting::Own;
-        let is_mariadb = is_mariadb(&mut source).await?;
-        if is_mariadb && !is_shared && hosting != MySqlHosting::Own {
-            return account_locks(&mut source, hosting).await;
-        }
-
-        Ok(vec![match (is_mariadb, is_whole_server) {
-            (false, true) => {
+        let statement = match MySqlFreeze::choose(&mut source, hosting, is_shared).await? {
+            MySqlFreeze::SuperReadOnly => {
                 "SET GLOBAL super_read_only = ON; -- applies to the whole server".to_owned()
             }
-            (false, false) => {
+            MySqlFreeze::ReadOnlyDatabase => {
                 format!("ALTER DATABASE {} READ ONLY = 1;", engine.quoted(&source.name))
             }
-            (true, true) => {
+            MySqlFreeze::ReadOnly => {
                 "SET GLOBAL read_only = ON; -- applies to the whole server, except administrators"
                     .to_owned()
             }
-            (true, false) => {
+            MySqlFreeze::AccountLocks => return account_locks(&mut source, hosting).await,
+            MySqlFreeze::TableLocks => {
                 let tables = selected(&pipeline.source.config, &source.tables().await?)?;
                 let tables: Vec<_> = tables.iter().map(|table| table.name.quoted(engine)).collect();
                 format!(
@@ -72,7 +67,44 @@ impl SqlCutover<'_> {
                     tables.join(", ")
                 )
             }
-        }])
+        };
+        Ok(vec![statement])
+    }
+}
+
+/// The way to stop the writes to a MySQL or MariaDB database.
+enum MySqlFreeze {
+    SuperReadOnly,
+    ReadOnlyDatabase,
+    ReadOnly,
+    AccountLocks,
+    TableLocks,
+}
+
+impl MySqlFreeze {
+    /// A global variable needs a server that the user administers, and that is not shared with the
+    /// target. MariaDB has neither `super_read_only` nor read-only databases.
+    async fn choose(
+        source: &mut Database,
+        hosting: MySqlHosting,
+        is_shared: bool,
+    ) -> Result<Self, CommandError> {
+        let may_freeze_server = !is_shared && hosting == MySqlHosting::Own;
+        if !is_mariadb(source).await? {
+            return Ok(if may_freeze_server {
+                Self::SuperReadOnly
+            } else {
+                Self::ReadOnlyDatabase
+            });
+        }
+
+        Ok(if may_freeze_server {
+            Self::ReadOnly
+        } else if is_shared {
+            Self::TableLocks
+        } else {
+            Self::AccountLocks
+        })
     }
 }
 
@@ -86,6 +118,7 @@ pub(super) async fn freezing_postgres(
 ) -> Result<Vec<String>, CommandError> {
     let engine = Engine::Postgres;
     let mut statements = Vec::new();
+    // If the database is frozen already, the session that runs these statements starts read-only.
     if !database.rows(IS_FROZEN).await?.is_empty() {
         statements.push("SET default_transaction_read_only = off;".to_owned());
     }

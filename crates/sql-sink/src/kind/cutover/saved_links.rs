@@ -19,6 +19,9 @@ use crate::sql::bookkeeping::Document;
 use crate::target::Target;
 
 /// Lists the links, each as the JSON of a [`Link`]. The copies in partitions follow their originals.
+///
+/// `state` is `O` for an ordinary link, `D` for a disabled one, and `A` or `R` for one that was enabled
+/// with `ALWAYS` or `REPLICA`. A rule with `ev_type` 1 is a view, and lower OIDs than 16384 are built in.
 const LINKS: &str = "SET LOCAL search_path = '';
     SELECT json_build_object('name', format('%s %s of %s.%s', kind, name, n.nspname, c.relname),
         'tables', ARRAY(SELECT ARRAY[nspname, relname] FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
@@ -80,7 +83,7 @@ const fn document(way_back: &str) -> StoredDocument<'_> {
 }
 
 impl SqlCutover<'_> {
-    /// Saves the links that `plan` drops.
+    /// Saves the links that `plan` drops. `plan.triggers` names links of all three kinds.
     pub(super) async fn save_links(&mut self, plan: &Reversal) -> Result<(), CommandError> {
         if plan.triggers.is_empty() {
             return Ok(());
@@ -96,17 +99,21 @@ impl SqlCutover<'_> {
 
         let mut login = self.source.clone();
         login.override_read_only();
+
+        // The links are stored in the bookkeeping tables, which a sink creates when it logs in. No sink
+        // has written the old database yet, so this logs in as one.
         let config = BTreeMap::from([
             (SINK_URL.to_owned(), login.url(false)),
             ("connection.username".to_owned(), login.part("user").to_owned()),
             (SINK_PASSWORD.to_owned(), login.part("password").to_owned()),
         ]);
+        let trusts_group = false;
         let parsed = keys::highwater().parse_known(&config).ok();
-        let settings = parsed.and_then(|parsed| Settings::new(&parsed, false).ok());
+        let settings = parsed.and_then(|parsed| Settings::new(&parsed, trusts_group).ok());
         let settings =
             settings.ok_or_else(|| CommandError::usage("a sink cannot use the source's URL"))?;
-        // A sink's login creates the bookkeeping tables.
         Box::pin(Target::connect(&settings)).await.map_err(|error| failed(error.into()))?;
+
         document(&plan.name).store(&login, &links).await
     }
 

@@ -10,6 +10,7 @@ fn is_internal(service: Service, role: &str) -> bool {
     service.has_role(role) && !service.application_roles().contains(&role)
 }
 
+/// Removes the grants to the vendor's internal roles, except the owner's own.
 fn remove_internal(grants: &mut Vec<ObjectGrant>, service: Service, owner: &str) {
     grants.retain(|grant| grant.grantee == owner || !is_internal(service, &grant.grantee));
 }
@@ -41,6 +42,8 @@ impl PrivilegeCatalog {
     pub(super) fn without_vendor(mut self) -> Self {
         self.service = Service::of_postgres(&Vec::from_iter(self.roles.keys().cloned()));
         let Some(service) = self.service else { return self };
+
+        // A customer has no superuser, so any but the session's own user is the vendor's.
         let superusers: Vec<_> = self
             .roles
             .iter()
@@ -49,10 +52,14 @@ impl PrivilegeCatalog {
             .collect();
 
         self.objects.retain(|object| {
-            let is_vendors = service.has_role(&object.owner) || superusers.contains(&&object.owner);
             let is_in_vendor_schema = service.schemas().contains(&object.schema.as_str());
-            !(is_in_vendor_schema && object.kind == "SCHEMA"
-                || is_vendors && (is_in_vendor_schema || object.is_built_in))
+            let is_vendor_schema = is_in_vendor_schema && object.kind == "SCHEMA";
+
+            // The owner alone proves nothing, because a vendor's role can own a customer's object.
+            let has_vendor_owner =
+                service.has_role(&object.owner) || superusers.contains(&&object.owner);
+            let is_vendor_object = has_vendor_owner && (is_in_vendor_schema || object.is_built_in);
+            !is_vendor_schema && !is_vendor_object
         });
         for object in &mut self.objects {
             // Some services own the customer's databases, or their schema `public`.

@@ -24,18 +24,21 @@ pub(super) struct ClosedRoutines {
 }
 
 impl Copier {
+    /// Lists the target's closed routines. There are none without web roles, or without a schema dump.
     pub(super) async fn closed_routines(&self) -> Result<ClosedRoutines> {
         if shared_engine(&self.settings) != Some(Engine::Postgres) || self.dumped().is_none() {
             return Ok(ClosedRoutines { rows: BTreeSet::new() });
         }
 
+        // The OID 0 is `PUBLIC`, which reaches every web role. `NOT EXISTS` leaves out all routines if
+        // the user's own default privileges withhold `EXECUTE` from `PUBLIC`.
+        let has_web_roles = reaches_web_role("0::oid");
         let sql = format!(
-            "SELECT oid, oid::regprocedure FROM pg_proc WHERE {} AND pg_get_userbyid(proowner) = current_user
+            "SELECT oid, oid::regprocedure FROM pg_proc WHERE {has_web_roles} AND pg_get_userbyid(proowner) = current_user
                  AND NOT has_function_privilege('public', oid, 'EXECUTE')
                  AND NOT EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = proowner AND defaclobjtype = 'f'
                      AND defaclnamespace = 0
-                     AND NOT EXISTS (SELECT FROM aclexplode(nullif(defaclacl, '{{}}')) WHERE grantee = 0))",
-            reaches_web_role("0::oid")
+                     AND NOT EXISTS (SELECT FROM aclexplode(nullif(defaclacl, '{{}}')) WHERE grantee = 0))"
         );
         let mut target = read_only(&self.settings.address, "target").await?;
         let rows = CatalogSession::Separate(&mut target).rows(&sql).await?;

@@ -28,6 +28,8 @@ fn array<'a>(items: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// Lists the objects that the roles with the condition `owners` have in the places of `service`.
+///
+/// `selected` has tables as `SCHEMA.TABLE`. It only affects [`VendorObject::is_needed`].
 async fn list(
     session: &mut ReadOnlySession,
     service: Service,
@@ -76,6 +78,7 @@ pub(crate) async fn uncopied_objects(
     let mut uncopied = Vec::new();
     if let Some(service) = source_service {
         uncopied = list(source, service, &vendor_owners(service), selected).await?;
+        // The same service has them already. Any other server gets those that the copy needs.
         uncopied.retain(|object| is_one_service || !object.is_needed);
     }
 
@@ -85,7 +88,8 @@ pub(crate) async fn uncopied_objects(
     {
         let present = list(target, service, &vendor_owners(service), &[]).await?;
         let present: BTreeSet<_> = present.into_iter().map(|object| object.identity).collect();
-        let candidates = list(source, service, "true", &[]).await?;
+        let any_owner = "true";
+        let candidates = list(source, service, any_owner, &[]).await?;
         uncopied.extend(candidates.into_iter().filter(|it| present.contains(&it.identity)));
     }
     Ok(uncopied.into_iter().map(|object| object.address).collect())

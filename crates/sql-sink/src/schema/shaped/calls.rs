@@ -47,6 +47,7 @@ fn enclosed<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     tokens
 }
 
+/// Returns the calls in `caller`. Overloads are not told apart, so each gets a call of its name.
 fn calls_in<'a>(engine: Engine, caller: &'a Candidate, all: &[Candidate]) -> Vec<Call<'a>> {
     let tokens = code_tokens(engine, &caller.sql);
     let mut calls = Vec::new();
@@ -73,12 +74,18 @@ fn calls_in<'a>(engine: Engine, caller: &'a Candidate, all: &[Candidate]) -> Vec
 fn parameters(engine: Engine, sql: &str) -> BTreeSet<&str> {
     let tokens = code_tokens(engine, sql);
     let list = tokens.iter().position(|it| *it == "(").map_or(&[][..], |at| &tokens[at + 1..]);
-    let is_name = |token: &&str| token.starts_with(|it: char| it.is_alphabetic() || it == '_');
-    let is_numbered =
-        |token: &&str| token.strip_prefix('$').is_some_and(|it| it.parse::<u8>().is_ok());
 
-    let named = enclosed(list).iter().copied().map(unquoted).filter(is_name);
-    named.chain(tokens.iter().copied().filter(is_numbered)).collect()
+    let named = enclosed(list).iter().copied().map(unquoted).filter(|token| is_name(token));
+    named.chain(tokens.iter().copied().filter(|token| is_numbered_parameter(token))).collect()
+}
+
+fn is_name(token: &str) -> bool {
+    token.starts_with(|it: char| it.is_alphabetic() || it == '_')
+}
+
+/// Returns true for a token such as `$1`.
+fn is_numbered_parameter(token: &str) -> bool {
+    token.strip_prefix('$').is_some_and(|it| it.parse::<u8>().is_ok())
 }
 
 impl<'a> CallGraph<'a> {
@@ -89,49 +96,92 @@ impl<'a> CallGraph<'a> {
 
     /// Returns the positions of the definitions with a hidden value that a call can bring to `column`.
     pub(super) fn showing_value(&self, table: &str, column: &HiddenColumn) -> BTreeSet<usize> {
-        let all = 0..self.definitions.len();
-        let users = all.clone().filter(|at| {
-            let sql = &self.definitions[*at].sql;
-            mentions(sql, table) && (mentions(sql, &column.name) || mentions(sql, "insert"))
-        });
-        let users: BTreeSet<_> = users.collect();
-        if users
-            .iter()
-            .all(|at| self.definitions[*at].name.is_empty() && self.calls[*at].is_empty())
-        {
+        let users = self.users_of(table, &column.name);
+        if users.iter().all(|at| self.is_isolated(*at)) {
             return BTreeSet::new();
         }
 
-        let reaching = with_users(self.definitions, users.clone());
-        let read = |at: usize| Routine::new(self.engine, &self.definitions[at].sql, table, column);
+        let mut showing = self.passing_value(&users, table, column);
+        showing.extend(self.matching_value(&users, table, column));
+        showing.extend(self.returning_value(&users, table, column));
+        showing
+    }
 
-        let mut showing = BTreeSet::new();
-        for caller in all {
-            let mut calls = self.calls[caller].iter();
-            if calls.any(|it| {
-                reaching.contains(&it.routine) && read(caller).passes_value(&it.arguments)
+    /// Returns the definitions that can read or write a column. An `INSERT` need not name it.
+    fn users_of(&self, table: &str, column: &str) -> BTreeSet<usize> {
+        let users = (0..self.definitions.len()).filter(|at| {
+            let sql = &self.definitions[*at].sql;
+            mentions(sql, table) && (mentions(sql, column) || mentions(sql, "insert"))
+        });
+        users.collect()
+    }
+
+    /// Returns true if a definition calls nothing, and has no name by which it could be called.
+    fn is_isolated(&self, at: usize) -> bool {
+        self.definitions[at].name.is_empty() && self.calls[at].is_empty()
+    }
+
+    /// Returns the callers that pass a hidden value towards one of the `users`, as `purge('acme')` does.
+    fn passing_value(
+        &self,
+        users: &BTreeSet<usize>,
+        table: &str,
+        column: &HiddenColumn,
+    ) -> BTreeSet<usize> {
+        // These are the users, and the definitions that call one of them, directly or not.
+        let reaching = with_users(self.definitions, users.clone());
+
+        let mut callers = BTreeSet::new();
+        for (caller, calls) in self.calls.iter().enumerate() {
+            let sql = &self.definitions[caller].sql;
+            if calls.iter().any(|call| {
+                reaching.contains(&call.routine)
+                    && Routine::new(self.engine, sql, table, column).passes_value(&call.arguments)
             }) {
-                showing.insert(caller);
+                callers.insert(caller);
             }
         }
+        callers
+    }
 
-        for user in &users {
+    /// Returns the routines that receive the column and match it with a hidden value, as in `$1 = 'acme'`.
+    fn matching_value(
+        &self,
+        users: &BTreeSet<usize>,
+        table: &str,
+        column: &HiddenColumn,
+    ) -> BTreeSet<usize> {
+        let mut routines = BTreeSet::new();
+        for at in self.receivers(users, &column.name) {
+            let sql = &self.definitions[at].sql;
+            let names = parameters(self.engine, sql);
+            if Routine::new(self.engine, sql, table, column).matches_value(&names) {
+                routines.insert(at);
+            }
+        }
+        routines
+    }
+
+    /// Returns the routines whose hidden result one of the `users` matches, as in `tenant = vip()`.
+    fn returning_value(
+        &self,
+        users: &BTreeSet<usize>,
+        table: &str,
+        column: &HiddenColumn,
+    ) -> BTreeSet<usize> {
+        let mut routines = BTreeSet::new();
+        for user in users {
             let sql = &self.definitions[*user].sql;
             for call in &self.calls[*user] {
+                let called = &self.definitions[call.routine].sql;
                 if matches_with(self.engine, sql, &column.name, &|token| token == call.start)
-                    && read(call.routine).returns_value()
+                    && Routine::new(self.engine, called, table, column).returns_value()
                 {
-                    showing.insert(call.routine);
+                    routines.insert(call.routine);
                 }
             }
         }
-
-        for at in self.receivers(&users, &column.name) {
-            if read(at).matches_value(&parameters(self.engine, &self.definitions[at].sql)) {
-                showing.insert(at);
-            }
-        }
-        showing
+        routines
     }
 
     /// Returns the routines to which `users` pass `column`, and those to which these pass a parameter.

@@ -2,6 +2,9 @@
 //!
 //! A shorter list of labels would reject the writes of an application on the promoted copy. In
 //! PostgreSQL, a domain keeps the type's name, which casts, routines and the application use.
+//!
+//! The condition is the destination's `where`. A label that fails it is a *hidden value*, because the
+//! copy has no row with it, and the type's definition would reveal it.
 
 use highwater_destination::selection::Selection;
 
@@ -23,6 +26,7 @@ impl TableRules {
     }
 }
 
+/// `HiddenColumn::hides` takes a constant as lower-case SQL, so each label is written as one.
 fn hides_any(engine: Engine, column: &HiddenColumn, labels: &[String]) -> bool {
     let mut constants = labels.iter().map(|it| format!("'{}'", it.replace('\'', "''")));
     constants.any(|constant| column.hides(engine, &constant.to_lowercase()))
@@ -38,6 +42,7 @@ impl Prerequisite {
 
     /// Returns the statement that creates the domain which replaces this enum.
     pub(super) fn domain_sql(&self) -> String {
+        // A type has only one reference, which is its name in SQL.
         format!("CREATE DOMAIN {} AS text", self.references.concat())
     }
 }
@@ -55,7 +60,7 @@ impl DefinedColumn {
 }
 
 impl DefinitionCatalog {
-    /// Lists the PostgreSQL enums of an unshaped catalog that a copy must not have.
+    /// Lists the PostgreSQL enums that have a hidden label. The rules must not have been applied yet.
     pub(super) fn quoting_enums(&self, selection: &Selection) -> Vec<Prerequisite> {
         let mut enums = Vec::new();
         for table in self.tables.iter().filter(|it| it.columns.iter().any(|own| own.is_custom)) {

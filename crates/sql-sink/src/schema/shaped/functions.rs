@@ -28,8 +28,10 @@ pub(super) fn clauses(table: &DefinedTable) -> Vec<(&String, String)> {
 }
 
 impl DefinitionCatalog {
-    /// Returns the clauses of an unshaped catalog whose calls show a hidden value.
+    /// Returns the clauses whose calls show a hidden value. The rules must not have been applied yet.
     pub(super) fn quoting_calls(&self, selection: &Selection) -> BTreeSet<String> {
+        // The candidates are all functions, followed by the clauses that name one. `calling` has the
+        // original text of those clauses, in the same order.
         let functions = self.prerequisites.iter().filter(|it| it.kind == "function");
         let mut candidates: Vec<_> = functions
             .map(|it| Candidate {
@@ -50,9 +52,13 @@ impl DefinitionCatalog {
             return BTreeSet::new();
         }
 
-        let showing = CopyGaps::new([self, self], selection, &[]).showing_values(&candidates);
-        let quoting = with_users(&candidates, showing).split_off(&first_clause);
-        quoting.into_iter().map(|at| calling[at - first_clause].clone()).collect()
+        // No copy exists yet, so the catalog is compared with itself, and only the rules cause gaps.
+        let gaps = CopyGaps::new([self, self], selection, &[]);
+        let showing = gaps.showing_values(&candidates);
+
+        // A clause also shows the values of the functions that it calls, directly or not.
+        let quoting_clauses = with_users(&candidates, showing).split_off(&first_clause);
+        quoting_clauses.into_iter().map(|at| calling[at - first_clause].clone()).collect()
     }
 }
 
