@@ -140,6 +140,29 @@ class Postgres(RoundTrip):
         self.assertEqual(self.new.run("SELECT has_table_privilege('anon', 'sales', 'SELECT')"), "f")
         self.go_back()
 
+    def test_the_targets_own_default_grants_stay(self):
+        self.prepare(RDS_POSTGRES, SUPABASE)
+        old, new = self.old, self.new
+        old.run("REVOKE USAGE ON SCHEMA public FROM PUBLIC; GRANT USAGE ON SCHEMA public TO app")
+        old.run("CREATE ROLE auditor; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO auditor")
+        new.run("""CREATE ROLE reports; CREATE ROLE auditor; CREATE ROLE web ROLE authenticated;
+            ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports, auditor, web;
+            ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO service_role, anon""")
+        self.succeed("replicate", old, new, "--schema", "full", "--until-caught-up")
+        new.run("GRANT DELETE ON sales TO reports; GRANT SELECT ON sales TO anon, web")
+
+        self.succeed("cutover", old, new, "--check")
+        self.assertNotRegex(self.succeed("cutover", old, new, "--check"), r"only the target grants .* TO \"service_role")
+        self.succeed("cutover", old, new)
+
+        new.run(f"SET ROLE service_role; {SELL} RESET ROLE; CREATE TABLE later (id int)")
+        holders = """SELECT string_agg(name, ' ' ORDER BY name)
+            FROM unnest('{{anon,auditor,authenticated,reports,service_role}}'::text[]) name
+            WHERE has_table_privilege(name, '{}', '{}')"""
+        self.assertEqual(new.run(holders.format("sales", "SELECT")), "reports service_role")
+        self.assertEqual(new.run(holders.format("sales", "DELETE")), "service_role")
+        self.assertEqual(new.run(holders.format("later", "SELECT")), "auditor reports service_role")
+
     def test_a_trigger_on_an_unselected_vendor_table_is_reported(self):
         self.prepare(SUPABASE, SUPABASE)
         self.old.run(SUPABASE_ADDITIONS + "DROP TABLE profiles")

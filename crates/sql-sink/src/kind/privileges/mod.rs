@@ -5,6 +5,7 @@
 //!
 //! - `catalog` reads PostgreSQL's side of the comparison. `roles`, `objects` and `settings` turn it
 //!   into [`Fix`]es, without I/O.
+//! - `own_defaults` finds the target's default grants, which stay.
 //! - `vendor` removes from a catalog what a managed service has put there.
 //! - `mysql` compares MySQL's accounts and grants, and `definers` the accounts that its views,
 //!   routines and triggers run as.
@@ -15,6 +16,7 @@ mod definers;
 pub(crate) mod freeze;
 mod mysql;
 mod objects;
+mod own_defaults;
 mod roles;
 mod settings;
 #[cfg(test)]

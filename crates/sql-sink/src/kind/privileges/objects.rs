@@ -6,6 +6,7 @@ use highwater_control::kind::Impact;
 use highwater_verify::{Engine, TableName};
 
 use super::catalog::{ObjectGrant, OwnedObject, PrivilegeCatalog};
+use super::own_defaults::OwnDefaults;
 use super::roles::{Roles, is_superuser, quoted};
 use super::{Fix, PrivilegeScope};
 
@@ -43,6 +44,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
         copies.entry(key(copy, &copy.schema, &copy.name)).or_default().push(copy);
     }
 
+    let own_defaults = OwnDefaults::new(roles, scope);
     let mut pairs = Vec::new();
     for object in &roles.source.objects {
         let OwnedObject { schema, name, .. } = object;
@@ -59,6 +61,7 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
         let Some(copy) = copies.get_mut(&copy_key).and_then(Vec::pop) else { continue };
         let keyword = if copy.kind == "SERVER" { "FOREIGN SERVER" } else { &copy.kind };
         let mut wanted = translated(roles, &object.grants, [&object.owner, &copy.owner]);
+        wanted.extend(own_defaults.on_object(copy));
 
         // Highwater's own user must still reach its tables, and be able to apply late changes.
         let user = &roles.target.user;
@@ -89,7 +92,9 @@ pub(super) fn pairs<'a>(roles: &Roles<'a>, scope: &PrivilegeScope) -> Vec<Object
     let copied = pairs.iter().filter_map(|pair| Some(pair.objects?[1])).filter(is_schema);
     let copied: BTreeSet<_> = copied.map(|copy| copy.schema.as_str()).chain([""]).collect();
     let defaults = default_pairs(roles, &schemas).into_iter();
-    for ([owner, schema, kind], pair) in defaults.filter(|(key, _)| copied.contains(&*key[1])) {
+    for (list, mut pair) in defaults.filter(|(key, _)| copied.contains(&*key[1])) {
+        pair.wanted.extend(own_defaults.in_list(&list));
+        let [owner, schema, kind] = list;
         let mut name = format!("default privileges of {owner} on {}", kind.to_lowercase());
         let mut prefix = format!("ALTER DEFAULT PRIVILEGES FOR ROLE {} ", quoted(&owner));
         let mut is_shared = scope.is_shared();
