@@ -105,6 +105,14 @@ class ShapedDefinitions(BankTest):
         self.promote_and_use_states("status = 'paid'", "'paid'")
         self.assertEqual(self.new.run("SELECT count(*) FROM pg_enum"), "0")
 
+    def test_a_changed_view_of_a_replaced_enum_is_a_difference(self) -> None:
+        self.start("postgres", STATES.format(default="'paid'"), where={"orders": "status = 'paid'"})
+        self.assertNotIn("settled", self.shell(f"{CUT_OVER} --check"))
+
+        self.new.run("CREATE OR REPLACE VIEW settled AS SELECT id FROM orders WHERE status <> 'paid'")
+        done = self.server.run(f"{CUT_OVER} --check", env=self.environment)
+        self.assertRegex(done.stderr + done.stdout, "view public.settled.* differs")
+
     def test_mysql_can_be_cut_over_without_its_labels_and_comments(self) -> None:
         more = MYSQL.replace(" COMMENT 'of PRIVATE'", "").replace("CALL settle('PRIVATE-a')", "DO 1")
         self.start("mysql", more, where=OWN)

@@ -62,6 +62,18 @@ fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[St
         // A routine's body is stored as it was written.
         ItemClass::Routine => false,
         // PostgreSQL prints an expression on a domain with additional casts.
-        _ => enums.iter().any(|name| mentions(&source.content, name)),
+        _ => {
+            enums.iter().any(|name| mentions(&source.content, name))
+                && without_casts(&source.content, enums) == without_casts(&target.content, enums)
+        }
     }
+}
+
+/// Returns the tokens of `sql`, except those that a cast to text or to one of the `enums` can have.
+fn without_casts<'a>(sql: &'a str, enums: &[String]) -> Vec<&'a str> {
+    let mut of_casts = tokens("()::text[]", false);
+    of_casts.extend(enums.iter().flat_map(|name| tokens(name, false)));
+    let mut rest = tokens(sql, false);
+    rest.retain(|token| !of_casts.contains(token));
+    rest
 }
