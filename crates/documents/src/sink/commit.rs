@@ -15,6 +15,7 @@ use redb::Durability;
 use super::delivery::{Delivery, Output};
 use super::outputs::Outputs;
 use super::placement::Placed;
+use super::renames::renamed_table;
 use super::session::{Session, progress_of};
 use crate::Result;
 use crate::file::Area;
@@ -132,6 +133,9 @@ impl<S: KeyedStore> Session<S> {
         let has_resend = ready
             .keys()
             .any(|name| self.catalog.tables.get(name).is_some_and(|it| it.needs_resend));
+        for name in ready.keys() {
+            self.target.inherit_copy(rows, name);
+        }
         let obsolete = self.obsolete_copies(rows);
         if has_resend || !obsolete.is_empty() || self.has_marks(ready.values()).await? {
             self.commit_target(self.target.state.clone(), self.catalog.reserved - 1).await?;
@@ -149,7 +153,8 @@ impl<S: KeyedStore> Session<S> {
         self.commit_target(state, self.catalog.reserved).await?;
 
         self.catalog.confirmed = self.catalog.reserved;
-        self.catalog.removed.clear();
+        let copies = &self.target.copies;
+        self.catalog.removed.retain(|it| copies.contains_key(it) && !rows.tables.contains_key(it));
         // Repeating a batch after a crash is cheap, but repeating all documents is not.
         self.save(if has_resend { Durability::Immediate } else { Durability::None }).await
     }
@@ -176,10 +181,11 @@ impl<S: KeyedStore> Session<S> {
     fn obsolete_copies(&self, rows: &SavedState) -> Vec<String> {
         let mut names = Vec::new();
         for (name, copy) in &self.target.copies {
-            // A new file has yet to receive the other tables that it lacks.
-            let is_gone = !rows.tables.contains_key(name)
-                && (self.catalog.removed.contains(name)
-                    || rows.tables.values().any(|table| is_same_table(table, copy)));
+            let is_gone = match renamed_table(rows, copy) {
+                Some(table) => !self.outputs.held.contains_key(&table.source),
+                // A new file has yet to receive the other tables that it lacks.
+                None => !rows.tables.contains_key(name) && self.catalog.removed.contains(name),
+            };
             if is_gone || self.outputs.specification.is_only_nested(&copy.source) {
                 names.push(name.clone());
             }
@@ -204,11 +210,7 @@ impl<S: KeyedStore> Session<S> {
         let needs_resend = std::mem::take(&mut self.catalog.table(name).needs_resend);
         match placed {
             Placed::Intact if !needs_resend => self.delivery(&output).send_marked().await?,
-            Placed::Outdated => {
-                let space = self.target.store.begin_replacement(&output.copy).await?;
-                self.resend(root, &output, space).await?;
-            }
-            _ => self.resend(root, &output, Space::Rows).await?,
+            placed => self.resend(root, &output, placed).await?,
         }
         // This takes effect only after the target has confirmed the documents.
         self.file.with_entries(move |entries| entries.clear(marks)).await
@@ -218,7 +220,7 @@ impl<S: KeyedStore> Session<S> {
         &mut self,
         root: &CopiedTable,
         output: &Arc<Output>,
-        space: Space,
+        placed: Placed,
     ) -> Result<()> {
         let copy = &output.copy;
         // Noted first, so that a container that vanishes during the writes counts as lost.
@@ -226,7 +228,14 @@ impl<S: KeyedStore> Session<S> {
         let read = self.reads.remove(&copy.name);
         let read = read
             .unwrap_or_else(|| ReplacingRead::after_migration(&self.claimant.trail, &root.source));
-        self.delivery(output).resend(space, &read).await?;
+        let kept = self.delivery(output).remove_extra(&read).await?;
+
+        // A replacement would lack the documents that the guard has kept (rule R13).
+        let space = match (placed, &kept) {
+            (Placed::Outdated, None) => self.target.store.begin_replacement(copy).await?,
+            _ => Space::Rows,
+        };
+        self.delivery(output).send_all(space, kept).await?;
         if space == Space::Rows {
             return Ok(());
         }
@@ -247,10 +256,6 @@ impl<S: KeyedStore> Session<S> {
             written: &mut self.written,
         }
     }
-}
-
-fn is_same_table(left: &CopiedTable, right: &CopiedTable) -> bool {
-    left.source == right.source || left.id.is_some() && left.id == right.id
 }
 
 /// Returns true if a column was dropped, renamed or hidden, alone or with its table.

@@ -117,16 +117,15 @@ impl<S: KeyedStore> Delivery<'_, S> {
         self.send(Scope::Marked, Space::Rows).await
     }
 
-    /// Sends every document, and removes the others if the guard on removals lets `read` do that.
-    pub(super) async fn resend(&mut self, space: Space, read: &ReplacingRead) -> Result<()> {
-        // A replacement starts empty, so only the live copy can have documents to remove.
-        let mut kept = None;
-        if space == Space::Rows {
-            // The source has deleted these rows, so the guard must not count them.
-            self.send(Scope::Deleted, space).await?;
-            kept = self.sweep(read).await?;
-        }
+    /// Removes the documents without a root row, unless the guard on removals keeps them from `read`.
+    pub(super) async fn remove_extra(&mut self, read: &ReplacingRead) -> Result<Option<KeptRows>> {
+        // The source has deleted these rows, so the guard must not count them.
+        self.send(Scope::Deleted, Space::Rows).await?;
+        self.sweep(read).await
+    }
 
+    /// Sends every document. `kept` is the result of [`Self::remove_extra`].
+    pub(super) async fn send_all(&mut self, space: Space, kept: Option<KeptRows>) -> Result<()> {
         // Every document is sent again, so those that are still rejected are recorded again.
         if let Some(own) = self.target.copies.get_mut(&self.output.copy.name) {
             own.state = state_with(kept);

@@ -9,6 +9,7 @@
 //! | Deciding which tables have documents now | `outputs` |
 //! | The target's state | `target` |
 //! | Indexes and keys in the target | `placement` |
+//! | The copy of a renamed root | `renames` |
 //! | Sending and removing documents | `delivery` |
 
 mod catalog;
@@ -16,6 +17,7 @@ mod commit;
 mod delivery;
 mod outputs;
 mod placement;
+mod renames;
 mod session;
 mod target;
 

@@ -49,6 +49,7 @@ impl<S: KeyedStore> Target<S> {
         let earlier = self.copies.remove(name).unwrap_or_default();
         let copy = CopiedTable {
             copy: wanted,
+            former_name: earlier.former_name,
             instance: earlier.instance,
             rejected: earlier.rejected,
             state: state_with(earlier.state.kept_rows().cloned()),
@@ -60,7 +61,7 @@ impl<S: KeyedStore> Target<S> {
 
     /// Returns the copy that documents with these fields need, or the reason why they can have none.
     fn locate(&self, name: &str, fields: Vec<Field>) -> Result<Table, String> {
-        let address = self.store.locate(name, &fields).or_else(|reason| {
+        let address = self.store.locate(self.located_name(name), &fields).or_else(|reason| {
             // A template still has the former name of a renamed key column. The ids stay the same.
             let own = self.copies.get(name).map(|own| &own.copy);
             let same = own.filter(|own| key_types(&own.fields).eq(key_types(&fields)));

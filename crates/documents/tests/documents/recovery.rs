@@ -96,3 +96,19 @@ async fn the_guard_keeps_documents_that_only_the_target_has() {
     assert!(pipeline.documents()["s.orders"].contains_key("7"));
     assert_eq!(pipeline.fact("rows_kept").as_deref(), Some("1"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_columns_does_not_bypass_the_guard() {
+    let mut pipeline = Pipeline::copied().await;
+    let mut contents = pipeline.store.server().contents.clone();
+    contents.indexes.get_mut("s.orders").unwrap().documents.insert("7".into(), "{}".into());
+    pipeline.store.server().contents = contents;
+
+    *pipeline.shop.worker.has_extra_rows.lock() = true;
+    pipeline.shop.migrate("orders", |table| table.columns[3].name.push('2'));
+    pipeline.idle().await;
+    let orders = &pipeline.documents()["s.orders"];
+    assert!(orders.contains_key("7"));
+    assert_eq!(orders["1"]["text2"], "first");
+    assert_eq!(pipeline.fact("rows_kept").as_deref(), Some("1"));
+}

@@ -1,0 +1,55 @@
+//! Keeps a root's documents available to readers while the source renames the root. No I/O.
+//!
+//! The former copy stays, without updates, until the table has been read under its new name. If the
+//! settings have a template only for the former name, the table then takes that copy over in place.
+
+use highwater_table_sink::keyed::KeyedStore;
+use highwater_table_sink::keyed::layer::{CopiedTable, SavedState};
+
+use super::target::Target;
+
+/// Returns the table of `rows` that `copy` was made from, if the table has another name now.
+pub(super) fn renamed_table<'a>(
+    rows: &'a SavedState,
+    copy: &CopiedTable,
+) -> Option<&'a CopiedTable> {
+    if rows.tables.contains_key(&copy.copy.name) {
+        return None;
+    }
+    let mut tables = rows.tables.values();
+    tables.find(|it| it.source == copy.source || it.id.is_some() && it.id == copy.id)
+}
+
+impl<S: KeyedStore> Target<S> {
+    /// Returns the name whose template a copy has.
+    pub(super) fn located_name<'a>(&'a self, name: &'a str) -> &'a str {
+        match self.copies.get(name).and_then(|own| own.former_name.as_deref()) {
+            Some(former) if self.store.has_template(former) && !self.store.has_template(name) => {
+                former
+            }
+            _ => name,
+        }
+    }
+
+    /// Gives the table `name` the copy of its former name, if it inherits that copy's template.
+    pub(super) fn inherit_copy(&mut self, rows: &SavedState, name: &str) {
+        if let Some(own) = self.copies.get_mut(name) {
+            // A table that takes the former name also takes its template.
+            own.former_name.take_if(|former| rows.tables.contains_key(former.as_str()));
+            return;
+        }
+
+        let mut copies = self.copies.values();
+        let earlier =
+            copies.find(|it| renamed_table(rows, it).is_some_and(|it| it.copy.name == name));
+        let Some(mut copy) = earlier.cloned() else { return };
+        let former = self.located_name(&copy.copy.name).to_owned();
+        if self.store.has_template(&former) && !self.store.has_template(name) {
+            self.copies.remove(&copy.copy.name);
+            self.opened.remove(&copy.copy.name);
+            name.clone_into(&mut copy.copy.name);
+            copy.former_name = Some(former);
+            self.copies.insert(name.to_owned(), copy);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+"""Documents through edits of their rules, renames of their root, and pauses."""
+
+# suite: part=keyed/document-edits full
+
+from testing.e2e.keyed.harness import SINK
+from testing.e2e.keyed.joined import JOIN, JoinedTest
+from testing.e2e.keyed.redis_store import RedisStore
+
+MASKED = JOIN.replace("FROM customers c", "FROM (SELECT id, name, 'none' AS card FROM customers) c")
+
+
+class Edits(JoinedTest):
+    start_store = RedisStore
+
+    def test_a_new_mask_and_filter_leave_no_hidden_value(self):
+        self.sql("""
+            ALTER TABLE orders REPLICA IDENTITY FULL;
+            INSERT INTO orders SELECT id, 2, 'SECRET-NOTE' FROM generate_series(100, 1300) id""")
+        self.nest()
+        self.equals_join()
+        self.assertIn(b"CARD-", self.row_file().read_bytes())
+
+        self.nest(mask={"customers.card": {"constant": "none"}}, where={"orders": "id < 100"})
+        self.equals_join(f"{MASKED} WHERE id < 100")
+        for hidden in b"CARD-", b"SECRET-":
+            self.assertNotIn(hidden, self.row_file().read_bytes())
+
+    def test_a_change_that_the_publication_omits_arrives_with_a_reread(self):
+        self.nest({"audit.enabled": False})
+        self.equals_join()
+        self.each("""
+            BEGIN; ALTER PUBLICATION highwater_shop SET (publish = 'insert');
+            UPDATE products SET title = 'unlogged' WHERE id = 2;
+            ALTER PUBLICATION highwater_shop SET (publish = 'insert, update, delete, truncate'); END""")
+
+    def test_a_renamed_root_keeps_its_template_and_its_keys(self):
+        self.nest(keys={"orders": "order:{id}"})
+        self.equals_join(table="order")
+        for command in "CONFIG SET slowlog-log-slower-than 0", "CONFIG SET slowlog-max-len 100000", "SLOWLOG RESET":
+            self.store.redis.call(*command.split())
+
+        self.sql("ALTER TABLE orders RENAME TO sales; UPDATE sales SET note = 'renamed'")
+        self.eventually("the change arrives", lambda: "renamed" in str(self.store.redis.strings("*")))
+        self.assertEqual(self.store.rows("sales"), [])
+        self.equals_join(JOIN.replace("FROM orders o", "FROM sales o"), "order")
+        commands = [entry[3] for entry in self.store.redis.call("SLOWLOG", "GET", 100_000)]
+        self.assertEqual([keys for name, *keys in commands if name == "UNLINK"], [])
+        self.verify()
+
+        self.sql("CREATE TABLE orders (LIKE sales INCLUDING ALL); INSERT INTO orders VALUES (7, 1, 'new')")
+        self.equals_join(table="order")
+        self.mirrors("sales")
+
+    def test_only_an_unused_file_is_deleted(self):
+        self.nest()
+        self.equals_join()
+        path = self.row_file()
+        for action in "pause", "stop":
+            self.server.rest("PUT", f"/connectors/{SINK}/{action}")
+            # Its deletion shows that the server has examined the folder.
+            unused = path.with_name("gone-0123456789abcdef.redb")
+            unused.touch()
+            self.restart()
+            self.eventually("the unused file is deleted", lambda unused=unused: not unused.exists())
+            self.assertTrue(path.exists(), action)
+
+        self.server.rest("PUT", f"/connectors/{SINK}/resume")
+        self.deliver()
+        self.eventually("the file is deleted", lambda: not path.exists())
