@@ -44,7 +44,10 @@ pub(super) fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
     let full = usage.full.as_ref()?;
     let (what, remedy) = match full.cause {
         LogError::TotalLimit { held, most } => (
-            format!("the log is full: it holds {held} bytes, and log.total_max_bytes is {most}"),
+            format!(
+                "the log is full: it holds {held} bytes, and log.total_max_bytes, less any files of \
+                 `documents`, is {most}"
+            ),
             format!("{FREE_TOPIC}, or raise log.total_max_bytes and restart the server"),
         ),
         _ if usage.volume.and_then(|it| it.free_inodes).is_some_and(|free| free < FEW_INODES) => (

@@ -73,9 +73,10 @@ impl DiskQuota {
     }
 }
 
-/// Returns the part of a quota that other files leave to the log.
+/// Returns the part of a quota that other files leave to the log. That is at least half, because a full
+/// log stops every pipeline, including the deletes that would shrink those files.
 fn remainder(quota: u64, taken: u64) -> u64 {
-    quota.saturating_sub(taken).max(MIN_QUOTA_BYTES).min(quota)
+    quota.saturating_sub(taken).max(quota / 2).max(MIN_QUOTA_BYTES).min(quota)
 }
 
 impl fmt::Display for DiskQuota {
@@ -109,9 +110,10 @@ mod tests {
     }
 
     #[test]
-    fn other_files_leave_room_for_the_internal_topics() {
+    fn other_files_leave_the_log_half_of_its_quota() {
         assert_eq!(remainder(10 << 20, 3 << 20), 7 << 20);
-        assert_eq!(remainder(10 << 20, 30 << 20), MIN_QUOTA_BYTES);
+        assert_eq!(remainder(10 << 20, 30 << 20), 5 << 20);
+        assert_eq!(remainder(MIN_QUOTA_BYTES, 30 << 20), MIN_QUOTA_BYTES);
     }
 
     #[test]

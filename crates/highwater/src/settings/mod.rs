@@ -274,7 +274,7 @@ fn keys_of_parts() -> Vec<ConfigKey> {
             KeyType::String,
             Some("80%"),
             High,
-            "Maximum total size of all topics: bytes, a percentage of the data folder's volume such as 80%, or -1 for all available space. At the limit, writes are rejected with the retriable error LOG_NO_SPACE and reads continue. Records within a topic's own retention are never deleted.",
+            "Maximum total size of all topics: bytes, a percentage of the data folder's volume such as 80%, or -1 for all available space. The files of `documents` reduce it by their size, by at most half. At the limit, writes are rejected with the retriable error LOG_NO_SPACE and reads continue. Records within a topic's own retention are never deleted.",
         ),
         key("log.producer_id_expiration_ms", MILLIS, Some("86400000"), Low, PRODUCER_EXPIRATION),
         key(

@@ -16,6 +16,7 @@ use highwater_api::build;
 use highwater_api::health::DoctorReport;
 use highwater_connector::{Finding, Severity};
 use highwater_control::kind::Kinds;
+use highwater_documents::Folder;
 use highwater_kafka::Bootstrap;
 use highwater_log::{Log, LogError, Opening, PartitionState, TopicInfo};
 use highwater_reports::internal::{PipelineConditions, file_terms};
@@ -124,6 +125,8 @@ async fn log_findings(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Findi
     let free = if is_small { u64::MAX } else { free };
     let full = full_log::finding(&log.usage());
     findings.extend(full.or_else(|| quota_finding(log.held_bytes(), log.limit_bytes(), free)));
+    let documents = Folder::in_data(data_dir).files().await.map_or(0, |files| files.bytes());
+    findings.extend(document_files_finding(documents, log.limit_bytes()));
     findings.extend(partition_findings(log));
     findings.extend(log.topics().iter().flat_map(broken_hold_findings));
     findings.extend(archive_findings(log));
@@ -202,6 +205,23 @@ fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
         ),
     };
     (Severity::Note, explanation)
+}
+
+/// Returns a warning if the files of documents take at least as much as they leave to the log.
+fn document_files_finding(taken: u64, log_limit: Option<u64>) -> Option<Finding> {
+    let log_limit = log_limit.filter(|limit| taken >= *limit)?;
+    let finding = Finding::new(
+        Severity::Warning,
+        "LOG_LIMIT_NEAR",
+        format!(
+            "the files of `documents` use {} MiB, which leaves the log {} MiB of log.total_max_bytes",
+            taken >> 20,
+            log_limit >> 20
+        ),
+        "the log keeps half of its limit, so the files and the log together can exceed it",
+        "raise log.total_max_bytes, or give the documents fewer columns or tables",
+    );
+    Some(finding.about("log"))
 }
 
 /// Returns a finding if the log is near `log.total_max_bytes`, or if the volume would fill up
