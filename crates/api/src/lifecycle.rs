@@ -228,7 +228,7 @@ pub struct PartStatus {
     pub name: String,
     /// The name of its connector or stream.
     pub part: String,
-    /// `source`, `copy`, `events` (Kafka topics with `mode: events`), `webhook`, `stream` or `sink`.
+    /// `source`, `copy`, `events` (Kafka topics with `mode: events`), `invalidation`, `webhook`, `stream` or `sink`.
     pub kind: String,
     /// Its address, without secrets.
     pub place: Option<String>,

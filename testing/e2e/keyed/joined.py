@@ -38,7 +38,7 @@ class JoinedTest(KeyedTest):
 
     def nest(self, settings: dict[str, Any] | None = None, **keys: Any) -> str:
         """Applies the pipeline with `DOCUMENTS`, unless the keys have others."""
-        return self.deliver(settings, **{"documents": DOCUMENTS} | keys)
+        return self.deliver(settings, 0, **{"documents": DOCUMENTS} | keys)
 
     def query(self, select: str) -> list[Row]:
         """Returns PostgreSQL's own JSON of a query's rows."""

@@ -46,8 +46,8 @@ NOT_CODES = {
     "MYSQL_PWD", "MYSQL_HOST", "MYSQL_TCP_PORT", "MYSQL_UNIX_PORT", "PGCONNECT_TIMEOUT", "LC_MESSAGES", "SSL_CERT_FILE",
     # A SASL mechanism.
     "AWS_MSK_IAM",
-    # A privilege of MySQL.
-    "SHOW_ROUTINE",
+    # Privileges of MySQL.
+    "SHOW_ROUTINE", "SYSTEM_VARIABLES_ADMIN",
     # A package of Oracle.
     "DBMS_REDEFINITION",
     # Kafka's own error codes.

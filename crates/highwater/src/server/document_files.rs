@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
+use highwater_control::host::Host;
 use highwater_documents::{Folder, SETTING};
 use highwater_worker::Worker;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks the folder periodically, because a destination can be deleted while this server is down.
-pub(super) async fn remove_unused(folder: Folder, worker: Worker) {
+pub(super) fn spawn_removal(host: &Host, worker: Worker) {
+    tokio::spawn(remove_unused(Folder::of(host), worker));
+}
+
+async fn remove_unused(folder: Folder, worker: Worker) {
     loop {
         if let Ok(files) = folder.files().await
             && !files.is_empty()

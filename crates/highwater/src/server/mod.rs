@@ -35,7 +35,6 @@ use highwater_api::lifecycle::FileRequest;
 use highwater_api::openapi::AllRoutes;
 use highwater_control::cluster;
 use highwater_control::error::{CommandError, Exit, blocking};
-use highwater_documents::Folder;
 use highwater_kafka::{Bootstrap, KafkaError};
 use highwater_reports::full_log;
 use highwater_streams::{Streams, StreamsConfig};
@@ -255,8 +254,7 @@ impl Server {
         );
         let worker = watched(&gate, worker).await?;
         gate.measure_tasks(worker.clone());
-        let documents = Folder::of(&plugins::host(settings, &bootstrap));
-        tokio::spawn(document_files::remove_unused(documents, worker.clone()));
+        document_files::spawn_removal(&plugins::host(settings, &bootstrap), worker.clone());
         gate.readiness.enter(Phase::Streams);
         let streams =
             watched(&gate, start_streams(settings, streams_config, worker.clone())).await?;
