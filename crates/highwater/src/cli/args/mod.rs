@@ -44,7 +44,8 @@ pub(crate) use user::{
     PasswordSource, RoleName, UserAdd, UserArguments, UserChange, UserCommand, UserToken,
 };
 
-/// Sends every committed change of a database to applications, other databases and Iceberg tables.
+/// Sends every committed change of a database to applications, other databases, caches, search
+/// indexes and Iceberg tables.
 #[derive(Debug, Parser)]
 #[command(name = "highwater", version, propagate_version = true, after_help = AFTER_HELP)]
 pub(crate) struct Cli {
