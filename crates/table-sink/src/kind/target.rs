@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 
 use async_trait::async_trait;
+use highwater_connector::name_parts;
 use highwater_control::endpoint::{Endpoint, TARGET_PASSWORD};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::{Host, Permission};
@@ -72,6 +73,17 @@ impl<K: StoreKind, L: DocumentLayer> StoreTarget<K, L> {
         }
         Ok(())
     }
+}
+
+/// Fails if a table lacks its schema. The sink would wait for a table of that name for ever.
+fn require_schemas(documents: &DocumentOutline) -> CommandResult<()> {
+    let mut tables = documents.roots.keys().map(String::as_str).chain(documents.nested_tables());
+    let Some(table) = tables.find(|table| name_parts(table).len() < 2) else { return Ok(()) };
+    let what = format!(
+        "the source's tables are not known yet, so documents needs the schema of {}",
+        safe(table)
+    );
+    Err(rejected(&what, "write each table as SCHEMA.TABLE; the schema of ServiceNow is public"))
 }
 
 /// Returns the setting that a key of a pipeline file stands for.
@@ -172,10 +184,13 @@ impl<K: StoreKind, L: DocumentLayer> Target for StoreTarget<K, L> {
                 let completed = L::plan(api.operator(), &written, tables)?;
                 draft.options.sink_settings.insert(DOCUMENTS.to_owned(), completed.into());
             }
-            None => api.operator().warn(
-                "the source's tables are not known yet, so documents is not checked; it needs the \
-                 full name of each table, and by in each field",
-            ),
+            None => {
+                require_schemas(&written)?;
+                api.operator().warn(
+                    "the source's tables are not known yet, so documents is not checked; it needs \
+                     by in each field",
+                );
+            }
         }
         Ok(())
     }
