@@ -111,6 +111,14 @@ class Webhook(JoinedTest):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("a webhook cannot be verified", done.stdout + done.stderr)
 
+    def test_a_new_mask_replaces_the_documents(self):
+        self.nest()
+        self.equals_join()
+        self.assertRegex(self.highwater("pipeline", "show", "shop"), r"store +webhook ")
+
+        self.nest(mask={"customers.card": {"constant": "none"}})
+        self.equals_join(JOIN.replace("FROM customers c", "FROM (SELECT id, name, 'none' AS card FROM customers) c"))
+
     def test_the_plan_names_what_cannot_work(self):
         elsewhere = f"{self.store.server.origin}/other"
         for keys, reason in [

@@ -15,6 +15,7 @@ use crate::model::pipeline::{Kind, ObservedPipelines, Pipeline, StoredDestinatio
 use crate::model::selection::{Lists, names_of};
 use crate::model::{Context, StoredConnector, refused};
 use crate::plan::defaults::has_kafka_events;
+use crate::plan::document_webhook::DOCUMENT_WEBHOOK;
 use crate::plan::export::{source_url, spec};
 use crate::plan::shape::effects::shape_sentences;
 use crate::plan::wanted::WEBHOOK_URL;
@@ -165,6 +166,8 @@ fn kind_name(context: Context<'_>, member: &StoredDestination) -> &'static str {
     let target = context.kinds.target_of_class(&stored.class);
     if has_kafka_events(&stored.shown) {
         "events"
+    } else if target.as_ref().is_some_and(|kind| kind.name() == DOCUMENT_WEBHOOK) {
+        Kind::Webhook.name()
     } else if target.is_some_and(|kind| kind.comparison_obstacle(&stored.shown).is_some()) {
         "invalidation"
     } else {

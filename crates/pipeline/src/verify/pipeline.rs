@@ -349,7 +349,7 @@ impl Verified {
         if self.0.is_empty() {
             return Err(failed(
                 INCOMPLETE,
-                "the pipeline has no copy of tables to compare".to_owned(),
+                "the pipeline has no copy of tables to compare; a stream or a webhook cannot be verified".to_owned(),
             ));
         }
 
