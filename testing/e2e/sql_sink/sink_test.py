@@ -3,6 +3,7 @@
 import json
 from typing import Any, ClassVar
 
+from testing.support import first_user
 from testing.support.mysql import Database
 from testing.support.pipeline_test import PipelineTest, Settings
 from testing.support.postgres_source import Cluster, cheap_verifier
@@ -18,6 +19,8 @@ class SinkTest(PipelineTest):
     """The sink, the trail and the source database have the test's name. The target database is NAME_copy."""
 
     is_mysql: ClassVar[bool] = False
+    # The default is no superuser.
+    source_login: ClassVar[dict[str, str]] = {"database.user": "capture", "database.password": PASSWORD}
     cluster: ClassVar[Cluster]
     mysql: ClassVar[Database]
 
@@ -27,6 +30,7 @@ class SinkTest(PipelineTest):
         cls.cluster = Cluster()
         cls.addClassCleanup(cls.cluster.stop)
         cls.cluster.run(f"CREATE ROLE sink LOGIN PASSWORD '{cheap_verifier(PASSWORD)}'")
+        first_user.in_postgres(cls.cluster, "capture", PASSWORD)
         if cls.is_mysql:
             cls.start_mysql()
 
@@ -80,8 +84,8 @@ class SinkTest(PipelineTest):
             "connector.class": "postgres",
             "database.hostname": "127.0.0.1",
             "database.port": self.cluster.port,
-            "database.user": "open",
             "offset.flush.interval.ms": "100",
+            **self.source_login,
         }
         self.server.rest("PUT", f"/connectors/{self.name}-source/config", config | dict(settings or {}))
         self.addCleanup(self.highwater, "connector", "delete", f"{self.name}-source", "--drop-slot", check=False)

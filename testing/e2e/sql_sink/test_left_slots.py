@@ -6,6 +6,9 @@ CODE = "SLOT_LEFT_BEHIND"
 
 
 class LeftSlots(SinkTest):
+    # The server forgets a deleted connector's password, and only the superuser logs in without one.
+    source_login = {"database.user": "open"}
+
     def remedies(self):
         return [it["do"] for it in self.server.rest("GET", "/highwater/v1/doctor")["findings"] if it["code"] == CODE]
 

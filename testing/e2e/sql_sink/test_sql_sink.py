@@ -18,7 +18,8 @@ from testing.support.postgres_source import Cluster
 
 BIG = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 500) i)"
 TOLERANT = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead-letters"}
-PER_TABLE = {"topic.routing": "table", "debezium.defaults": "true"}
+# Debezium's default is a publication of all tables, which only a superuser can create.
+PER_TABLE = {"topic.routing": "table", "debezium.defaults": "true", "database.user": "open"}
 
 
 def envelope(op, row, table="t"):

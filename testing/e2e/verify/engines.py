@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testing.support import mysql, sql_client
+from testing.support import first_user, mysql, sql_client
 from testing.support.postgres_source import Cluster
 from testing.support.server import build
 
 # Only a failing test waits this long.
 TIMEOUT = 180
-PASSWORD = "secret"
+USER, PASSWORD = "admin", "secret"
 NUMBERS = itertools.count()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("PG", "HIGHWATER_"))}
 
@@ -30,6 +30,7 @@ def postgres_server() -> tuple[int, str]:
     """Returns the port and the folder of the programs."""
     cluster = Cluster()
     atexit.register(cluster.stop)
+    first_user.in_postgres(cluster, USER, PASSWORD)
     return int(cluster.port), cluster.programs
 
 
@@ -38,7 +39,7 @@ def mysql_server() -> mysql.Database:
     server = mysql.Database()
     server.start()
     atexit.register(server.stop)
-    server.run(f"CREATE USER admin IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO admin")
+    first_user.in_mysql(server, USER, PASSWORD)
     return server
 
 
@@ -56,13 +57,14 @@ class Schema:
         return Schema(engine, name)
 
     def url(self, login: str = "", host: str = "127.0.0.1") -> str:
-        user, port = ("postgres", postgres_server()[0]) if self.engine == "postgres" else ("admin", mysql_server().port)
-        return f"{self.engine}://{login or f'{user}:{PASSWORD}'}@{host}:{port}/{self.name}"
+        """Returns the URL for Highwater. The default login is no superuser."""
+        port = postgres_server()[0] if self.engine == "postgres" else mysql_server().port
+        return f"{self.engine}://{login or f'{USER}:{PASSWORD}'}@{host}:{port}/{self.name}"
 
     def client(self) -> list[str]:
-        """Returns a command that runs the statements on its input."""
+        """Returns a command that runs the statements on its input as a superuser."""
         if self.engine == "postgres":
-            return [f"{postgres_server()[1]}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", self.url()]
+            return [f"{postgres_server()[1]}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", self.url("open")]
         return [*mysql_server().command(self.name), "--unbuffered"]
 
     def run(self, sql: str) -> str:
