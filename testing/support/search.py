@@ -16,6 +16,15 @@ from testing.support.waiting import wait_until
 SCRIPT = str(TESTING / "support/servers/search.sh")
 
 
+def install(engine: str) -> bool:
+    """Installs a server unless it is there. Returns False if that needs micromamba, and there is none."""
+    if not subprocess.run([SCRIPT, "fetch", engine], stdout=subprocess.DEVNULL, check=False).returncode:
+        return True
+    if shutil.which("micromamba"):
+        raise RuntimeError(f"{engine} could not be installed")
+    return False
+
+
 class SearchServer:
     """One server on 127.0.0.1. It is removed by `stop`, or when this process ends."""
 
@@ -33,9 +42,7 @@ class SearchServer:
 
     def start(self) -> None:
         """Starts the server. Skips the calling test if it is missing and cannot be installed."""
-        if subprocess.run([SCRIPT, "fetch", self.engine], stdout=subprocess.DEVNULL, check=False).returncode:
-            if shutil.which("micromamba"):
-                raise RuntimeError(f"{self.engine} could not be installed")
+        if not install(self.engine):
             raise unittest.SkipTest(f"{self.engine} is not installed; it needs micromamba")
 
         # In its own session, Ctrl-C does not reach the server before its users have stopped.

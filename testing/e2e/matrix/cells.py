@@ -34,8 +34,15 @@ def all_cells() -> list[Cell]:
 
 
 def ci_cells() -> list[Cell]:
+    """Returns the pairwise selection, and the `ci_routes` in the events through which their sources pass anyway."""
     sources = {source.name for source in SOURCES if source.is_in_ci}
-    return pairwise([cell for cell in all_cells() if cell.source in sources])
+    paired = {it.name for it in DESTINATIONS if it.ci_routes is None}
+    chosen = set(pairwise([cell for cell in all_cells() if cell.source in sources and cell.destination in paired]))
+
+    passages = {(cell.source, cell.event) for cell in chosen}
+    routes = {(source, it.name, rule) for it in DESTINATIONS for source, rule in it.ci_routes or ()}
+    chosen |= {cell for cell in all_cells() if cell[:3] in routes and (cell.source, cell.event) in passages}
+    return [cell for cell in all_cells() if cell in chosen]
 
 
 def by_pipeline(cells: Sequence[Cell]) -> list[list[Cell]]:

@@ -1,5 +1,6 @@
 """Compares what a destination has with the model, without I/O."""
 
+import json
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -90,6 +91,19 @@ def stray_tables(model: Model, rule: Rule, found: Tables) -> Iterator[Fault]:
     for name in sorted(found.keys() - set(map(rule.target_name, rule.tables(model)))):
         if found[name]:
             yield Fault(Check.DATA, f"{name} is not in the source, and has {len(found[name])} rows")
+
+
+def cache_entries(model: Model, rule: Rule, name: str) -> dict[str, str]:
+    """Returns what an application would cache of a table now, by key. A row outside the filter is cached as null."""
+    table = model.tables[name]
+    return {f"{name}:{key}": json.dumps(rule.shape(name, table.columns, row)) for key, row in table.rows.items()}
+
+
+def stale_entries(name: str, cached: Mapping[str, str], current: Mapping[str, str]) -> list[Fault]:
+    """Finds the keys of a table that an invalidation must still delete. Any key may be missing."""
+    own = {key: value for key, value in cached.items() if key.startswith(f"{name}:")}
+    stale = sorted(key for key, value in own.items() if value != current.get(key, "null"))
+    return [Fault(Check.DATA, f"{name}: {len(stale)} keys are stale, such as {stale[0]}")] if stale else []
 
 
 def difference(found: Row, expected: Row) -> str:

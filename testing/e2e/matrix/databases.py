@@ -22,6 +22,8 @@ class Database(ABC):
     # The schema of the tables, as the source spells it.
     schema: str
     key_column = "id"
+    # The model's column by which documents join parts to items. It must have the type of the key.
+    join_column = "item"
     # The columns of a new table.
     columns: tuple[Column, ...] = COLUMNS
     # Whether the source reads the present rows instead of a log. Its file must name each table.
@@ -40,7 +42,11 @@ class Database(ABC):
 
     @abstractmethod
     def run(self, sql: str) -> object:
-        """Runs statements as an administrator."""
+        """Runs statements as the owner of the tables."""
+
+    def run_advice(self, sql: str) -> object:
+        """Runs statements that Highwater has printed, as an administrator."""
+        return self.run(sql)
 
     @abstractmethod
     def write(self, tables: Model, steps: Sequence[Write]) -> None:
@@ -116,7 +122,8 @@ class Postgres(SqlDatabase):
 
     def __init__(self, stack: ExitStack, _: Path) -> None:
         self.server = servers.Postgres(stack)
-        self.server.run(f"CREATE DATABASE {DATABASE}")
+        self.server.create_database(DATABASE)
+        self.server.run(f"GRANT CREATE ON SCHEMA public TO {servers.OWNER}", DATABASE)
         self.gate = self.server.gate
 
     def keys(self) -> dict[str, Any]:
@@ -124,7 +131,10 @@ class Postgres(SqlDatabase):
         return {"url": self.server.url(DATABASE), "settings": settings}
 
     def run(self, sql: str) -> str:
-        return self.server.run(sql, DATABASE)
+        return self.server.run(f"SET ROLE {servers.OWNER}; {sql}", DATABASE)
+
+    def run_advice(self, sql: str) -> str:
+        return self.server.run(f"SET SESSION AUTHORIZATION {servers.USER}; {sql}", DATABASE)
 
     def log_old_rows(self, table: str) -> None:
         self.run(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
@@ -147,12 +157,12 @@ class Postgres(SqlDatabase):
 
     def discard_log(self) -> None:
         def is_lost() -> bool:
-            self.run("SELECT pg_logical_emit_message(false, 'filler', ''); SELECT pg_switch_wal(); CHECKPOINT")
-            return self.run("SELECT wal_status FROM pg_replication_slots") == "lost"
+            self.server.run("SELECT pg_logical_emit_message(false, 'filler', ''); SELECT pg_switch_wal(); CHECKPOINT")
+            return self.server.run("SELECT wal_status FROM pg_replication_slots") == "lost"
 
-        self.run("ALTER SYSTEM SET max_slot_wal_keep_size = 0; SELECT pg_reload_conf()")
+        self.server.run("ALTER SYSTEM SET max_slot_wal_keep_size = 0; SELECT pg_reload_conf()")
         wait_until("the slot is invalidated", is_lost)
-        self.run("ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()")
+        self.server.run("ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()")
 
 
 class MySql(SqlDatabase):
@@ -160,7 +170,7 @@ class MySql(SqlDatabase):
 
     def __init__(self, stack: ExitStack, _: Path, release: str = "") -> None:
         self.server = servers.MySql(stack, release)
-        self.server.run(f"CREATE DATABASE {DATABASE}")
+        self.server.create_database(DATABASE)
         self.gate = self.server.gate
 
     def keys(self) -> dict[str, Any]:

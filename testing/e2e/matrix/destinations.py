@@ -2,8 +2,8 @@
 
 import json
 import re
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Sequence
+from abc import abstractmethod
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
@@ -11,89 +11,15 @@ from typing import Any
 
 from testing.e2e.iceberg.lake import Lake
 from testing.e2e.kafka_sink.bus import read_topic
-from testing.e2e.matrix import compare, records
-from testing.e2e.matrix.compare import Check, Fault, RowEvent, Tables
-from testing.e2e.matrix.databases import Database
-from testing.e2e.matrix.model import Model, Row
-from testing.e2e.matrix.rules import Rule
-from testing.e2e.matrix.servers import MySql, Postgres, Servers
+from testing.e2e.matrix import compare, documents, keyed, records
+from testing.e2e.matrix.compare import Check, Fault, RowEvent
+from testing.e2e.matrix.model import Row
+from testing.e2e.matrix.servers import MySql, Postgres
+from testing.e2e.matrix.target import PIPELINE, QUICK_RETRIES, Allowance, Site, Target
 from testing.e2e.matrix.workload import CHUNK_ROWS
 from testing.e2e.migrations import compare as sql_reader
 from testing.support import iceberg_readers
-from testing.support.server import Server
 from testing.support.websocket import Closed, Refused, WebSocket
-
-PIPELINE = "shop"
-QUICK_RETRIES = {"errors.retry.delay.max.ms": 1000}
-
-
-@dataclass(frozen=True)
-class Site:
-    """What a target needs to know. `name` is its key in the pipeline file."""
-
-    name: str
-    rule: Rule
-    model: Model
-    servers: Servers
-    highwater: Server
-    database: Database
-
-
-@dataclass(frozen=True)
-class Allowance:
-    """The reasons for which a destination of events may lack changes of the present event."""
-
-    # The source has lost changes. The destination must get a gap record, or warn of the gap.
-    is_log_lost: bool = False
-    has_warned: bool = False
-    # The pipeline has named the limit that the source does not log cascades.
-    are_cascades_unlogged: bool = False
-
-
-class Target(ABC):
-    """One destination of a running pipeline."""
-
-    def __init__(self, site: Site) -> None:
-        self.site = site
-        self.name = site.name
-        self.rule = site.rule
-        self.model = site.model
-        self.servers = site.servers
-        # The text of all that has been read since the last search for hidden values.
-        self.received: list[str] = []
-
-    @abstractmethod
-    def keys(self) -> dict[str, Any]:
-        """Returns the keys in the pipeline file, without those of the rule."""
-
-    @abstractmethod
-    def differences(self, tables: Sequence[str], allowance: Allowance) -> list[Fault]:
-        """Reads the destination, and compares these tables with the model."""
-
-    @abstractmethod
-    def set_available(self, is_available: bool) -> None:
-        """Begins or ends an outage. Targets that share a server each get the call."""
-
-    def leaks(self) -> list[Fault]:
-        received, self.received = self.received, []
-        return compare.leaks("\n".join(received))
-
-    def allow_takeover(self, refusal: str) -> bool:
-        """Follows the remedy of a recovery's refusal. Returns False if the refusal is not about this target."""
-        return False
-
-    def note_start(self) -> None:  # noqa: B027
-        """Is called when a file with this destination has been applied."""
-
-    def end_event(self) -> None:  # noqa: B027
-        """Is called when an event has been judged."""
-
-    def table_faults(self, tables: Iterable[str], found: Tables, keeps_layouts: bool = False) -> list[Fault]:
-        is_polled = self.site.database.is_polled
-        faults = list(compare.stray_tables(self.model, self.rule, found))
-        for name in tables:
-            faults += compare.table_faults(self.model, self.rule, name, found, keeps_layouts, is_polled)
-        return faults
 
 
 class SqlCopy(Target):
@@ -105,7 +31,7 @@ class SqlCopy(Target):
         self.schema = self.database
         if engine == "postgres":
             self.schema = f'"{site.database.schema}"'
-        self.server.run(f"CREATE DATABASE {self.database}")
+        self.server.create_database(self.database)
 
     def keys(self) -> dict[str, Any]:
         settings = QUICK_RETRIES | {"batch.size": CHUNK_ROWS}
@@ -421,6 +347,10 @@ class Destination:
     name: str
     title: str
     create: Callable[[Site], Target]
+    # The pairs of a source and a rule that CI runs, or None for a selection with every rule and event.
+    ci_routes: tuple[tuple[str, str], ...] | None = None
+    # The search engine that it needs from conda-forge.
+    engine: str = ""
 
 
 DESTINATIONS = (
@@ -434,4 +364,9 @@ DESTINATIONS = (
     Destination("webhook-copy", "A webhook, `mode: copy`", CopyWebhook),
     Destination("webhook-events", "A webhook, `mode: events`", EventWebhook),
     Destination("stream", "A stream", Stream),
+    Destination("redis", "Redis, `mode: copy`", keyed.RedisCopy, (("postgres", "closed"),)),
+    Destination("redis-invalidate", "Redis, `mode: invalidate`", keyed.RedisInvalidation, (("mariadb", "where"),)),
+    Destination("documents", "Redis, with `documents`", documents.RedisDocuments, (("oracle", "columns"),)),
+    Destination("meilisearch", "Meilisearch", keyed.MeilisearchCopy, (("sqlserver", "mask"),), "meilisearch"),
+    Destination("opensearch", "OpenSearch", partial(keyed.SearchCopy, engine="opensearch"), (), "opensearch"),
 )

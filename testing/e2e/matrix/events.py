@@ -11,12 +11,13 @@ from pathlib import Path
 from testing.e2e.matrix import model
 from testing.e2e.matrix.clock import wait_until
 from testing.e2e.matrix.compare import Check, Fault
-from testing.e2e.matrix.destinations import PIPELINE, SqlCopy
+from testing.e2e.matrix.destinations import SqlCopy
 from testing.e2e.matrix.judge import MISSED_CHANGES, Judge
 from testing.e2e.matrix.model import Type, Write, column
 from testing.e2e.matrix.pipeline import PREREQUISITE, CommandFailed, Pipeline
 from testing.e2e.matrix.rules import Rule
 from testing.e2e.matrix.sources import UNLOGGED_CASCADES
+from testing.e2e.matrix.target import PIPELINE
 from testing.e2e.matrix.workload import PARTS
 
 # Too long and too random for PostgreSQL to keep it in the row.
@@ -215,7 +216,7 @@ def apply_as_advised(pipeline: Pipeline, *flags: str, done: frozenset[str] = fro
         advised = [it for it in ("--recover", "--reveal-missing") if it in str(refusal) and it not in flags]
         statements = set(PREREQUISITE.findall(str(refusal))) - done
         if statements:
-            pipeline.database.run(";".join(statements))
+            pipeline.database.run_advice(";".join(statements))
         elif not advised and not any(target.allow_takeover(str(refusal)) for target in pipeline.targets.values()):
             raise
         apply_as_advised(pipeline, *flags, *advised[:1], done=done | statements)

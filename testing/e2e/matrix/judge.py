@@ -13,9 +13,9 @@ from testing.e2e.kafka_sink.bus import read_topic
 from testing.e2e.matrix import compare
 from testing.e2e.matrix.clock import Stopwatch
 from testing.e2e.matrix.compare import Check, Fault
-from testing.e2e.matrix.destinations import PIPELINE, Allowance, Target
 from testing.e2e.matrix.pipeline import CommandFailed, Pipeline, Slot
 from testing.e2e.matrix.rules import Rule
+from testing.e2e.matrix.target import PIPELINE, Allowance, Target
 from testing.support import remedy
 from testing.support.iceberg_readers import ReaderError
 
@@ -228,7 +228,7 @@ class Judge:
         self.commands.append(command)
         try:
             if kind == "sql":
-                self.pipeline.database.run(command)
+                self.pipeline.database.run_advice(command)
             elif kind == "http":
                 self.pipeline.server.rest(*command.split())
             else:

@@ -19,8 +19,11 @@ One test can run every source into every destination, with each [rule](../pipeli
 through the events below while rows are written. After each event, the destination must be right, and no hidden value
 may have arrived. An event that loses changes can need a person, and the test then runs the printed remedy.
 
-CI runs a selection, which has each destination with each rule and each event. The other cases are in the full
-tests, which have not run in one piece on one build. In the tables, *yes* means that the test has the case.
+CI runs a selection. It has Redis and Meilisearch with one source and rule for each row below, and every other
+destination but OpenSearch with each rule and each event. The other cases are in the full tests, which have not run in
+one piece on one build. In the tables, *yes* means that the test has the case.
+
+Highwater's logins to PostgreSQL, MariaDB and MySQL are no superusers.
 
 SQL Server, Oracle and ServiceNow are simulated. The columns are integers and text. See also the [limits](limits.md).
 

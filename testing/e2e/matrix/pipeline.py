@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from testing.e2e.matrix.clock import TIMEOUT, Stopwatch, wait_until
-from testing.e2e.matrix.destinations import PIPELINE, Destination, Site, Target
+from testing.e2e.matrix.destinations import Destination
 from testing.e2e.matrix.model import CreateTable, Definition, Model, Write
 from testing.e2e.matrix.rules import MASK_KEY, Rule
 from testing.e2e.matrix.servers import Servers
 from testing.e2e.matrix.sources import Source
+from testing.e2e.matrix.target import PIPELINE, Site, Target
 from testing.e2e.matrix.workload import ITEMS, PARTS, Workload
 from testing.support.server import Server, build
 
@@ -93,7 +94,7 @@ class Pipeline:
             statements = set(PREREQUISITE.findall(plan.stderr)) - done
             if not statements:
                 return plan.stderr
-            self.database.run(";".join(statements))
+            self.database.run_advice(";".join(statements))
             done |= statements
         return ""
 

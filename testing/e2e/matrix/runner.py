@@ -17,12 +17,14 @@ from pathlib import Path
 from testing.e2e.matrix.cells import Cell, by_pipeline
 from testing.e2e.matrix.clock import TIMEOUT
 from testing.e2e.matrix.compare import Check, Fault
-from testing.e2e.matrix.destinations import DESTINATIONS, PIPELINE
+from testing.e2e.matrix.destinations import DESTINATIONS
 from testing.e2e.matrix.events import EVENTS, FIRST_COPY, Event
 from testing.e2e.matrix.judge import Faults, Judge
 from testing.e2e.matrix.pipeline import CommandFailed, Pipeline, Slot
 from testing.e2e.matrix.rules import RULES
 from testing.e2e.matrix.sources import SOURCES, Source
+from testing.e2e.matrix.target import PIPELINE
+from testing.support import search
 from testing.support.paths import REPOSITORY
 
 RESULTS = Path(REPOSITORY, "target/matrix.jsonl")
@@ -56,12 +58,22 @@ def run(cells: Sequence[Cell], timeout: float = TIMEOUT, file: Path = RESULTS, j
     """
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text("")
-    groups = by_pipeline(cells)
+    groups = by_pipeline(with_installed_servers(cells))
     run_group = partial(run_pipeline, timeout=timeout, file=file)
     if jobs == 1:
         return [result for group in groups for result in run_group(group)]
     with ProcessPoolExecutor(jobs) as pool:
         return [result for results in pool.map(run_group, groups) for result in results]
+
+
+def with_installed_servers(cells: Sequence[Cell]) -> Sequence[Cell]:
+    """Leaves out the destinations whose server cannot be installed, and names them."""
+    for destination in DESTINATIONS:
+        others = [cell for cell in cells if cell.destination != destination.name]
+        if len(others) < len(cells) and destination.engine and not search.install(destination.engine):
+            print(f"left out {destination.title}: it is not installed, and needs micromamba", file=sys.stderr)
+            cells = others
+    return cells
 
 
 def run_pipeline(cells: Sequence[Cell], timeout: float, file: Path) -> list[Result]:

@@ -81,6 +81,7 @@ class Oracle(Database):
     """The simulator takes commands instead of SQL. All columns but the key are text."""
 
     schema = "SHOP"
+    join_column = "id"
 
     def __init__(self, stack: ExitStack, _: Path) -> None:
         self.simulator = stack.enter_context(closing(SimulatedOracle()))
@@ -149,6 +150,7 @@ class ServiceNow(Database):
 
     schema = "public"
     key_column = "sys_id"
+    join_column = "id"
     columns = tuple(replace(it, type=model.Type.LONG) if it.type is model.Type.SHORT else it for it in COLUMNS)
     is_polled = True
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from testing.e2e.matrix import cells, compare, manual, model
 from testing.e2e.matrix.compare import UNCHANGED, Check, RowEvent
 from testing.e2e.matrix.destinations import DESTINATIONS
+from testing.e2e.matrix.documents import Join
 from testing.e2e.matrix.events import EVENTS
 from testing.e2e.matrix.judge import Concern
 from testing.e2e.matrix.model import Model, Type, Write, column
@@ -218,6 +219,34 @@ class Concerns(unittest.TestCase):
         self.assertEqual(found, [[("shell", "highwater pipeline repair shop")], []])
 
 
+class Keyed(unittest.TestCase):
+    def setUp(self):
+        self.model = filled(WHERE).model
+
+    def test_a_cached_row_is_stale_once_it_changes_or_leaves_the_filter(self):
+        cached = compare.cache_entries(self.model, WHERE, WHERE.items)
+        self.assertEqual(compare.stale_entries(WHERE.items, cached, cached), [])
+
+        for key, values in (1, {"title": "other"}), (2, {"region": "us"}), (3, None), (5, {"title": "not selected"}):
+            self.model.write(Write(WHERE.items, key, values))
+        current = compare.cache_entries(self.model, WHERE, WHERE.items)
+        [fault] = compare.stale_entries(WHERE.items, cached, current)
+        self.assertIn("3 keys are stale", fault.detail)
+        self.assertEqual(compare.stale_entries(WHERE.items, {}, current), [])
+
+    def test_documents_have_only_the_selected_rows_in_the_order_of_their_keys(self):
+        self.model.write(Write(WHERE.parts, 11, {"item": "2"}))
+        self.model.write(Write(WHERE.parts, 3, {"item": "5"}))
+        join = Join(self.model, WHERE, "item")
+        parts = join.members(WHERE.items)["2"]["parts"]
+        self.assertEqual([part["id"] for part in parts], ["2", "11"])
+        self.assertEqual(join.members(WHERE.parts)["3"], {"parent": None})
+
+        self.assertEqual(list(join.faults(WHERE.items, [{"id": 2, "parts": parts}])), [])
+        for wrong in {"parts": parts[::-1]}, {"parts": parts[:1]}, {"parts": None}, {}:
+            self.assertEqual(len(list(join.faults(WHERE.items, [{"id": 2} | wrong]))), 1)
+
+
 class Selection(unittest.TestCase):
     def test_the_pairwise_selection_has_every_pair_in_a_tenth_of_the_cells(self):
         every = cells.all_cells()
@@ -225,10 +254,19 @@ class Selection(unittest.TestCase):
         self.assertEqual(cells.pairs(chosen), cells.pairs(every))
         self.assertLess(len(chosen), len(every) / 10)
 
-    def test_ci_lacks_only_the_pairs_of_the_sources_that_it_cannot_start(self):
+    def test_ci_lacks_only_the_pairs_of_absent_sources_and_of_destinations_with_fixed_routes(self):
         absent = {source.name for source in SOURCES if not source.is_in_ci}
-        lacking = cells.pairs(cells.all_cells()) - cells.pairs(cells.ci_cells())
+        paired = {it.name for it in DESTINATIONS if it.ci_routes is None}
+        lacking = cells.pairs(it for it in cells.all_cells() if it.destination in paired) - cells.pairs(
+            cells.ci_cells()
+        )
         self.assertEqual(lacking, {("source and rule", source, rule.name) for source in absent for rule in RULES})
+
+    def test_a_fixed_route_passes_through_several_events_in_ci(self):
+        routes = [cell[:3] for cell in cells.ci_cells()]
+        for destination in DESTINATIONS:
+            for source, rule in destination.ci_routes or ():
+                self.assertGreater(routes.count((source, destination.name, rule)), 2)
 
     def test_every_cell_is_in_one_pipeline_and_ci_has_one_for_each_source(self):
         every = cells.all_cells()

@@ -16,7 +16,7 @@ COLUMNS = (
 # Every destination decodes the rows of all rules, so the tables are no larger than they must be.
 CHUNK_ROWS = 10
 PARTS = range(1, 21)
-# Events choose their rows among the items up to this key, and the continuous writes leave those alone.
+# Events choose their rows among the items up to this key, and the continuous writes change only the last of PARTS.
 LAST_RESERVED = 900
 ITEMS = (*range(1, 27), *range(LAST_RESERVED + 1, LAST_RESERVED + 7))
 
@@ -38,10 +38,11 @@ class Workload:
 
     def insert(self, rule: Rule, table: str, key: int, is_selected: bool = True) -> Write:
         row = self.values(rule, table, is_selected) | {"item": str(key if key in PARTS else PARTS[-1])}
+        # SQL Server also converts the unread changes, so the rows that keep changing have no leading zeros.
+        keeps_changing = key > LAST_RESERVED or key == PARTS[-1]
         for name, number in ("code", key), ("zone", key % 2):
             is_text = self.model.tables[table].column(name).type is not Type.INTEGER
-            # SQL Server also converts the unread changes, so the rows that keep changing have no leading zeros.
-            row[name] = f"00{number}" if is_text and key <= LAST_RESERVED else str(number)
+            row[name] = f"00{number}" if is_text and not keeps_changing else str(number)
         return Write(table, key, row)
 
     def fill(self, rule: Rule, table: str, keys: Iterable[int]) -> list[Write]:
@@ -53,6 +54,9 @@ class Workload:
         first = LAST_RESERVED if table == rule.items else len(PARTS) // 2
         keys = [key for key in self.model.tables[table].rows if key > first]
         deleted, *updated = self.random.sample(keys, 3)
+        if table == rule.items:
+            # Most parts refer to this item, so its change reaches many documents.
+            updated.append(PARTS[-1])
         # Each delete of a parent may cascade, which would give every warning that a remedy has ended a new cause.
         is_parent = any(other.parent == table for other in self.model.tables.values())
         return [
