@@ -29,8 +29,8 @@ impl StoreKind for MeilisearchKind {
         product: "Meilisearch",
         classes: &["io.highwater.meilisearch.MeilisearchSinkConnector", "MeilisearchSink"],
         schemes: &[
-            Scheme::tls("meilisearch:https://", 443),
-            Scheme::plain("meilisearch:http://", 80),
+            Scheme::tls("meilisearch:https://", 443).without_users(),
+            Scheme::plain("meilisearch:http://", 80).without_users(),
         ],
         keys: &[ConfigKey::new(
             INDEXES,

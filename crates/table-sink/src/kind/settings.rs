@@ -43,6 +43,9 @@ const ACCESS_KEYS: &[ConfigKey] = &keys! {
     TLS_KEY: KeyType::Password, Some(""), Low;
 };
 
+pub(super) const USER_WITHOUT_PASSWORD: &str = "has a user, but no password is given; if the text \
+    before the @ is a password or an API key, remove it and give it as the password";
+
 /// Returns the definition of the settings of a sink that writes the store `K`.
 pub fn definition<K: StoreKind>() -> ConfigDef {
     let own = K::PROFILE.keys;
@@ -66,6 +69,10 @@ impl<K: StoreKind> StoreSettings<K> {
             .map_err(|cause| Problem::new(URL, cause))?;
         if url.password.is_some() {
             return Err(Problem::new(URL, format!("must have no password; set {PASSWORD}")));
+        }
+        // In `SECRET@HOST` the secret is parsed as a user, which would be stored and shown.
+        if url.user.is_some() && config.given(PASSWORD).is_none() {
+            return Err(Problem::new(URL, USER_WITHOUT_PASSWORD));
         }
         if let Some(server) = server {
             (server.check_url)(&url.contacted()).map_err(|reason| Problem::new(URL, reason))?;

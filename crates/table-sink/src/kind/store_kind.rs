@@ -119,17 +119,25 @@ pub struct Scheme {
     pub default_port: u16,
     /// Whether connections are encrypted.
     pub is_tls: bool,
+    /// Whether a URL may name a user.
+    pub has_users: bool,
 }
 
 impl Scheme {
     /// Describes URLs without TLS.
     pub const fn plain(start: &'static str, default_port: u16) -> Self {
-        Self { start, default_port, is_tls: false }
+        Self { start, default_port, is_tls: false, has_users: true }
     }
 
     /// Describes URLs with TLS.
     pub const fn tls(start: &'static str, default_port: u16) -> Self {
-        Self { start, default_port, is_tls: true }
+        Self { start, default_port, is_tls: true, has_users: true }
+    }
+
+    /// Describes the URLs of a server that has only API keys.
+    #[must_use]
+    pub const fn without_users(self) -> Self {
+        Self { has_users: false, ..self }
     }
 
     /// Returns the start up to its first colon, such as `opensearch:`.

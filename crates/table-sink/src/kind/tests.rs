@@ -11,7 +11,7 @@ use highwater_destination::ErrorCodes;
 use super::catalog::PlannedTable;
 use super::layout::place_tables;
 use super::occupancy::occupied_tables;
-use super::settings::{PASSWORD, StoreSettings, URL};
+use super::settings::{PASSWORD, StoreSettings, URL, USER_WITHOUT_PASSWORD};
 use super::target::check_contents;
 use super::{Access, Contents, Profile, Scheme, StoreKind, TableMap};
 use crate::Result;
@@ -211,7 +211,8 @@ fn a_server_opens_only_an_allowed_url_without_a_password() {
     let server = Host::new(AllowedPaths::new("", []), Arc::new(check_url), "".into());
 
     for (url, expected) in [
-        ("test://user@allowed", None),
+        ("test://allowed", None),
+        ("test://hush@allowed", Some(USER_WITHOUT_PASSWORD.to_owned())),
         ("test://other", Some("is not allowed".to_owned())),
         ("test://:hush@allowed", Some(format!("must have no password; set {PASSWORD}"))),
     ] {

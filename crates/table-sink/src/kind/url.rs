@@ -34,6 +34,9 @@ impl StoreUrl {
         if location.contains(['?', '#']) || user.contains(['/', '?', '#']) {
             return Err("must have no parameters or fragment");
         }
+        if !scheme.has_users && !user.is_empty() {
+            return Err("must have no user; give the API key as the password");
+        }
 
         let (address, path) = location.split_at(location.find('/').unwrap_or(location.len()));
         let (host, port) = parse_address(address, scheme.default_port)?;
@@ -155,6 +158,13 @@ mod tests {
         ] {
             assert!(parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn an_api_key_is_not_taken_for_a_user() {
+        let schemes = [Scheme::plain("search:http://", 80).without_users()];
+        assert!(StoreUrl::parse(&schemes, "search:http://hush@s").is_err());
+        assert!(StoreUrl::parse(&schemes, "search:http://:hush@s").is_ok());
     }
 
     proptest! {

@@ -77,6 +77,8 @@ pub struct Reply {
     body: Bytes,
     /// The start of a sentence that names the server and the request.
     subject: String,
+    /// The password of the request, which some gateways quote in their errors.
+    password: Option<String>,
 }
 
 impl Reply {
@@ -103,8 +105,19 @@ impl Reply {
 
     /// Returns the error for a response that the caller cannot handle.
     pub fn failure(&self) -> ConnectorError {
-        let what = format!("{} with {} {}", self.subject, self.status, self.cause().summary());
+        // The summary truncates the message, after which a part of the password would not be found.
+        let Cause { code, message } = self.cause();
+        let cause =
+            Cause { code: self.without_password(&code), message: self.without_password(&message) };
+        let what = format!("{} with {} {}", self.subject, self.status, cause.summary());
         ERRORS.interrupted(what.trim_end())
+    }
+
+    fn without_password(&self, text: &str) -> String {
+        match self.password.as_deref() {
+            None | Some("") => text.to_owned(),
+            Some(password) => text.replace(password, "(hidden)"),
+        }
     }
 
     /// Parses the body.
@@ -217,7 +230,7 @@ impl Api {
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
                     if reply.cause().code != "cluster_block_exception" =>
                 {
-                    return Err(access_denied(self.without_password(&reply.failure().what)));
+                    return Err(access_denied(reply.failure().what));
                 }
                 _ => return Ok(reply),
             }
@@ -253,7 +266,7 @@ impl Api {
         }
 
         let subject = format!("{} at {url} answered {method} {}", self.product, route(path));
-        Ok(Reply { status, body, subject })
+        Ok(Reply { status, body, subject, password: self.access.password.clone() })
     }
 
     fn pool(&self) -> MutexGuard<'_, Option<reqwest::Client>> {
@@ -297,14 +310,6 @@ impl Api {
         let what = format!("{} at {url} did not answer: {reason}", self.product);
         ConnectorError { remedy: advice.to_owned(), ..ERRORS.interrupted(what) }
     }
-
-    /// Removes the password, which some gateways quote when they reject it.
-    fn without_password(&self, text: &str) -> String {
-        match self.access.password.as_deref() {
-            None | Some("") => text.to_owned(),
-            Some(password) => text.replace(password, "(hidden)"),
-        }
-    }
 }
 
 /// Returns the error for a rejected login or a missing privilege.
@@ -326,7 +331,7 @@ mod tests {
 
     fn reply(status: u16, body: &'static str) -> Reply {
         let status = StatusCode::from_u16(status).unwrap();
-        Reply { status, body: body.into(), subject: "it answered".to_owned() }
+        Reply { status, body: body.into(), subject: "it answered".to_owned(), password: None }
     }
 
     #[test]
@@ -341,6 +346,15 @@ mod tests {
         assert_eq!(missing.cause().code, "index_not_found");
         assert_eq!(missing.parse_if_found::<Value>().unwrap(), None);
         assert!(reply(404, "<html>").parse_if_found::<Value>().is_err());
+    }
+
+    #[test]
+    fn no_part_of_a_quoted_password_is_shown() {
+        let message = format!("{}hush-hush", "x".repeat(MAX_MESSAGE_CHARS - 4));
+        let body = serde_json::json!({ "message": message }).to_string().into();
+        let reply = Reply { body, password: Some("hush-hush".to_owned()), ..reply(502, "") };
+        let what = reply.failure().what;
+        assert!(what.contains("xxx") && !what.contains("hush"), "{what}");
     }
 
     #[test]
