@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use highwater_cdc::rules::shape::{MaskSpec, RowCondition, ShapeSpec, TableShape};
 use highwater_destination::selection::Selection;
 
+pub(super) use self::enums::mysql_text_type;
 use self::hidden::HiddenColumn;
 use self::literals::{accepts_any_text, has_text_value, has_value, matches_with_value};
 use super::model::{DefinedColumn, DefinedTable, DefinitionCatalog, IndexOrConstraint, ObjectKind};

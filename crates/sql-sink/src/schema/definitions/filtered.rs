@@ -3,7 +3,7 @@
 use super::compare::DefinitionGap;
 use super::item::{DefinitionItem, ItemClass};
 use super::spelling::tokens;
-use crate::schema::shaped::comments;
+use crate::schema::shaped::{comments, mysql_text_type};
 use crate::schema::text::mentions;
 use crate::types::Engine;
 
@@ -55,10 +55,7 @@ fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[St
     match source.class() {
         ItemClass::Type => enums.contains(&source.name),
         // MySQL has no named types.
-        ItemClass::Column => {
-            (source.content.starts_with("enum(") || source.content.starts_with("set("))
-                && target.content.starts_with("varchar(")
-        }
+        ItemClass::Column => is_mysql_replacement(&source.content, &target.content),
         // A routine's body is stored as it was written.
         ItemClass::Routine => false,
         // PostgreSQL prints an expression on a domain with additional casts.
@@ -69,6 +66,13 @@ fn is_enum_as_text(source: &DefinitionItem, target: &DefinitionItem, enums: &[St
     }
 }
 
+/// Returns true if `copied` is exactly the type that replaces an enum or a set. Both end with a collation.
+fn is_mysql_replacement(original: &str, copied: &str) -> bool {
+    let Some((declared, collation)) = original.rsplit_once(')') else { return false };
+    (declared.starts_with("enum(") || declared.starts_with("set("))
+        && copied.strip_suffix(collation) == Some(mysql_text_type(declared))
+}
+
 /// Returns the tokens of `sql`, except those that a cast to text or to one of the `enums` can have.
 fn without_casts<'a>(sql: &'a str, enums: &[String]) -> Vec<&'a str> {
     let mut of_casts = tokens("()::text[]", false);
@@ -76,4 +80,18 @@ fn without_casts<'a>(sql: &'a str, enums: &[String]) -> Vec<&'a str> {
     let mut rest = tokens(sql, false);
     rest.retain(|token| !of_casts.contains(token));
     rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_replacement_of_a_mysql_enum_is_intended() {
+        let original = "enum('a)','b')utf8mb4_bin";
+        assert!(is_mysql_replacement(original, "varchar(255)utf8mb4_bin"));
+        assert!(is_mysql_replacement("set('a')latin1_bin", "varchar(2000)latin1_bin"));
+        assert!(!is_mysql_replacement(original, "varchar(1)utf8mb4_bin"));
+        assert!(!is_mysql_replacement(original, "varchar(255)latin1_bin"));
+    }
 }

@@ -47,12 +47,16 @@ impl Prerequisite {
     }
 }
 
+/// Returns the type that replaces a MySQL enum or set.
+pub(in crate::schema) fn mysql_text_type(declared: &str) -> &'static str {
+    // A set's value lists all its members.
+    if declared.starts_with("set(") { "varchar(2000)" } else { "varchar(255)" }
+}
+
 impl DefinedColumn {
     /// Gives a MySQL enum or set a text type.
     pub(super) fn drop_mysql_labels(&mut self) {
-        // A set's value lists all its members.
-        let length = if self.declared.starts_with("set(") { 2_000 } else { 255 };
-        self.declared = format!("varchar({length})");
+        self.declared = mysql_text_type(&self.declared).to_owned();
         self.labels.clear();
         self.is_custom = false;
         self.line = self.definition(Engine::MySql);
