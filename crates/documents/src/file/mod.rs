@@ -141,8 +141,14 @@ fn copy_path(path: &Path) -> PathBuf {
 /// Creates a folder that only this user can read. In a temporary folder, another user may have come first.
 fn create_private_folder(folder: &Path) -> FileResult<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+
+    // The other user can also have left a link to a folder of this user.
+    let user = rustix::process::geteuid().as_raw();
+    if fs::symlink_metadata(folder)?.uid() != user || fs::metadata(folder)?.uid() != user {
+        let reason = format!("the folder {} belongs to another user", folder.display());
+        return Err(FileError::Unavailable(reason));
+    }
     if fs::metadata(folder)?.mode() & 0o077 != 0 {
-        // Only the owner can do this.
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         File::open(folder)?.set_permissions(private)?;
     }
